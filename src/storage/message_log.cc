@@ -64,6 +64,7 @@ void MessageLog::set_size_watcher(std::function<void()> watcher) {
   state_->size_watcher = std::move(watcher);
 }
 void MessageLog::set_waker(std::function<void()> waker) { state_->waker = std::move(waker); }
+const std::string& MessageLog::read_failure() const { return state_->read_failure; }
 void MessageLog::take_back(const Position& position) { state_->take_back(position); }
 void MessageLog::settle(const Run& run) { state_->settle(run); }
 void MessageLog::requeue(const Run& run, uint32_t counter, bool counter_raised) {

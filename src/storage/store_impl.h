@@ -8,6 +8,7 @@
 
 #include "storage/barrier.h"
 #include "storage/inventory.h"
+#include "storage/read_alarm.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
@@ -48,6 +49,7 @@ struct Store::Impl {
   FileSystem& files;
   const bool manual;
   std::unique_ptr<FileLock> lock;
+  ReadAlarm read_alarm;
   StoreThread store_thread;
   /// The first segments of a log, and the largest, whose files are written over when they are
   /// empty.

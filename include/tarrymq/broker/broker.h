@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -31,6 +32,8 @@ struct BrokerOptions {
   std::string node_name = "tarrymq@localhost";
   uint32_t goodbye_timeout_ms = 1'000;  // most that close_connections() waits for clients to answer
   uint32_t stop_timeout_ms = 10'000;    // most that stop() waits for the disk
+  /// start() asks this between queues, from any thread, and gives up once it is true. May be empty.
+  std::function<bool()> interrupted;
   bool shards_share_thread =
       false;  // for tests: start() itself does what is each shard's to do; they need not run
 };

@@ -161,6 +161,9 @@ class MessageLog {
   Fetch read(const Position& position, Fetched& out);
   /// Called (from this shard) when a pending peek or read is worth repeating.
   void set_waker(std::function<void()> waker);
+  /// Names the file and the cause while reads of this log fail, and is "" otherwise. Such reads
+  /// stay pending. The log repeats them with a growing pause and calls the waker each time.
+  const std::string& read_failure() const;
 
   /// A fresh record anywhere behind the cursor goes out without its turn (it expired behind others,
   /// or recovery finishes its move); the cursor will skip it. `body_bytes`: of its body; UINT32_MAX

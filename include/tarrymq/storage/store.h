@@ -33,6 +33,9 @@ struct StoreOptions {
   /// A segment with more parked records than this is only counted at start, and what is in its ack
   /// log is read again when it comes due.
   uint32_t parked_listed_max = 1024;
+  /// How many descriptors the message logs keep open at once (at least 16), and how many the two
+  /// RocksDB instances do (at least 48).
+  size_t segment_files_max = 512, database_files_max = 272;
 };
 
 /// The data directory of one process: its lock, the barrier thread (group commit), the store thread
@@ -76,6 +79,9 @@ class Store {
   /// nothing more. Any thread.
   bool refuses_appends() const;
   void on_disk_alarm(std::function<void(bool on, const std::string& why)> listener);
+  /// Names the file and the cause while stored data cannot be read, and is "" otherwise. Any
+  /// thread.
+  std::string read_alarm() const;
 
   struct Impl;
   Impl& impl() { return *impl_; }  // for the storage room
