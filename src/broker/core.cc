@@ -102,8 +102,6 @@ Task Core::back_here(Task then) {
 }
 
 void Core::forget_queue(QueueHandle& queue) {
-  QueueId id = queue.id;
-  bool stored = queue.identity.durable;
   std::unique_lock lock(registry.mutex);
   auto vhost = registry.find_vhost(queue.identity.vhost);
   auto entry = vhost ? vhost->find_queue(queue.identity.name) : nullptr;
@@ -113,15 +111,24 @@ void Core::forget_queue(QueueHandle& queue) {
   queues_deleted.fetch_add(1, std::memory_order_relaxed);
   // Who tells us is the queue itself: it must not end within the call.
   queue.shard().post([keep = entry->handle] {});
-  // A queue that is not durable removes its own files, later in this turn or in the next.
-  if (!stored) queue.shard().post([this, id] { store.remove_queue_directory(id); });
-  commit(lock, std::move(batch), [this, id, stored] {
-    if (!stored) return;
-    store.remove_queue_directory(id);
-    // After the directory: the store thread works in order.
-    store.on_store_thread([all = &definitions, id] {
-      all->write({{}, {definition::tombstone_key(id)}}, [] {});
-    });
+  commit(lock, std::move(batch));
+}
+
+void Core::queue_ended(QueueHandle& queue) {
+  // This takes the registry's lock, so whoever removed the name has handed the tombstone over.
+  forget_queue(queue);
+  // The queue has posted the closing of its logs, so nothing writes to its files after this task.
+  queue.shard().post([this, id = queue.id, stored = queue.identity.durable] {
+    if (stored)
+      when_durable([this, id] { remove_stored_queue(id); });
+    else
+      store.remove_queue_directory(id);
+  });
+}
+
+void Core::remove_stored_queue(QueueId id) {
+  store.remove_queue_directory(id, [all = &definitions, id] {
+    all->write({{}, {definition::tombstone_key(id)}}, [] {});
   });
 }
 

@@ -107,6 +107,10 @@ struct Core {
   /// The queue is gone: its name, bindings and definition. May be called more than once, on any
   /// shard.
   void forget_queue(QueueHandle& queue);
+  /// The queue's actor has ended. Every way of deleting a queue leads here once, on its shard.
+  void queue_ended(QueueHandle& queue);
+  /// Removes the directory of a queue whose tombstone is durable, and after that the tombstone.
+  void remove_stored_queue(QueueId id);
 
   /// 403 in RabbitMQ's words unless the user has the right. Under the registry's lock (shared is
   /// enough). `kind`: queue or exchange; a null login may do everything.

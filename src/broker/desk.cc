@@ -227,7 +227,7 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
   for (const auto& target : move.targets) target->close_move(move.origin);
 }
 
-void ShardDesk::queue_removed(QueueHandle& queue) { core_.forget_queue(queue); }
+void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
 

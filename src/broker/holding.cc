@@ -6,7 +6,6 @@
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
-#include "tarrymq/storage/store.h"
 
 namespace tarry {
 
@@ -34,23 +33,7 @@ void end_holding_queue(Core& core, std::shared_ptr<QueueHandle> queue) {
   home.post([&core, queue = std::move(queue)] {
     ShardDesk* desk = core.desk();
     TARRY_INVARIANT(desk != nullptr);
-    const QueueId id = queue->id;
-    const bool durable = queue->identity.durable;
-    queue->remove(false, false, desk->me(),
-                  desk->expect([&core, queue, id, durable](const QueueReply&) {
-                    // Behind what the queue itself has to do there.
-                    if (!durable)
-                      queue->shard().post([&core, id] { core.store.remove_queue_directory(id); });
-                  }));
-    if (!durable) return;
-    { std::unique_lock whoever_removed_it_is_done(core.registry.mutex); }
-    core.when_durable([&core, id] {
-      core.store.remove_queue_directory(id);
-      // After the directory: the store thread works in order.
-      core.store.on_store_thread([all = &core.definitions, id] {
-        all->write({{}, {definition::tombstone_key(id)}}, [] {});
-      });
-    });
+    queue->remove(false, false, desk->me(), desk->expect([queue](const QueueReply&) {}));
   });
 }
 

@@ -274,22 +274,7 @@ void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
       if (connection->info.vhost == name)
         core_.connections.close(connection->info.id, 320, "vhost '" + name + "' is deleted");
     }
-    std::vector<std::shared_ptr<QueueHandle>> stored;
-    for (const auto& entry : entries) {
-      if (entry->stored()) stored.push_back(entry->handle);
-    }
-    core_.commit(lock, std::move(batch), [core = &core_, answer, stored] {
-      for (const auto& handle : stored) core->store.remove_queue_directory(handle->id);
-      DefinitionBatch tombstones;
-      for (const auto& handle : stored)
-        tombstones.erases.push_back(definition::tombstone_key(handle->id));
-      if (!tombstones.empty()) {
-        core->store.on_store_thread([all = &core->definitions, tombstones = std::move(tombstones)] {
-          all->write(tombstones, [] {});
-        });
-      }
-      answer({});
-    });
+    core_.commit(lock, std::move(batch), [answer] { answer({}); });
     ShardDesk& desk = *core_.desks[0];
     for (const auto& entry : entries) {
       auto handle = entry->handle;

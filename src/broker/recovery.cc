@@ -40,12 +40,17 @@ class Recovery {
 
   Result<void, std::string> run() {
     auto everything = core_.definitions.read_all();
-    std::vector<QueueId> directories = core_.store.queue_directories();
+    const auto listed = core_.store.queue_directories();
+    if (!listed)
+      return "cannot read " + core_.store.options().data_dir +
+             "/queues: " + listed.error().message();
+    const std::vector<QueueId>& directories = *listed;
     if (everything.empty()) {
       if (!directories.empty()) {
         return "the definitions are empty, but there are " + std::to_string(directories.size()) +
                " queue directories: refusing to start as an empty broker over data";
       }
+      if (std::string refusal = decide(); !refusal.empty()) return refusal;
       begin_anew();
       return {};
     }
@@ -54,15 +59,16 @@ class Recovery {
     }
     if (auto made = make_names(); !made) return made;
     bring_queues_back();
-    if (auto unopened = core_.store.unopened_logs(); !unopened.empty()) {
-      return "refusing to start: " + std::to_string(unopened.size()) +
-             " logs cannot be opened, first " + unopened[0];
-    }
+    if (!refusal_.empty()) return refusal_;
     clear_directories(directories);
     return {};
   }
 
  private:
+  /// Says why the start cannot go on; "" if it can. Any thread.
+  std::string obstacle() const;
+  /// Lets the store change files from here on, or says why the start is refused.
+  std::string decide();
   void begin_anew();
   Result<void, std::string> sort_in(const std::string& key, const std::string& value);
   Result<void, std::string> make_names();
@@ -77,12 +83,24 @@ class Recovery {
   void clear_directories(const std::vector<QueueId>& directories);
 
   Core& core_;
+  std::string refusal_;  // set before the third step
   std::map<Kind, std::vector<Stored>> stored_;
   std::vector<Returning> returning_;
   std::set<uint64_t> tombstones_;
   std::map<Origin, std::vector<QueueId>> holders_;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> handles_;
 };
+
+std::string Recovery::obstacle() const {
+  if (core_.options.interrupted && core_.options.interrupted()) return "the start was interrupted";
+  const std::string unopened = core_.store.unopened_log();
+  return unopened.empty() ? "" : "refusing to start, and no file was changed: " + unopened;
+}
+
+std::string Recovery::decide() {
+  const std::string found = obstacle();
+  return found.empty() ? core_.store.begin_writing() : found;
+}
 
 void Recovery::begin_anew() {
   Registry& registry = core_.registry;
@@ -235,6 +253,7 @@ void Recovery::bring_queues_back() {
 void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins) {
   for (Returning& r : returning_) {
     if (core_.shard_index_of(r.id) != shard) continue;
+    if (!obstacle().empty()) return;
     QueueSettings settings = core_.registry.effective(r.checked.identity, *r.entry);
     r.entry->handle =
         core_.queue_shards[shard]->recover(r.id, r.checked.identity, std::move(settings), origins);
@@ -243,6 +262,8 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
 
 void Recovery::make_queues_known(
     const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins) {
+  refusal_ = decide();
+  if (!refusal_.empty()) return;
   std::unique_lock lock(core_.registry.mutex);
   for (Returning& r : returning_) core_.registry.add_queue(*r.vhost, r.entry);
   make_bindings();
@@ -271,6 +292,7 @@ void Recovery::make_bindings() {
 }
 
 void Recovery::finish_moves_from(size_t shard) const {
+  if (!refusal_.empty()) return core_.queue_shards[shard]->close_queues();
   for (const auto& [origin, in] : holders_) {
     auto source = handles_.find(origin.queue);
     bool known = source != handles_.end();
@@ -292,19 +314,11 @@ void Recovery::clear_directories(const std::vector<QueueId>& directories) {
   std::set<uint64_t> known;
   for (const Returning& r : returning_) known.insert(r.id.value);
   for (QueueId id : directories) {
-    if (known.contains(id.value)) continue;
-    if (tombstones_.contains(id.value))
-      core_.store.remove_queue_directory(id);
-    else
-      log_for("broker")->warn("directory {} belongs to no queue that is defined; it is left alone",
-                              core_.store.queue_directory(id));
+    if (known.contains(id.value) || tombstones_.contains(id.value)) continue;
+    log_for("broker")->warn("directory {} belongs to no queue that is defined; it is left alone",
+                            core_.store.queue_directory(id));
   }
-  if (tombstones_.empty()) return;
-  DefinitionBatch batch;
-  for (uint64_t id : tombstones_) batch.erases.push_back(definition::tombstone_key(QueueId{id}));
-  // After the directories: the store thread works in order.
-  core_.store.on_store_thread(
-      [all = &core_.definitions, batch = std::move(batch)] { all->write(batch, [] {}); });
+  for (uint64_t id : tombstones_) core_.remove_stored_queue(QueueId{id});
 }
 
 }  // namespace

@@ -347,11 +347,7 @@ void VhostFace::connection_closed(ConnectionId connection) {
     core_.commit(lock, std::move(batch));
   }
   for (const auto& handle : owned) {
-    uint64_t token = desk->expect([core = &core_, handle](const QueueReply&) {
-      // Behind what the queue itself has to do there.
-      handle->shard().post([core, id = handle->id] { core->store.remove_queue_directory(id); });
-    });
-    handle->remove(false, false, desk->me(), token);
+    handle->remove(false, false, desk->me(), desk->expect([handle](const QueueReply&) {}));
   }
 }
 

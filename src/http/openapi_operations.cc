@@ -37,7 +37,7 @@ constexpr ApiOperation kOperations[] = {
      "The same and each queue's figures, for Prometheus"},
     {Method::get, "/metrics/detailed", "Broker", "Families of choice, for Prometheus",
      "family vhost"},
-    {Method::get, "/api/health/checks/alarms", "Health", "No memory or disk alarm", "", "",
+    {Method::get, "/api/health/checks/alarms", "Health", "No memory, disk or read alarm", "", "",
      "200 503"},
     {Method::get, "/api/health/checks/local-alarms", "Health", "The same", "", "", "200 503"},
     {Method::get, "/api/healthchecks/node", "Health", "The same, as RabbitMQ 3 had it", "", "",

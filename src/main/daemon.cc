@@ -155,6 +155,7 @@ std::string Daemon::open() {
   options.durability = settings_.durability == "os" ? Durability::os : Durability::fsync;
   options.tail_memory_bytes = settings_.tail_memory_bytes;
   options.disk_free_min_bytes = settings_.disk_free_min_bytes;
+  options.defer_writing = true;  // until the broker has accepted the start
   std::string why;
   auto store = Store::open(options, posix_file_system(), &why);
   if (!store) {

@@ -55,6 +55,10 @@ QueueShard::~QueueShard() {
     all.version.fetch_add(1, std::memory_order_acq_rel);
   }
   impl_->open->store(false, std::memory_order_release);
+  close_queues();
+}
+
+void QueueShard::close_queues() {
   std::lock_guard lock(impl_->actors_mutex);
   for (QueueActor* actor : impl_->actors) actor->close();
   impl_->actors.clear();

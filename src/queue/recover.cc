@@ -11,10 +11,7 @@ void QueueActor::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
   for (uint16_t number = 0; number <= identity_.max_priority; ++number) {
     const auto lane_number = static_cast<uint8_t>(number);
     auto log = open_log(lane_number, true);
-    if (!log) {
-      home_.impl().log->error("{}: cannot open its log: {}", text_of(""), log.error().message());
-      continue;
-    }
+    if (!log) return;  // Store::unopened_log() says why, and the start is refused
     recover_lane(lane_number, std::move(*log), origins);
   }
 }
@@ -77,7 +74,7 @@ ColdReader QueueActor::reader_of(uint8_t lane, uint32_t segment, uint64_t queue_
                                  bool stored) {
   return [=, this](size_t at_most, auto done) {
     find_lane(lane)->log->read_parked(segment, at_most, [=](ParkedRead read) {
-      ColdRead cold{read.good, {}, read.left, read.next_ms};
+      ColdRead cold{true, {}, read.left, read.next_ms};
       cold.entries.reserve(read.records.size());
       for (const RecoveredPark& park : read.records) {
         cold.entries.push_back({entry_of(park, lane, queue_ttl_ms), park.position.ordinal});

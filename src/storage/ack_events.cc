@@ -6,6 +6,8 @@ namespace tarry {
 namespace {
 
 constexpr uint32_t kEventBytesMax = 64u << 20;
+constexpr uint32_t kParkFlags = 7;
+constexpr uint32_t kDyingReasonMax = 5;
 
 std::byte* start(std::vector<std::byte>& out, AckKind kind, size_t payload_bytes) {
   size_t at = out.size();
@@ -145,7 +147,7 @@ bool decode_dying(const std::byte* p, AckEvent& event) {
   event.dying.died_ms = load_le<uint64_t>(p + 16);
   event.dying.delivery_count = load_le<uint32_t>(p + 24);
   event.dying.reason = static_cast<uint8_t>(p[28]);
-  return true;
+  return load_le<uint32_t>(p + 28) <= kDyingReasonMax;
 }
 
 bool decode_all_gone(const std::byte* p, uint32_t bytes, AckEvent& out) {
@@ -169,6 +171,8 @@ std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
     return {};
   if (load_le<uint32_t>(p) != checksum(p + 4, event.bytes - 4, seed)) return {};
   event.kind = static_cast<AckKind>(p[8]);
+  const uint32_t flags = load_le<uint32_t>(p + 8) >> 8;  // with the two reserved bytes
+  if (flags > (event.kind == AckKind::park ? kParkFlags : 0)) return {};
   event.first = load_le<uint32_t>(p + 12);
   bool good = false;
   switch (event.kind) {

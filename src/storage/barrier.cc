@@ -1,8 +1,10 @@
 #include "storage/barrier.h"
 
 #include <algorithm>
+#include <latch>
 #include <utility>
 
+#include "storage/read_alarm.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -13,20 +15,21 @@ using std::chrono::milliseconds;
 using std::chrono::steady_clock;
 
 constexpr milliseconds kLazySync{120};  // with the shard's 20 ms and a round: within 200 ms
-constexpr milliseconds kRetryPause{100};
+constexpr milliseconds kRetryPauseMax{1000};  // short, because publishers are blocked meanwhile
 constexpr milliseconds kSpaceCheck{1000};
 constexpr uint64_t kChecksATrim = 10;
 constexpr uint64_t kSyncedForPoolMax = 1u << 20;
 constexpr milliseconds kDetachPatience{5000};
-constexpr size_t kOpenFilesMax = 512;
 constexpr size_t kSyncFilesMax = 32;  // above: one syncfs
 
 bool missing(const FileError& error) {
   return error == boost::system::errc::no_such_file_or_directory;
 }
+bool no_descriptor(const FileError& error) {
+  return error.value() == EMFILE || error.value() == ENFILE;
+}
 bool no_room(const FileError& error) {
-  return error == boost::system::errc::no_space_on_device || error.value() == EDQUOT ||
-         error == boost::system::errc::too_many_files_open;
+  return error.value() == ENOSPC || error.value() == EDQUOT || no_descriptor(error);
 }
 
 }  // namespace
@@ -34,8 +37,7 @@ bool no_room(const FileError& error) {
 Barrier::Barrier(FileSystem& files, Options options)
     : files_(files),
       options_(std::move(options)),
-      open_files_(std::make_shared<OpenFiles>(kOpenFilesMax)) {
-  check_free_space();  // known at the start; from here on it is the thread's to look
+      open_files_(std::make_shared<OpenFiles>(options_.files_max / 2)) {
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });
 }
 
@@ -129,11 +131,22 @@ void Barrier::thread_main() {
       next_space_check_ = now + kSpaceCheck;
       check_free_space();
       open_files_->sweep();
+      options_.each_second();
       if (++space_checks_ % kChecksATrim == 0) options_.pool->trim_idle();
     }
     run_round(false);
   }
   run_round(true);
+}
+
+void Barrier::check_free_space_now() {
+  if (options_.manual) return check_free_space();
+  const auto checked = std::make_shared<std::latch>(1);
+  const bool queued = run([this, checked] {
+    check_free_space();
+    checked->count_down();
+  });
+  if (queued) checked->wait();
 }
 
 void Barrier::check_free_space() {
@@ -143,9 +156,11 @@ void Barrier::check_free_space() {
                                                            options_.pool->bytes_kept_max());
   options_.pool->set_off(scarce);
   if (scarce) free = files_.free_bytes(options_.data_dir);
-  if (free) free_bytes_ = *free;
-  low_space_ = free && *free < options_.disk_free_min_bytes;
-  no_space_ = free && *free < (options_.disk_free_min_bytes + 1) / 2;
+  if (free) {  // after an error the last answer stands
+    free_bytes_ = *free;
+    low_space_ = *free < options_.disk_free_min_bytes;
+    no_space_ = *free < (options_.disk_free_min_bytes + 1) / 2;
+  }
   update_alarm();
 }
 
@@ -282,47 +297,51 @@ FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStrea
   return error;
 }
 
-void Barrier::write_link(BarrierLink& link) {
-  std::vector<std::shared_ptr<SegmentFiles>> still;
-  for (auto& files : link.unwritten) {
-    bool good = true;
+void Barrier::list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files) {
+  if (!std::exchange(files->listed_unsynced, true)) {
+    files->unsynced_order = ++unsynced_order_;
+    link.unsynced.push_back(files);
+  }
+  if (!std::exchange(link.anything_unsynced, true)) link.unsynced_since = steady_clock::now();
+}
+
+void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all) {
+  for (auto& files : std::exchange(link.unwritten, {})) {
+    bool good = true, needs_descriptors = false;
     for (LogStream* stream : {&files->records(), &files->acks()}) {
       if (!stream->unwritten()) continue;
       FileError error = write_stream(link, *files, *stream);
       if (!error) continue;
       good = false;
-      failed(link, files->directory(), "write to", error);
+      needs_descriptors |= no_descriptor(error);
+      failed(link, stream->path(), "write to", error);
       if (!no_room(error)) stream->start_new_part();
     }
-    bool must_sync = files->durable && options_.durability == Durability::fsync;
-    bool unsynced = files->records().unsynced() || files->acks().unsynced();
-    if (must_sync && unsynced && !files->listed_unsynced) {
-      files->listed_unsynced = true;
-      link.unsynced.push_back(files);
-    }
-    if (must_sync && unsynced && !link.anything_unsynced) {
-      link.anything_unsynced = true;
-      link.unsynced_since = steady_clock::now();
-    }
-    if (!must_sync) {
+    if (!files->durable || options_.durability != Durability::fsync) {
       files->records().clear_durable();
       files->acks().clear_durable();
+    } else if (files->records().unsynced() || files->acks().unsynced()) {
+      list_unsynced(link, files);
     }
     files->listed_unwritten = !good;
-    if (!good) still.push_back(files);
+    if (!good) link.unwritten.push_back(files);
+
+    // A segment holds up to two descriptors until it is synced, so a large round syncs in batches.
+    size_t held = 0;
+    for (const BarrierLink* other : all) held += 2 * other->unsynced.size();
+    if (needs_descriptors || held + 2 > options_.files_max / 2) sync_streams(all);
   }
-  link.unwritten.swap(still);
 }
 
 void Barrier::failed(BarrierLink& link, const std::string& path, const char* what,
                      const FileError& error) {
-  constexpr uint64_t kSayAgain = 100;  // attempts: some ten seconds
-  if (!link.failing && link.failures++ % kSayAgain == 0) {
-    log_for("storage")->error("could not {} {}: {}; kept in memory, tried again", what, path,
-                              error.message());
-  }
-  link.failing = true;
-  failure_ = error.message();
+  constexpr uint64_t kSayAgain = 10;  // attempts: about ten seconds
+  if (std::exchange(link.failing, true)) return;
+  std::string failure = std::string("could not ") + what + " " + path + ": " + error.message();
+  if (link.failures++ % kSayAgain == 0)
+    log_for("storage")->error("{}; the data stays in memory and the broker tries again", failure);
+  std::lock_guard lock(mutex_);  // detach() reads it
+  failure_ = std::move(failure);
 }
 
 bool Barrier::sync_due(const BarrierLink& link, bool lazily_too) const {
@@ -333,55 +352,45 @@ bool Barrier::sync_due(const BarrierLink& link, bool lazily_too) const {
   return lazily_too || steady_clock::now() - link.unsynced_since >= kLazySync;
 }
 
-bool Barrier::sync_streams(const std::vector<BarrierLink*>& links, size_t count) {
-  if (count <= kSyncFilesMax) return false;
+/// Syncs the whole file system if many segments wait. Returns true if that has made all of their
+/// bytes and names durable, and false if each file still needs its own sync.
+Result<bool> Barrier::sync_at_once(const std::vector<BarrierLink*>& links) {
+  // syncfs reports the errors since its descriptor was opened, so it takes the one written first.
+  SegmentFiles* first = nullptr;
+  size_t count = 0;
   for (BarrierLink* link : links) {
     for (auto& files : link->unsynced) {
-      for (LogStream* stream : {&files->records(), &files->acks()}) {
-        if (!stream->unsynced()) continue;  // given up meanwhile: its file may be gone
-        FileError error = stream->sync_file_system();
-        if (!error) return true;
-        failed(*link, files->directory(), "sync the file system of", error);
-        return false;
-      }
+      if (!files->records().unsynced() && !files->acks().unsynced()) continue;  // given up
+      ++count;
+      if (!first || files->unsynced_order < first->unsynced_order) first = files.get();
     }
   }
-  return false;
+  if (!first || count <= kSyncFilesMax) return false;
+  LogStream& stream = first->records().unsynced() ? first->records() : first->acks();
+  if (FileError error = stream.sync_file_system()) return {boost::system::in_place_error, error};
+  return files_.syncfs_reports_errors();
 }
 
-void Barrier::sync_links(const std::vector<BarrierLink*>& links) {
-  size_t count = 0;
-  for (BarrierLink* link : links) count += link->unsynced.size();
-  bool all_synced = sync_streams(links, count);
+void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
+  const Result<bool> at_once = sync_at_once(links);
   for (BarrierLink* link : links) {
-    std::vector<std::shared_ptr<SegmentFiles>> still;
     for (auto& files : link->unsynced) {
-      bool good = true;
+      files->listed_unsynced = false;
       for (LogStream* stream : {&files->records(), &files->acks()}) {
         if (!stream->unsynced()) continue;
         // Where syncfs failed, nothing is known about any file: each goes on in a new one.
-        FileError error;
-        if (count > kSyncFilesMax && !all_synced) {
-          error = make_error_code(boost::system::errc::io_error);
-        } else if (!all_synced) {
-          error = stream->sync();
-        }
+        const FileError error = at_once && !*at_once ? stream->sync() : at_once.error();
         if (!error) {
           stream->clear_durable();
           continue;
         }
-        good = false;
-        failed(*link, files->directory(), "sync", error);
+        failed(*link, stream->path(), "sync", error);
         stream->start_new_part();
-      }
-      files->listed_unsynced = false;
-      if (!good && !files->listed_unwritten) {
-        files->listed_unwritten = true;
-        link->unwritten.push_back(files);
+        if (!std::exchange(files->listed_unwritten, true)) link->unwritten.push_back(files);
       }
     }
-    link->unsynced.swap(still);
-    sync_names(*link);
+    link->unsynced.clear();
+    if (at_once && *at_once) link->directories.clear();
   }
 }
 
@@ -442,17 +451,19 @@ bool Barrier::run_round(bool lazily_too) {
       // Those that could not be removed are among them; of the others nothing is there any more.
       for (auto& files : std::exchange(link->removed, {})) remove(*link, files, false);
     }
-    write_link(*link);
+    write_link(*link, links);
     if (sync_due(*link, lazily_too)) syncing.push_back(link);
   }
-  if (may_retry) next_retry_ = steady_clock::now() + kRetryPause;
-  if (options_.durability == Durability::fsync) {
-    sync_links(syncing);
-  } else {
-    for (BarrierLink* link : syncing) sync_names(*link);
-  }
+  sync_streams(syncing);
+  for (BarrierLink* link : syncing) sync_names(*link);
   any_failing_ = std::any_of(links.begin(), links.end(),
                              [](const BarrierLink* link) { return link->failing; });
+  if (!any_failing_) {
+    failed_rounds_ = 0;
+  } else if (may_retry) {
+    next_retry_ = steady_clock::now() +
+                  std::min(milliseconds(retry_pause_ms(++failed_rounds_)), kRetryPauseMax);
+  }
   // Before anybody hears that his message is stored: his next one is not to be refused.
   if (alarm_.load() || any_failing_) update_alarm();
   for (BarrierLink* link : links) {

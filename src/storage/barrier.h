@@ -77,6 +77,10 @@ class Barrier {
     Durability durability = Durability::fsync;
     uint64_t disk_free_min_bytes = 0;
     std::shared_ptr<SegmentPool> pool;
+    /// Half of these descriptors cache open files. The other half is for files that were written
+    /// and wait for their sync.
+    size_t files_max = 0;
+    std::function<void()> each_second;  // called on the barrier's thread
     bool manual = false;  // tests: no thread, the test calls run_round()
   };
   Barrier(FileSystem& files, Options options);
@@ -95,6 +99,8 @@ class Barrier {
   /// Ends its thread after a last round. True if all that was ever handed over has been written.
   /// Called once, or by the destructor.
   bool finish();
+  /// Has the barrier's thread look at the free space, and waits for that.
+  void check_free_space_now();
   bool disk_alarm() const { return alarm_.load(std::memory_order_relaxed); }
   bool refuses_appends() const { return refuses_.load(std::memory_order_relaxed); }
   void on_disk_alarm(std::function<void(bool, const std::string&)> listener);
@@ -118,12 +124,13 @@ class Barrier {
   bool wait_for_work();
   void apply(BarrierLink& link, Submission& submission);
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
-  void write_link(BarrierLink& link);
+  void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
+  void list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files);
   [[nodiscard]] FileError write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream);
   [[nodiscard]] FileError make_directories(BarrierLink& link, const std::string& directory);
   bool sync_due(const BarrierLink& link, bool lazily_too) const;
-  void sync_links(const std::vector<BarrierLink*>& links);
-  bool sync_streams(const std::vector<BarrierLink*>& links, size_t count);
+  void sync_streams(const std::vector<BarrierLink*>& links);
+  Result<bool> sync_at_once(const std::vector<BarrierLink*>& links);
   void sync_names(BarrierLink& link);
   void publish(BarrierLink& link, bool synced);
   void failed(BarrierLink& link, const std::string& path, const char* what, const FileError& error);
@@ -145,7 +152,8 @@ class Barrier {
   uint64_t free_bytes_ = 0;  // when it was last looked
   bool low_space_ = false, no_space_ = false, any_failing_ = false;
   std::string failure_;
-  uint64_t space_checks_ = 0;
+  uint64_t space_checks_ = 0, unsynced_order_ = 0;
+  uint32_t failed_rounds_ = 0;  // in a row
   std::chrono::steady_clock::time_point next_space_check_{}, next_retry_{};
   std::thread thread_;
 };

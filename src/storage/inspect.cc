@@ -40,7 +40,8 @@ std::vector<std::byte> file_bytes(FileSystem& files, const std::string& path,
     return {};
   }
   std::vector<std::byte> bytes(*size);
-  read_with_holes(**file, bytes, 0);
+  if (auto read = (*file)->pread(bytes, 0); !read)
+    damage.push_back(path + ": " + read.error().message());
   return bytes;
 }
 

@@ -67,21 +67,24 @@ FileError Inventory::remove(FileSystem& files, const std::string& data_dir) {
   return error;
 }
 
-Inventory Inventory::read(FileSystem& files, const std::string& data_dir) {
+Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir) {
   Inventory inventory;
   const std::string path = data_dir + kInventoryName;
   auto file = files.open(path, FileSystem::Open::read);
-  if (!file) return inventory;
+  if (file.error() == boost::system::errc::no_such_file_or_directory) return inventory;
+  if (!file) return file.error();
   auto bytes = (*file)->size();
-  std::string text(bytes ? *bytes : 0, '\0');
+  if (!bytes) return bytes.error();
+  std::string text(*bytes, '\0');
   auto read = (*file)->pread({reinterpret_cast<std::byte*>(text.data()), text.size()}, 0);
+  if (!read) return read.error();
   std::istringstream in(text);
   std::string word, directory;
   int version = 0;
   uint32_t sum = 0;
   in >> word >> version >> std::hex >> sum >> std::dec;
   const size_t lines_at = std::min(text.find('\n'), text.size() - 1) + 1;
-  if (!read || text.empty() || word != kInventoryWord || version != kInventoryVersion ||
+  if (text.empty() || word != kInventoryWord || version != kInventoryVersion ||
       sum != text_checksum(text.substr(lines_at))) {
     log_for("storage")->error(
         "{} is damaged: files that vanished since the last stop may go unnoticed", path);

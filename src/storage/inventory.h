@@ -15,8 +15,9 @@ class Inventory {
  public:
   using Sizes = std::map<std::string, uint64_t>;  // by file name, bytes
 
-  /// What the last stop left, if that was a clean one; empty if not.
-  static Inventory read(FileSystem& files, const std::string& data_dir);
+  /// What the last stop left, if that was a clean one; empty if not. A failed open or read is an
+  /// error.
+  static Result<Inventory> read(FileSystem& files, const std::string& data_dir);
   /// It holds for one start: durably away before anything changes. Fine if there is none.
   [[nodiscard]] static FileError remove(FileSystem& files, const std::string& data_dir);
   /// Writes it anew, when nothing else writes to the directory any more.

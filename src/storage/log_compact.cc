@@ -146,7 +146,7 @@ bool LogState::compact(Segment& segment) {
   // holes not.
   if (shard_.store().options().durability == Durability::os) {
     work->sync_acks = segment.files->acks().on_disk();
-    work->ack_path = segment.files->acks().reader(UINT64_MAX).path;
+    work->ack_path = segment.files->acks().path();
   }
   work->gone = gone_runs(segment);
   segment.compaction = std::move(work);

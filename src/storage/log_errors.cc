@@ -7,6 +7,7 @@
 #include "storage/log_state.h"
 #include "storage/read_request.h"
 #include "storage/store_impl.h"
+#include "storage/stream_reader.h"
 
 namespace tarry {
 namespace {
@@ -24,16 +25,15 @@ std::optional<std::string> text_in(ByteSpan bytes, bool whole) {
 
 }  // namespace
 
-void ErrorReading::run() {
-  if (!reader.file) {
-    auto file = store_files.open(reader.path, FileSystem::Open::write);
-    if (!file) return;  // no text: it says nothing of the message itself
-    reader.file = std::move(*file);
-    files->acks().keep(reader);
-  }
+std::string ErrorReading::run() {
   std::byte bytes[kTextBytes];
-  if (auto n = reader.file->pread(bytes, place)) text = *text_in({bytes, *n}, true);
+  const auto n = files->acks().read(bytes, place);
+  if (!n) return read_failure_text(files->acks().path(place), n.error());
+  text = *text_in({bytes, *n}, true);
+  return {};
 }
+
+void ErrorReading::finish() { log->error_read(*this); }
 
 /// Where the text of a record begins in the ack log, with its length; 0: it is in memory, or there
 /// is none. `text`: what is in memory.
@@ -83,20 +83,12 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
       }
     }
   }
-  auto reading = std::make_shared<ErrorReading>(shard_.impl().files);
-  reading->log = this;
+  auto reading = std::make_shared<ErrorReading>();
   reading->files = segment.files;
-  reading->reader = std::move(reader);
   reading->segment = segment.number;
   reading->place = place;
   error_readings_.push_back(reading);
-  Shard& shard = shard_.shard();
-  shard_.store().on_store_thread([reading, &shard] {
-    reading->run();
-    shard.post([reading] {
-      if (reading->log) reading->log->error_read(*reading);
-    });
-  });
+  start_reading(reading);
   return Fetch::pending;
 }
 
@@ -119,11 +111,10 @@ std::string LogState::park_error(const Position& position) {
   const uint32_t place = error_place(*segment, position.ordinal, text);
   if (place == 0) return text;
   // Nobody has read the record in this turn.
-  ErrorReading reading(shard_.impl().files);
+  ErrorReading reading;
   reading.files = segment->files;
-  reading.reader = segment->files->acks().reader(place);
   reading.place = place;
-  reading.run();
+  (void)reading.run();  // after a failure the text stays on disk for the next reader
   return reading.text;
 }
 

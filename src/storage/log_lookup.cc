@@ -91,8 +91,6 @@ void LogState::found_gap(ReadRequest& request) {
     (*segment->gaps)[request.start] = found ? LookUps::Place{request.next, request.next_offset}
                                             : LookUps::Place{segment->count, segment->end};
   }
-  std::erase_if(reading_, [&](const auto& r) { return r.get() == &request; });
-  if (waker) waker();
 }
 
 bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {

@@ -1,5 +1,4 @@
 #include <algorithm>
-#include <cstring>
 #include <utility>
 
 #include "storage/ack_events.h"
@@ -7,6 +6,8 @@
 #include "storage/log_state.h"
 #include "storage/read_request.h"
 #include "storage/store_impl.h"
+#include "storage/stream_reader.h"
+#include "storage/unknown_content.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -20,28 +21,34 @@ constexpr uint32_t kPageBytes = 4096;
 
 }  // namespace
 
-/// Reads what can be read; pages that cannot are left zero, so that their records fail the checksum
-/// and are skipped.
-void read_with_holes(File& file, std::span<std::byte> out, uint64_t offset) {
-  auto whole = file.pread(out, offset);
-  if (whole) return;
-  for (size_t at = 0; at < out.size();) {
-    size_t n = std::min<size_t>(kPageBytes - (offset + at) % kPageBytes, out.size() - at);
-    auto page = file.pread(out.subspan(at, n), offset + at);
-    if (!page) std::memset(out.data() + at, 0, n);
-    at += n;
+/// Bytes past the end of a file stay zero and fail their checksum, because a short file is damage.
+std::string ReadRequest::read_window() {
+  auto window = std::make_unique<std::byte[]>(bytes);
+  LogStream& stream = files->records();
+  for (uint64_t at = start, end = at + bytes; at < end;) {
+    const uint64_t part_end = std::min(stream.reader(at).end, end);
+    const auto read = stream.read({window.get() + (at - start), part_end - at}, at);
+    if (!read) return read_failure_text(stream.path(at), read.error());
+    at = part_end;
   }
+  const std::string unknown = unknown_in_record({window.get(), bytes}, files->seed());
+  if (!unknown.empty()) return unknown_content_text(stream.path(start), start, unknown);
+  data = std::move(window);
+  return {};
 }
 
-void ReadRequest::run() {
-  data = std::make_unique<std::byte[]>(bytes);
-  if (!reader.file) {
-    auto file = store_files.open(reader.path, FileSystem::Open::write);
-    if (!file) return;  // all zero: reported as damage
-    reader.file = std::move(*file);
-    files->records().keep(reader);
+void ReadRequest::finish() {
+  std::erase_if(log->reading_, [this](const auto& request) { return request.get() == this; });
+  if (outdated) {
+    // Whoever waits for it asks again.
+  } else if (!resyncs) {
+    log->read_done(*this);
+  } else if (finds_gap) {
+    log->found_gap(*this);
+  } else {
+    log->skipped_damage(*this);
   }
-  read_with_holes(*reader.file, {data.get(), bytes}, start);
+  if (log->waker) log->waker();
 }
 
 /// A window with `needed` bytes from `offset` on: one that ends inside the record must not hide one
@@ -76,11 +83,18 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
       const uint32_t there = window->bytes - (offset - window->start);
       const std::byte* p = window->data.get() + (offset - window->start);
       RecordHead head = load_head(p);
-      bool sensible = head_makes_sense(head) && head.ordinal == ordinal &&
-                      head.kind != RecordKind::footer &&
-                      head.length <= segment.published_offset - offset;
-      if (!sensible) return Fetch::none;
+      const bool known = head_is_known(p);
+      const bool sensible =
+          head_makes_sense(head) && head.ordinal == ordinal && head.kind != RecordKind::footer;
+      if ((known && !sensible) || head.length > segment.published_offset - offset)
+        return Fetch::none;
       if (there >= head.length) {
+        if (!known) [[unlikely]] {
+          if (unknown_in_record({p, there}, segment.files->seed()).empty()) return Fetch::none;
+          // Another version wrote it. The request fails with that reason and raises the alarm.
+          return is_being_read(segment, offset) ? Fetch::pending
+                                                : request_window(segment, offset, head.length);
+        }
         if (!check_record({p, head.length}, segment.files->seed())) return Fetch::none;
         out = {p, head};
         return Fetch::ok;
@@ -105,14 +119,16 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
   return Fetch::none;
 }
 
+bool LogState::is_being_read(const Segment& segment, uint32_t offset) const {
+  return std::ranges::any_of(reading_, [&](const auto& request) {
+    return request->segment == segment.number && !request->outdated && offset >= request->start &&
+           offset - request->start < request->bytes;
+  });
+}
+
 /// Reads a window without blocking, or has the store's thread do it.
 Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWindow& into) {
-  for (auto& request : reading_) {
-    if (request->segment == segment.number && !request->outdated && offset >= request->start &&
-        offset - request->start < request->bytes) {
-      return Fetch::pending;
-    }
-  }
+  if (is_being_read(segment, offset)) return Fetch::pending;
   LogStream::Reader reader = segment.files->records().reader(offset);
   uint64_t end = std::min<uint64_t>(segment.published_offset, reader.end);
   if (end <= offset) return Fetch::none;
@@ -127,42 +143,31 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWind
       if (*n == bytes || head.length <= *n) return Fetch::ok;
     }
   }
-  auto request = std::make_shared<ReadRequest>(shard_.impl().files);
-  request->log = this;
+  return request_window(segment, offset, bytes);
+}
+
+Fetch LogState::request_window(Segment& segment, uint32_t offset, uint32_t bytes) {
+  auto request = std::make_shared<ReadRequest>();
   request->files = segment.files;
-  request->reader = std::move(reader);
   request->segment = segment.number;
   request->start = offset;
   request->bytes = bytes;
   reading_.push_back(request);
-  Shard& shard = shard_.shard();
-  shard_.store().on_store_thread([request, &shard] {
-    request->run();
-    shard.post([request] {
-      if (request->log) request->log->read_done(*request);
-    });
-  });
+  start_reading(request);
   return Fetch::pending;
 }
 
 void LogState::read_done(ReadRequest& request) {
   ReadWindow window{std::move(request.data), request.segment, request.start, request.bytes};
-  if (!window.data) {
-    window.data = std::make_unique<std::byte[]>(window.bytes);  // zeros: damage
-  }
   bool at_cursor = cursor_.segment && cursor_.segment->number == window.segment &&
                    window.covers(window.segment, cursor_.offset, 1);
-  if (request.outdated) {
-    // Whoever waits for it asks again.
-  } else if (at_cursor) {
+  if (at_cursor) {
     if (window_.data) lent_.push_back(std::move(window_));
     window_ = std::move(window);
   } else {
     windows_.insert(windows_.begin(), std::move(window));
   }
-  std::erase_if(reading_, [&](const auto& r) { return r.get() == &request; });
   shard_.list_sweep(*this);
-  if (waker) waker();
 }
 
 Fetch LogState::find_record(Segment& segment, const Position& position, uint32_t& offset,
@@ -220,19 +225,9 @@ void LogState::report_damage(const Segment& segment, uint32_t offset, uint32_t r
                             options.label, segment.number, options.directory, offset, records);
 }
 
-void ReadRequest::resync() {
-  std::vector<std::byte> rest(bytes);
-  const uint32_t end = start + bytes;
-  for (uint32_t at = start; at < end;) {
-    LogStream::Reader part = files->records().reader(at);
-    const auto part_end = static_cast<uint32_t>(std::min<uint64_t>(part.end, end));
-    if (!part.file) {
-      auto file = store_files.open(part.path, FileSystem::Open::read);
-      if (file) part.file = std::move(*file);
-    }
-    if (part.file) read_with_holes(*part.file, {rest.data() + (at - start), part_end - at}, at);
-    at = part_end;
-  }
+std::string ReadRequest::resync() {
+  if (std::string failure = read_window(); !failure.empty()) return failure;
+  const ByteSpan rest(data.get(), bytes);
   next = count;
   for (size_t at = 1; at + kHeadBytes <= rest.size(); ++at) {
     RecordHead head = load_head(rest.data() + at);
@@ -241,8 +236,9 @@ void ReadRequest::resync() {
     if (!check_record({rest.data() + at, rest.size() - at}, files->seed())) continue;
     next = head.ordinal;
     next_offset = start + static_cast<uint32_t>(at);
-    return;
+    break;
   }
+  return {};
 }
 
 /// The record at the cursor is damaged: goes to the next whole one, which the store's thread looks
@@ -265,8 +261,7 @@ Fetch LogState::skip_damage() {
 
 void LogState::look_behind_damage(Segment& segment, uint32_t ordinal, uint32_t offset,
                                   bool finds_gap) {
-  auto request = std::make_shared<ReadRequest>(shard_.impl().files);
-  request->log = this;
+  auto request = std::make_shared<ReadRequest>();
   request->files = segment.files;
   request->resyncs = true;
   request->finds_gap = finds_gap;
@@ -276,23 +271,10 @@ void LogState::look_behind_damage(Segment& segment, uint32_t ordinal, uint32_t o
   request->ordinal = ordinal;
   request->count = segment.count;
   reading_.push_back(request);
-  Shard& shard = shard_.shard();
-  shard_.store().on_store_thread([request, &shard] {
-    request->resync();
-    shard.post([request] {
-      if (!request->log) return;
-      if (request->finds_gap)
-        request->log->found_gap(*request);
-      else
-        request->log->skipped_damage(*request);
-    });
-  });
+  start_reading(request);
 }
 
 void LogState::skipped_damage(ReadRequest& request) {
-  const std::shared_ptr<ReadRequest> keep = *std::find_if(
-      reading_.begin(), reading_.end(), [&](const auto& r) { return r.get() == &request; });
-  std::erase(reading_, keep);
   // A purge may have taken the cursor elsewhere.
   const bool there = cursor_.segment && cursor_.segment->number == request.segment &&
                      cursor_.ordinal == request.ordinal && cursor_.offset == request.start;
@@ -304,7 +286,6 @@ void LogState::skipped_damage(ReadRequest& request) {
     pass_over_damage(*cursor_.segment, found ? request.next : cursor_.segment->count,
                      found ? request.next_offset : cursor_.segment->end);
   }
-  if (waker) waker();
 }
 
 void LogState::pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset) {

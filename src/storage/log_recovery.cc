@@ -2,14 +2,37 @@
 
 #include <algorithm>
 
-#include "storage/read_request.h"
 #include "storage/store_impl.h"
+#include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
 
 constexpr uint64_t kTriesAFile = 16;  // times its bytes, in checksums
+
+/// Finds the first whole record after `at` that has one of `ordinals`, or returns bytes.size().
+/// In a file that was written over, another segment's records follow. They fail this one's seed,
+/// but their bodies may look like heads of long records, so the search has a limit.
+size_t next_whole_record(ByteSpan bytes, size_t at, OrdinalRun ordinals, uint32_t seed) {
+  uint64_t tried_bytes = 0;
+  for (size_t next = at + 1; next + kHeadBytes <= bytes.size(); ++next) {
+    const RecordHead candidate = load_head(bytes.data() + next);
+    // As in decode_trailer(): each ordinal before it takes a head's bytes.
+    if (candidate.ordinal < ordinals.first ||
+        candidate.ordinal - ordinals.first >= ordinals.count ||
+        candidate.ordinal > (next - kFileHeaderBytes) / kHeadBytes) {
+      continue;
+    }
+    if (candidate.kind == RecordKind::footer || !head_makes_sense(candidate)) continue;
+    if (candidate.length > bytes.size() - next) continue;
+    if (check_record(bytes.subspan(next), seed)) return next;
+    tried_bytes += candidate.length;
+    if (tried_bytes > kTriesAFile * bytes.size()) break;
+  }
+  return bytes.size();
+}
 
 }  // namespace
 
@@ -19,7 +42,29 @@ LogRecovery::LogRecovery(LogState& log, ShardStore& shard)
       files_(shard.impl().files),
       inventory_(shard.impl().inventory.of(log.options.directory)) {}
 
-FileError LogState::recover() { return LogRecovery(*this, shard_).run(); }
+FileError LogState::recover(std::string& why) {
+  LogRecovery recovery(*this, shard_);
+  const FileError error = recovery.run();
+  if (!error) shard_.impl().repair(std::move(recovery.repairs));
+  why = recovery.failure;
+  return error;
+}
+
+FileError LogRecovery::cannot_read(const std::string& path, const FileError& error) {
+  failure = read_failure_text(path, error);
+  return error;
+}
+
+FileError LogRecovery::error_of(const Stream& stream) {
+  failure = stream.failure();
+  return stream.error();
+}
+
+FileError LogRecovery::refuse(const std::string& path, uint64_t offset,
+                              const std::string& unknown) {
+  failure = unknown_content_text(path, offset, unknown);
+  return make_error_code(StoreError::wrong_format);
+}
 
 FileError LogRecovery::run() {
   std::map<uint32_t, Found> found;
@@ -27,40 +72,43 @@ FileError LogRecovery::run() {
   for (auto& [number, files] : found) {
     std::sort(files.record_parts.begin(), files.record_parts.end());
     std::sort(files.ack_parts.begin(), files.ack_parts.end());
-    if (files.retired || files.record_parts.empty()) {
-      if (FileError error =
-              files.retired ? finish_removal(number, files) : put_aside_acks(number, files))
-        return error;
-      continue;
+    if (files.retired) {
+      finish_removal(number, files);
+    } else if (FileError error = files.record_parts.empty() ? put_aside_acks(number, files)
+                                                            : recover_segment(number, files)) {
+      return error;
     }
-    if (FileError error = recover_segment(number, files)) return error;
   }
-  if (!log_.segments.empty()) shard_.list_sweep(log_);
+  if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
   return {};
 }
 
 /// All bytes of a stream at their offsets, each from the part that rules there; zeros where there
 /// are none.
-std::vector<std::byte> LogRecovery::read_all(Stream& stream) {
+Result<std::vector<std::byte>> LogRecovery::read_all(Stream& stream) {
   uint64_t size = stream.size;
   if (stream.parts.size() > 1) size = std::max(size, stream.parts.back().start);
-  return read_stream(stream, size);
+  std::vector<std::byte> bytes(size);
+  if (!stream.read(bytes, 0)) return error_of(stream);
+  return bytes;
 }
 
 FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
-  Opening opening;
+  Opening opening(files_, segment_base_name(log_.options.directory, number));
   opening.number = number;
-  if (FileError error = open_stream(number, false, found.record_parts,
-                                    incarnation_of_acks(number, found), opening.records)) {
+  const auto incarnation = incarnation_of_acks(number, found);
+  if (!incarnation) return incarnation.error();
+  if (FileError error =
+          open_stream(number, false, found.record_parts, *incarnation, opening.records)) {
     return error;
   }
   if (opening.records.parts.empty()) return quarantine(number, found);
   opening.segment = log_.new_segment(number, opening.records.incarnation);
-  window_.clear();
-  if (read_trailer(opening)) {
+  if (FileError error = read_trailer(opening)) return error;
+  if (opening.sealed) {
     report_open_ends();
-  } else {
-    scan(opening);
+  } else if (FileError error = scan(opening)) {
+    return error;
   }
   Segment& segment = *opening.segment;
   segment.count = segment.handed_ordinal = opening.summary.count;
@@ -68,28 +116,33 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.sealed = segment.seal_handed = segment.has_files = true;
   segment.files->records().restore(opening.records.parts, segment.end, false);
   if (FileError error = read_acks(opening, found)) return error;
-  take_stock(opening);
+  if (FileError error = take_stock(opening)) return error;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
   return {};
 }
 
-bool LogRecovery::read_trailer(Opening& opening) {
+/// Sets `opening.sealed` if the segment ends with a whole trailer.
+FileError LogRecovery::read_trailer(Opening& opening) {
   Stream& stream = opening.records;
-  if (stream.size < kFileHeaderBytes + kHeadBytes + kTrailerBytes) return false;
+  if (stream.size < kFileHeaderBytes + kHeadBytes + kTrailerBytes) return {};
   std::byte bytes[kTrailerBytes];
-  read_with_holes(*stream.files.back(), bytes, stream.size - kTrailerBytes);
+  if (!stream.read(bytes, stream.size - kTrailerBytes)) return error_of(stream);
   auto summary = decode_trailer(bytes, opening.segment->files->seed());
-  if (!summary) return false;
+  if (!summary) return {};
+  if (const std::string unknown = unknown_in_trailer(bytes); !unknown.empty())
+    return refuse(stream.path(), stream.size - kTrailerBytes, unknown);
   uint64_t end =
       uint64_t{summary->footer_offset} + kHeadBytes + summary->index_bytes + kTrailerBytes;
-  if (end != stream.size || summary->footer_offset < stream.parts.back().start) return false;
+  if (end != stream.size || summary->footer_offset < stream.parts.back().start) return {};
   opening.summary = *summary;
   opening.sealed = true;
-  return true;
+  return {};
 }
 
-void LogRecovery::scan(Opening& opening) {
-  std::vector<std::byte> bytes = read_all(opening.records);
+FileError LogRecovery::scan(Opening& opening) {
+  auto all = read_all(opening.records);
+  if (!all) return all.error();
+  std::vector<std::byte>& bytes = *all;
   uint32_t seed = opening.segment->files->seed();
   // What a whole trailer says of count and end stands: ordinals are in use by it.
   const uint32_t count_max = opening.sealed ? opening.summary.count : UINT32_MAX;
@@ -100,6 +153,8 @@ void LogRecovery::scan(Opening& opening) {
   for (;;) {
     uint32_t expected = index.summary().count;
     if (expected == count_max) break;
+    if (const std::string unknown = unknown_in_record(rest(at), seed); !unknown.empty())
+      return refuse(opening.records.path(at), at, unknown);
     auto head = check_record(rest(at), seed);
     if (head && head->kind == RecordKind::footer && head->ordinal == expected)
       break;  // written again below
@@ -115,25 +170,9 @@ void LogRecovery::scan(Opening& opening) {
       at += head->header_bytes;
       continue;
     }
-    // Torn, unless a whole record follows: then it is damage. Of a file that was written over, what
-    // follows is another segment's: no whole record of that is whole by this one's seed. But bodies
-    // in it may look like heads of long records, and there must be an end to trying those.
-    const uint64_t tries_bytes_max = kTriesAFile * bytes.size();
-    uint64_t tried_bytes = 0;
-    size_t next = at + 1;
-    for (; next + kHeadBytes <= bytes.size(); ++next) {
-      RecordHead candidate = load_head(bytes.data() + next);
-      // As in decode_trailer(): each ordinal before it takes a head's bytes.
-      if (candidate.ordinal <= expected || candidate.ordinal >= count_max ||
-          candidate.ordinal > (next - kFileHeaderBytes) / kHeadBytes) {
-        continue;
-      }
-      if (candidate.kind == RecordKind::footer || !head_makes_sense(candidate)) continue;
-      if (candidate.length > bytes.size() - next) continue;
-      if (check_record(rest(next), seed)) break;
-      tried_bytes += candidate.length;
-      if (tried_bytes > tries_bytes_max) next = bytes.size();
-    }
+    // Torn, unless a whole record follows: then it is damage.
+    const size_t next =
+        next_whole_record(bytes, at, {expected + 1, count_max - expected - 1}, seed);
     if (next + kHeadBytes > bytes.size()) {
       if (!opening.sealed) note_open_end(opening, at, bytes.size());
       break;
@@ -151,12 +190,11 @@ void LogRecovery::scan(Opening& opening) {
     at = bytes.size();
   }
   seal(opening, index, static_cast<uint32_t>(at));
+  return {};
 }
 
 void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) {
-  const std::string path =
-      LogStream::part_name(segment_base_name(log_.options.directory, opening.number), false,
-                           opening.records.parts.back().index);
+  const std::string path = opening.records.path();
   if (!size_at_stop(path)) {
     open_ends_.push_back(path);
   } else if (from < to) {
@@ -173,39 +211,32 @@ void LogRecovery::report_open_ends() {
   open_ends_.clear();
 }
 
-/// Cuts the tail off and writes the footer, durably: a recovered segment is never appended to.
+/// Has the tail cut off and the footer written: a recovered segment is never appended to.
 void LogRecovery::seal(Opening& opening, SegmentIndex& index, uint32_t end) {
   std::vector<std::byte> footer = index.footer(end, opening.segment->files->incarnation());
   opening.summary = index.summary();
   opening.index.assign(index.encoded().begin(), index.encoded().end());
   opening.index_known = true;
   if (opening.summary.count == 0) return;  // nothing in it: its files go
-  File& file = *opening.records.files.back();
-  ByteSpan piece(footer);
-  FileError error = file.truncate(end);
-  if (!error) error = file.sync_data();
-  if (!error) error = file.pwritev({&piece, 1}, end);
-  if (!error) error = file.sync_data();
-  opening.index_written = !error;
-  if (error) {
-    log_for("storage")->warn("could not seal a segment in {}: {}; the next start does it",
-                             log_.options.directory, error.message());
-  }
+  repairs.seal({opening.records.path(), end, opening.records.size != end, std::move(footer)});
 }
 
-void LogRecovery::load_index(Opening& opening) {
-  if (opening.index_known) return;
+FileError LogRecovery::load_index(Opening& opening) {
+  if (opening.index_known) return {};
   std::vector<std::byte> footer(kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
-  read_with_holes(*opening.records.files.back(), footer, opening.summary.footer_offset);
-  if (check_record(footer, opening.segment->files->seed())) {
+  const uint32_t at = opening.summary.footer_offset, seed = opening.segment->files->seed();
+  if (!opening.records.read(footer, at)) return error_of(opening.records);
+  if (const std::string unknown = unknown_in_record(footer, seed); !unknown.empty())
+    return refuse(opening.records.path(), at, unknown);
+  if (check_record(footer, seed)) {
     opening.index.assign(footer.begin() + kHeadBytes, footer.end() - kTrailerBytes);
     opening.index_known = opening.index_written = true;
-    return;
+    return {};
   }
   log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged; made anew",
                             log_.options.label, opening.number, log_.options.directory);
   ++log_.damaged;
-  scan(opening);
+  return scan(opening);
 }
 
 }  // namespace tarry

@@ -1,12 +1,13 @@
 #include <algorithm>
 
 #include "storage/log_recovery.h"
+#include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
 FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
-  Stream stream;
+  Stream stream(files_, segment_base_name(log_.options.directory, opening.number), true);
   Segment& segment = *opening.segment;
   if (FileError error =
           open_stream(opening.number, true, found.ack_parts, opening.records.incarnation, stream)) {
@@ -20,7 +21,9 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
     }
     return {};
   }
-  opening.acks = read_all(stream);
+  auto all = read_all(stream);
+  if (!all) return all.error();
+  opening.acks = std::move(*all);
   opening.ack_parts = stream.parts;
   const std::vector<std::byte>& bytes = opening.acks;
   uint32_t seed = segment.files->seed();
@@ -30,8 +33,11 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
     size_t end = last ? bytes.size() : stream.parts[part + 1].start;
     at = stream.parts[part].start;
     for (size_t look = at; look < end;) {
-      auto event = decode_event(ByteSpan(bytes).subspan(look, end - look), seed);
+      const ByteSpan rest = ByteSpan(bytes).subspan(look, end - look);
+      auto event = decode_event(rest, seed);
       if (!event) {
+        if (const std::string unknown = unknown_in_event(rest, seed); !unknown.empty())
+          return refuse(stream.path(look), look, unknown);
         ++look;  // whole events behind it mean damage; none, and it is a torn tail
         continue;
       }
@@ -41,15 +47,12 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
     }
     if (!last && at < end) report_damaged_acks(opening.number, at, end);
   }
-  const std::string last_path = LogStream::part_name(
-      segment_base_name(log_.options.directory, opening.number), true, stream.parts.back().index);
+  const std::string last_path = stream.path();
   if (at < bytes.size() && size_at_stop(last_path))
     report_damaged_acks(opening.number, at, bytes.size());
   if (at < bytes.size()) {
     // So that a later start does not take it for damage. If it fails, that only says too much.
-    FileError error = stream.files.back()->truncate(at);
-    if (error)
-      log_for("storage")->warn("could not cut off the end of {}: {}", last_path, error.message());
+    repairs.truncate(last_path, at);
   }
   bool cut = at < bytes.size() || stream.parts.back().index != found.ack_parts.back();
   if (stream.parts.back().index != found.ack_parts.back()) {
@@ -135,7 +138,7 @@ void LogRecovery::apply(Opening& opening, const AckEvent& event, uint32_t offset
 
 /// Counts what is there, from the summary alone if nothing is out of the ordinary, else by the
 /// index.
-void LogRecovery::take_stock(Opening& opening) {
+FileError LogRecovery::take_stock(Opening& opening) {
   Segment& segment = *opening.segment;
   const SegmentSummary& summary = opening.summary;
   bool plain = segment.gone_count == 0 && opening.parks.count() == 0 && opening.dying.empty() &&
@@ -143,12 +146,12 @@ void LogRecovery::take_stock(Opening& opening) {
   if (plain) {
     log_.fresh_count_ += summary.count;
     log_.fresh_bytes_ += summary.body_bytes;
-    return;
+    return {};
   }
-  if (segment.all_gone() && summary.origins == 0) return;
-  load_index(opening);
-  opening.in_batch = log_.options.in_batch && opening.index_written &&
-                     opening.parks.count() > shard_.store().options().parked_listed_max;
+  if (segment.all_gone() && summary.origins == 0) return {};
+  if (FileError error = load_index(opening)) return error;
+  opening.in_batch =
+      log_.options.in_batch && opening.parks.count() > shard_.store().options().parked_listed_max;
   uint32_t ordinal = 0, offset = kFileHeaderBytes;
   IndexReader index(opening.index);
   bool first_found = false;
@@ -182,6 +185,7 @@ void LogRecovery::take_stock(Opening& opening) {
   for (uint32_t i = segment.first_ordinal; i < segment.count; ++i) {
     if (segment.is_gone(i) || segment.held.test(i)) segment.not_fresh.set(i);
   }
+  return error_of(opening.records);  // read_at() may have failed
 }
 
 void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint32_t ordinal,
@@ -259,6 +263,8 @@ void LogRecovery::keep_batch(Opening& opening) {
   kept.ack_parts = opening.ack_parts;
   kept.ack_end = segment.events_offset;
   kept.records_end = segment.end;
+  kept.index_bytes = opening.summary.index_bytes;
+  if (!opening.index_written) kept.index = std::make_shared<std::vector<std::byte>>(opening.index);
   kept.seed = segment.files->seed();
   kept.queue_ttl_ms = log_.options.queue_ttl_ms;
   kept.count = static_cast<uint32_t>(opening.batch.count);

@@ -1,11 +1,12 @@
 // Which files a log has at start, whether their headers can be believed, and what is kept aside.
 #include <algorithm>
+#include <array>
 #include <cstdlib>
-#include <cstring>
+#include <utility>
 
 #include "storage/log_recovery.h"
-#include "storage/read_request.h"
 #include "storage/store_impl.h"
+#include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -91,13 +92,12 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
 FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   log_.next_number_ = std::max({number_from_clock(shard_.shard().clock()),
                                 shard_.impl().segment_floor.load(), log_.next_number_});
-  log_.failed_path = log_.options.directory;
   auto entries = files_.list(log_.options.directory);
   if (!entries && not_there(entries.error())) {
     report_vanished({});
     return {};
   }
-  if (!entries) return entries.error();
+  if (!entries) return cannot_read(log_.options.directory, entries.error());
   report_vanished(*entries);
   for (const DirectoryEntry& entry : *entries) {
     auto name = parse_name(entry.name);
@@ -105,7 +105,7 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
     log_.next_number_ = std::max(log_.next_number_, name->number + 1);
     if (!name->known) continue;
     if (!log_.options.durable) {
-      if (FileError error = files_.unlink(log_.options.directory + "/" + entry.name)) return error;
+      repairs.unlink(log_.options.directory + "/" + entry.name);
       continue;
     }
     Found& files = found[name->number];
@@ -118,15 +118,39 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
 
 /// Its removal was cut short: everything in it was settled. The ack log goes when the records are
 /// gone for good.
-FileError LogRecovery::finish_removal(uint32_t number, const Found& found) {
+void LogRecovery::finish_removal(uint32_t number, const Found& found) {
   const std::string base = segment_base_name(log_.options.directory, number);
-  for (bool ack_log : {false, true}) {
-    for (uint32_t part : ack_log ? found.ack_parts : found.record_parts) {
-      if (FileError error = files_.unlink(LogStream::part_name(base, ack_log, part))) return error;
-    }
-    if (FileError error = files_.sync_directory(log_.options.directory)) return error;
+  std::vector<std::string> records, acks;
+  for (uint32_t part : found.record_parts)
+    records.push_back(LogStream::part_name(base, false, part));
+  for (uint32_t part : found.ack_parts) acks.push_back(LogStream::part_name(base, true, part));
+  repairs.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+}
+
+/// Opens the file for writing, so that wrong permissions refuse the start, and reads its header.
+FileError LogRecovery::open_part(const std::string& path, PartFile& part) {
+  part.path = path;
+  auto file = files_.open(path, FileSystem::Open::write);
+  if (!file) {
+    failure = "cannot open " + path + ": " + file.error().message();
+    return file.error();
   }
-  return files_.unlink(LogStream::retired_name(base));
+  part.file = std::move(*file);
+  const auto size = part.file->size();
+  if (!size) return cannot_read(path, size.error());
+  part.size = *size;
+  if (auto read = part.file->pread(part.header_bytes, 0); !read)
+    return cannot_read(path, read.error());
+  part.check = decode_file_header(part.header_bytes, part.header);
+  if (part.check == HeaderCheck::bad) return {};
+  if (part.check == HeaderCheck::other_version) {
+    failure = path + " is of format version " +
+              std::to_string(load_le<uint32_t>(part.header_bytes + 8)) +
+              "; this program reads version " + std::to_string(kFormatVersion);
+    return make_error_code(StoreError::wrong_format);
+  }
+  const std::string unknown = unknown_in_header(part.header_bytes);
+  return unknown.empty() ? FileError{} : refuse(path, 0, unknown);
 }
 
 /// An ack log alone: its segment vanished.
@@ -134,52 +158,43 @@ FileError LogRecovery::put_aside_acks(uint32_t number, const Found& found) {
   const std::string base = segment_base_name(log_.options.directory, number);
   bool reported =
       size_at_stop(LogStream::part_name(base, false, 0)).has_value();  // by report_vanished()
-  for (uint32_t part : found.ack_parts) {
-    const std::string path = LogStream::part_name(base, true, part);
-    auto file = files_.open(path, FileSystem::Open::read);
-    auto size = file ? (*file)->size() : Result<uint64_t>(file.error());
-    if (size && *size <= kFileHeaderBytes) {
-      if (FileError error = files_.unlink(path)) return error;
-      continue;
-    }
-    if (!reported)
+  for (uint32_t index : found.ack_parts) {
+    PartFile part;
+    if (FileError error = open_part(LogStream::part_name(base, true, index), part)) return error;
+    const bool empty = part.size <= kFileHeaderBytes;
+    discard(part.path, empty);
+    if (!empty && !std::exchange(reported, true))
       report_file(LogStream::part_name(base, false, 0), "is missing, though its ack log is there");
-    reported = true;
-    if (FileError error = put_aside(path)) return error;
   }
   return {};
 }
 
-/// Kept for a person to look at, never read again.
-FileError LogRecovery::put_aside(const std::string& path) {
-  FileError error = files_.rename(path, path + ".damaged");
-  if (error) log_for("storage")->warn("could not put {} aside: {}", path, error.message());
-  return error;
+void LogRecovery::discard(const std::string& path, bool empty) {
+  discarded_.insert(path);
+  if (empty)
+    repairs.unlink(path);
+  else
+    repairs.put_aside(path);
 }
 
 /// What the header of a segment's ack log says, in case that the segment's own cannot be read. 0:
 /// nothing.
-uint64_t LogRecovery::incarnation_of_acks(uint32_t number, const Found& found) {
+Result<uint64_t> LogRecovery::incarnation_of_acks(uint32_t number, const Found& found) {
   const std::string base = segment_base_name(log_.options.directory, number);
-  for (uint32_t part : found.ack_parts) {
-    auto file = files_.open(LogStream::part_name(base, true, part), FileSystem::Open::read);
-    if (!file) continue;
-    std::byte bytes[kFileHeaderBytes] = {};
-    read_with_holes(**file, bytes, 0);
-    FileHeader header;
-    if (decode_file_header(bytes, header) == HeaderCheck::good && header.ack_log &&
-        header.number == number) {
-      return header.incarnation;
-    }
+  for (uint32_t index : found.ack_parts) {
+    PartFile part;
+    if (FileError error = open_part(LogStream::part_name(base, true, index), part)) return error;
+    if (part.check == HeaderCheck::good && part.header.ack_log && part.header.number == number)
+      return part.header.incarnation;
   }
-  return 0;
+  return uint64_t{0};
 }
 
 /// Makes the header from what must be in it, if the bytes behind it bear that out.
-bool LogRecovery::rebuild_header(PartFile& part, const FileHeader& expected) {
-  if (expected.part > 0) return false;  // where it begins to rule is not known
+Result<LogRecovery::Fit> LogRecovery::rebuild_header(PartFile& part, const FileHeader& expected) {
+  if (expected.part > 0) return Fit::no;  // where it begins to rule is not known
   std::vector<std::byte> bytes(part.size);
-  read_with_holes(*part.file, bytes, 0);
+  if (auto read = part.file->pread(bytes, 0); !read) return cannot_read(part.path, read.error());
   std::vector<uint64_t> candidates;
   if (expected.incarnation) candidates.push_back(expected.incarnation);
   if (!expected.ack_log && bytes.size() > kTrailerBytes) {
@@ -190,33 +205,29 @@ bool LogRecovery::rebuild_header(PartFile& part, const FileHeader& expected) {
     if (!holds_something(bytes, expected.ack_log, checksum_seed(incarnation))) continue;
     part.header = expected;
     part.header.incarnation = incarnation;
-    return true;
+    return Fit::made_new;
   }
-  return false;
+  return Fit::no;
 }
 
-LogRecovery::Fit LogRecovery::judge_header(PartFile& part, const FileHeader& expected,
-                                           HeaderCheck check) {
+Result<LogRecovery::Fit> LogRecovery::judge_header(PartFile& part, const FileHeader& expected) {
   const auto fits = [&](const FileHeader& h) {
     return h.ack_log == expected.ack_log && h.number == expected.number &&
            h.part == expected.part && h.queue_id == expected.queue_id && h.lane == expected.lane &&
            (expected.incarnation == 0 || h.incarnation == expected.incarnation);
   };
-  if (check == HeaderCheck::good) return fits(part.header) ? Fit::good : Fit::no;
+  if (part.check == HeaderCheck::good) return fits(part.header) ? Fit::good : Fit::no;
   if (part.size <= kFileHeaderBytes) return Fit::no;
-  std::byte bytes[kFileHeaderBytes] = {};
-  read_with_holes(*part.file, bytes, 0);
+  auto bytes = std::to_array(part.header_bytes);
   const bool one_byte = repair_file_header(bytes) &&
                         decode_file_header(bytes, part.header) == HeaderCheck::good &&
                         fits(part.header);
-  if (!one_byte && !rebuild_header(part, expected)) return Fit::no;
-  encode_file_header(bytes, part.header);
-  const ByteSpan piece(bytes);
-  FileError error = part.file->pwritev({&piece, 1}, 0);
-  if (!error) error = part.file->sync_data();
-  if (error)
-    log_for("storage")->warn("could not write the header of {} anew: {}", part.path,
-                             error.message());
+  if (!one_byte) {
+    auto rebuilt = rebuild_header(part, expected);
+    if (!rebuilt || *rebuilt == Fit::no) return rebuilt;
+  }
+  encode_file_header(bytes.data(), part.header);
+  repairs.write_header(part.path, {bytes.begin(), bytes.end()});
   return Fit::made_new;
 }
 
@@ -226,26 +237,12 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
   std::string base = segment_base_name(log_.options.directory, number);
   for (uint32_t index : parts) {
     PartFile part;
-    part.path = log_.failed_path = LogStream::part_name(base, ack_log, index);
+    if (FileError error = open_part(LogStream::part_name(base, ack_log, index), part)) return error;
     shard_.impl().pool->forget_end(part.path);  // of an earlier opening by this process
-    auto file = files_.open(part.path, FileSystem::Open::write);
-    if (!file) return file.error();
-    part.file = std::move(*file);
-    auto size = part.file->size();
-    if (!size) return size.error();
-    part.size = *size;
-    std::byte bytes[kFileHeaderBytes] = {};
-    read_with_holes(*part.file, bytes, 0);
-    HeaderCheck check = decode_file_header(bytes, part.header);
-    if (check == HeaderCheck::other_version) {
-      log_for("storage")->error("{} is of format version {}; this program reads version {}",
-                                part.path, load_le<uint32_t>(bytes + 8), kFormatVersion);
-      return make_error_code(StoreError::wrong_format);
-    }
+    const HeaderCheck check = part.check;
     if (check == HeaderCheck::unused) {
       // It was taken to be written over, and nothing in it was durable yet.
-      part.file.reset();
-      if (FileError error = files_.unlink(part.path)) return error;
+      discard(part.path, true);
       continue;
     }
     if (auto before = size_at_stop(part.path); before && *before != part.size) {
@@ -261,24 +258,23 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
     expected.queue_id = log_.options.queue_id;
     expected.lane = log_.options.lane;
     if (!ack_log && check == HeaderCheck::good && out.incarnation == 0) expected.incarnation = 0;
-    const Fit fit = judge_header(part, expected, check);
-    if (fit == Fit::no) {
+    const auto fit = judge_header(part, expected);
+    if (!fit) return fit.error();
+    if (*fit == Fit::no) {
       // Made, but its first sync never returned: nothing in it was confirmed. Else damage.
-      const bool empty =
-          part.size <= kFileHeaderBytes || (check == HeaderCheck::bad && all_zero(bytes));
+      const bool empty = part.size <= kFileHeaderBytes ||
+                         (check == HeaderCheck::bad && all_zero(part.header_bytes));
       if (index == 0 && (!ack_log || empty)) continue;  // a segment: quarantine()
-      part.file.reset();
       if (!empty)
         report_file(part.path, "has a header that is damaged or another file's; kept as " +
                                    part.path + ".damaged");
-      if (FileError error = empty ? files_.unlink(part.path) : put_aside(part.path)) return error;
+      discard(part.path, empty);
       continue;
     }
-    if (fit == Fit::made_new) report_file(part.path, "had a damaged header, which was made anew");
+    if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was made anew");
     out.incarnation = part.header.incarnation;
     out.size = std::max<uint64_t>(part.size, kFileHeaderBytes);
     out.parts.push_back({index, part.header.start});
-    out.files.push_back(std::move(part.file));
   }
   return {};
 }
@@ -290,20 +286,17 @@ FileError LogRecovery::quarantine(uint32_t number, const Found& found) {
   for (bool ack_log : {false, true}) {
     for (uint32_t part : ack_log ? found.ack_parts : found.record_parts) {
       const std::string path = LogStream::part_name(base, ack_log, part);
-      auto file = files_.open(path, FileSystem::Open::read);
-      if (!file) continue;  // put aside already
-      auto size = (*file)->size();
-      if (size && *size <= kFileHeaderBytes) {
-        if (FileError error = files_.unlink(path)) return error;
-        continue;
-      }
-      lost = true;
-      if (FileError error = put_aside(path)) return error;
+      if (discarded_.contains(path)) continue;
+      PartFile file;
+      if (FileError error = open_part(path, file)) return error;
+      lost |= file.size > kFileHeaderBytes;
+      discard(path, file.size <= kFileHeaderBytes);
     }
   }
   if (lost) {
     report_file(LogStream::part_name(base, false, 0),
-                "is empty or has no readable header; what there is of it is kept as *.damaged");
+                "is empty or has no readable header; what there is of it is kept as *.damaged (see "
+                "tarrymq-dump --recover)");
   }
   return {};
 }

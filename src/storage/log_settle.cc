@@ -178,6 +178,8 @@ std::vector<OrdinalRun> LogState::out_runs(const Segment& segment) const {
 }
 
 void LogState::purge() {
+  for (auto& reading : reading_) reading->outdated = true;
+  for (auto& reading : parked_readings_) reading->outdated = true;
   for (auto& owned : segments) {
     Segment& segment = *owned;
     segment.parked.reset();

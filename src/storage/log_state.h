@@ -13,6 +13,7 @@
 namespace tarry {
 
 class Compaction;
+class LogReading;
 class ReadRequest;
 class ParkedReading;
 class ErrorReading;
@@ -48,7 +49,6 @@ class LogState {
   // -- log_read.cc
   Fetch read(const Position& position, Fetched& out);
   std::string park_error(const Position& position);
-  void read_done(ReadRequest& request);
 
   // -- log_settle.cc
   void take_back(const Position& position);
@@ -83,7 +83,8 @@ class LogState {
   void compacted(Compaction& work, const Result<uint64_t>& punched);
 
   // -- log_recovery.cc
-  FileError recover();
+  /// After an error, `why` names the file and the cause.
+  FileError recover(std::string& why);
 
   const MessageLog::Options options;
   uint64_t unhanded_bytes = 0;
@@ -91,7 +92,6 @@ class LogState {
   bool urgent = false;  // so much is unhanded that it goes at this turn's end
   bool destroyed = false;
   uint64_t damaged = 0;
-  std::string failed_path;  // why recover() gave up
   std::string read_failure;
   std::function<void()> waker, size_watcher;
   std::vector<RecoveredPark> recovered_parked;
@@ -102,6 +102,14 @@ class LogState {
 
  private:
   friend class LogRecovery;
+  friend class ReadRequest;
+  friend class ErrorReading;
+  struct FailedReadings {
+    explicit FailedReadings(std::function<void()> retry) : timer(std::move(retry)) {}
+    Timer timer;
+    uint32_t attempts = 0;
+    std::vector<std::shared_ptr<LogReading>> readings;
+  };
   struct Cursor {
     Segment* segment = nullptr;
     uint32_t ordinal = 0, offset = kFileHeaderBytes;
@@ -133,7 +141,16 @@ class LogState {
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
   void found_gap(ReadRequest& request);
 
+  // log_readings.cc
+  void start_reading(const std::shared_ptr<LogReading>& reading);
+  void reading_back(const std::shared_ptr<LogReading>& reading, const std::string& failure);
+  void reading_failed(const std::shared_ptr<LogReading>& reading, const std::string& failure);
+  void end_read_failure();
+
   // log_read.cc
+  bool is_being_read(const Segment& segment, uint32_t offset) const;
+  Fetch request_window(Segment& segment, uint32_t offset, uint32_t bytes);
+  void read_done(ReadRequest& request);
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, bool at_cursor, Located& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, bool at_cursor,
                        Located& out);
@@ -196,6 +213,7 @@ class LogState {
   std::vector<std::shared_ptr<ReadRequest>> reading_;
   std::vector<std::shared_ptr<ParkedReading>> parked_readings_;
   std::vector<std::shared_ptr<ErrorReading>> error_readings_;
+  std::unique_ptr<FailedReadings> failed_;  // null while all reads succeed
   std::map<std::pair<uint32_t, uint32_t>, std::string> read_errors_;  // by segment and place
 };
 

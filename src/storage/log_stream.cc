@@ -4,46 +4,10 @@
 
 namespace tarry {
 
-void OpenFiles::sweep() {
-  std::vector<std::shared_ptr<File>> closing;  // closed outside the lock
-  std::lock_guard lock(mutex_);
-  ++sweeps_;
-  if (open_.size() > limit_) {
-    std::sort(open_.begin(), open_.end(), [](const LogStream* a, const LogStream* b) {
-      return a->used_at_sweep_.load() > b->used_at_sweep_.load();
-    });
-  }
-  constexpr uint64_t kIdleSweeps = 10;
-  size_t kept = 0;
-  for (LogStream* stream : open_) {
-    bool idle = stream->used_at_sweep_.load() + kIdleSweeps < sweeps_;
-    if ((idle || kept >= limit_) && !stream->written_since_sync_ && !stream->unwritten()) {
-      std::lock_guard stream_lock(stream->mutex_);
-      closing.push_back(std::move(stream->handle_));
-      closing.push_back(std::move(stream->old_handle_));
-      stream->handle_ = stream->old_handle_ = nullptr;
-      stream->registered_ = false;
-    } else {
-      open_[kept++] = stream;
-    }
-  }
-  open_.resize(kept);
-}
-
-size_t OpenFiles::count() {
-  std::lock_guard lock(mutex_);
-  return open_.size();
-}
-
 LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string base,
                      // cppcheck-suppress passedByValue  // a handful of numbers, kept
                      FileHeader header)
-    : files_(files), open_files_(std::move(open_files)), base_(std::move(base)), header_(header) {}
-
-LogStream::~LogStream() {
-  std::lock_guard lock(open_files_->mutex_);
-  if (registered_) std::erase(open_files_->open_, this);
-}
+    : files_(files), cached_(std::move(open_files)), base_(std::move(base)), header_(header) {}
 
 std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t part) {
   std::string name = base;
@@ -78,12 +42,10 @@ void LogStream::add_owned(uint64_t offset, std::vector<std::byte> bytes) {
   pieces_.push_back({offset, nullptr, bytes.size(), std::move(bytes)});
 }
 
-FileError LogStream::open_part(bool& created) {
-  {
-    std::lock_guard lock(mutex_);
-    if (handle_ && part_created_) return {};
-  }
-  Part part = parts_.back();
+Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
+  if (writing_) return writing_;
+  const Part part = parts_.back();
+  if (auto open = cached_.get(part.index); open.writable && part_created_) return open.file;
   std::string path = part_name(base_, header_.ack_log, part.index);
   if (!part_created_ && pool_ && part.index == 0 && !written_over_) {
     written_over_ = pool_->take(path);
@@ -96,6 +58,7 @@ FileError LogStream::open_part(bool& created) {
     if (file.error() == boost::system::errc::no_such_file_or_directory) written_over_ = false;
     return file.error();
   }
+  std::shared_ptr<File> opened = std::move(*file);
   if (!part_created_) {
     FileHeader header = header_;
     header.written_over = written_over_;
@@ -104,28 +67,20 @@ FileError LogStream::open_part(bool& created) {
     std::byte bytes[kFileHeaderBytes];
     encode_file_header(bytes, header);
     ByteSpan piece(bytes);
-    if (FileError error = (*file)->pwritev({&piece, 1}, 0)) return error;
+    if (FileError error = opened->pwritev({&piece, 1}, 0)) return error;
     part_created_ = true;
     on_disk_ = true;
     created = true;
-    written_since_sync_ = true;
+    writing_ = opened;
   }
-  set_handle(std::move(*file));
-  return {};
-}
-
-void LogStream::set_handle(std::shared_ptr<File> file) {
-  std::lock_guard registry(open_files_->mutex_);
-  std::lock_guard lock(mutex_);
-  handle_ = std::move(file);
-  used_at_sweep_.store(open_files_->sweeps_.load());
-  if (!registered_) open_files_->open_.push_back(this);
-  registered_ = true;
+  cached_.put({opened, part.index, true});
+  return opened;
 }
 
 FileError LogStream::write(bool& created) {
   if (!unwritten()) return {};
-  if (FileError error = open_part(created)) return error;
+  const auto file = open_part(created);
+  if (!file) return file.error();
   std::vector<ByteSpan> group;
   size_t next = unwritten_from_;
   while (next < pieces_.size()) {
@@ -137,16 +92,12 @@ FileError LogStream::write(bool& created) {
       group.push_back({p.owned.empty() ? p.data : p.owned.data(), p.bytes});
       at += p.bytes;
     }
-    if (FileError error = handle_->pwritev(group, start)) return error;
-    written_since_sync_ = true;
+    if (FileError error = (*file)->pwritev(group, start)) return error;
+    writing_ = *file;
     blocks_bytes_ += at - start;
     unwritten_from_ = next = i;
   }
-  if (written_over_) {
-    if (FileError error = write_end()) return error;
-  }
-  used_at_sweep_.store(open_files_->sweeps_.load());
-  return {};
+  return written_over_ ? write_end() : FileError{};
 }
 
 /// Of a file that was longer before.
@@ -156,7 +107,7 @@ FileError LogStream::write_end() {
   const uint64_t end = last.offset + last.bytes;
   pool_->note_end(path, end);
   if (!ends_here_) return {};
-  if (FileError error = handle_->truncate(end)) return error;
+  if (FileError error = writing_->truncate(end)) return error;
   pool_->forget_end(path);
   written_over_ = false;
   return {};
@@ -173,45 +124,31 @@ std::optional<std::string> LogStream::give_to_pool() {
   return pool_->put(part_name(base_, header_.ack_log, 0));
 }
 
-FileError LogStream::sync() {
-  if (!written_since_sync_) return {};
-  bool created = false;
-  if (FileError error = open_part(created)) return error;
-  return handle_->sync_data();
-}
-
-FileError LogStream::sync_file_system() {
-  bool created = false;
-  if (FileError error = open_part(created)) return error;
-  return handle_->sync_file_system();
-}
-
 void LogStream::clear_durable() {
   if (unwritten_from_)
     durable_end_ = pieces_[unwritten_from_ - 1].offset + pieces_[unwritten_from_ - 1].bytes;
   pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(unwritten_from_));
   unwritten_from_ = 0;
-  written_since_sync_ = false;
+  writing_.reset();
 }
 
 void LogStream::start_new_part() {
+  cached_.clear();
   std::lock_guard lock(mutex_);
   if (part_created_) {
     if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
     written_over_ = false;
     parts_.push_back({parts_.back().index + 1, durable_end_});
-    old_handle_ = nullptr;
-    handle_ = nullptr;
   }
   part_created_ = false;
-  written_since_sync_ = false;
+  writing_.reset();
   unwritten_from_ = 0;
 }
 
 void LogStream::drop_pieces() {
   pieces_.clear();
   unwritten_from_ = 0;
-  written_since_sync_ = false;
+  writing_.reset();
 }
 
 FileError LogStream::retire() {
@@ -228,12 +165,7 @@ FileError LogStream::retire() {
 }
 
 FileError LogStream::unlink_all() {
-  std::vector<Part> parts;
-  {
-    std::lock_guard lock(mutex_);
-    parts = parts_;
-    handle_ = old_handle_ = nullptr;
-  }
+  cached_.clear();
   FileError first_error;
   if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
   // All numbers up to the last: a part that failed or was superseded may lie there too.
@@ -242,7 +174,7 @@ FileError LogStream::unlink_all() {
     if (error && error != boost::system::errc::no_such_file_or_directory && !first_error)
       first_error = error;
   };
-  for (uint32_t part = 0; part <= parts.back().index; ++part)
+  for (uint32_t part = 0; part <= parts_.back().index; ++part)
     unlink(part_name(base_, header_.ack_log, part));
   if (header_.ack_log && !first_error) unlink(retired_name(base_));
   return first_error;
@@ -250,33 +182,28 @@ FileError LogStream::unlink_all() {
 
 LogStream::Reader LogStream::reader(uint64_t offset) {
   std::lock_guard lock(mutex_);
-  used_at_sweep_.store(open_files_->sweeps_.load());
   size_t i = parts_.size() - 1;
   while (i > 0 && parts_[i].start > offset) --i;
-  Reader reader;
-  reader.part = parts_[i].index;
-  reader.path = part_name(base_, header_.ack_log, reader.part);
-  if (i + 1 < parts_.size()) {
-    reader.end = parts_[i + 1].start;
-    if (old_handle_ && old_handle_part_ == reader.part) reader.file = old_handle_;
-  } else {
-    reader.file = handle_;
-  }
-  return reader;
+  return {cached_.get(parts_[i].index).file, parts_[i].index,
+          i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX};
 }
 
-void LogStream::keep(const Reader& reader) {
-  std::lock_guard registry(open_files_->mutex_);
-  std::lock_guard lock(mutex_);
-  if (reader.part == parts_.back().index) {
-    if (!handle_) handle_ = reader.file;
-  } else {
-    old_handle_ = reader.file;
-    old_handle_part_ = reader.part;
+std::string LogStream::path(uint64_t offset) {
+  return part_name(base_, header_.ack_log, reader(offset).part);
+}
+
+Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset) {
+  Reader from = reader(offset);
+  if (!from.file) {
+    // Opening it for reading works even after the file system has become read-only.
+    auto file = files_.open(part_name(base_, header_.ack_log, from.part), FileSystem::Open::read);
+    if (!file) return file.error();
+    from.file = std::move(*file);
+    cached_.put({from.file, from.part, false});
   }
-  used_at_sweep_.store(open_files_->sweeps_.load());
-  if (!registered_) open_files_->open_.push_back(this);
-  registered_ = true;
+  auto bytes = from.file->pread(out, offset);
+  if (!bytes) cached_.clear();  // the descriptor may be stale, so the next attempt opens a new one
+  return bytes;
 }
 
 }  // namespace tarry

@@ -7,29 +7,12 @@
 #include <string>
 #include <vector>
 
+#include "storage/open_files.h"
 #include "storage/record_codec.h"
 #include "storage/segment_pool.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
-
-/// Which streams hold an open file, so that idle ones can be closed. Any thread.
-class OpenFiles {
- public:
-  explicit OpenFiles(size_t limit) : limit_(limit) {}
-  /// Closes what was idle since the last but one sweep, and the least used above the limit.
-  /// Barrier's thread.
-  void sweep();
-  size_t count();
-  bool over_limit() { return count() > limit_; }
-
- private:
-  friend class LogStream;
-  const size_t limit_;
-  std::mutex mutex_;
-  std::vector<class LogStream*> open_;
-  std::atomic<uint64_t> sweeps_{0};
-};
 
 /// One append-only byte stream of a segment (its records, or its ack events) in one file or, after
 /// failed writes or syncs, in several: a *part* holds the bytes from its start offset on, at the
@@ -43,7 +26,6 @@ class LogStream {
   };
   LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string base,
             FileHeader header);
-  ~LogStream();
   LogStream(const LogStream&) = delete;
   LogStream& operator=(const LogStream&) = delete;
 
@@ -61,11 +43,12 @@ class LogStream {
   void add(uint64_t offset, ByteSpan bytes);
   void add_owned(uint64_t offset, std::vector<std::byte> bytes);
   bool unwritten() const { return unwritten_from_ < pieces_.size(); }
-  bool unsynced() const { return written_since_sync_; }
+  bool unsynced() const { return writing_ != nullptr; }
   /// Writes what was added. `created` is set if a file was made.
   [[nodiscard]] FileError write(bool& created);
-  [[nodiscard]] FileError sync();
-  [[nodiscard]] FileError sync_file_system();
+  /// These two require unsynced().
+  [[nodiscard]] FileError sync() { return writing_->sync_data(); }
+  [[nodiscard]] FileError sync_file_system() { return writing_->sync_file_system(); }
   /// What was written is durable at the level that counts: the memory is no longer needed.
   void clear_durable();
   /// After a failed write or sync: what is not durable goes to a new part.
@@ -98,32 +81,33 @@ class LogStream {
   // -- Reading, any thread
 
   struct Reader {
-    std::shared_ptr<File> file;  // null: not open now; open `path` and give it to keep()
-    std::string path;
+    std::shared_ptr<File> file;  // null if it is not open; holding it keeps a descriptor in use
     uint32_t part = 0;
     uint64_t end = UINT64_MAX;  // where the part ceases to rule
   };
   Reader reader(uint64_t offset);
-  void keep(const Reader& reader);
+  /// Reads from the part that rules at `offset`, and opens it if necessary. Returns fewer bytes
+  /// only at the end of the file. It may block.
+  Result<size_t> read(std::span<std::byte> out, uint64_t offset);
+  /// The file that rules at `offset`; by default the one that is written.
+  std::string path(uint64_t offset = UINT64_MAX);
+  uint64_t durable_end() const { return durable_end_; }
 
   static std::string part_name(const std::string& base, bool ack_log, uint32_t part);
   static std::string retired_name(const std::string& base) { return base + ".gone"; }
 
  private:
-  friend class OpenFiles;
   struct Piece {
     uint64_t offset;
     const std::byte* data;
     size_t bytes;
     std::vector<std::byte> owned;
   };
-  [[nodiscard]] FileError open_part(bool& created);
+  Result<std::shared_ptr<File>> open_part(bool& created);
   [[nodiscard]] FileError write_end();
-  void set_handle(std::shared_ptr<File> file);
 
   FileSystem& files_;
-  // Shared, since what was handed over may come back to a shard that outlives the store.
-  const std::shared_ptr<OpenFiles> open_files_;
+  OpenFiles::Slot cached_;
   const std::string base_;
   const FileHeader header_;
   std::shared_ptr<SegmentPool> pool_;  // null: it has nothing to do with it
@@ -132,19 +116,16 @@ class LogStream {
   uint64_t blocks_bytes_ = 0;  // of part 0 that were written at some time
   std::vector<Piece> pieces_;  // not durable yet
   size_t unwritten_from_ = 0;
-  bool written_since_sync_ = false;
+  /// Stays open from a write until its sync, because the kernel may forget the write errors of a
+  /// closed file. The barrier bounds the number of these.
+  std::shared_ptr<File> writing_;
   bool on_disk_ = false;
   bool part_created_ = false;
   uint64_t end_ = kFileHeaderBytes;
-  uint64_t durable_end_ = kFileHeaderBytes;
+  std::atomic<uint64_t> durable_end_ = kFileHeaderBytes;
 
   std::mutex mutex_;  // the rest; taken once a batch or read window
   std::vector<Part> parts_{Part{}};
-  std::shared_ptr<File> handle_;  // of the last part
-  uint32_t old_handle_part_ = 0;
-  std::shared_ptr<File> old_handle_;  // of an earlier part
-  bool registered_ = false;
-  std::atomic<uint64_t> used_at_sweep_{0};
 };
 
 }  // namespace tarry

@@ -11,6 +11,7 @@ LogState::~LogState() {
   for (auto& request : reading_) request->log = nullptr;
   for (auto& reading : parked_readings_) reading->log = nullptr;
   for (auto& reading : error_readings_) reading->log = nullptr;
+  if (failed_) end_read_failure();
   release_all_chunks();
   shard_.forget(*this);
 }
@@ -42,12 +43,12 @@ Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options 
   std::unique_ptr<MessageLog> log(new MessageLog);
   log->state_ = std::make_unique<State>(*shard.state_, std::move(options), log->fresh_count_,
                                         log->fresh_bytes_);
-  if (FileError error = log->state_->recover()) {
+  std::string why;
+  if (FileError error = log->state_->recover(why)) {
     if (log->state_->options.durable) {
       Store::Impl& impl = shard.store().impl();
-      std::lock_guard lock(impl.unopened_mutex);
-      impl.unopened.push_back(log->state_->options.label + ": " + log->state_->failed_path + ": " +
-                              error.message());
+      std::lock_guard lock(impl.start_mutex);
+      if (impl.unopened_log.empty()) impl.unopened_log = log->state_->options.label + ": " + why;
     }
     return error;
   }

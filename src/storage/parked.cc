@@ -31,82 +31,29 @@ void ParkPlaces::erase(OrdinalRun run) {
   }
 }
 
-std::vector<std::byte> read_stream(const OpenStream& stream, uint64_t size) {
-  std::vector<std::byte> bytes(size);
-  for (size_t i = 0; i < stream.parts.size(); ++i) {
-    const uint64_t start = stream.parts[i].start;
-    const uint64_t end = i + 1 < stream.parts.size() ? stream.parts[i + 1].start : size;
-    if (start < end && start < size) {
-      read_with_holes(*stream.files[i], {bytes.data() + start, std::min(end, size) - start}, start);
-    }
-  }
-  return bytes;
-}
-
-bool StreamWindow::read(const OpenStream& stream, uint64_t end, uint32_t offset,
-                        std::span<std::byte> out) {
-  constexpr uint32_t kWindowBytes = 256u << 10;
-  if (bytes_.empty() || offset < start_ || offset + out.size() > start_ + bytes_.size()) {
-    const auto& parts = stream.parts;
-    size_t i = parts.size() - 1;
-    while (i > 0 && parts[i].start > offset) --i;
-    if (i + 1 < parts.size()) end = parts[i + 1].start;
-    if (offset + out.size() > end) return false;
-    bytes_.assign(std::min<uint64_t>(kWindowBytes, end - offset), std::byte{0});
-    start_ = offset;
-    read_with_holes(*stream.files[i], bytes_, offset);
-    if (bytes_.size() < out.size()) return false;
-  }
-  std::copy_n(bytes_.begin() + (offset - start_), out.size(), out.begin());
-  return true;
-}
-
 // -- Store's thread
 
-bool ParkedReading::open(bool ack_log, const std::vector<LogStream::Part>& parts, OpenStream& out) {
-  for (const LogStream::Part& part : parts) {
-    auto file =
-        files_.open(LogStream::part_name(kept_.base, ack_log, part.index), FileSystem::Open::read);
-    if (!file) {
-      log_for("storage")->warn("{}: what waits there cannot be read now: {}",
-                               LogStream::part_name(kept_.base, ack_log, part.index),
-                               file.error().message());
-      return false;
-    }
-    out.parts.push_back(part);
-    out.files.push_back(std::move(*file));
-  }
-  return !out.parts.empty();
-}
-
-void ParkedReading::run() {
-  OpenStream ack_log;
-  if (kept_.live) {
-    read.good = open(true, kept_.ack_parts, ack_log);
-    const auto size = read.good ? ack_log.files.back()->size() : Result<uint64_t>(uint64_t{0});
-    read.good = read.good && size;
-    if (!read.good) return;
-    const std::vector<std::byte> acks =
-        read_stream(ack_log, std::max<uint64_t>(*size, kept_.ack_parts.back().start));
-    find_places(acks);
-    return gather_live(acks);
-  }
-  std::byte trailer[kTrailerBytes] = {};
-  read.good = open(true, kept_.ack_parts, ack_log) && open(false, kept_.record_parts, records_);
-  if (!read.good) return;
-  const auto size = records_.files.back()->size();
-  if (size && *size > kept_.records_end + kTrailerBytes)
-    read_with_holes(*records_.files.back(), trailer, *size - kTrailerBytes);
-  const auto summary = decode_trailer(trailer, kept_.seed);
-  read.good = summary && summary->footer_offset == kept_.records_end;
-  if (!read.good) return;
-  std::vector<std::byte> footer(kHeadBytes + summary->index_bytes + kTrailerBytes);
-  read_with_holes(*records_.files.back(), footer, kept_.records_end);
-  read.good = check_record(footer, kept_.seed).has_value();
-  if (!read.good) return;
-  const std::vector<std::byte> acks = read_stream(ack_log, kept_.ack_end);
+std::string ParkedReading::run() {
+  read = {};  // an earlier attempt may have failed halfway
+  unreadable = 0;
+  all_.clear();
+  StreamReader ack_log(files_, kept_.base, true, kept_.ack_parts);
+  StreamReader records(files_, kept_.base, false, kept_.record_parts);
+  std::vector<std::byte> acks(kept_.ack_end);
+  if (!ack_log.read(acks, 0)) return ack_log.failure();
   find_places(acks);
-  gather(ByteSpan(footer).subspan(kHeadBytes, summary->index_bytes), acks);
+  if (kept_.live) {
+    gather_live(acks, records);
+  } else if (kept_.index) {
+    gather(*kept_.index, acks, records);
+  } else {
+    std::vector<std::byte> footer(kHeadBytes + kept_.index_bytes + kTrailerBytes);
+    if (!records.read(footer, kept_.records_end)) return records.failure();
+    if (!check_record(footer, kept_.seed))
+      return "the index in " + records.path() + " is damaged; a restart rebuilds it";
+    gather(ByteSpan(footer).subspan(kHeadBytes, kept_.index_bytes), acks, records);
+  }
+  return records.failure();
 }
 
 /// The last park event of each record that is asked for. What ended a record's wait is no matter:
@@ -114,7 +61,7 @@ void ParkedReading::run() {
 void ParkedReading::find_places(ByteSpan acks) {
   for (size_t i = 0; i < kept_.ack_parts.size(); ++i) {
     const bool last = i + 1 == kept_.ack_parts.size();
-    const size_t end = last ? acks.size() : kept_.ack_parts[i + 1].start;
+    const size_t end = std::min(acks.size(), last ? SIZE_MAX : kept_.ack_parts[i + 1].start);
     for (size_t at = kept_.ack_parts[i].start; at < end;) {
       const auto event = decode_event(acks.subspan(at, end - at), kept_.seed);
       if (!event) {
@@ -129,7 +76,7 @@ void ParkedReading::find_places(ByteSpan acks) {
 }
 
 RecoveredPark ParkedReading::describe(uint32_t ordinal, uint32_t offset, const IndexRun& run,
-                                      ByteSpan acks) {
+                                      ByteSpan acks, StreamReader& records) {
   AckPark park;
   if (const uint32_t place = places_.get(ordinal)) {
     park = load_park(acks.data() + place);
@@ -147,11 +94,11 @@ RecoveredPark ParkedReading::describe(uint32_t ordinal, uint32_t offset, const I
   }
   return park_of(park, {segment, ordinal, offset}, run, kept_.queue_ttl_ms,
                  [&](uint32_t at, std::span<std::byte> out) {
-                   return window_.read(records_, kept_.records_end, at, out);
+                   return records.read_buffered(out, at, kept_.records_end);
                  });
 }
 
-void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks) {
+void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks, StreamReader& records) {
   all_.reserve(kept_.count);
   IndexReader index(index_bytes);
   uint32_t ordinal = 0, offset = kFileHeaderBytes;
@@ -160,7 +107,8 @@ void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks) {
     if (!run->skipped) {
       for (uint32_t i = kept_.ordinals.find(ordinal, end, true); i < end;
            i = kept_.ordinals.find(i + 1, end, true)) {
-        const RecoveredPark park = describe(i, offset + (i - ordinal) * run->bytes, *run, acks);
+        const RecoveredPark park =
+            describe(i, offset + (i - ordinal) * run->bytes, *run, acks, records);
         all_.push_back({park.ends_ms(kept_.queue_ttl_ms), park});
       }
     }
@@ -171,11 +119,11 @@ void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks) {
 }
 
 /// The segment may be open, so that there is no index: offsets are looked up when records are read.
-void ParkedReading::gather_live(ByteSpan acks) {
+void ParkedReading::gather_live(ByteSpan acks, StreamReader& records) {
   all_.reserve(kept_.count);
   for (uint32_t i = kept_.ordinals.find(0, kOrdinalsMax, true); i < kOrdinalsMax;
        i = kept_.ordinals.find(i + 1, kOrdinalsMax, true)) {
-    const RecoveredPark park = describe(i, 0, {}, acks);
+    const RecoveredPark park = describe(i, 0, {}, acks, records);
     all_.push_back({park.due_ms, park});
   }
   take_first();
@@ -195,6 +143,8 @@ void ParkedReading::take_first() {
 }
 
 // -- Shard
+
+void ParkedReading::finish() { log->parked_read(*this); }
 
 bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
                            uint64_t last_due_ms) {
@@ -216,36 +166,30 @@ bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
 
 void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done) {
   Segment* segment = find(number);
-  Shard& shard = shard_.shard();
-  if (segment && segment->parked && segment->parked->live)
+  if (segment && segment->parked && segment->parked->live) {
+    // The end comes first: a part that begins afterwards holds nothing below it.
+    segment->parked->ack_end = static_cast<uint32_t>(segment->files->acks().durable_end());
     segment->parked->ack_parts = segment->files->acks().parts();
+  }
   auto work = std::make_shared<ParkedReading>(
       shard_.impl().files, segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
   work->log = this;
   work->segment = number;
   work->done = std::move(done);
   parked_readings_.push_back(work);
-  const auto back = [work] {
-    if (work->log) work->log->parked_read(*work);
-  };
-  if (!segment || !segment->parked) return shard.post(back);  // purged meanwhile
-  shard_.store().on_store_thread([work, &shard, back] {
-    work->run();
-    shard.post(back);
+  if (segment && segment->parked) return start_reading(work);
+  shard_.shard().post([work] {  // purged meanwhile
+    if (work->log) work->finish();
   });
 }
 
 void LogState::parked_read(ParkedReading& work) {
-  std::shared_ptr<ParkedReading> kept;
-  for (auto& one : parked_readings_) {
-    if (one.get() == &work) kept = one;
-  }
-  std::erase(parked_readings_, kept);
+  std::erase_if(parked_readings_, [&](const auto& one) { return one.get() == &work; });
   Segment* segment = find(work.segment);
   ParkedRead read = std::move(work.read);
-  if (!segment || !segment->parked) {
+  if (!segment || !segment->parked || work.outdated) {
     read = {};
-  } else if (read.good) {
+  } else {
     for (RecoveredPark& park : read.records) {
       segment->parked->ordinals.reset(park.position.ordinal);
       park.counter = std::max(park.counter, segment->counters.get(park.position.ordinal));

@@ -9,7 +9,9 @@
 #include "storage/ack_events.h"
 #include "storage/bitmap.h"
 #include "storage/log_stream.h"
+#include "storage/read_request.h"
 #include "storage/segment_index.h"
+#include "storage/stream_reader.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {
@@ -29,34 +31,15 @@ class ParkPlaces {
   size_t count_ = 0;
 };
 
-/// A stream as its parts lie on disk, each with an open file.
-struct OpenStream {
-  std::vector<LogStream::Part> parts;
-  std::vector<std::unique_ptr<File>> files;
-};
-/// Its bytes up to `size` at their offsets, each from the part that rules there; zeros where there
-/// are none.
-std::vector<std::byte> read_stream(const OpenStream& stream, uint64_t size);
-
-/// Pieces of a stream, for the most part in ascending order.
-class StreamWindow {
- public:
-  /// False: there are not so many bytes before `end`.
-  bool read(const OpenStream& stream, uint64_t end, uint32_t offset, std::span<std::byte> out);
-  void clear() { bytes_.clear(); }
-
- private:
-  std::vector<std::byte> bytes_;
-  uint32_t start_ = 0;
-};
-
 /// What recovery keeps of a segment's batch of parked records instead of a list. What lies in the
 /// ack log before `ack_end` was durable when it was found and never changes, so that it can be read
 /// again for as long as the segment is there; the bits say which records are meant.
 struct ParkedKept {
   std::string base;  // of the segment's files
   std::vector<LogStream::Part> record_parts, ack_parts;
-  uint32_t ack_end = 0, records_end = 0;
+  uint32_t ack_end = 0, records_end = 0, index_bytes = 0;
+  /// The index of a segment that recovery had to scan. Its footer may not have reached the disk.
+  std::shared_ptr<const std::vector<std::byte>> index;
   uint32_t seed = 0;
   uint64_t queue_ttl_ms = UINT64_MAX;
   uint64_t last_due_ms = 0;
@@ -65,33 +48,29 @@ struct ParkedKept {
   uint32_t count = 0;  // of these
 };
 
-/// Reads the first of them. Made by the shard, run once by the store's thread, back at the shard
-/// then; `log` is the shard's (null: the log is gone).
-class ParkedReading {
+/// Reads the first of them.
+class ParkedReading final : public LogReading {
  public:
   ParkedReading(FileSystem& files, const ParkedKept& kept, size_t at_most)
       : files_(files), kept_(kept), at_most_(at_most) {}
-  void run();  // store's thread
+  std::string run() override;
+  void finish() override;
 
-  LogState* log = nullptr;
-  uint32_t segment = 0;
   ParkedRead read;
   uint32_t unreadable = 0;  // their events are damaged by now
   std::function<void(ParkedRead)> done;
 
  private:
-  bool open(bool ack_log, const std::vector<LogStream::Part>& parts, OpenStream& out);
   void find_places(ByteSpan acks);
-  void gather(ByteSpan index, ByteSpan acks);
-  void gather_live(ByteSpan acks);
+  void gather(ByteSpan index, ByteSpan acks, StreamReader& records);
+  void gather_live(ByteSpan acks, StreamReader& records);
   void take_first();
-  RecoveredPark describe(uint32_t ordinal, uint32_t offset, const IndexRun& run, ByteSpan acks);
+  RecoveredPark describe(uint32_t ordinal, uint32_t offset, const IndexRun& run, ByteSpan acks,
+                         StreamReader& records);
 
   FileSystem& files_;
   const ParkedKept kept_;
   const size_t at_most_;
-  OpenStream records_;
-  StreamWindow window_;
   ParkPlaces places_;
   struct Found {
     uint64_t ends_ms;

@@ -4,10 +4,12 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdlib>
 
 #include "tarrymq/storage/file_system.h"
 
@@ -125,20 +127,27 @@ class PosixFileSystem final : public FileSystem {
     return result_of(::rmdir(path.c_str()));
   }
   Result<std::vector<DirectoryEntry>> list(const std::string& path) override {
-    DIR* dir = ::opendir(path.c_str());
+    const std::unique_ptr<DIR, int (*)(DIR*)> dir(::opendir(path.c_str()), ::closedir);
     if (!dir) return last_error();
     std::vector<DirectoryEntry> entries;
-    while (dirent* e = ::readdir(dir)) {
+    for (;;) {
+      errno = 0;  // only errno tells an error from the end of the directory
+      const dirent* e = ::readdir(dir.get());
+      if (!e && errno != 0) return last_error();
+      if (!e) break;
       std::string name = e->d_name;
       if (name == "." || name == "..") continue;
       bool directory = e->d_type == DT_DIR;
       if (e->d_type == DT_UNKNOWN) {
         struct stat st;
-        directory = ::lstat((path + "/" + name).c_str(), &st) == 0 && S_ISDIR(st.st_mode);
+        if (::fstatat(::dirfd(dir.get()), e->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
+          if (errno == ENOENT) continue;
+          return last_error();
+        }
+        directory = S_ISDIR(st.st_mode);
       }
       entries.push_back({std::move(name), directory});
     }
-    ::closedir(dir);
     std::sort(entries.begin(), entries.end(),
               [](const auto& a, const auto& b) { return a.name < b.name; });
     return entries;
@@ -149,6 +158,13 @@ class PosixFileSystem final : public FileSystem {
     FileError error = result_of(::fsync(fd));
     ::close(fd);
     return error;
+  }
+  bool syncfs_reports_errors() const override {
+    static const bool reports = [] {
+      utsname system{};
+      return ::uname(&system) == 0 && kernel_reports_syncfs_errors(system.release);
+    }();
+    return reports;
   }
   Result<uint64_t> free_bytes(const std::string& path) override {
     struct statvfs st;
@@ -168,6 +184,12 @@ class PosixFileSystem final : public FileSystem {
 };
 
 }  // namespace
+
+bool kernel_reports_syncfs_errors(const std::string& release) {
+  char* rest = nullptr;
+  const long major = std::strtol(release.c_str(), &rest, 10);
+  return major > 5 || (major == 5 && *rest == '.' && std::strtol(rest + 1, nullptr, 10) >= 8);
+}
 
 FileSystem& posix_file_system() {
   static PosixFileSystem files;

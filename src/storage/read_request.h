@@ -1,7 +1,6 @@
 #pragma once
 
 #include <memory>
-#include <span>
 #include <string>
 
 #include "storage/segment_files.h"
@@ -10,42 +9,52 @@ namespace tarry {
 
 class LogState;
 
-/// A read that the store's thread does for a log. `log` belongs to the shard (null: the log is
-/// gone); the rest is the store thread's until it is back.
-class ReadRequest {
+/// A read that the store's thread does for a log (log_readings.cc). It holds no descriptor while it
+/// waits. The members here belong to the shard; those of a derived class belong to the store's
+/// thread until the reading is back.
+class LogReading {
  public:
-  explicit ReadRequest(FileSystem& files_of_store) : store_files(files_of_store) {}
-  void run();     // store's thread
-  void resync();  // store's thread: looks for the next whole record behind `ordinal`
+  virtual ~LogReading() = default;
+  /// Makes one attempt on the store's thread. Returns "", or the file and the cause of the failure.
+  virtual std::string run() = 0;
+  /// Gives the result to the log, on its shard.
+  virtual void finish() = 0;
 
-  FileSystem& store_files;
-  LogState* log = nullptr;
+  LogState* log = nullptr;  // null once the log is gone
+  uint32_t segment = 0;
+  bool running = false;
+  bool outdated = false;  // the segment has changed or gone, so the result must not be used
+};
+
+/// Reads a window of records, or looks for the next whole record behind damage.
+class ReadRequest final : public LogReading {
+ public:
+  std::string run() override { return resyncs ? resync() : read_window(); }
+  void finish() override;
+
   std::shared_ptr<SegmentFiles> files;
-  LogStream::Reader reader;
-  uint32_t segment = 0, start = 0, bytes = 0;
+  uint32_t start = 0, bytes = 0;
   std::unique_ptr<std::byte[]> data;
-  bool outdated = false;  // begun before what is there was changed
   // resync(): where the damage is, how many ordinals there are, and what was found (count:
   // nothing).
   bool resyncs = false;
   bool finds_gap = false;  // it was not the cursor that came by
   uint32_t ordinal = 0, count = 0, next = 0, next_offset = 0;
+
+ private:
+  std::string read_window();
+  std::string resync();
 };
 
-/// Likewise, of an error text in a segment's ack log.
-class ErrorReading {
+/// Reads an error text from a segment's ack log.
+class ErrorReading final : public LogReading {
  public:
-  explicit ErrorReading(FileSystem& files_of_store) : store_files(files_of_store) {}
-  void run();  // store's thread
+  std::string run() override;
+  void finish() override;
 
-  FileSystem& store_files;
-  LogState* log = nullptr;
   std::shared_ptr<SegmentFiles> files;
-  LogStream::Reader reader;
-  uint32_t segment = 0, place = 0;  // where its length is
+  uint32_t place = 0;  // where its length is
   std::string text;
 };
-
-void read_with_holes(File& file, std::span<std::byte> out, uint64_t offset);
 
 }  // namespace tarry

@@ -176,8 +176,8 @@ HeaderCheck decode_file_header(ByteSpan bytes, FileHeader& out) {
   const bool unused = std::memcmp(p, kUnusedMagic, 8) == 0;
   if (!ack && !unused && std::memcmp(p, kSegmentMagic, 8) != 0) return HeaderCheck::bad;
   if (load_le<uint32_t>(p + 60) != checksum(p, 60, kHeaderSeed)) return HeaderCheck::bad;
-  if (unused) return HeaderCheck::unused;
   if (load_le<uint32_t>(p + 8) != kFormatVersion) return HeaderCheck::other_version;
+  if (unused) return HeaderCheck::unused;
   out = {.ack_log = ack,
          .number = load_le<uint32_t>(p + 12),
          .part = load_le<uint32_t>(p + 40),

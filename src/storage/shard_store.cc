@@ -12,8 +12,6 @@ namespace {
 constexpr int64_t kHandOverMs = 20;
 constexpr int64_t kLazyMs = 200;
 
-void unlist(std::vector<LogState*>& list, LogState& log) { std::erase(list, &log); }
-
 }  // namespace
 
 ShardStore::ShardStore(Store& store, Shard& shard)
@@ -83,7 +81,10 @@ void ShardStore::list_lazy(LogState& log) {
 }
 
 void ShardStore::forget(LogState& log) {
-  for (auto* list : {&dirty_, &spillable_, &sweep_, &lazy_}) unlist(*list, log);
+  if (log.listed_dirty) std::erase(dirty_, &log);
+  if (log.listed_spillable) std::erase(spillable_, &log);
+  if (log.listed_sweep) std::erase(sweep_, &log);
+  if (log.listed_lazy) std::erase(lazy_, &log);
 }
 
 void ShardStore::add_call(BarrierCall call, bool durable) {
@@ -193,10 +194,7 @@ void ShardStore::send_calls() {
 void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
   for (auto& submission : done) {
     for (BarrierCall& call : submission->calls) {
-      if (call.kind == BarrierCall::Kind::events) {
-        std::erase_if(handed_events_,
-                      [&](const HandedEvents& h) { return h.events == call.events; });
-      }
+      if (call.kind == BarrierCall::Kind::events) handed_events_.pop_front();
       Chunk* chunk = call.chunk;
       if (!chunk) continue;
       --chunk->barrier_refs;

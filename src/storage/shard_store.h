@@ -83,7 +83,7 @@ class ShardStore : public TurnHook {
     uint32_t offset;
     std::shared_ptr<std::vector<std::byte>> events;
   };
-  std::vector<HandedEvents> handed_events_;
+  std::deque<HandedEvents> handed_events_;  // they come back in this order
 
   std::vector<LogState*> dirty_, spillable_, sweep_, lazy_;
   std::vector<BarrierCall> calls_;  // removals and the like

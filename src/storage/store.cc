@@ -7,6 +7,7 @@
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores.h"
 #include "storage/store_impl.h"
+#include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -78,7 +79,11 @@ constexpr char kSpare[] = "/spare";
 }  // namespace
 
 Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
-    : options(std::move(o)), files(f), manual(is_manual), store_thread(is_manual) {
+    : options(std::move(o)),
+      files(f),
+      manual(is_manual),
+      store_thread(is_manual),
+      remover(f, [this](Task task) { store_thread.run(std::move(task)); }) {
   pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpare, segment_bytes_max,
                                        [this](Task task) { store_thread.run(std::move(task)); });
   Barrier::Options barrier_options;
@@ -86,28 +91,19 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
   barrier_options.data_dir = options.data_dir;
   barrier_options.durability = options.durability;
   barrier_options.disk_free_min_bytes = options.disk_free_min_bytes;
+  barrier_options.files_max = options.segment_files_max;
+  barrier_options.each_second = [this] { remover.retry(); };
   barrier_options.manual = manual;
   barrier = std::make_unique<Barrier>(files, barrier_options);
 }
 
-namespace {
-
-void remove_tree(FileSystem& files, const std::string& path) {
-  auto entries = files.list(path);
-  if (!entries) return;
-  for (const DirectoryEntry& entry : *entries) {
-    std::string child = path + "/" + entry.name;
-    if (entry.directory) {
-      remove_tree(files, child);
-    } else if (FileError error = files.unlink(child)) {
-      log_for("storage")->warn("could not unlink {}: {}", child, error.message());
-    }
-  }
-  if (FileError error = files.remove_directory(path)) {
-    log_for("storage")->warn("could not remove {}: {}; the next start tries again", path,
-                             error.message());
-  }
+void Store::Impl::repair(Repairs wanted) {
+  if (writing) return wanted.apply(files);
+  std::lock_guard guard(start_mutex);
+  repairs.take_over(std::move(wanted));
 }
+
+namespace {
 
 FileError make_directory(FileSystem& files, const std::string& path) {
   FileError error = files.make_directory(path);
@@ -193,24 +189,7 @@ std::string wrong_with_definitions(Store::Impl& impl) {
          "): " + now;
 }
 
-}  // namespace
-
-Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSystem& files,
-                                                 std::unique_ptr<FileLock> lock, bool manual,
-                                                 std::string* why) {
-  std::unique_ptr<Store> store(new Store);
-  // Nothing in it outlives a process. Before the barrier looks at what is free.
-  remove_tree(files, options.data_dir + kTransient);
-  remove_tree(files, options.data_dir + kSpare);
-  remove_tree(files, options.data_dir + "/" + kBackupLinksName);
-  store->impl_ = std::make_unique<Impl>(std::move(options), files, manual);
-  Impl& impl = *store->impl_;
-  impl.lock = std::move(lock);
-  impl.inventory = Inventory::read(files, impl.options.data_dir);
-  if (manual) {
-    if (FileError error = Inventory::remove(files, impl.options.data_dir)) return error;
-    return store;
-  }
+FileError read_databases(Store::Impl& impl, std::string* why) {
   if (std::string wrong = wrong_with_definitions(impl); !wrong.empty()) {
     if (why)
       *why = std::move(wrong);
@@ -229,17 +208,60 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
     }
     return rocks.error();
   }
-  if (FileError error = Inventory::remove(files, impl.options.data_dir)) return error;
   impl.definitions = std::move(rocks->definitions);
   impl.due = std::move(rocks->due);
   impl.fingerprint = std::move(rocks->fingerprint);
   impl.checkpoint = std::move(rocks->checkpoint);
-  return store;
+  return {};
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSystem& files,
+                                                 std::unique_ptr<FileLock> lock, bool manual,
+                                                 std::string* why) {
+  std::unique_ptr<Store> store(new Store);
+  store->impl_ = std::make_unique<Impl>(std::move(options), files, manual);
+  Impl& impl = *store->impl_;
+  impl.lock = std::move(lock);
+  auto inventory = Inventory::read(files, impl.options.data_dir);
+  if (!inventory) {
+    if (why) *why = read_failure_text(impl.options.data_dir + "/inventory", inventory.error());
+    return inventory.error();
+  }
+  impl.inventory = std::move(*inventory);
+  if (FileError error = manual ? FileError{} : read_databases(impl, why)) return error;
+  if (impl.options.defer_writing) return store;
+  std::string failure = store->begin_writing();
+  if (failure.empty()) return store;
+  if (why) *why = std::move(failure);
+  return make_error_code(StoreError::disk_full);
+}
+
+std::string Store::begin_writing() {
+  Impl& impl = *impl_;
+  if (impl.writing) return {};
+  const std::string& data_dir = impl.options.data_dir;
+  // Nothing in these outlives a process. They go first, because the rest may need their space.
+  for (const std::string& path :
+       {data_dir + kTransient, data_dir + kSpare, data_dir + "/" + kBackupLinksName}) {
+    if (const auto removed = remove_tree(impl.files, path); !removed)
+      log_for("storage")->warn("could not remove {}: {}; the next start tries again", path,
+                               removed.error().message());
+  }
+  impl.barrier->check_free_space_now();
+  if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
+    return failure;
+  if (FileError error = Inventory::remove(impl.files, data_dir))
+    return "cannot remove " + data_dir + "/inventory: " + error.message();
+  impl.writing = true;
+  impl.repairs.apply(impl.files);
+  return {};
 }
 
 Store::~Store() {
   if (!impl_) return;
-  bool clean = impl_->barrier->finish();
+  bool clean = impl_->barrier->finish() && impl_->writing;
   impl_->barrier.reset();
   impl_->store_thread.stop();
   impl_->pool->set_off(true);
@@ -281,15 +303,15 @@ std::string Store::transient_directory(QueueId id) const {
   return impl_->options.data_dir + kTransient + "/" + hex_name(id);
 }
 
-std::vector<std::string> Store::unopened_logs() {
-  std::lock_guard lock(impl_->unopened_mutex);
-  return impl_->unopened;
+std::string Store::unopened_log() {
+  std::lock_guard lock(impl_->start_mutex);
+  return impl_->unopened_log;
 }
 
-std::vector<QueueId> Store::queue_directories() {
+Result<std::vector<QueueId>> Store::queue_directories() {
   std::vector<QueueId> ids;
   auto entries = impl_->files.list(impl_->options.data_dir + "/queues");
-  if (!entries) return ids;
+  if (!entries) return entries.error();
   for (const DirectoryEntry& entry : *entries) {
     char* end = nullptr;
     uint64_t id = std::strtoull(entry.name.c_str(), &end, 16);
@@ -298,21 +320,20 @@ std::vector<QueueId> Store::queue_directories() {
   return ids;
 }
 
-void Store::remove_queue_directory(QueueId id) {
+void Store::remove_queue_directory(QueueId id, Task removed) {
   // First through the barrier: what was handed over before may still be on its way to these files,
   // and a write that finds its directory gone would pass for a disk that fails. Refused at the end
   // of the process: the tombstone makes the next start do it.
-  (void)impl_->barrier->run(
-      [impl = impl_.get(), path = queue_directory(id), transient = transient_directory(id)] {
-        impl->barrier->give_up(path);
-        impl->barrier->give_up(transient);
-        impl->pool->forget_below(path);
-        impl->pool->forget_below(transient);
-        impl->store_thread.run([impl, path, transient] {
-          remove_tree(impl->files, path);
-          remove_tree(impl->files, transient);
-        });
-      });
+  (void)impl_->barrier->run([impl = impl_.get(), path = queue_directory(id),
+                             transient = transient_directory(id),
+                             removed = std::move(removed)]() mutable {
+    impl->barrier->give_up(path);
+    impl->barrier->give_up(transient);
+    impl->pool->forget_below(path);
+    impl->pool->forget_below(transient);
+    impl->remover.remove(transient, {});
+    impl->remover.remove(path, std::move(removed));
+  });
 }
 
 void Store::on_store_thread(Task work) { impl_->store_thread.run(std::move(work)); }

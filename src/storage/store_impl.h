@@ -7,8 +7,10 @@
 #include <vector>
 
 #include "storage/barrier.h"
+#include "storage/directory_remover.h"
 #include "storage/inventory.h"
 #include "storage/read_alarm.h"
+#include "storage/repairs.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
@@ -44,6 +46,8 @@ struct Store::Impl {
     segment_bytes_max = max;
     pool->segment_bytes(max);
   }
+  /// Makes the repairs, or keeps them for begin_writing(). Any thread.
+  void repair(Repairs wanted);
 
   StoreOptions options;
   FileSystem& files;
@@ -51,6 +55,7 @@ struct Store::Impl {
   std::unique_ptr<FileLock> lock;
   ReadAlarm read_alarm;
   StoreThread store_thread;
+  DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are
   /// empty.
   uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = 16u << 20;
@@ -70,9 +75,11 @@ struct Store::Impl {
   /// Above every segment number of a log that was destroyed: its names may still be on the way out.
   std::atomic<uint32_t> segment_floor{0};
   Inventory inventory;  // of the last clean stop; not changed while shards run
-  /// Logs that could not be opened, with the reason. The mutex is for this alone.
-  std::mutex unopened_mutex;
-  std::vector<std::string> unopened;
+  std::function<std::string()> open_databases;  // RocksStores::begin_writing
+  std::atomic<bool> writing{false};             // begin_writing() has succeeded
+  std::mutex start_mutex;                       // guards the next two
+  std::string unopened_log;
+  Repairs repairs;
 };
 
 /// Folder of the data directory in which a backup that is being made keeps its names; removed at

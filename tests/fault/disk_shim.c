@@ -3,8 +3,10 @@
  *   DISK_SHIM_WORD  a file of one byte, shared with the test, that says what is wrong at present:
  *     '0' nothing   'F' no room: writes fail with ENOSPC   'E' EIO on writes   'Y' EIO on syncs
  *     'S' a sync takes 2 s   'M' EMFILE on open
+ *     'R' EIO on reads of segments and ack logs   'A' EIO on all reads   'D' EIO on reads of directories
  */
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -37,11 +39,21 @@ __attribute__((constructor)) static void begin(void) {
 
 static char now(void) { return word ? *word : '0'; }
 
-static int on_bad_disk(int fd) {
-  char link[64], path[PATH_MAX];
+/* Whether the file is on the bad disk and has `part` in its path. */
+static int is_below(int fd, const char* part) {
+  char link[64], path[PATH_MAX] = "";
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
   ssize_t n = readlink(link, path, sizeof path - 1);
-  return n > 0 && (size_t)n > dir_bytes && strncmp(path, dir, dir_bytes) == 0;
+  return n > 0 && (size_t)n > dir_bytes && strncmp(path, dir, dir_bytes) == 0 && strstr(path + dir_bytes, part);
+}
+
+static int on_bad_disk(int fd) { return is_below(fd, ""); }
+
+static int read_fails(int fd) {
+  char w = now();
+  if ((w != 'R' && w != 'A') || !is_below(fd, w == 'R' ? "/queues/" : "")) return 0;
+  errno = EIO;
+  return 1;
 }
 
 static int write_fails(int fd) {
@@ -65,6 +77,17 @@ static int sync_fails(int fd) {
 
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 
+ssize_t read(int fd, void* p, size_t n) { return read_fails(fd) ? -1 : REAL(read)(fd, p, n); }
+ssize_t pread(int fd, void* p, size_t n, off_t at) { return read_fails(fd) ? -1 : REAL(pread)(fd, p, n, at); }
+ssize_t pread64(int fd, void* p, size_t n, off64_t at) { return read_fails(fd) ? -1 : REAL(pread64)(fd, p, n, at); }
+ssize_t preadv2(int fd, const struct iovec* v, int n, off_t at, int flags) {
+  return read_fails(fd) ? -1 : REAL(preadv2)(fd, v, n, at, flags);
+}
+struct dirent* readdir(DIR* directory) {
+  if (now() != 'D' || !is_below(dirfd(directory), "/queues/")) return REAL(readdir)(directory);
+  errno = EIO;
+  return NULL;
+}
 ssize_t write(int fd, const void* p, size_t n) { return write_fails(fd) ? -1 : REAL(write)(fd, p, n); }
 ssize_t pwrite(int fd, const void* p, size_t n, off_t at) { return write_fails(fd) ? -1 : REAL(pwrite)(fd, p, n, at); }
 ssize_t pwrite64(int fd, const void* p, size_t n, off64_t at) {

@@ -349,8 +349,7 @@ TEST_F(DamagedStore, AnOlderFormatIsRefusedWithWords) {
   ASSERT_EQ((*file)->pwritev({&piece, 1}, 0), FileError{});
   StorageWorld w(fs_);
   EXPECT_FALSE(w.start());
-  ASSERT_EQ(w.store().unopened_logs().size(), 1u);
-  EXPECT_NE(w.store().unopened_logs()[0].find(path), std::string::npos);
+  EXPECT_NE(w.store().unopened_log().find(path), std::string::npos);
 }
 
 TEST_F(DamagedStore, FilesOfQueuesThatAreNotDurableAreGoneAfterACrash) {

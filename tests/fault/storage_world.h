@@ -49,6 +49,7 @@ class StorageWorld {
   /// False if the file system crashed meanwhile.
   bool start() {
     StoreOptions options;
+    options.defer_writing = true;
     options.data_dir = "/d";
     options.durability = durability;
     // One start lists what is parked, the next reads it when it is asked for.
@@ -71,7 +72,7 @@ class StorageWorld {
       if (!log) return false;
       logs_[i] = std::move(*log);
     }
-    return true;
+    return store_->begin_writing().empty();
   }
   void stop() {
     for (auto& log : logs_) log.reset();
@@ -227,7 +228,7 @@ class StorageWorld {
         logs_[i]->read_parked(batch.segment, 2, [&](ParkedRead r) { read = std::move(r); });
         store_->impl().store_thread.run_queued();
         turn();
-        if (!read || !read->good || read->records.size() != std::min<uint64_t>(left, 2)) {
+        if (!read || read->records.size() != std::min<uint64_t>(left, 2)) {
           ADD_FAILURE() << "a batch could not be read";
           return all;
         }

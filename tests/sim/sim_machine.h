@@ -45,6 +45,7 @@ class Machine {
   /// False: it crashed meanwhile.
   bool start() {
     StoreOptions options;
+    options.defer_writing = true;
     options.data_dir = "/d";
     auto store = open_manual_store(options, *disk_.files);
     if (!store) return false;
@@ -84,6 +85,7 @@ class Machine {
         if (disk_.files->crashed()) return;
         quiet = any ? 0 : quiet + 1;
       }
+      store_->impl().remover.retry();
       clock_.advance_ms(50);
     }
   }

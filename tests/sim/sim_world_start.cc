@@ -10,6 +10,7 @@ namespace tarry::sim {
 
 bool SimWorld::start() {
   StoreOptions options;
+  options.defer_writing = true;
   options.data_dir = "/d";
   options.durability = durability_;
   options.tail_memory_bytes = tail_memory_;

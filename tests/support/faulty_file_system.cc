@@ -33,6 +33,7 @@ class FaultyFile final : public File {
   Result<size_t> pread(std::span<std::byte> out, uint64_t offset) override {
     std::lock_guard lock(files_.mutex_);
     if (stale()) return io_error();
+    if (FileError error = files_.begin_read("read", path_)) return error;
     if (offset >= inode_->now.size()) return size_t{0};
     size_t n = std::min<uint64_t>(out.size(), inode_->now.size() - offset);
     std::memcpy(out.data(), inode_->now.data() + offset, n);
@@ -62,6 +63,7 @@ class FaultyFile final : public File {
   FileError sync_data() override {
     std::lock_guard lock(files_.mutex_);
     if (stale()) return io_error();
+    if (inode_->unreported) return std::exchange(inode_->unreported, {});
     if (FileError error = files_.begin("sync", path_)) {
       if (!files_.crashed_) {
         // The pages are dropped; a second sync would say that all is well.
@@ -75,7 +77,15 @@ class FaultyFile final : public File {
   FileError sync_file_system() override {
     std::lock_guard lock(files_.mutex_);
     if (stale()) return io_error();
-    if (FileError error = files_.begin("syncfs", path_)) return error;
+    if (FileError error = files_.begin("syncfs", path_)) {
+      if (!files_.old_kernel_ || files_.crashed_) return error;
+      for (auto& [name, inode] : files_.names_) {
+        if (!inode || inode->unsynced.empty()) continue;
+        files_.forget_unsynced(*inode, FaultyFileSystem::Survives::nothing, 0);
+        inode->unreported = error;
+      }
+      return {};
+    }
     for (auto& [name, inode] : files_.names_) {
       if (inode) files_.sync_inode(*inode);
     }
@@ -106,6 +116,7 @@ class FaultyFile final : public File {
   }
   Result<uint64_t> size() override {
     std::lock_guard lock(files_.mutex_);
+    if (FileError error = files_.begin_read("size", path_)) return error;
     return static_cast<uint64_t>(inode_->now.size());
   }
 
@@ -115,6 +126,7 @@ class FaultyFile final : public File {
   const std::string path_;
   const std::shared_ptr<FaultyFileSystem::Inode> inode_;
   const uint64_t generation_;
+  const std::shared_ptr<int> open_token_ = files_.open_token_;
 };
 
 namespace {
@@ -276,6 +288,11 @@ void FaultyFileSystem::set_fault(
   std::lock_guard lock(mutex_);
   fault_ = std::move(fault);
 }
+void FaultyFileSystem::set_read_fault(
+    std::function<FileError(const std::string&, const std::string&)> fault) {
+  std::lock_guard lock(mutex_);
+  read_fault_ = std::move(fault);
+}
 void FaultyFileSystem::set_free_bytes(uint64_t bytes) {
   std::lock_guard lock(mutex_);
   free_bytes_ = bytes;
@@ -335,6 +352,9 @@ uint64_t FaultyFileSystem::bytes_punched() const {
 Result<std::unique_ptr<File>> FaultyFileSystem::open(const std::string& path, Open how) {
   std::lock_guard lock(mutex_);
   if (crashed_) return io_error();
+  if (FileError error = begin_read("open", path)) return error;
+  if (static_cast<size_t>(open_token_.use_count()) > open_files_max_)
+    return errc::make_error_code(errc::too_many_files_open);
   auto it = names_.find(path);
   if (it == names_.end()) {
     if (how != Open::create || !names_.contains(parent(path))) return no_such_file();
@@ -386,6 +406,7 @@ Result<std::vector<DirectoryEntry>> FaultyFileSystem::list(const std::string& pa
   std::lock_guard lock(mutex_);
   if (crashed_) return io_error();
   if (!names_.contains(path)) return no_such_file();
+  if (FileError error = begin_read("list", path)) return error;
   std::vector<DirectoryEntry> out;
   for (auto& [name, inode] : names_) {
     if (parent(name) == path && name.size() > path.size())

@@ -58,6 +58,14 @@ class FaultyFileSystem final : public FileSystem {
   /// path; an error is returned to the caller. A failed sync drops the unsynced bytes, as a kernel
   /// may.
   void set_fault(std::function<FileError(const std::string& kind, const std::string& path)> fault);
+  /// The same for the calls that change nothing: "open", "read", "size" and "list".
+  void set_read_fault(
+      std::function<FileError(const std::string& kind, const std::string& path)> fault);
+  /// Makes an open fail with EMFILE while this many files are open.
+  void limit_open_files(size_t limit) { open_files_max_ = limit; }
+  /// Behaves like Linux before 5.8: if a "syncfs" fault loses writes, syncfs still succeeds, and
+  /// only the next sync of each file reports the error.
+  void act_as_old_kernel() { old_kernel_ = true; }
   void set_free_bytes(uint64_t bytes);
   /// Reads come with EAGAIN from pread_nowait (a cold page cache).
   void set_cold(bool cold);
@@ -82,6 +90,7 @@ class FaultyFileSystem final : public FileSystem {
   FileError remove_directory(const std::string& path) override;
   Result<std::vector<DirectoryEntry>> list(const std::string& path) override;
   FileError sync_directory(const std::string& path) override;
+  bool syncfs_reports_errors() const override { return !old_kernel_; }
   Result<uint64_t> free_bytes(const std::string& path) override;
   Result<std::unique_ptr<FileLock>> lock(const std::string& path) override;
 
@@ -95,12 +104,16 @@ class FaultyFileSystem final : public FileSystem {
   struct Inode {
     std::vector<std::byte> now, synced;
     std::vector<Write> unsynced;
+    FileError unreported;
   };
   using Names = std::map<std::string, std::shared_ptr<Inode>>;  // null: a directory
 
   /// Counts the call; an error if it must fail. `torn` is set if it crashes and may take effect in
   /// part.
   FileError begin(const char* kind, const std::string& path, bool* torn = nullptr);
+  FileError begin_read(const char* kind, const std::string& path) const {
+    return read_fault_ ? read_fault_(kind, path) : FileError{};
+  }
   static void apply(std::vector<std::byte>& bytes, const Write& write);
   void sync_inode(Inode& inode);
   void forget_unsynced(Inode& inode, Survives how, uint32_t seed);
@@ -115,7 +128,10 @@ class FaultyFileSystem final : public FileSystem {
   uint64_t calls_ = 0, crash_at_ = 0, generation_ = 0, bytes_written_ = 0, bytes_punched_ = 0;
   bool crashed_ = false, cold_ = false;
   uint64_t free_bytes_ = 1ull << 40;
-  std::function<FileError(const std::string&, const std::string&)> fault_;
+  std::function<FileError(const std::string&, const std::string&)> fault_, read_fault_;
+  bool old_kernel_ = false;
+  size_t open_files_max_ = SIZE_MAX;
+  const std::shared_ptr<int> open_token_ = std::make_shared<int>();  // each open file holds a copy
   std::shared_ptr<std::set<std::string>> locks_ = std::make_shared<std::set<std::string>>();
 };
 

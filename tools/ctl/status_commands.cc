@@ -59,6 +59,8 @@ void status(Session& session) {
   line("Messages ready", std::to_string(number(overview, "queue_totals.messages_ready")));
   line("Unacknowledged", std::to_string(number(overview, "queue_totals.messages_unacknowledged")));
   line("Waiting for a retry", std::to_string(number(overview, "queue_totals.messages_delayed")));
+  if (overview.value("read_alarm", false))
+    line("Reading", "ALARM: " + overview.value("read_alarm_reason", std::string()));
   if (node.empty()) return;
   line("Memory", in_units(number(node, "mem_used")) + " of " + in_units(number(node, "mem_limit")) +
                      (node.value("mem_alarm", false) ? "  ALARM: publishers are blocked" : ""));

@@ -56,6 +56,10 @@ class QueueShard {
   /// (QueueHandle::close_move).
   bool finish_move(QueueHandle& source, const Origin& origin, std::vector<QueueId> holders);
 
+  /// Closes all queues of this shard without changing a file. After a refused start, it keeps the
+  /// queues that did come back from expiring or moving anything.
+  void close_queues();
+
   void dead_letter_done(QueueHandle& source, uint64_t token, DeadLetterResult result);
 
   /// For a clean stop: after the connections are closed, hands over all that is in memory; `done`

@@ -67,6 +67,8 @@ class FileSystem {
   /// Sorted by name. A missing directory: no_such_file_or_directory.
   virtual Result<std::vector<DirectoryEntry>> list(const std::string& path) = 0;
   [[nodiscard]] virtual FileError sync_directory(const std::string& path) = 0;
+  /// False if File::sync_file_system() can succeed although a write was lost.
+  virtual bool syncfs_reports_errors() const { return true; }
   virtual Result<uint64_t> free_bytes(const std::string& path) = 0;
   /// Error resource_unavailable_try_again if another holds it.
   virtual Result<std::unique_ptr<FileLock>> lock(const std::string& path) = 0;
@@ -74,5 +76,8 @@ class FileSystem {
 
 /// The machine's.
 FileSystem& posix_file_system();
+/// Whether syncfs reports write errors in this release of Linux, such as "5.4.0-42-generic". It
+/// does from 5.8 on.
+bool kernel_reports_syncfs_errors(const std::string& release);
 
 }  // namespace tarry

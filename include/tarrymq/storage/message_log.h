@@ -97,7 +97,6 @@ struct ParkedBatch {
 
 /// Some of a batch.
 struct ParkedRead {
-  bool good = true;  // false: they cannot be read now, e.g. for want of a file descriptor
   std::vector<RecoveredPark> records;  // in the order in which their waits end, then of the log
   uint64_t left = 0;                   // how many are still to be read,
   uint64_t next_ms = UINT64_MAX;       // and when the first of those ends
@@ -223,7 +222,7 @@ class MessageLog {
   bool keep_parked(uint32_t segment, std::span<const uint32_t> ordinals, uint64_t last_due_ms);
   /// The `at_most` records of a batch whose waits end first; each is given once, and one may be
   /// gone meanwhile. `done` is called on this shard, later; never once the log has ended. One call
-  /// for a batch after the other.
+  /// for a batch after the other. While the files cannot be read, `done` waits (read_failure()).
   void read_parked(uint32_t segment, size_t at_most, std::function<void(ParkedRead)> done);
 
   // -- Figures

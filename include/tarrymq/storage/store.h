@@ -36,6 +36,8 @@ struct StoreOptions {
   /// How many descriptors the message logs keep open at once (at least 16), and how many the two
   /// RocksDB instances do (at least 48).
   size_t segment_files_max = 512, database_files_max = 272;
+  /// If set, opening the store and its logs changes no file until Store::begin_writing().
+  bool defer_writing = false;
 };
 
 /// The data directory of one process: its lock, the barrier thread (group commit), the store thread
@@ -49,6 +51,11 @@ class Store {
                                              std::string* why = nullptr);
   ~Store();  // flushes, joins its threads, releases the lock
 
+  /// Accepts the start: removes what the last run left behind, opens the databases for writing and
+  /// repairs the logs that were opened. Returns "" or the error line. It blocks, and does nothing
+  /// if the store writes already.
+  [[nodiscard]] std::string begin_writing();
+
   const StoreOptions& options() const;
   FileSystem& files();
   DefinitionStore& definitions();
@@ -60,14 +67,14 @@ class Store {
   /// removed at open.
   std::string transient_directory(QueueId id) const;
   /// The ids for which there is a directory of the first kind. At start, before the shards run.
-  std::vector<QueueId> queue_directories();
-  /// What kept logs from being opened (a file of another format, an error of the disk), a line
-  /// each. At start, after the queues were brought back: with any of these a queue would seem empty
-  /// that is not.
-  std::vector<std::string> unopened_logs();
-  /// Unlinks a queue's directory, of whichever kind, on the store thread. The removal of its
-  /// definition is durable. Any thread.
-  void remove_queue_directory(QueueId id);
+  Result<std::vector<QueueId>> queue_directories();
+  /// Says why the first durable log that failed to open did so; "" if none failed. A start must be
+  /// refused then, or the queue would seem empty. Any thread.
+  std::string unopened_log();
+  /// Removes a queue's directory, of whichever kind. Requires that its logs are closed and that the
+  /// removal of its definition is durable. `removed` runs on the store thread once the directory is
+  /// durably gone, and never if the process ends first. Any thread.
+  void remove_queue_directory(QueueId id, Task removed = {});
 
   /// Runs `work` on the store thread; it may block. Any thread.
   void on_store_thread(Task work);

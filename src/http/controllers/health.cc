@@ -16,10 +16,12 @@ Response unhealthy(Json details, std::string_view reason) {
 
 Response alarms(Context& context) {
   const OverviewInfo info = context.broker.overview({});
-  if (!info.disk_alarm && !info.memory_alarm) return healthy();
   Json list = Json::array();
   if (info.disk_alarm) list.push_back(Json{{"node", info.node}, {"resource", "disk"}});
   if (info.memory_alarm) list.push_back(Json{{"node", info.node}, {"resource", "memory"}});
+  if (!info.read_alarm.empty())
+    list.push_back(Json{{"node", info.node}, {"resource", "read"}, {"reason", info.read_alarm}});
+  if (list.empty()) return healthy();
   return unhealthy(Json{{"alarms", std::move(list)}}, "There are alarms in effect in the broker");
 }
 

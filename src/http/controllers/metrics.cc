@@ -123,6 +123,8 @@ void put_node(MetricsText& out, Context& context, const OverviewInfo& info) {
            info.memory_alarm ? 1 : 0, false);
   put_both(out, "alarms_free_disk_space_watermark", "1 while publishers are blocked for disk space",
            info.disk_alarm ? 1 : 0, false);
+  out.gauge("tarrymq_alarms_read", "1 while stored messages cannot be read",
+            info.read_alarm.empty() ? 0 : 1);
   out.counter("tarrymq_cpu_seconds_total", "CPU time used",
               as_double(f.cpu_user_ms + f.cpu_system_ms) / 1000);
 }

@@ -47,6 +47,7 @@ class BrokerTest : public testing::Test {
   void start() { ASSERT_EQ(try_start(), ""); }
   std::string try_start() {
     StoreOptions options;
+    options.defer_writing = true;
     options.data_dir = data_dir();
     options.durability = durability();
     std::string why;

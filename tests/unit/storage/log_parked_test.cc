@@ -191,9 +191,16 @@ TEST_F(LogParkedTest, WhatCannotBeOpenedNowCanLater) {
   kill_and_count();
   const std::string path = ack_log();
   std::filesystem::rename(path, path + "-away");
-  EXPECT_FALSE(read(out[0].segment, 100).good);
+  size_t found = 0;
+  log_->read_parked(out[0].segment, 100, [&](const ParkedRead& r) { found = r.records.size(); });
+  settle_down();
+  EXPECT_EQ(found, 0u);
+  EXPECT_THAT(store_->read_alarm(), testing::HasSubstr(path));
   std::filesystem::rename(path + "-away", path);
-  EXPECT_EQ(read(out[0].segment, 100).records.size(), 6u);
+  clock_.advance_ms(100);
+  settle_down();
+  EXPECT_EQ(found, 6u);
+  EXPECT_EQ(store_->read_alarm(), "");
 }
 
 TEST_F(LogParkedTest, OfASegmentThatIsGoneNothingIsLeft) {
@@ -206,7 +213,6 @@ TEST_F(LogParkedTest, OfASegmentThatIsGoneNothingIsLeft) {
   commit();
   settle_down();
   const ParkedRead none = read(out[0].segment, 100);
-  EXPECT_TRUE(none.good);
   EXPECT_THAT(none.records, IsEmpty());
   EXPECT_EQ(none.left, 0u);
 }

@@ -44,6 +44,9 @@ function Alarms({ overview, node }) {
   if (overview.memory_alarm || node?.mem_alarm) {
     said.push('Memory is over its limit: publishers are blocked until it falls. Consumers go on; more of them help.');
   }
+  if (overview.read_alarm) {
+    said.push(`Some messages cannot be read: ${overview.read_alarm_reason}. They are kept, and the broker tries again.`);
+  }
   return said.map((text) => html`<p class="problem" role="alert" key=${text}>${text}</p>`);
 }
 

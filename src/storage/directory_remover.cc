@@ -1,0 +1,78 @@
+#include "storage/directory_remover.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+
+Result<bool> remove_tree(FileSystem& files, const std::string& path) {
+  constexpr auto kMissing = boost::system::errc::no_such_file_or_directory;
+  const auto entries = files.list(path);
+  if (entries.error() == kMissing) return false;
+  if (!entries) return {boost::system::in_place_error, entries.error()};
+  FileError first;
+  for (const DirectoryEntry& entry : *entries) {
+    const std::string child = path + "/" + entry.name;
+    const FileError error =
+        entry.directory ? remove_tree(files, child).error() : files.unlink(child);
+    if (!first && error != kMissing) first = error;
+  }
+  if (!first) first = files.remove_directory(path);
+  if (first) return {boost::system::in_place_error, first};
+  return true;
+}
+
+void DirectoryRemover::remove(std::string path, Task removed) {
+  std::lock_guard lock(mutex_);
+  if (due_.empty()) aside_([this] { run(); });
+  due_.push_back({std::move(path), std::move(removed)});
+}
+
+void DirectoryRemover::retry() {
+  std::lock_guard lock(mutex_);
+  if (due_.empty() && !failed_.empty()) aside_([this] { run(); });
+  std::ranges::move(failed_, std::back_inserter(due_));
+  failed_.clear();
+}
+
+void DirectoryRemover::run() {
+  std::vector<Removal> batch;
+  {
+    std::lock_guard lock(mutex_);
+    batch.swap(due_);
+  }
+  std::map<std::string, std::vector<Removal>> unsynced;  // by parent, so that they share one sync
+  for (Removal& removal : batch) {
+    const Result<bool> was_there = remove_tree(files_, removal.path);
+    if (!was_there) {
+      failed(std::move(removal), was_there.error());
+    } else if (removal.removed && (*was_there || removal.failed_before)) {
+      auto& siblings = unsynced[removal.path.substr(0, removal.path.rfind('/'))];
+      siblings.push_back(std::move(removal));
+    } else if (removal.removed) {
+      removal.removed();
+    }
+  }
+  for (auto& [parent, removals] : unsynced) {
+    const FileError error = files_.sync_directory(parent);
+    for (Removal& removal : removals) {
+      if (error)
+        failed(std::move(removal), error);
+      else
+        removal.removed();
+    }
+  }
+}
+
+void DirectoryRemover::failed(Removal removal, const FileError& error) {
+  if (!std::exchange(removal.failed_before, true))
+    log_for("storage")->warn("could not remove {}: {}; the broker tries again", removal.path,
+                             error.message());
+  std::lock_guard lock(mutex_);
+  failed_.push_back(std::move(removal));
+}
+
+}  // namespace tarry

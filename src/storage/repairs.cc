@@ -1,0 +1,108 @@
+#include "storage/repairs.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kSealsSyncedSinglyMax = 32;
+
+template <class Change>
+FileError change_file(FileSystem& files, const std::string& path, Change change) {
+  auto file = files.open(path, FileSystem::Open::write);
+  return file ? change(**file) : file.error();
+}
+
+FileError write_at(File& file, ByteSpan bytes, uint64_t offset) {
+  return file.pwritev({&bytes, 1}, offset);
+}
+
+void warn_of_repair(const std::string& what, const FileError& error) {
+  log_for("storage")->warn("could not {}: {}; the next start tries again", what, error.message());
+}
+
+/// Changes the file of each seal durably, and drops the seals for which that fails.
+template <class Change>
+void change_durably(FileSystem& files, std::vector<Repairs::Seal>& seals, Change change) {
+  const bool at_once = seals.size() > kSealsSyncedSinglyMax && files.syncfs_reports_errors();
+  std::erase_if(seals, [&](const Repairs::Seal& seal) {
+    const FileError error = change_file(files, seal.path, [&](File& file) {
+      const FileError changed = change(file, seal);
+      return changed || at_once ? changed : file.sync_data();
+    });
+    if (error) warn_of_repair("seal " + seal.path, error);
+    return error.failed();
+  });
+  if (!at_once || seals.empty()) return;
+  const FileError error =
+      change_file(files, seals[0].path, [](File& file) { return file.sync_file_system(); });
+  if (!error) return;
+  warn_of_repair("sync the file system of " + seals[0].path, error);
+  seals.clear();
+}
+
+}  // namespace
+
+void Repairs::unlink(const std::string& path) {
+  steps_.push_back({"unlink " + path, [path](FileSystem& files) { return files.unlink(path); }});
+}
+
+void Repairs::put_aside(const std::string& path) {
+  steps_.push_back({"rename " + path,
+                    [path](FileSystem& files) { return files.rename(path, path + ".damaged"); }});
+}
+
+void Repairs::truncate(const std::string& path, uint64_t size_bytes) {
+  auto run = [=](FileSystem& files) {
+    return change_file(files, path, [&](File& file) { return file.truncate(size_bytes); });
+  };
+  steps_.push_back({"cut off the end of " + path, std::move(run)});
+}
+
+void Repairs::write_header(const std::string& path, std::vector<std::byte> header) {
+  auto run = [path, header = std::move(header)](FileSystem& files) {
+    return change_file(files, path, [&](File& file) {
+      const FileError error = write_at(file, header, 0);
+      return error ? error : file.sync_data();
+    });
+  };
+  steps_.push_back({"rewrite the header of " + path, std::move(run)});
+}
+
+void Repairs::unlink_in_order(const std::string& directory,
+                              std::vector<std::vector<std::string>> groups) {
+  auto run = [directory, groups = std::move(groups)](FileSystem& files) -> FileError {
+    for (const auto& group : groups) {
+      for (const std::string& path : group) {
+        if (FileError error = files.unlink(path)) return error;
+      }
+      if (&group == &groups.back()) break;
+      if (FileError error = files.sync_directory(directory)) return error;
+    }
+    return {};
+  };
+  steps_.push_back({"remove a segment in " + directory, std::move(run)});
+}
+
+void Repairs::take_over(Repairs other) {
+  std::ranges::move(other.steps_, std::back_inserter(steps_));
+  std::ranges::move(other.seals_, std::back_inserter(seals_));
+}
+
+void Repairs::apply(FileSystem& files) {
+  for (const Step& step : std::exchange(steps_, {})) {
+    if (FileError error = step.run(files)) warn_of_repair(step.what, error);
+  }
+  // A trailer must end its file, so the cut is durable before the footer is written.
+  std::vector<Seal> to_cut, ready;
+  for (Seal& one : std::exchange(seals_, {})) (one.cut ? to_cut : ready).push_back(std::move(one));
+  change_durably(files, to_cut, [](File& file, const Seal& one) { return file.truncate(one.end); });
+  std::ranges::move(to_cut, std::back_inserter(ready));
+  change_durably(files, ready,
+                 [](File& file, const Seal& one) { return write_at(file, one.footer, one.end); });
+}
+
+}  // namespace tarry

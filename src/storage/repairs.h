@@ -1,0 +1,47 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "tarrymq/storage/file_system.h"
+
+namespace tarry {
+
+/// The changes that recovery wants to make to files. Recovery only collects them, so a start that
+/// is refused changes nothing. A log works without its repairs: one that fails is logged, and the
+/// next start finds the need for it again.
+class Repairs {
+ public:
+  void unlink(const std::string& path);
+  /// Renames the file to `path`.damaged.
+  void put_aside(const std::string& path);
+  void truncate(const std::string& path, uint64_t size_bytes);
+  void write_header(const std::string& path, std::vector<std::byte> header);
+  /// Unlinks groups of files in `directory`, each after the removal of the one before is durable.
+  void unlink_in_order(const std::string& directory, std::vector<std::vector<std::string>> groups);
+
+  /// Ends an open segment with its footer.
+  struct Seal {
+    std::string path;
+    uint64_t end = 0;  // of its records
+    bool cut = false;  // the file does not end there
+    std::vector<std::byte> footer;
+  };
+  void seal(Seal segment) { seals_.push_back(std::move(segment)); }
+
+  void take_over(Repairs other);
+  /// Makes the changes and forgets them. It blocks.
+  void apply(FileSystem& files);
+
+ private:
+  struct Step {
+    std::string what;  // follows "could not"
+    std::function<FileError(FileSystem&)> run;
+  };
+  std::vector<Step> steps_;
+  std::vector<Seal> seals_;
+};
+
+}  // namespace tarry

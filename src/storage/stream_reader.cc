@@ -1,0 +1,51 @@
+#include "storage/stream_reader.h"
+
+#include <algorithm>
+
+namespace tarry {
+
+std::string read_failure_text(const std::string& path, const FileError& error) {
+  return "cannot read " + path + ": " + error.message();
+}
+
+std::string StreamReader::path(uint64_t offset) const {
+  size_t i = parts.size() - 1;
+  while (i > 0 && parts[i].start > offset) --i;
+  return LogStream::part_name(base_, ack_log_, parts[i].index);
+}
+
+FileError StreamReader::read_part(uint32_t index, std::span<std::byte> out, uint64_t offset) {
+  if (std::string wanted = LogStream::part_name(base_, ack_log_, index); wanted != open_path_) {
+    file_.reset();
+    open_path_ = std::move(wanted);
+    auto file = files_.open(open_path_, FileSystem::Open::read);
+    if (!file) return file.error();
+    file_ = std::move(*file);
+  }
+  return file_->pread(out, offset).error();
+}
+
+bool StreamReader::read(std::span<std::byte> out, uint64_t offset) {
+  std::fill(out.begin(), out.end(), std::byte{0});
+  for (size_t i = 0; i < parts.size() && !error_; ++i) {
+    const uint64_t from = std::max(offset, parts[i].start);
+    const uint64_t to =
+        std::min(offset + out.size(), i + 1 < parts.size() ? parts[i + 1].start : UINT64_MAX);
+    if (from < to) error_ = read_part(parts[i].index, out.subspan(from - offset, to - from), from);
+  }
+  return !error_;
+}
+
+bool StreamReader::read_buffered(std::span<std::byte> out, uint64_t offset, uint64_t end) {
+  constexpr uint64_t kBufferBytes = 256u << 10;
+  if (error_ || offset + out.size() > end) return false;
+  if (offset < buffer_start_ || offset + out.size() > buffer_start_ + buffer_.size()) {
+    buffer_.resize(std::min(kBufferBytes, end - offset));
+    buffer_start_ = offset;
+    if (!read(buffer_, offset)) return false;
+  }
+  std::copy_n(buffer_.data() + (offset - buffer_start_), out.size(), out.begin());
+  return true;
+}
+
+}  // namespace tarry

@@ -1,0 +1,52 @@
+#pragma once
+
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "storage/log_stream.h"
+
+namespace tarry {
+
+/// Returns "cannot read PATH: CAUSE".
+std::string read_failure_text(const std::string& path, const FileError& error);
+
+/// Reads a stream from the files of its parts, with one of them open at a time. It blocks.
+///
+/// Bytes past the end of a file read as zeros and so fail their checksum: a short file is damage. A
+/// failed open or read is not. The reader remembers it, and fails every later call.
+class StreamReader {
+ public:
+  StreamReader(FileSystem& files, std::string base, bool ack_log,
+               std::vector<LogStream::Part> stream_parts = {})
+      : parts(std::move(stream_parts)), files_(files), base_(std::move(base)), ack_log_(ack_log) {}
+
+  /// Fills `out`, taking each byte from the part that rules at its offset. False after an error.
+  [[nodiscard]] bool read(std::span<std::byte> out, uint64_t offset);
+  /// Reads a small piece through a buffer, which suits ascending offsets. False after an error, and
+  /// if the piece does not end by `end`.
+  [[nodiscard]] bool read_buffered(std::span<std::byte> out, uint64_t offset, uint64_t end);
+  /// The file that rules at `offset`; by default the last one.
+  std::string path(uint64_t offset = UINT64_MAX) const;
+
+  const FileError& error() const { return error_; }
+  /// Names the file and the cause of the error; "" if there was none.
+  std::string failure() const { return error_ ? read_failure_text(open_path_, error_) : ""; }
+
+  std::vector<LogStream::Part> parts;
+
+ private:
+  [[nodiscard]] FileError read_part(uint32_t index, std::span<std::byte> out, uint64_t offset);
+
+  FileSystem& files_;
+  const std::string base_;
+  const bool ack_log_;
+  std::string open_path_;
+  std::unique_ptr<File> file_;
+  FileError error_;
+  std::vector<std::byte> buffer_;
+  uint64_t buffer_start_ = 0;
+};
+
+}  // namespace tarry

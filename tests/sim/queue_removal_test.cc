@@ -1,0 +1,124 @@
+// Deletes a queue in each way, with a crash or an error at every call of the disk. The queue is
+// then either whole, or gone together with its directory and its tombstone.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+
+#include "sim/sim_machine.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::sim {
+namespace {
+
+class QueueRemoval : public testing::TestWithParam<std::string> {
+ protected:
+  static constexpr Machine::Shards kShards{2, false};
+
+  void SetUp() override {
+    (void)set_log_level("off");
+    Machine machine(before_, kShards);
+    ASSERT_TRUE(machine.start());
+    if (GetParam() == "exchange") {
+      ExchangeDeclare later;
+      later.name = "later";
+      later.type = "x-delayed-message";
+      later.durable = true;
+      later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
+      machine.management().declare_exchange(machine.login(), "/", later, [](const auto&) {});
+      machine.run();
+      PropertiesBuilder properties;
+      properties.delivery_mode = 2;
+      properties.headers.emplace().set("x-delay", FieldValue::int64(1'000'000));
+      machine.management().publish(machine.login(), {"/", "later", "", properties.build(1), "x"},
+                                   [](const auto&) {});
+      machine.run();
+      queue_ = "amq.delayed-later";
+    } else {
+      machine.declare(queue_);
+      machine.publish(queue_);
+    }
+    ASSERT_EQ(directories(before_), 1u);
+  }
+
+  void remove(Machine& machine) const {
+    Management& management = machine.management();
+    const auto ignore = [](const auto&) {};
+    if (GetParam() == "queue")
+      management.delete_queue(machine.login(), "/", queue_, false, false, ignore);
+    if (GetParam() == "exchange")
+      management.delete_exchange(machine.login(), "/", "later", false, ignore);
+    if (GetParam() == "vhost") management.delete_vhost("/", ignore);
+    machine.run();
+  }
+  static size_t directories(const MachineDisk& disk) {
+    return disk.files->list("/d/queues").value().size();
+  }
+  static void expect_no_trace(const MachineDisk& disk) {
+    EXPECT_EQ(directories(disk), 0u);
+    for (const auto& [key, value] : disk.definitions.values)
+      EXPECT_FALSE(key.starts_with("tombstone"));
+  }
+  /// Starts with a crash at each call in turn, and then without one.
+  void check_after_crash(const MachineDisk& crashed, FaultyFileSystem::Survives way) const {
+    for (uint32_t call = 1, more = 1; more; ++call) {
+      MachineDisk disk = crashed.copy();
+      disk.files->reboot(way, call);
+      disk.files->crash_at(call);
+      if (Machine first(disk, kShards); first.start()) first.run();
+      more = disk.files->crashed();
+      disk.files->reboot(way, call);
+      Machine machine(disk, kShards);
+      ASSERT_TRUE(machine.start());
+      machine.run();
+      if (machine.management().queue("/", queue_))
+        EXPECT_EQ(machine.left_in(queue_), 1u);
+      else
+        expect_no_trace(disk);
+    }
+  }
+
+  MachineDisk before_{std::make_unique<FaultyFileSystem>(), {}};
+  std::string queue_ = "work";
+};
+
+TEST_P(QueueRemoval, LeavesNoFilesAfterACrashAtAnyCall) {
+  uint64_t call = 0;
+  for (bool more = true; more && !HasFailure();) {
+    SCOPED_TRACE(++call);
+    MachineDisk disk = before_.copy();
+    {
+      Machine machine(disk, kShards);
+      ASSERT_TRUE(machine.start());
+      disk.files->crash_at(call);
+      remove(machine);
+    }
+    more = disk.files->crashed();
+    for (const auto way : FaultyFileSystem::kAllWays) check_after_crash(disk, way);
+  }
+  EXPECT_GT(call, 4u);
+}
+
+TEST_P(QueueRemoval, IsTriedAgainAfterAnErrorAtAnyCall) {
+  for (int failing = 1, calls = 1; calls >= failing; ++failing) {
+    SCOPED_TRACE(failing);
+    MachineDisk disk = before_.copy();
+    Machine machine(disk, kShards);
+    ASSERT_TRUE(machine.start());
+    calls = 0;
+    disk.files->set_fault([&](const std::string&, const std::string&) -> FileError {
+      if (++calls != failing) return {};
+      return make_error_code(boost::system::errc::io_error);
+    });
+    remove(machine);
+    disk.files->set_fault(nullptr);
+    const MachineDisk after_power_cut = disk.copy();
+    after_power_cut.files->reboot(FaultyFileSystem::Survives::nothing, 0);
+    expect_no_trace(after_power_cut);
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(Each, QueueRemoval, testing::Values("queue", "exchange", "vhost"),
+                         [](const auto& test) { return test.param; });
+
+}  // namespace
+}  // namespace tarry::sim
