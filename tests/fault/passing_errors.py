@@ -1,0 +1,271 @@
+#!/usr/bin/env python3
+"""Checks that the daemon loses nothing when reads fail or when it has more logs than descriptors.
+
+    tests/fault/passing_errors.py --broker build/release/tarrymq [--only NAME] [--full]
+
+It prints "PASS|FAIL passing errors: NAME" for each case and exits with status 1 after a failure.
+--full uses up to 100,000 queues and takes several minutes.
+"""
+import argparse
+import base64
+import contextlib
+import json
+import os
+import shutil
+import sys
+import time
+import urllib.request
+from pathlib import Path
+from typing import Any, Callable, Iterator
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from disk_faults import Disk, Fail, check, until  # noqa: E402
+from process import Broker  # noqa: E402
+from wire import Closed, Delivery, Wire, short, table  # noqa: E402
+
+DEADLINE_S = 120
+DURABLE, NO_WAIT = 2, 16
+
+
+@contextlib.contextmanager
+def limited_broker(binary: str, descriptors: int = 1024) -> Iterator[Broker]:
+    broker = Broker(binary, ["--workers", "2"])
+    wrapper = Path(broker.dir, "limited")
+    wrapper.write_text('#!/bin/sh\nulimit -n %d && exec "%s" "$@"\n' % (descriptors, broker.binary))
+    wrapper.chmod(0o755)
+    broker.binary = str(wrapper)
+    try:
+        yield broker
+        check("damaged" not in broker.log(), "the log reports damage")
+    except (Exception, SystemExit) as why:
+        raise Fail("%r\n-- the end of the broker's log:\n%s" % (why, broker.log()[-1500:])) from why
+    finally:
+        broker.end()
+
+
+def attach_disk(broker: Broker) -> Disk:
+    disk = Disk(broker.dir, os.path.join(broker.dir, "data"))
+    broker.environment = disk.environment
+    return disk
+
+
+def connect(broker: Broker) -> Wire:
+    wire = Wire(broker.port, timeout=DEADLINE_S)
+    wire.open()
+    wire.call(1, 90, 10, b"", (90, 11))
+    return wire
+
+
+def commit(wire: Wire) -> None:
+    wire.call(1, 90, 20, b"", (90, 21), timeout=DEADLINE_S)
+
+
+def restart(broker: Broker) -> None:
+    check(broker.stop(DEADLINE_S) == 0, "the stop was not clean")
+    broker.start(DEADLINE_S)
+
+
+def overview(broker: Broker) -> Any:
+    login = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()}
+    request = urllib.request.Request("http://127.0.0.1:%d/api/overview" % broker.http, headers=login)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=DEADLINE_S) as answer:
+        return json.load(answer)
+
+
+def declare(wire: Wire, count: int, arguments: Any = None) -> list[str]:
+    queues = ["q%d" % n for n in range(count)]
+    for queue in queues:
+        wire.method(1, 50, 10, b"\0\0" + short(queue) + bytes([DURABLE | NO_WAIT]) + table(arguments))
+    return queues
+
+
+def subscribe(broker: Broker, queues: list[str]) -> Wire:
+    wire = connect(broker)
+    for queue in queues:
+        wire.method(1, 60, 20, b"\0\0" + short(queue) + short(queue) + b"\x08" + table(None), flush=False)
+    wire.flush()
+    return wire
+
+
+def receive(wire: Wire, count: int) -> list[Delivery]:
+    deliveries: list[Delivery] = []
+    while len(deliveries) < count:
+        events = wire.take_early() or wire.poll(DEADLINE_S)
+        check(events and not isinstance(events[-1], Closed), "%d of %d came: %s" % (len(deliveries), count, events[-1:]))
+        deliveries += [event for event in events if isinstance(event, Delivery)]
+    return deliveries
+
+
+def survives_restarts(broker: Broker, queues: list[str], bodies: list[bytes]) -> None:
+    """Checks that each queue has these bodies after a kill and two clean restarts, and can settle them."""
+    check(broker.kill() == "", "the broker had ended by itself")
+    broker.start(DEADLINE_S)
+    restart(broker)
+    restart(broker)
+    for first in range(0, len(queues), 10000):
+        some = queues[first:first + 10000]
+        wire = subscribe(broker, some)
+        found = {(delivery.consumer, delivery.body) for delivery in receive(wire, len(some) * len(bodies))}
+        check(found == {(queue, body) for queue in some for body in bodies}, "other messages came")
+        wire.ack(1, 0, multiple=True)
+        commit(wire)
+        wire.close()
+    check("Too many open files" not in broker.log(), "the broker ran out of descriptors")
+
+
+def many_queues(binary: str, full: bool) -> None:
+    with limited_broker(binary, 4096 if full else 256) as broker:
+        wire = connect(broker.start())
+        queues = declare(wire, 100000 if full else 400)
+        for queue in queues:
+            wire.publish(1, "", queue, b"one")
+        commit(wire)
+        survives_restarts(broker, queues, [b"one"])
+
+
+def fanout(binary: str, full: bool) -> None:
+    with limited_broker(binary, 4096 if full else 256) as broker:
+        wire = connect(broker.start())
+        queues = declare(wire, 50000 if full else 400)
+        for queue in queues:
+            wire.method(1, 50, 20, b"\0\0" + short(queue) + short("amq.fanout") + short("") + b"\1" + table(None))
+        wire.publish(1, "amq.fanout", "", b"all")
+        commit(wire)
+        survives_restarts(broker, queues, [b"all"])
+
+
+def priorities(binary: str, _full: bool) -> None:
+    with limited_broker(binary) as broker:
+        wire = connect(broker.start())
+        queues = declare(wire, 5, {"x-max-priority": 255})
+        for queue in queues:
+            for priority in range(255):
+                wire.publish(1, "", queue, bytes([priority]), priority=priority)
+        commit(wire)
+        survives_restarts(broker, queues, [bytes([priority]) for priority in range(255)])
+
+
+def fill(broker: Broker) -> list[bytes]:
+    """Commits 20,000 messages to q0."""
+    wire = connect(broker)
+    declare(wire, 1)
+    bodies = [b"%0200d" % n for n in range(20000)]
+    for first in range(0, len(bodies), 1000):
+        for body in bodies[first:first + 1000]:
+            wire.publish(1, "", "q0", body)
+        commit(wire)
+    wire.close()
+    return bodies
+
+
+def failing_reads(binary: str, _full: bool) -> None:
+    for word, cause in ((b"R", "Input/output error"), (b"M", "Too many open files")):
+        with limited_broker(binary) as broker:
+            disk = attach_disk(broker)
+            bodies = fill(broker.start())
+            restart(broker)
+            disk.say(word)
+            wire = subscribe(broker, ["q0"])
+            until(lambda: overview(broker)["read_alarm"], "no read alarm was raised")
+            reason = overview(broker)["read_alarm_reason"]
+            check(".seg: " + cause in reason and "'q0'" in reason, "the alarm says: " + reason)
+            disk.say(b"0")
+            check([delivery.body for delivery in receive(wire, len(bodies))] == bodies, "other messages came")
+            until(lambda: not overview(broker)["read_alarm"], "the read alarm did not end")
+
+
+def expect_refusal(broker: Broker, words: str) -> None:
+    """Checks that two starts in a row are refused with these words and change no file."""
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() if path.is_file() else b"" for path in Path(broker.dir, "data").rglob("*")}
+
+    before = files()
+    for _ in range(2):
+        with contextlib.suppress(SystemExit):
+            broker.start()
+        check(broker.p.poll() == 2, "the start was not refused")
+        check(words in broker.log().splitlines()[-1], "the refusal does not say: " + words)
+        changed = {str(path) for path, _ in before.items() ^ files().items()}
+        check(not changed, "the refused start changed %s" % sorted(changed))
+
+
+def failing_start(binary: str, _full: bool) -> None:
+    for clean in (True, False):
+        with limited_broker(binary) as broker:
+            disk = attach_disk(broker)
+            bodies = fill(broker.start())
+            check(not (broker.stop() if clean else broker.kill()), "the broker ended badly")
+            for word in (b"R", b"D", b"A"):
+                disk.say(word)
+                expect_refusal(broker, "Input/output error")
+            disk.say(b"0")
+            survives_restarts(broker.start(), ["q0"], bodies)
+
+
+def other_refusals(binary: str, _full: bool) -> None:
+    with limited_broker(binary) as broker:
+        definitions, older = Path(broker.dir, "data", "definitions-and-index"), Path(broker.dir, "older")
+        broker.start().stop()
+        shutil.copytree(definitions, older)
+        fill(broker.start())
+        broker.stop()
+        Path(broker.dir, "cut.json").write_text('{"queues": [')
+        for name in ("missing.json", "cut.json"):
+            broker.args = ["--load-definitions", os.path.join(broker.dir, name)]
+            expect_refusal(broker, name)
+        broker.args = []
+        shutil.rmtree(definitions)
+        older.rename(definitions)
+        expect_refusal(broker, "at the last stop")
+
+
+def deleted_queues(binary: str, full: bool) -> None:
+    with limited_broker(binary) as broker:
+        broker.start()
+        for _ in range(50 if full else 3):
+            wire = connect(broker)
+            queues = declare(wire, 100)
+            for queue in queues:
+                wire.publish(1, "", queue, b"gone")
+            commit(wire)
+            for queue in queues[1:]:
+                wire.method(1, 50, 40, b"\0\0" + short(queue) + b"\4", flush=False)
+            wire.call(1, 50, 40, b"\0\0" + short(queues[0]) + b"\0", (50, 41))
+            check(broker.kill() == "", "the broker had ended by itself")
+            broker.start()
+            until(lambda: not os.listdir(os.path.join(broker.dir, "data", "queues")), "directories are left")
+
+
+CASES: dict[str, Callable[[str, bool], None]] = {
+    "more queues than descriptors": many_queues,
+    "a fanout to more queues than descriptors": fanout,
+    "more priorities than descriptors": priorities,
+    "reads fail for a while": failing_reads,
+    "reads fail during a start": failing_start,
+    "a refusal stays a refusal": other_refusals,
+    "a kill leaves no directory of a deleted queue": deleted_queues,
+}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--broker", required=True)
+    parser.add_argument("--only", default="")
+    parser.add_argument("--full", action="store_true")
+    args = parser.parse_args()
+    status = 0
+    for name, run in CASES.items():
+        if args.only not in name:
+            continue
+        began = time.monotonic()
+        try:
+            run(args.broker, args.full)
+            print("PASS passing errors: %s (%.1f s)" % (name, time.monotonic() - began), flush=True)
+        except Fail as why:
+            status = 1
+            print("FAIL passing errors: %s -- %s" % (name, why), flush=True)
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())
