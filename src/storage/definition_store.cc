@@ -3,32 +3,27 @@
 #include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/write_batch.h>
 
-#include <atomic>
+#include <algorithm>
 #include <chrono>
 #include <condition_variable>
 #include <deque>
 #include <mutex>
 #include <utility>
 
-#include "storage/record_codec.h"
+#include "storage/definition_reader.h"
+#include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
 
-// Keys on disk: FORMAT_ROCKSDB.md "definitions".
-constexpr char kDefinitionKind = 'd';
-const std::string kFormatKey = "m/format";
-const std::string kWrittenKey = "m/written";
-const std::string kQueueIdKey = "m/queue-id";
-const std::string kFormat = "1";
-constexpr int kAttemptsAtTheEnd = 20;
+constexpr int kAttemptsAtTheEnd = 3;
 
 std::string stored_key(std::string_view key) {
-  std::string result(1, kDefinitionKind);
+  std::string result(1, definition_keys::kPrefix);
   result += key;
   return result;
 }
@@ -47,13 +42,16 @@ struct PendingWrite {
 /// What the store and its tasks share: a task may run after the store is gone.
 class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
  public:
-  DefinitionState(std::string directory, Durability durability, std::function<void(Task)> run)
-      : directory_(std::move(directory)), run_(std::move(run)) {
-    write_options_.sync = durability == Durability::fsync;
-  }
+  DefinitionState(RocksOptions options, StoredDefinitions stored)
+      : options_(std::move(options)),
+        created_(!stored.ever_written),
+        has_format_(stored.has_format),
+        marked_written_(stored.ever_written),
+        next_id_(stored.next_queue_id),
+        ids_until_(stored.next_queue_id),
+        at_start_(std::move(stored.all)) {}
 
-  boost::system::error_code open();
-  rocksdb::Status check_all();
+  std::string begin_writing();
   void enqueue(PendingWrite pending);
   /// On the store thread: writes what is pending as one group.
   void run_group();
@@ -67,22 +65,23 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   std::string checkpoint(const std::string& directory);
 
  private:
-  rocksdb::Status write(const rocksdb::WriteOptions& options, rocksdb::WriteBatch& batch);
+  // These need db_mutex_. The first two return "" or an error line.
+  std::string open_if_closed(bool create = false);
+  std::string write(rocksdb::WriteBatch& batch, bool sync);
+  DefinitionList read_written();
+
   bool write_group();
   void schedule();
   void want_ids();
-  void log_failure(const rocksdb::Status& status);
-  void pause();
+  void log_outcome(const std::string& failure);
 
-  const std::string directory_;
-  const std::function<void(Task)> run_;
-  rocksdb::WriteOptions write_options_;
-  bool created_ = false;
+  const RocksOptions options_;
+  const bool created_, has_format_;
 
-  std::mutex mutex_;  // guards what follows, but writing_'s use by the one writer
-  std::condition_variable stop_;
-  bool closed_ = false;
-  bool scheduled_ = false;  // a run_group task is out
+  std::mutex mutex_;        // guards what follows, but writing_'s use by the one writer
+  bool writable_ = false;   // begin_writing() has succeeded
+  bool closed_ = false;     // set under writer_ too
+  bool scheduled_ = false;  // a run_group task is out or running
   bool marked_written_ = false;
   std::deque<PendingWrite> pending_;
   std::deque<PendingWrite>
@@ -91,53 +90,32 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   uint64_t ids_until_ = 1;   // first id that is not reserved
   bool ids_wanted_ = false;  // the next group reserves a block
   std::vector<Task> id_waiters_;
-  std::mutex writer_;  // held while a group is written: the store thread, or close()
+  std::mutex writer_;       // held while a group is written: the store thread, or close()
+  uint32_t failures_ = 0;   // in a row; guarded by writer_
+  bool log_synced_ = true;  // the last write was synced; guarded by writer_
 
-  std::mutex db_mutex_;                // guards the next; held while it reads or writes
-  std::shared_ptr<RocksDb> db_;        // null after a failed write, until it could be opened anew
-  std::atomic<uint64_t> failures_{0};  // in a row; outside of the lock too
+  std::mutex db_mutex_;          // guards what follows; it is taken before mutex_
+  std::shared_ptr<RocksDb> db_;  // null before begin_writing() and after a failed write
+  /// The definitions as the start found them. They are freed once the start has read them and
+  /// writing has begun, or when they are out of date.
+  std::optional<DefinitionList> at_start_;
+  bool start_has_read_ = false;
 };
 
-boost::system::error_code DefinitionState::open() {
-  auto opened = open_definitions_db(directory_);
-  if (!opened) return opened.error();
-  db_ = std::move(*opened);
-  std::string value;
-  auto get = [&](const std::string& key) { return db_->db->Get({}, key, &value); };
-  auto status = get(kFormatKey);
-  if (status.ok() && value != kFormat) {
-    log_for("storage")->error("the definitions in {} have format {}, this program knows format {}",
-                              db_->db->GetName(), value, kFormat);
-    return StoreError::wrong_format;
+std::string DefinitionState::begin_writing() {
+  std::lock_guard db_lock(db_mutex_);
+  std::string failure = open_if_closed(!has_format_);
+  if (failure.empty() && !has_format_) {
+    rocksdb::WriteBatch batch;
+    (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);  // memory only
+    failure = write(batch, true);
   }
-  if (status.IsNotFound()) {
-    rocksdb::WriteOptions durable;
-    durable.sync = true;
-    status = db_->db->Put(durable, kFormatKey, kFormat);
-  }
-  if (status.ok()) status = get(kWrittenKey);
-  created_ = status.IsNotFound();
-  marked_written_ = !created_;
-  if (status.ok() || status.IsNotFound()) status = get(kQueueIdKey);
-  if (status.ok() && value.size() == sizeof(uint64_t)) {
-    next_id_ = ids_until_ = load_be<uint64_t>(reinterpret_cast<const std::byte*>(value.data()));
-  } else if (status.ok()) {
-    status = rocksdb::Status::Corruption("queue id counter");
-  }
-  if (status.ok() || status.IsNotFound()) status = check_all();
-  if (status.ok()) return {};
-  log_for("storage")->error("cannot read the definitions in {}: {}", db_->db->GetName(),
-                            status.ToString());
-  return StoreError::damaged;
-}
-
-/// Reads everything once: what is damaged should keep the broker from starting, not be missing
-/// later.
-rocksdb::Status DefinitionState::check_all() {
-  std::unique_ptr<rocksdb::Iterator> it(db_->db->NewIterator({}));
-  for (it->SeekToFirst(); it->Valid(); it->Next()) {
-  }
-  return it->status();
+  if (!failure.empty()) return failure;
+  if (start_has_read_) at_start_.reset();
+  std::lock_guard lock(mutex_);
+  writable_ = true;
+  schedule();
+  return {};
 }
 
 void DefinitionState::enqueue(PendingWrite pending) {
@@ -148,29 +126,41 @@ void DefinitionState::enqueue(PendingWrite pending) {
 
 /// Under the mutex.
 void DefinitionState::schedule() {
-  if (scheduled_) return;
+  if (scheduled_ || closed_ || (pending_.empty() && !ids_wanted_)) return;
+  // An empty batch only waits for those before it, so it needs no database.
+  if (!writable_ && (pending_.empty() || !pending_.front().batch.empty())) return;
   scheduled_ = true;
-  run_([self = shared_from_this()] { self->run_group(); });
+  options_.run([self = shared_from_this()] { self->run_group(); });
 }
 
 void DefinitionState::run_group() {
-  if (write_group()) return;
-  pause();
+  std::lock_guard writer(writer_);
+  if (closed_) return;
+  if (!write_group()) {
+    options_.run_after(definition_retry_pause * (1 << std::min(failures_ - 1, 5u)),
+                       [weak = weak_from_this()] {
+                         if (const auto self = weak.lock()) self->run_group();
+                       });
+    return;
+  }
   std::lock_guard lock(mutex_);
-  if (!closed_) schedule();
+  scheduled_ = false;
+  schedule();
 }
 
+/// The caller holds writer_.
 bool DefinitionState::write_group() {
-  std::lock_guard writer(writer_);
   rocksdb::WriteBatch batch;
+  (void)batch.PutLogData(log_synced_ ? kAfterSyncNote : kAfterNoSyncNote);  // memory only
   bool mark = false;
   uint64_t ids_until = 0;
   {
     std::lock_guard lock(mutex_);
-    scheduled_ = false;
-    if (ids_wanted_) ids_until = ids_until_ + queue_id_block;
-    for (auto& one : pending_) writing_.push_back(std::move(one));
-    pending_.clear();
+    if (writable_ && ids_wanted_) ids_until = ids_until_ + queue_id_block;
+    while (!pending_.empty() && (writable_ || pending_.front().batch.empty())) {
+      writing_.push_back(std::move(pending_.front()));
+      pending_.pop_front();
+    }
     for (const auto& one : writing_) mark = mark || !one.batch.empty();
     mark = mark && !marked_written_;
   }
@@ -180,19 +170,20 @@ bool DefinitionState::write_group() {
       (void)batch.Put(stored_key(key), value);  // memory only: cannot fail
     }
   }
-  if (mark) (void)batch.Put(kWrittenKey, "");
-  auto options = write_options_;
+  if (mark) (void)batch.Put(definition_keys::kWritten, "");
+  bool sync = options_.durability == Durability::fsync;
   if (ids_until > 0) {
-    (void)batch.Put(kQueueIdKey, id_value(ids_until));
+    (void)batch.Put(definition_keys::kQueueId, id_value(ids_until));
     // At every durability level: an id given twice after a power cut would mix two queues' files.
-    options.sync = true;
+    sync = true;
   }
   if (batch.Count() > 0) {
-    auto status = write(options, batch);
-    if (!status.ok()) {
-      log_failure(status);
-      return false;
-    }
+    std::lock_guard lock(db_mutex_);
+    const std::string failure = write(batch, sync);
+    log_outcome(failure);
+    if (!failure.empty()) return false;
+    log_synced_ = sync;
+    at_start_.reset();
   }
   std::deque<PendingWrite> written;
   std::vector<Task> have_ids;
@@ -217,90 +208,94 @@ bool DefinitionState::write_group() {
 /// gives up for good (and aborts the process where it is built with its assertions): it is closed,
 /// and opened anew, which begins a new log. What was written before is replayed; the batch that
 /// failed may be there too, which does no harm, as it comes again.
-rocksdb::Status DefinitionState::write(const rocksdb::WriteOptions& options,
-                                       rocksdb::WriteBatch& batch) {
-  std::lock_guard lock(db_mutex_);
-  if (!db_) {
-    auto opened = open_definitions_db(directory_);
-    if (!opened)
-      return rocksdb::Status::IOError("cannot be opened again", opened.error().message());
-    db_ = std::move(*opened);
-  }
-  auto status = db_->db->Write(options, &batch);
-  if (!status.ok()) {
-    db_.reset();
-  } else if (failures_ > 0) {
-    failures_ = 0;
-    log_for("storage")->warn("definitions are written again");
-  }
-  return status;
+std::string DefinitionState::write(rocksdb::WriteBatch& batch, bool sync) {
+  if (std::string failure = open_if_closed(); !failure.empty()) return failure;
+  rocksdb::WriteOptions options;
+  options.sync = sync;
+  const auto status = db_->db->Write(options, &batch);
+  if (status.ok()) return {};
+  db_.reset();
+  return "cannot write to " + options_.directory + ": " + status.ToString();
 }
 
-void DefinitionState::log_failure(const rocksdb::Status& status) {
-  constexpr uint64_t kSayAgain = 200;  // attempts: some ten seconds
-  if (failures_++ % kSayAgain != 0) return;
-  log_for("storage")->error("writing definitions failed and is tried again: {}", status.ToString());
+std::string DefinitionState::open_if_closed(bool create) {
+  if (db_) return {};
+  auto opened = open_definitions_db(options_, create);
+  if (!opened) return opened.error().text;
+  db_ = std::move(*opened);
+  return {};
+}
+
+void DefinitionState::log_outcome(const std::string& failure) {
+  constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
+  if (failure.empty()) {
+    if (std::exchange(failures_, 0) > 0) log_for("storage")->warn("definitions are written again");
+  } else if (failures_++ % kSayAgain == 0) {
+    log_for("storage")->error("writing definitions failed and is tried again: {}", failure);
+  }
 }
 
 std::string DefinitionState::fingerprint() {
   std::lock_guard lock(db_mutex_);
-  std::lock_guard pending_lock(mutex_);
-  return db_ && pending_.empty() && writing_.empty() ? definitions_fingerprint(*db_->db) : "";
+  if (!db_) return {};
+  const auto stored = read_definitions(*db_, false);
+  if (stored) return stored->fingerprint;
+  log_for("storage")->error("{}", stored.error().text);
+  return {};
 }
 
 std::string DefinitionState::checkpoint(const std::string& directory) {
-  std::lock_guard lock(db_mutex_);
-  if (!db_) return "the definitions cannot be written at the moment";
+  std::lock_guard db_lock(db_mutex_);
+  if (std::lock_guard lock(mutex_); !writable_ || !writing_.empty())
+    return "the definitions cannot be written at the moment";
+  if (std::string failure = open_if_closed(); !failure.empty()) return failure;
   rocksdb::Checkpoint* made = nullptr;
   auto status = rocksdb::Checkpoint::Create(db_->db.get(), &made);
   const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
   // The log goes along as it is: no flush, for which everybody would wait.
   if (status.ok()) status = checkpoint->CreateCheckpoint(directory, UINT64_MAX);
-  return status.ok() ? "" : "the definitions: " + status.ToString();
-}
-
-void DefinitionState::pause() {
-  std::unique_lock lock(mutex_);
-  stop_.wait_for(lock, definition_retry_pause, [this] { return closed_; });
+  if (status.ok()) return {};
+  db_.reset();  // the failed call may have been one on the log
+  return "the definitions: " + status.ToString();
 }
 
 void DefinitionState::close() {
+  std::lock_guard writer(writer_);
   {
     std::lock_guard lock(mutex_);
     closed_ = true;
+    if (!writable_) return;
   }
-  stop_.notify_all();
+  // The broker has already waited for the disk as long as a stop may take, so there is no pause.
   for (int attempt = 0; attempt < kAttemptsAtTheEnd; ++attempt) {
-    if (write_group()) {
-      // Out of the log, the tail of which no checksum protects: a start could not tell damage from
-      // a crash.
-      std::lock_guard lock(db_mutex_);
-      const auto status = db_ ? db_->db->Flush({}) : rocksdb::Status();
-      if (!status.ok()) log_failure(status);
-      return;
-    }
-    std::unique_lock lock(mutex_);
-    stop_.wait_for(lock, definition_retry_pause, [] { return false; });
+    if (!write_group()) continue;
+    // The log is emptied because a start could not tell damage at its end from a crash.
+    std::lock_guard lock(db_mutex_);
+    const auto status = db_ ? db_->db->Flush({}) : rocksdb::Status();
+    if (status.ok()) return;
+    log_for("storage")->warn("cannot flush {}: {}; the next start replays its log",
+                             options_.directory, status.ToString());
+    db_.reset();  // no fingerprint may promise what is perhaps not on the disk
+    return;
   }
-  std::lock_guard lock(mutex_);
   log_for("storage")->critical("{} changes of definitions could not be written and are lost",
                                writing_.size());
 }
 
-std::vector<std::pair<std::string, std::string>> DefinitionState::read_all() {
-  std::vector<std::pair<std::string, std::string>> all;
+/// The broker reads definitions only while it starts. Only tests read them from the database.
+DefinitionList DefinitionState::read_written() {
+  if (at_start_) return *at_start_;
+  auto stored = db_ ? read_definitions(*db_, true)
+                    : read_definitions(RocksOptions{options_.directory, options_.durability});
+  TARRY_INVARIANT(stored.has_value());
+  return std::move(stored->all);
+}
+
+DefinitionList DefinitionState::read_all() {
   std::lock_guard lock(db_mutex_);
-  if (!db_) return all;  // it is for the start, when nothing was written yet
-  std::unique_ptr<rocksdb::Iterator> it(db_->db->NewIterator({}));
-  for (it->Seek(std::string(1, kDefinitionKind)); it->Valid(); it->Next()) {
-    const auto key = it->key().ToStringView();
-    if (key.front() != kDefinitionKind) break;
-    all.emplace_back(key.substr(1), it->value().ToStringView());
-  }
-  if (!it->status().ok()) {
-    log_for("storage")->critical("the definitions in {} are damaged: {}", db_->db->GetName(),
-                                 it->status().ToString());
-  }
+  DefinitionList all = read_written();
+  start_has_read_ = true;
+  if (db_) at_start_.reset();
   return all;
 }
 
@@ -320,13 +315,10 @@ std::optional<std::string> DefinitionState::read(std::string_view key) {
       }
     }
   }
-  std::string value;
   std::lock_guard lock(db_mutex_);
-  const auto status =
-      db_ ? db_->db->Get({}, stored_key(key), &value) : rocksdb::Status::IOError("a write failed");
-  if (status.ok()) return value;
-  if (!status.IsNotFound())
-    log_for("storage")->error("reading a definition: {}", status.ToString());
+  for (auto& [name, value] : read_written()) {
+    if (name == key) return std::move(value);
+  }
   return std::nullopt;
 }
 
@@ -347,7 +339,7 @@ std::optional<QueueId> DefinitionState::next_queue_id() {
 void DefinitionState::when_queue_id(Task then) {
   std::lock_guard lock(mutex_);
   if (next_id_ < ids_until_) {  // they have come meanwhile
-    run_(std::move(then));
+    options_.run(std::move(then));
     return;
   }
   id_waiters_.push_back(std::move(then));
@@ -394,33 +386,16 @@ class RocksDefinitionStore final : public DefinitionStore {
 
 }  // namespace
 
-std::string definitions_fingerprint(rocksdb::DB& db) {
-  uint64_t count = 0;
-  uint32_t sum = 0;
-  const auto add = [&sum](const rocksdb::Slice& bytes) {
-    std::byte length[4];
-    store_le<uint32_t>(length, static_cast<uint32_t>(bytes.size()));
-    sum = checksum(length, sizeof length, sum);
-    sum = checksum(reinterpret_cast<const std::byte*>(bytes.data()), bytes.size(), sum);
-  };
-  std::unique_ptr<rocksdb::Iterator> it(db.NewIterator({}));
-  for (it->SeekToFirst(); it->Valid(); it->Next(), ++count) {
-    add(it->key());
-    add(it->value());
-  }
-  if (!it->status().ok()) return "unreadable: " + it->status().ToString();
-  return std::to_string(count) + "-" + std::to_string(sum);
-}
-
-Result<std::unique_ptr<DefinitionStore>> open_definition_store(
-    const std::string& directory, Durability durability,
-    std::function<void(Task)> run_on_store_thread, RocksStores& others) {
-  auto state =
-      std::make_shared<DefinitionState>(directory, durability, std::move(run_on_store_thread));
-  if (auto error = state->open()) return error;
-  others.fingerprint = [state] { return state->fingerprint(); };
-  others.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };
-  return std::unique_ptr<DefinitionStore>(std::make_unique<RocksDefinitionStore>(std::move(state)));
+Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options) {
+  auto stored = read_definitions(options);
+  if (!stored) return stored.error();
+  auto state = std::make_shared<DefinitionState>(options, std::move(*stored));
+  RocksStores stores;
+  stores.begin_writing = [state] { return state->begin_writing(); };
+  stores.fingerprint = [state] { return state->fingerprint(); };
+  stores.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };
+  stores.definitions = std::make_unique<RocksDefinitionStore>(std::move(state));
+  return stores;
 }
 
 }  // namespace tarry

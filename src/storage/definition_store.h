@@ -17,13 +17,11 @@ namespace tarry {
 /// many. Tests shorten it.
 inline uint64_t queue_id_block = 10'000;
 
-/// After a failed write; tests shorten it. Not while a store is open.
+/// The pause after a failed write. It doubles with each further failure, up to 32 times this value.
+/// Tests shorten it while no store is open.
 inline std::chrono::milliseconds definition_retry_pause{50};
 
-/// The definitions in the given database; sets `others.fingerprint` and `.checkpoint`.
-/// Errors: StoreError::wrong_format, or what reading it said.
-Result<std::unique_ptr<DefinitionStore>> open_definition_store(
-    const std::string& directory, Durability durability,
-    std::function<void(Task)> run_on_store_thread, RocksStores& others);
+/// Does what open_rocks_stores() does, but for the definitions alone: `due` stays null.
+Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options);
 
 }  // namespace tarry

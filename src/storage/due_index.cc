@@ -203,7 +203,7 @@ void DueIndexImpl::count_change(int64_t change) {
 void DueIndexImpl::check_budget() {
   const auto budget = static_cast<int64_t>(core_->budget());
   const int64_t held = core_->in_memory();
-  if (held <= budget / 2 || now_ms() < no_spill_before_ms_) return;
+  if (held <= budget / 2 || now_ms() < put_pause_.until_ms) return;
   // Small batches are dear, but may be all there is when many queues share the budget.
   size_t count_min = std::clamp<size_t>(static_cast<size_t>(budget) / 128, 1, kDuePageCount);
   if (held > budget) count_min = std::max<size_t>(1, count_min / 16);
@@ -213,6 +213,16 @@ void DueIndexImpl::check_budget() {
         : held > budget                ? Pressure::over
                                        : Pressure::rising,
         count_min);
+}
+
+/// Offers the table what it refused, even if nothing is added any more. It goes on step by step
+/// until memory is within the budget.
+void DueIndexImpl::spill_again() {
+  constexpr uint64_t kStepMs = 20;
+  if (now_ms() < put_pause_.until_ms) return arm(*spill_timer_, put_pause_.until_ms);
+  const uint64_t before = table_count_;
+  check_budget();
+  if (table_count_ > before) arm(*spill_timer_, now_ms() + kStepMs);
 }
 
 /// Moves the latest entries of the fullest place in memory towards the table.

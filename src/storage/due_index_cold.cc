@@ -10,7 +10,6 @@ namespace tarry {
 namespace {
 
 constexpr uint64_t kColdAheadMs = 1000;
-constexpr uint64_t kColdRetryMs = 1000;
 // Of one read, which costs a look at all that is stored with what is read: not few, and with many
 // overlapping ones not so many that they leave memory for the table at once.
 constexpr size_t kColdReadMin = 4096, kColdReadMax = 64 * 1024;
@@ -98,6 +97,7 @@ void DueIndexImpl::tend_cold(uint64_t now_ms) {
         shard_.steady_now().plus_ms(static_cast<int64_t>(std::min<uint64_t>(wait_ms, UINT32_MAX))));
     return;
   }
+  if (this->now_ms() < cold_pause_.until_ms) return arm(cold_timer_, cold_pause_.until_ms);
   if (first_held_ms() < cold_min_ms_) return;  // taking that comes by here again
   read_cold(*std::min_element(cold_.begin(), cold_.end(), [](const Cold& a, const Cold& b) {
     return a.entries.first_due_ms < b.entries.first_due_ms;
@@ -126,6 +126,7 @@ void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
       std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) { return cold.id == id; });
   const auto waiting = std::exchange(after_cold_, {});
   if (read.good) {
+    cold_pause_ = {};
     // Some may have vanished with where they were stored.
     size_ -= at->entries.count - read.entries.size() - read.left;
     const uint64_t first_sequence = at->sequence_base + 1;
@@ -139,7 +140,8 @@ void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
     }
     tend_cold(now_ms());
   } else {
-    shard_.timers().schedule(cold_timer_, shard_.steady_now().plus_ms(kColdRetryMs));
+    cold_pause_.extend(now_ms());
+    arm(cold_timer_, cold_pause_.until_ms);
   }
   for (const auto& task : waiting) task(read.good);
   if (read.good && std::exchange(wake_wanted_, false) && waker_) waker_();
@@ -154,6 +156,7 @@ void DueIndexImpl::end_cold() {
   cold_.clear();
   cold_min_ms_ = UINT64_MAX;
   reading_cold_ = 0;
+  cold_pause_ = {};
   cold_timer_.cancel();
   for (auto& task : std::exchange(after_cold_, {})) shard_.post([task] { task(true); });
 }

@@ -11,6 +11,7 @@
 
 #include "storage/due_index_heap.h"
 #include "storage/due_store.h"
+#include "storage/read_alarm.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/due_index.h"
 
@@ -64,6 +65,14 @@ class DueIndexImpl final : public DueIndex {
     uint32_t segment = 0;
   };
   struct Heads;
+  /// The growing pause between attempts that fail.
+  struct Pause {
+    uint32_t failures = 0;
+    uint64_t until_ms = 0;
+    void extend(uint64_t now_ms) {
+      until_ms = now_ms + static_cast<uint64_t>(retry_pause_ms(++failures));
+    }
+  };
   /// Of the budget: more than half, all, or several times of it is in memory.
   enum class Pressure : uint8_t { rising, over, far_over };
 
@@ -81,6 +90,7 @@ class DueIndexImpl final : public DueIndex {
   // Budget
   void count_change(int64_t change);
   void check_budget();
+  void spill_again();
   void spill(Pressure pressure, size_t count_min);
   void spill_items(std::vector<DueItem>& items, Pressure pressure);
   bool put_here(std::vector<DueItem>& batch, bool may_wait);
@@ -101,7 +111,9 @@ class DueIndexImpl final : public DueIndex {
   void page_read(uint64_t generation, bool good, DuePage& page);
   void read_or_arm() { read_or_arm(now_ms()); }
   void read_or_arm(uint64_t now_ms);
-  void arm(uint64_t at_ms);
+  void arm(uint64_t at_ms) { arm(timer_, at_ms); }
+  void arm(Timer& timer, uint64_t at_ms);
+  void end_read_failure();
   void on_timer();
   void end_generation();
   void drop_memory();
@@ -134,7 +146,9 @@ class DueIndexImpl final : public DueIndex {
 
   int64_t uncounted_ = 0;  // change of entries in memory that the core has not been told of
   size_t steps_ = 0;       // since the budget was looked at
-  uint64_t no_spill_before_ms_ = 0;
+  Pause put_pause_, read_pause_, cold_pause_;
+  uint32_t refused_puts_ = 0;
+  std::unique_ptr<Timer> spill_timer_;  // made when the table first refuses entries
 
   uint64_t generation_;
   uint64_t table_count_ = 0;  // in the table or on the way there

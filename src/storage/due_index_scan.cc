@@ -3,6 +3,7 @@
 
 #include "storage/due_index_impl.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/log.h"
 
 // Looking at a due index without taking from it, and taking entries out wherever they lie
 // (retry-spec 37).
@@ -84,15 +85,21 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
   // What is before the cursor was read already. What moves between memory and table from now on is
   // seen at least once: puts that were given before are there, and nothing is erased before a page
   // has been read. Twice is once by key.
-  core_->run([core = core_, self = self_, shard = &shard_, generation = generation_,
-              from = std::max(from, cursor_), most, skip, count, held = std::move(held),
-              done = std::move(done)]() mutable {
+  core_->run([core = core_, self = self_, shard = &shard_, generation = generation_, from,
+              first = std::max(from, cursor_), erased = erasing_.size(), refused = refused_puts_,
+              most, skip, count, held = std::move(held), done = std::move(done)]() mutable {
     DuePage page;
-    const bool good = core->table().read(generation, from, UINT64_MAX, most, page);
+    // Entries whose removal failed are still in the table and must not use up the count.
+    const bool good = core->table().read(generation, first, UINT64_MAX, most + erased, page);
+    if (!good)
+      log_for("storage")->warn("a list of waiting messages is incomplete: {}", page.failure);
     held.insert(held.end(), page.items.begin(), page.items.end());
-    shard->post([self, skip, count, most, good, held = std::move(held),
+    shard->post([self, from, refused, skip, count, most, good, held = std::move(held),
                  done = std::move(done)]() mutable {
       if (!*self) return;
+      // Entries that the table refused meanwhile were in neither place when it was looked at.
+      if (good && (*self)->refused_puts_ != refused)
+        return (*self)->scan_held(from, skip, count, std::move(done));
       const auto& erasing = (*self)->erasing_;
       std::erase_if(held,
                     [&](const DueItem& item) { return erasing.contains(item.key().sequence); });

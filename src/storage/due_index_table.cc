@@ -10,12 +10,11 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kReadAheadMs = 1000;  // a page is read this long before it falls due
-constexpr uint64_t kPageMs = 2000;       // and reaches this far from now
-constexpr size_t kPageLowCount = 1024;   // the next one is read when so few are left
-constexpr uint64_t kReadRetryMs = 100;
-constexpr uint64_t kPutRetryMs = 500;
-constexpr uint32_t kPagesPerErase = 16;  // each range deletion slows reads a little
+constexpr uint64_t kReadAheadMs = 1000;   // a page is read this long before it falls due
+constexpr uint64_t kPageMs = 2000;        // and reaches this far from now
+constexpr size_t kPageLowCount = 1024;    // the next one is read when so few are left
+constexpr uint64_t kPutsWellMs = 10'000;  // so long after a pause, a refusal counts as the first
+constexpr uint32_t kPagesPerErase = 16;   // each range deletion slows reads a little
 
 void sort_by_key(std::vector<DueItem>& items) {
   std::sort(items.begin(), items.end(),
@@ -90,7 +89,12 @@ void DueIndexImpl::put_back(uint64_t generation, const std::vector<DueItem>& ite
     heap_.push(item);
     --table_count_;
   }
-  no_spill_before_ms_ = now_ms() + kPutRetryMs;
+  heap_spill_size_ = 0;
+  ++refused_puts_;
+  if (now_ms() >= put_pause_.until_ms + kPutsWellMs) put_pause_ = {};
+  if (now_ms() >= put_pause_.until_ms) put_pause_.extend(now_ms());
+  if (!spill_timer_) spill_timer_ = std::make_unique<Timer>([this] { spill_again(); });
+  arm(*spill_timer_, put_pause_.until_ms);
   if (table_count_ == 0 && !reading_) end_generation();
   if (wake_wanted_) arm(now_ms());  // not from here: this may be the owner's call
 }
@@ -100,10 +104,10 @@ void DueIndexImpl::on_timer() {
   if (!reading_ && std::exchange(wake_wanted_, false) && waker_) waker_();
 }
 
-void DueIndexImpl::arm(uint64_t at_ms) {
+void DueIndexImpl::arm(Timer& timer, uint64_t at_ms) {
   const uint64_t now = now_ms();
   const uint64_t wait_ms = at_ms > now ? std::min<uint64_t>(at_ms - now, UINT32_MAX) : 0;
-  shard_.timers().schedule(timer_, shard_.steady_now().plus_ms(static_cast<int64_t>(wait_ms)));
+  shard_.timers().schedule(timer, shard_.steady_now().plus_ms(static_cast<int64_t>(wait_ms)));
 }
 
 /// `now_ms` is later than now when somebody takes what is not due yet.
@@ -111,6 +115,8 @@ void DueIndexImpl::read_or_arm(uint64_t now_ms) {
   if (reading_ || table_count_ == 0) return;
   if (table_min_ms_ > kReadAheadMs && table_min_ms_ - kReadAheadMs > now_ms) {
     arm(table_min_ms_ - kReadAheadMs);
+  } else if (this->now_ms() < read_pause_.until_ms) {
+    arm(read_pause_.until_ms);
   } else if (page_.size() <= kPageLowCount) {
     read_page(now_ms);
   }
@@ -147,11 +153,14 @@ void DueIndexImpl::page_read(uint64_t generation, bool good, DuePage& page) {
       end_generation();
       if (wake_wanted_) arm(now_ms());
     } else {
-      arm(now_ms() + kReadRetryMs);
+      if (ReadAlarm* alarm = core_->read_alarm()) alarm->raise(this, std::move(page.failure));
+      read_pause_.extend(now_ms());
+      arm(read_pause_.until_ms);
     }
     return;
   }
   reading_ = false;
+  end_read_failure();
   size_t erased = 0;
   for (const DueItem& item : page.items) {
     if (!erasing_.empty() && erasing_.contains(item.key().sequence))
@@ -189,7 +198,13 @@ void DueIndexImpl::page_read(uint64_t generation, bool good, DuePage& page) {
   if (std::exchange(wake_wanted_, false) && waker_) waker_();
 }
 
+void DueIndexImpl::end_read_failure() {
+  if (read_pause_.failures > 0 && core_->read_alarm()) core_->read_alarm()->clear(this);
+  read_pause_ = {};
+}
+
 void DueIndexImpl::end_generation() {
+  end_read_failure();
   core_->erase_later(generation_, kDueKeyMax);
   generation_ = core_->new_generation();
   table_count_ = 0;

@@ -30,8 +30,10 @@ DueEntry DueItem::unpack() const {
 }
 
 DueStoreCore::DueStoreCore(std::unique_ptr<DueTable> table,
-                           std::function<void(Task)> run_on_store_thread)
-    : table_(std::move(table)), run_on_store_thread_(std::move(run_on_store_thread)) {}
+                           std::function<void(Task)> run_on_store_thread, ReadAlarm* read_alarm)
+    : table_(std::move(table)),
+      run_on_store_thread_(std::move(run_on_store_thread)),
+      read_alarm_(read_alarm) {}
 
 void DueStoreCore::erase_later(uint64_t generation, DueKey before) {
   // Each task erases its own, since only what was put before it was given is sure to be there to be
@@ -42,14 +44,15 @@ void DueStoreCore::erase_later(uint64_t generation, DueKey before) {
 void DueStoreCore::erase(const Garbage& latest) {
   garbage_.push_back(latest);
   // What fails waits for the next one: nobody reads there again, it only takes room.
-  std::erase_if(garbage_,
-                [this](const Garbage& one) { return table_->erase(one.generation, one.before); });
+  while (!garbage_.empty() && table_->erase(garbage_.back().generation, garbage_.back().before))
+    garbage_.pop_back();
 }
 
 std::unique_ptr<DueStore> make_due_store(std::unique_ptr<DueTable> table,
-                                         std::function<void(Task)> run_on_store_thread) {
+                                         std::function<void(Task)> run_on_store_thread,
+                                         ReadAlarm* read_alarm) {
   return std::make_unique<DueStoreImpl>(
-      std::make_shared<DueStoreCore>(std::move(table), std::move(run_on_store_thread)));
+      std::make_shared<DueStoreCore>(std::move(table), std::move(run_on_store_thread), read_alarm));
 }
 
 }  // namespace tarry

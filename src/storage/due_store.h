@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "tarrymq/runtime/task.h"
@@ -14,7 +15,7 @@
 
 namespace tarry {
 
-struct RocksDb;
+class ReadAlarm;
 
 /// Entries in a page read, and at most in one write.
 inline constexpr size_t kDuePageCount = 4096;
@@ -42,6 +43,7 @@ static_assert(sizeof(DueItem) == 40, "millions of these wait in memory");
 struct DuePage {
   std::vector<DueItem> items;           // in order
   std::optional<uint64_t> next_due_ms;  // of the first entry behind them; none: there is none
+  std::string failure;                  // after a failed read: the file and the cause
 };
 
 /// Where due indexes put what they do not hold in memory. A generation is the part of one index
@@ -62,13 +64,13 @@ class DueTable {
   virtual bool erase_keys(uint64_t generation, std::span<const DueKey> keys) = 0;
 };
 
-std::unique_ptr<DueTable> make_rocks_due_table(std::shared_ptr<RocksDb> db);
-
 /// What all due indexes of the process share. Thread-safe; kept by the tasks under way.
 class DueStoreCore : public std::enable_shared_from_this<DueStoreCore> {
  public:
-  DueStoreCore(std::unique_ptr<DueTable> table, std::function<void(Task)> run_on_store_thread);
+  DueStoreCore(std::unique_ptr<DueTable> table, std::function<void(Task)> run_on_store_thread,
+               ReadAlarm* read_alarm);
 
+  ReadAlarm* read_alarm() { return read_alarm_; }  // may be null
   DueTable& table() { return *table_; }
   void run(Task task) { run_on_store_thread_(std::move(task)); }
   uint64_t new_generation() { return next_generation_.fetch_add(1, std::memory_order_relaxed); }
@@ -90,6 +92,7 @@ class DueStoreCore : public std::enable_shared_from_this<DueStoreCore> {
 
   const std::unique_ptr<DueTable> table_;
   const std::function<void(Task)> run_on_store_thread_;
+  ReadAlarm* const read_alarm_;
   std::atomic<uint64_t> next_generation_{1};
   std::atomic<size_t> budget_{512 * 1024};
   std::atomic<int64_t> in_memory_{0};
@@ -107,6 +110,7 @@ class DueStoreImpl final : public DueStore {
 };
 
 std::unique_ptr<DueStore> make_due_store(std::unique_ptr<DueTable> table,
-                                         std::function<void(Task)> run_on_store_thread);
+                                         std::function<void(Task)> run_on_store_thread,
+                                         ReadAlarm* read_alarm = nullptr);
 
 }  // namespace tarry

@@ -5,6 +5,7 @@
 #include <atomic>
 
 #include "storage/due_store.h"
+#include "storage/read_alarm.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/log.h"
@@ -61,13 +62,65 @@ DueItem parse(const std::byte* key, const std::byte* value) {
           .kind = static_cast<uint8_t>(value[25])};
 }
 
-class RocksDueTable final : public DueTable {
+/// Brings the database back after a failed write. It cannot be opened anew like the definitions,
+/// because it has no log and would lose the entries that are still in its memory.
+class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
  public:
-  explicit RocksDueTable(std::shared_ptr<RocksDb> db) : db_(std::move(db)) {
+  DueDbResumer(std::shared_ptr<RocksDb> db, const RocksOptions& options)
+      : db_(std::move(db)), run_after_(options.run_after) {}
+
+  bool stopped() const { return stopped_; }
+
+  /// Any thread may call it.
+  void write_failed(const rocksdb::Status& status) {
+    if (stopped_.exchange(true)) return;
+    log_for("storage")->error(
+        "cannot write the due index in {}: {}; its entries stay in memory and the broker tries "
+        "again",
+        db_->db->GetName(), status.ToString());
+    resume_later(1);
+  }
+
+ private:
+  void resume_later(uint32_t failures) {
+    run_after_(std::chrono::milliseconds(retry_pause_ms(failures)),
+               [weak = weak_from_this(), failures] {
+                 const auto self = weak.lock();
+                 if (self && !self->resume()) self->resume_later(failures + 1);
+               });
+  }
+
+  bool resume() {
+    // After a failed write of the manifest, Resume() asserts that deletions are off, but
+    // DeleteFilesInRange() does not turn them off. Neither switch can fail.
+    (void)db_->db->DisableFileDeletions();
+    const bool resumed = db_->db->Resume().ok();
+    (void)db_->db->EnableFileDeletions(resumed);
+    if (!resumed) return false;
+    log_for("storage")->warn("the due index is written again");
+    stopped_ = false;
+    return true;
+  }
+
+  const std::shared_ptr<RocksDb> db_;
+  const std::function<void(std::chrono::milliseconds, Task)> run_after_;
+  std::atomic<bool> stopped_{false};
+};
+
+class RocksDueTableImpl final : public RocksDueTable {
+ public:
+  explicit RocksDueTableImpl(RocksOptions options) : options_(std::move(options)) {
     write_options_.disableWAL = true;
   }
 
+  void attach(std::shared_ptr<RocksDb> db) override {
+    db_ = std::move(db);
+    resumer_ = std::make_shared<DueDbResumer>(db_, options_);
+    attached_ = true;
+  }
+
   bool put(uint64_t generation, std::span<const DueItem> items, bool may_wait) override {
+    if (!attached_ || resumer_->stopped()) return false;
     rocksdb::WriteBatch batch(items.size() * (kKeyBytes + kValueBytes + 8));
     for (const auto& item : items) {
       (void)batch.Put(db_->family(), slice(make_key(generation, item.key())),
@@ -75,11 +128,12 @@ class RocksDueTable final : public DueTable {
     }
     auto options = write_options_;
     options.no_slowdown = !may_wait;
-    return good(db_->db->Write(options, &batch), "writing");
+    return good(db_->db->Write(options, &batch));
   }
 
   bool read(uint64_t generation, DueKey from, uint64_t until_due_ms, size_t count_max,
             DuePage& page) override {
+    if (!attached_) return true;
     const Key first = make_key(generation, from);
     const Key end = make_key(generation + 1, {});
     const auto upper = slice(end);
@@ -89,11 +143,8 @@ class RocksDueTable final : public DueTable {
     options.total_order_seek = true;
     std::unique_ptr<rocksdb::Iterator> it(db_->db->NewIterator(options, db_->family()));
     for (it->Seek(slice(first)); it->Valid(); it->Next()) {
-      if (it->key().size() != kKeyBytes || it->value().size() != kValueBytes) {
-        log_for("storage")->error("due index: an entry of {} + {} bytes is skipped",
-                                  it->key().size(), it->value().size());
-        continue;
-      }
+      if (it->key().size() != kKeyBytes || it->value().size() != kValueBytes)
+        return read_failed(rocksdb::Status::Corruption("an entry has the wrong length"), page);
       const auto item = parse(reinterpret_cast<const std::byte*>(it->key().data()),
                               reinterpret_cast<const std::byte*>(it->value().data()));
       if (page.items.size() == count_max || item.due_ms > until_due_ms) {
@@ -102,60 +153,66 @@ class RocksDueTable final : public DueTable {
       }
       page.items.push_back(item);
     }
-    return good(it->status(), "reading");
+    return it->status().ok() || read_failed(it->status(), page);
   }
 
   bool erase(uint64_t generation, DueKey before) override {
+    if (!attached_) return true;
+    if (resumer_->stopped()) return false;
     const Key first = make_key(generation, {});
     const bool whole = before == kDueKeyMax;
     const Key end = whole ? make_key(generation + 1, {}) : make_key(generation, before);
     const auto from = slice(first), to = slice(end);
-    if (whole && !good(rocksdb::DeleteFilesInRange(db_->db.get(), db_->family(), &from, &to, false),
-                       "clearing")) {
+    if (whole &&
+        !good(rocksdb::DeleteFilesInRange(db_->db.get(), db_->family(), &from, &to, false))) {
       return false;
     }
-    if (!good(db_->db->DeleteRange(write_options_, db_->family(), from, to), "clearing"))
-      return false;
+    if (!good(db_->db->DeleteRange(write_options_, db_->family(), from, to))) return false;
     if (++range_deletes_ >= kRangeDeletesPerFlush) {
       range_deletes_ = 0;
       rocksdb::FlushOptions flush;
       flush.wait = false;
       flush.allow_write_stall = true;
-      (void)good(db_->db->Flush(flush, db_->family()),
-                 "flushing");  // the next thousand tries again
+      (void)good(db_->db->Flush(flush, db_->family()));  // the next thousand tries again
     }
     return true;
   }
 
   bool erase_keys(uint64_t generation, std::span<const DueKey> keys) override {
+    if (!attached_) return true;
+    if (resumer_->stopped()) return false;
     rocksdb::WriteBatch batch(keys.size() * (kKeyBytes + 8));
     for (const DueKey& key : keys)
       (void)batch.Delete(db_->family(), slice(make_key(generation, key)));  // memory only
-    return good(db_->db->Write(write_options_, &batch), "clearing");
+    return good(db_->db->Write(write_options_, &batch));
   }
 
  private:
   /// `Incomplete` is what no_slowdown says when background work lags behind: no error, only not
   /// now.
-  bool good(const rocksdb::Status& status, const char* what) {
-    if (status.ok()) return true;
-    if (!status.IsIncomplete()) {
-      log_for("storage")->warn("due index: {} failed and is tried again: {}", what,
-                               status.ToString());
-      (void)db_->db->Resume();  // if that fails, so will the next attempt
-    }
+  bool good(const rocksdb::Status& status) {
+    if (!status.ok() && !status.IsIncomplete()) resumer_->write_failed(status);
+    return status.ok();
+  }
+
+  bool read_failed(const rocksdb::Status& status, DuePage& page) const {
+    page.failure = "cannot read the due index in " + db_->db->GetName() + ": " + status.ToString();
+    if (status.IsCorruption()) page.failure += " (a restart rebuilds the index)";
     return false;
   }
 
-  const std::shared_ptr<RocksDb> db_;
+  const RocksOptions options_;
+  std::atomic<bool> attached_{false};  // the next two are set and no longer change
+  std::shared_ptr<RocksDb> db_;
+  std::shared_ptr<DueDbResumer> resumer_;
   rocksdb::WriteOptions write_options_;
   uint32_t range_deletes_ = 0;  // store thread only
 };
 
 }  // namespace
 
-std::unique_ptr<DueTable> make_rocks_due_table(std::shared_ptr<RocksDb> db) {
-  return std::make_unique<RocksDueTable>(std::move(db));
+std::unique_ptr<RocksDueTable> make_rocks_due_table(const RocksOptions& options) {
+  return std::make_unique<RocksDueTableImpl>(options);
 }
 
 }  // namespace tarry

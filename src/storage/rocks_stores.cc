@@ -3,9 +3,11 @@
 #include <fcntl.h>
 #include <rocksdb/cache.h>
 #include <rocksdb/env.h>
+#include <rocksdb/listener.h>
 #include <rocksdb/rate_limiter.h>
 #include <rocksdb/table.h>
 #include <rocksdb/utilities/table_properties_collectors.h>
+#include <rocksdb/wal_filter.h>
 #include <rocksdb/write_buffer_manager.h>
 #include <unistd.h>
 
@@ -15,12 +17,13 @@
 #include <filesystem>
 #include <vector>
 
+#include "storage/definition_reader.h"
 #include "storage/definition_store.h"
 #include "storage/due_store.h"
 #include "storage/inspect.h"
+#include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
@@ -46,6 +49,39 @@ class RocksLogger final : public rocksdb::Logger {
   size_t GetLogFileSize() const override { return 0; }
 };
 
+/// Makes every background error a "hard" one: writes fail at once, reads go on, and Resume() may
+/// clear it. By default EIO stops an instance for good, and ENOSPC can stall writers without limit.
+class BackgroundErrors final : public rocksdb::EventListener {
+ public:
+  void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
+    *error = rocksdb::Status(*error, rocksdb::Status::Severity::kHardError);
+  }
+  void OnErrorRecoveryBegin(rocksdb::BackgroundErrorReason, rocksdb::Status,
+                            bool* automatic) override {
+    *automatic = false;
+  }
+};
+
+/// Ends the replay of a log at its hole. RocksDB mostly does so itself, but it skips zeros that
+/// reach from the start of a record to a block that starts with another one.
+class StopAtHoles final : public rocksdb::WalFilter {
+ public:
+  explicit StopAtHoles(std::map<uint64_t, LogHole> holes) : holes_(std::move(holes)) {}
+  const char* Name() const override { return "StopAtHoles"; }
+  WalProcessingOption LogRecordFound(unsigned long long log_number, const std::string&,
+                                     const rocksdb::WriteBatch&, rocksdb::WriteBatch*,
+                                     bool*) override {
+    if (const auto hole = holes_.find(log_number); hole != holes_.end()) {
+      if (hole->second.records_before == 0) return WalProcessingOption::kCorruptedRecord;
+      --hole->second.records_before;
+    }
+    return WalProcessingOption::kContinueProcessing;
+  }
+
+ private:
+  std::map<uint64_t, LogHole> holes_;
+};
+
 /// Whether the file system takes O_DIRECT; some in memory do not.
 bool takes_direct_io(const std::string& directory) {
   const std::string probe = directory + "/direct-io-probe";
@@ -66,7 +102,7 @@ rocksdb::DBOptions database_options(const std::string& directory) {
   // memory waiting.
   options.env->LowerThreadPoolCPUPriority(rocksdb::Env::Priority::LOW, rocksdb::CpuPriority::kLow);
   options.rate_limiter.reset(rocksdb::NewGenericRateLimiter(64 * kMiB));
-  options.max_open_files = 128;
+  options.listeners = {std::make_shared<BackgroundErrors>()};
   options.max_total_wal_size = 16 * kMiB;
   options.bytes_per_sync = kMiB;
   options.use_direct_io_for_flush_and_compaction = !rocks_env && takes_direct_io(directory);
@@ -114,21 +150,23 @@ rocksdb::ColumnFamilyOptions due_options(const std::shared_ptr<rocksdb::Cache>& 
   return options;
 }
 
-boost::system::error_code error_of(const rocksdb::Status& status) {
-  if (status.IsNoSpace()) return StoreError::disk_full;
-  // "While open a file for lock" is another trouble than a lock that is held.
-  const std::string text = status.ToString();
-  if (status.IsIOError() && text.find("lock") != std::string::npos &&
-      text.find("for lock") == std::string::npos) {
-    return StoreError::locked;
-  }
-  return StoreError::damaged;
+/// Gives an instance half of `files_max`. RocksDB sets ten descriptors aside for its logs,
+/// directories and the tables that it is writing. A read opens every table of level 0 and one of
+/// each other level whatever the limit says, so level 0 has to stay small enough.
+void limit_descriptors(rocksdb::Options& options, size_t files_max) {
+  constexpr int kSetAside = 10;
+  options.max_open_files = static_cast<int>(std::clamp<size_t>(files_max / 2, 24, 4096));
+  options.table_cache_numshardbits = 0;  // each shard would round its share up
+  options.max_file_opening_threads = 1;
+  const int level0_max = options.max_open_files - kSetAside - (options.num_levels - 1);
+  options.level0_stop_writes_trigger = std::min(options.level0_stop_writes_trigger, level0_max);
+  options.level0_slowdown_writes_trigger =
+      std::min(options.level0_slowdown_writes_trigger, level0_max * 3 / 4);
 }
 
-Result<std::shared_ptr<RocksDb>> failed(const std::string& directory,
-                                        const rocksdb::Status& status) {
-  log_for("storage")->error("cannot open the database in {}: {}", directory, status.ToString());
-  return error_of(status);
+RocksFailure cannot_open_for_writing(const std::string& directory, const std::string& cause) {
+  return {make_error_code(boost::system::errc::io_error),
+          "cannot open the database in " + directory + " for writing: " + cause};
 }
 
 rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
@@ -136,7 +174,7 @@ rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
   std::vector<std::string> names;
   const auto listed = rocksdb::DB::ListColumnFamilies(options, directory, &names);
   if (!listed.ok() || std::find(names.begin(), names.end(), kFormerDueFamily) == names.end())
-    return {};
+    return listed;
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
   rocksdb::DB* opened = nullptr;
   auto status = rocksdb::DB::Open(options, directory,
@@ -150,63 +188,104 @@ rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
   return status;
 }
 
-Result<std::shared_ptr<RocksDb>> open_database(const rocksdb::Options& options,
-                                               const std::string& directory) {
-  rocksdb::DB* opened = nullptr;
-  const auto status = rocksdb::DB::Open(options, directory, &opened);
-  if (!status.ok()) return failed(directory, status);
+/// Returns an instance that is not open yet, and makes `options` end each log at its hole.
+std::shared_ptr<RocksDb> prepare_replay(const DefinitionFiles& files, rocksdb::Options& options) {
   auto result = std::make_shared<RocksDb>();
-  result->db.reset(opened);
+  if (!files.holes.empty()) result->log_filter = std::make_shared<StopAtHoles>(files.holes);
+  options.wal_filter = result->log_filter.get();
   return result;
 }
 
 }  // namespace
 
 void set_rocks_env(rocksdb::Env* env) { rocks_env = env; }
+rocksdb::Env& current_rocks_env() { return rocks_env ? *rocks_env : *rocksdb::Env::Default(); }
 
 RocksDb::~RocksDb() {
   if (!db) return;
   const auto status = db->Close();
-  if (!status.ok()) log_for("storage")->warn("closing {}: {}", db->GetName(), status.ToString());
+  if (!status.ok()) log_for("storage")->debug("closing {}: {}", db->GetName(), status.ToString());
 }
 
-Result<std::shared_ptr<RocksDb>> open_definitions_db(const std::string& directory) {
+OpenedDb read_definitions_db(const RocksOptions& options) {
+  const std::string& directory = options.directory;
+  const auto files = check_definition_files(directory, options.durability);
+  if (!files) return files.error();
+  if (!files->exist) return std::shared_ptr<RocksDb>();
+  rocksdb::Options database;
+  database.env = &current_rocks_env();
+  database.info_log = std::make_shared<RocksLogger>();
+  limit_descriptors(database, 0);  // one pass needs no cache of open tables
+  std::vector<std::string> families;
+  auto status = rocksdb::DB::ListColumnFamilies(database, directory, &families);
+  if (!status.ok()) return definitions_read_failure(directory, status);
+  for (const std::string& name : families) {
+    if (name != rocksdb::kDefaultColumnFamilyName && name != kFormerDueFamily)
+      return definitions_of_another_version(directory, "the unknown column family", name);
+  }
+  auto result = prepare_replay(*files, database);
+  rocksdb::DB* opened = nullptr;
+  status = rocksdb::DB::OpenForReadOnly(database, directory, &opened);
+  if (!status.ok()) return definitions_read_failure(directory, status);
+  result->db.reset(opened);
+  return result;
+}
+
+OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
+  const std::string& directory = options.directory;
   std::error_code ec;
-  if (!rocks_env) std::filesystem::create_directories(directory, ec);
-  if (ec) return failed(directory, rocksdb::Status::IOError(ec.message()));
-  const auto database = database_options(directory);
-  if (auto status = drop_former_due_family(database, directory); !status.ok())
-    return failed(directory, status);
-  auto opened =
-      open_database({database, definition_options(rocksdb::NewLRUCache(8 * kMiB))}, directory);
-  if (!opened) return opened;
+  if (create && !rocks_env) std::filesystem::create_directories(directory, ec);
+  if (ec) return cannot_open_for_writing(directory, ec.message());
+  const auto files = check_definition_files(directory, options.durability);
+  if (!files) return files.error();
+  rocksdb::Options database(database_options(directory),
+                            definition_options(rocksdb::NewLRUCache(8 * kMiB)));
+  database.create_if_missing = create;
+  limit_descriptors(database, options.files_max);
+  auto result = prepare_replay(*files, database);
+  auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
+  rocksdb::DB* opened = nullptr;
+  if (status.ok()) status = rocksdb::DB::Open(database, directory, &opened);
+  result->db.reset(opened);
   // RocksDB makes its files' names durable, but not its directory's.
   std::unique_ptr<rocksdb::Directory> above;
-  auto status = database.env->NewDirectory(directory.substr(0, directory.rfind('/')), &above);
+  if (status.ok())
+    status = database.env->NewDirectory(directory.substr(0, directory.rfind('/')), &above);
   if (status.ok()) status = above->Fsync();
-  if (!status.ok()) return failed(directory, status);
-  return opened;
+  if (!status.ok()) return cannot_open_for_writing(directory, status.ToString());
+  for (const auto& [number, hole] : files->holes) {
+    log_for("storage")->warn(
+        "{} has a hole at byte {}, as a power cut leaves in data that was not synced; the changes "
+        "of definitions from there on were discarded",
+        hole.path, hole.offset);
+  }
+  return result;
 }
 
-Result<std::shared_ptr<RocksDb>> open_due_db(const std::string& directory) {
+OpenedDb open_due_db(const RocksOptions& options) {
+  const std::string directory = options.directory + kDueDirectory;
   // What a former run left is of no use: the owners add everything anew.
   std::error_code ec;
-  std::filesystem::remove_all(directory, ec);
-  if (!ec) std::filesystem::create_directories(directory, ec);
-  if (ec) return failed(directory, rocksdb::Status::IOError(ec.message()));
-  auto database = database_options(directory);
+  if (rocks_env) {
+    std::vector<std::string> names;
+    (void)rocks_env->GetChildren(directory, &names);  // error_if_exists notices what is left
+    for (const std::string& name : names) (void)rocks_env->DeleteFile(directory + "/" + name);
+  } else {
+    std::filesystem::remove_all(directory, ec);
+    if (!ec) std::filesystem::create_directories(directory, ec);
+  }
+  if (ec) return cannot_open_for_writing(directory, ec.message());
+  rocksdb::Options database(database_options(directory),
+                            due_options(rocksdb::NewLRUCache(32 * kMiB)));
+  database.error_if_exists = true;
   database.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(72 * kMiB);
-  return open_database({database, due_options(rocksdb::NewLRUCache(32 * kMiB))}, directory);
-}
-
-std::string fingerprint_on_disk(const std::string& directory) {
-  rocksdb::Options options;
-  options.info_log = std::make_shared<RocksLogger>();
+  limit_descriptors(database, options.files_max);
   rocksdb::DB* opened = nullptr;
-  const auto status = rocksdb::DB::OpenForReadOnly(options, directory, &opened);
-  if (!status.ok()) return status.ToString();
-  const std::unique_ptr<rocksdb::DB> db(opened);
-  return definitions_fingerprint(*db);
+  const auto status = rocksdb::DB::Open(database, directory, &opened);
+  if (!status.ok()) return cannot_open_for_writing(directory, status.ToString());
+  auto result = std::make_shared<RocksDb>();
+  result->db.reset(opened);
+  return result;
 }
 
 std::vector<std::pair<std::string, std::string>> inspect_definitions(const std::string& data_dir,
@@ -230,16 +309,19 @@ std::vector<std::pair<std::string, std::string>> inspect_definitions(const std::
   return all;
 }
 
-Result<RocksStores> open_rocks_stores(const std::string& directory, Durability durability,
-                                      std::function<void(Task)> run_on_store_thread) {
-  RocksStores stores;
-  auto definitions = open_definition_store(directory, durability, run_on_store_thread, stores);
-  if (!definitions) return definitions.error();
-  auto due = open_due_db(directory + kDueDirectory);
-  if (!due) return due.error();
-  stores.definitions = std::move(*definitions);
-  stores.due =
-      make_due_store(make_rocks_due_table(std::move(*due)), std::move(run_on_store_thread));
+Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options) {
+  auto stores = open_definition_store(options);
+  if (!stores) return stores;
+  auto table = make_rocks_due_table(options);
+  stores->begin_writing = [definitions = std::move(stores->begin_writing), due = table.get(),
+                           options]() -> std::string {
+    if (std::string failure = definitions(); !failure.empty()) return failure;
+    auto opened = open_due_db(options);
+    if (!opened) return opened.error().text;
+    due->attach(std::move(*opened));
+    return {};
+  };
+  stores->due = make_due_store(std::move(table), options.run, options.read_alarm);
   return stores;
 }
 

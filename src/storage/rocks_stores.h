@@ -1,5 +1,6 @@
 #pragma once
 
+#include <chrono>
 #include <functional>
 #include <memory>
 #include <string>
@@ -12,14 +13,42 @@
 
 namespace tarry {
 
+class ReadAlarm;
+
+/// The name of the folder below the data directory.
+inline constexpr const char* kRocksDirectoryName = "definitions-and-index";
+
+struct RocksOptions {
+  std::string directory;
+  Durability durability = Durability::fsync;
+  /// The number of descriptors that both instances may have open together.
+  size_t files_max = StoreOptions().database_files_max;
+  /// The fingerprint that the definitions must have, or "" if none is known.
+  std::string fingerprint = {};
+  /// Runs a task on the store thread, in the order of the calls. Any thread may call it.
+  std::function<void(Task)> run = {};
+  /// Does the same after a pause, during which the store thread runs other tasks.
+  std::function<void(std::chrono::milliseconds, Task)> run_after = {};
+  ReadAlarm* read_alarm = nullptr;
+};
+
+/// Why the definitions cannot be used.
+struct RocksFailure {
+  boost::system::error_code code;  // StoreError::damaged or wrong_format, or errc::io_error
+  std::string text;                // names the file and the cause
+};
+
 /// What the process keeps in RocksDB: the definitions in `directory`, the due index in `due` below
 /// it (FORMAT_ROCKSDB.md). Two instances, since a write-ahead log that failed can only be left by
 /// opening anew.
 struct RocksStores {
   std::unique_ptr<DefinitionStore> definitions;
   std::unique_ptr<DueStore> due;
-  /// All definitions in a few bytes, to be compared at the next start. "": they could not be
-  /// written or read. Also when the stores are gone.
+  /// Opens both databases for writing and returns "" or an error line. The main thread calls it
+  /// once. Until then, changes of definitions wait and due indexes keep their entries in memory.
+  std::function<std::string()> begin_writing;
+  /// Returns a short summary of the definitions written so far, which the next start compares. It
+  /// returns "" if they could not be written or read. It still works when the stores are gone.
   std::function<std::string()> fingerprint;
   /// Makes the definitions as written until now a database in a directory that must not exist yet;
   /// with hard links where the file system has them. On the store thread, or while it waits. "", or
@@ -27,20 +56,10 @@ struct RocksStores {
   std::function<std::string(const std::string& directory)> checkpoint;
 };
 
-/// That of a database that nobody has open, read without changing it; else what kept it from being
-/// read.
-std::string fingerprint_on_disk(const std::string& directory);
-
-/// The name of the folder below the data directory.
-inline constexpr const char* kRocksDirectoryName = "definitions-and-index";
-
-/// Opens or creates. `run_on_store_thread`: runs a task later on the one store thread, in the order
-/// of the calls; any thread may call it; tasks may block. The due index starts empty (its column
-/// family is dropped and made anew). To end: destroy both after the shards have stopped; the
-/// definitions are then written by the destructor if their task has not run. Tasks that run later,
-/// or never, do no harm. Errors: StoreError::wrong_format, disk_full, locked, or damaged with the
-/// details in the log.
-Result<RocksStores> open_rocks_stores(const std::string& directory, Durability durability,
-                                      std::function<void(Task)> run_on_store_thread);
+/// Reads and checks all definitions without changing a file. The due index starts empty.
+///
+/// Destroy the stores after the shards have stopped. If begin_writing() has succeeded, the
+/// destructor writes the definitions that still wait. Tasks that run later, or never, do no harm.
+Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options);
 
 }  // namespace tarry

@@ -5,6 +5,8 @@
 #include <memory>
 #include <string>
 
+#include "storage/due_store.h"
+#include "storage/rocks_stores.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -19,20 +21,32 @@ struct RocksDb {
 
   rocksdb::ColumnFamilyHandle* family() const { return db->DefaultColumnFamily(); }
 
+  std::shared_ptr<rocksdb::WalFilter> log_filter;  // the database points to it
   std::unique_ptr<rocksdb::DB> db;
 };
 
-/// The definitions' database. Opens or creates. Errors as open_rocks_stores.
-Result<std::shared_ptr<RocksDb>> open_definitions_db(const std::string& directory);
-/// The due index's: what is in the directory goes, it starts empty. Errors as open_rocks_stores.
-Result<std::shared_ptr<RocksDb>> open_due_db(const std::string& directory);
+using OpenedDb = Result<std::shared_ptr<RocksDb>, RocksFailure>;
+
+/// Opens the definitions without changing a file. The value is null if there is no database yet.
+OpenedDb read_definitions_db(const RocksOptions& options);
+/// Opens the definitions for writing. A missing database is an error unless `create` is set.
+OpenedDb open_definitions_db(const RocksOptions& options, bool create);
+/// Removes the due index of the last run and opens an empty one.
+OpenedDb open_due_db(const RocksOptions& options);
+
+/// A due table that is empty and refuses entries until it is given its database.
+class RocksDueTable : public DueTable {
+ public:
+  virtual void attach(std::shared_ptr<RocksDb> db) = 0;
+};
+std::unique_ptr<RocksDueTable> make_rocks_due_table(const RocksOptions& options);
 
 /// For tests: where RocksDB's files are from now on; null: on the machine's file system. Not while
 /// a database is open.
 void set_rocks_env(rocksdb::Env* env);
+rocksdb::Env& current_rocks_env();
 
-/// How many definitions there are and a checksum over them; begins with "unreadable" if they cannot
-/// be read.
-std::string definitions_fingerprint(rocksdb::DB& db);
+/// Describes a failed read of `path`, which holds definitions, as damage or as an I/O error.
+RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status);
 
 }  // namespace tarry

@@ -26,6 +26,12 @@ void StoreThread::run(Task task) {
   wake_.notify_one();
 }
 
+void StoreThread::run_after(std::chrono::milliseconds pause, Task task) {
+  std::lock_guard lock(mutex_);
+  later_.emplace(std::chrono::steady_clock::now() + pause, std::move(task));
+  wake_.notify_one();
+}
+
 void StoreThread::stop() {
   {
     std::lock_guard lock(mutex_);
@@ -64,8 +70,16 @@ void StoreThread::thread_main() {
   for (;;) {
     {
       std::unique_lock lock(mutex_);
-      wake_.wait(lock, [&] { return stopping_ || !queue_.empty(); });
-      if (queue_.empty()) return;
+      while (!stopping_ && !later_.empty() &&
+             later_.begin()->first <= std::chrono::steady_clock::now())
+        queue_.push_back(std::move(later_.extract(later_.begin()).mapped()));
+      if (queue_.empty()) {
+        if (stopping_) return;
+        if (later_.empty())
+          wake_.wait(lock);
+        else
+          wake_.wait_until(lock, later_.begin()->first);
+      }
     }
     run_queued();
   }
@@ -161,53 +175,27 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 
 namespace {
 
-/// What only a look at the rest of the directory shows. Empty: nothing.
-std::string wrong_with_definitions(Store::Impl& impl) {
-  if (&impl.files != &posix_file_system()) return {};  // what looks reads the machine's own disk
-  const std::string& data_dir = impl.options.data_dir;
-  const std::string directory = data_dir + "/" + kRocksDirectoryName;
-  const auto listed = impl.files.list(directory);
-  if (!listed && listed.error() != boost::system::errc::no_such_file_or_directory)
-    return directory + " cannot be read: " + listed.error().message();
-  if (!holds_a_database(directory)) {
-    auto queues = impl.files.list(data_dir + "/queues");
-    const bool used = (queues && !queues->empty()) ||
-                      impl.files.open(data_dir + "/clock", FileSystem::Open::read);
-    if (!used) return {};
-    return directory +
-           " holds no definitions, though this data directory was in use: refusing to start as an "
-           "empty "
-           "broker over data";
-  }
-  if (std::string found = find_silent_damage(directory); !found.empty())
-    return "the definitions are damaged: " + found;
-  const std::string& before = impl.inventory.definitions();
-  if (before.empty()) return {};
-  const std::string now = fingerprint_on_disk(directory);
-  if (now == before) return {};
-  return "the definitions in " + directory + " are not what they were at the last stop (" + before +
-         "): " + now;
-}
-
 FileError read_databases(Store::Impl& impl, std::string* why) {
-  if (std::string wrong = wrong_with_definitions(impl); !wrong.empty()) {
+  const auto refuse = [why](const RocksFailure& failure) {
     if (why)
-      *why = std::move(wrong);
+      *why = failure.text;
     else
-      log_for("storage")->error("{}", wrong);
-    return make_error_code(StoreError::damaged);
-  }
-  auto rocks =
-      open_rocks_stores(impl.options.data_dir + "/" + kRocksDirectoryName, impl.options.durability,
-                        [&impl](Task task) { impl.store_thread.run(std::move(task)); });
-  if (!rocks) {
-    if (why && rocks.error() == make_error_code(StoreError::wrong_format)) {
-      *why =
-          "its definitions are of the format of another version of TarryMQ (the log says which); "
-          "start that one";
-    }
-    return rocks.error();
-  }
+      log_for("storage")->error("{}", failure.text);
+    return failure.code;
+  };
+  if (auto present = check_definitions_present(impl.files, impl.options.data_dir); !present)
+    return refuse(present.error());
+  auto rocks = open_rocks_stores({
+      .directory = impl.options.data_dir + "/" + kRocksDirectoryName,
+      .durability = impl.options.durability,
+      .files_max = impl.options.database_files_max,
+      .fingerprint = impl.inventory.definitions(),
+      .run = std::bind_front(&StoreThread::run, &impl.store_thread),
+      .run_after = std::bind_front(&StoreThread::run_after, &impl.store_thread),
+      .read_alarm = &impl.read_alarm,
+  });
+  if (!rocks) return refuse(rocks.error());
+  impl.open_databases = std::move(rocks->begin_writing);
   impl.definitions = std::move(rocks->definitions);
   impl.due = std::move(rocks->due);
   impl.fingerprint = std::move(rocks->fingerprint);

@@ -1,7 +1,9 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
+#include <map>
 #include <mutex>
 #include <thread>
 #include <vector>
@@ -28,12 +30,15 @@ class StoreThread {
   void stop();          // runs what is queued, then joins
   void wait();          // until all that was queued before the call has run; not from a task
   bool run_queued();    // manual mode: on the test's thread
+  /// Queues the task after a pause. It is dropped at stop(), and never runs in manual mode.
+  void run_after(std::chrono::milliseconds pause, Task task);
 
  private:
   void thread_main();
   std::mutex mutex_;
   std::condition_variable wake_;
   std::vector<Task> queue_;
+  std::multimap<std::chrono::steady_clock::time_point, Task> later_;
   bool stopping_ = false;
   std::thread thread_;
 };

@@ -10,8 +10,8 @@
 #include <map>
 #include <set>
 
+#include "storage/definition_reader.h"
 #include "storage/definition_store.h"
-#include "storage/rocks_check.h"
 #include "storage/rocks_stores.h"
 #include "storage/rocks_stores_db.h"
 #include "support/faulty_file_system.h"
@@ -26,19 +26,18 @@ class DefinitionWorld {
  public:
   explicit DefinitionWorld(FaultyFileSystem& fs) : fs_(fs), env_(make_rocks_env(fs)) {
     set_rocks_env(env_.get());
-    definition_retry_pause = std::chrono::milliseconds(0);
   }
   ~DefinitionWorld() {
     stop();
     set_rocks_env(nullptr);
   }
   bool start() {
-    RocksStores others;
     auto opened = open_definition_store(
-        "/d/definitions", Durability::fsync,
-        [this](Task task) { tasks_.push_back(std::move(task)); }, others);
-    if (!opened) return false;
-    store_ = std::move(*opened);
+        {.directory = "/d/definitions",
+         .run = [this](Task task) { tasks_.push_back(std::move(task)); },
+         .run_after = [this](auto, Task task) { tasks_.push_back(std::move(task)); }});
+    if (!opened || !opened->begin_writing().empty()) return false;
+    store_ = std::move(opened->definitions);
     return true;
   }
   void stop() {
@@ -215,25 +214,20 @@ class DamagedDefinitions : public testing::Test {
   void TearDown() override { std::filesystem::remove_all(top_); }
 
   /// Opens, and if that goes well says what is in it.
-  bool open(const std::string& directory, Contents& out, std::string* fingerprint = nullptr) {
-    std::deque<Task> tasks;
-    RocksStores others;
-    auto opened = open_definition_store(
-        directory, Durability::os, [&](Task t) { tasks.push_back(std::move(t)); }, others);
+  bool open(const std::string& directory, Contents& out, const std::string& fingerprint) {
+    auto opened = open_definition_store({.directory = directory, .fingerprint = fingerprint});
     if (!opened) return false;
-    out = contents_of(**opened);
-    opened->reset();
-    if (fingerprint) *fingerprint = others.fingerprint();
-    return true;
+    out = contents_of(*opened->definitions);
+    return opened->begin_writing().empty();
   }
   void fill(const std::string& directory, bool clean) {
     std::deque<Task> tasks;
-    RocksStores others;
     auto opened = open_definition_store(
-        directory, Durability::os, [&](Task t) { tasks.push_back(std::move(t)); }, others);
+        {.directory = directory, .run = [&](Task t) { tasks.push_back(std::move(t)); }});
     ASSERT_TRUE(opened);
+    ASSERT_EQ(opened->begin_writing(), "");
     for (const DefinitionBatch& batch : steps()) {
-      (*opened)->write(batch, [] {});
+      opened->definitions->write(batch, [] {});
       while (!tasks.empty()) {
         Task task = std::move(tasks.front());
         tasks.pop_front();
@@ -242,8 +236,7 @@ class DamagedDefinitions : public testing::Test {
     }
     if (!clean)
       std::filesystem::copy(directory, top_ + "/whole", std::filesystem::copy_options::recursive);
-    opened->reset();
-    others = {};
+    *opened = {};
     if (clean)
       std::filesystem::copy(directory, top_ + "/whole", std::filesystem::copy_options::recursive);
   }
@@ -251,7 +244,8 @@ class DamagedDefinitions : public testing::Test {
   void run(bool clean) {
     fill(top_ + "/made", clean);
     const Contents whole = states().back();
-    const std::string before = clean ? fingerprint_on_disk(top_ + "/whole") : "";
+    const std::string before =
+        clean ? read_definitions(RocksOptions{top_ + "/whole"})->fingerprint : "";
     uint64_t cases = 0, refused = 0;
     for (const auto& entry : std::filesystem::directory_iterator(top_ + "/whole")) {
       const std::string name = entry.path().filename();
@@ -283,11 +277,8 @@ class DamagedDefinitions : public testing::Test {
             std::filesystem::remove(path);
           }
           ++cases;
-          // As Store::open does: first what RocksDB would take in silence.
           Contents found;
-          const bool seen = !find_silent_damage(directory).empty() ||
-                            (clean && fingerprint_on_disk(directory) != before);
-          if (seen || !open(directory, found)) {
+          if (!open(directory, found, before)) {
             ++refused;
             continue;
           }
@@ -322,7 +313,10 @@ TEST_F(DamagedDefinitions, AFileThatCannotBeReadIsNamed) {
     const std::string directory = top_ + "/" + name + "-is-bad";
     std::filesystem::create_directories(directory + "/" + name);
     std::ofstream(directory + "/CURRENT") << "MANIFEST-000005\n";
-    EXPECT_EQ(find_silent_damage(directory), directory + "/" + name + " cannot be read");
+    const auto read = read_definitions(RocksOptions{directory});
+    ASSERT_FALSE(read);
+    EXPECT_TRUE(read.error().text.starts_with(directory + "/" + name + " cannot be read: "))
+        << read.error().text;
   }
 }
 

@@ -16,7 +16,6 @@
 
 #include "storage/definition_store.h"
 #include "storage/rocks_stores.h"
-#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
@@ -76,10 +75,12 @@ class DefinitionStoreTest : public testing::Test {
   void open(Durability durability = Durability::fsync) {
     stores_ = {};
     thread_ = std::make_unique<WorkThread>();
-    auto opened = open_rocks_stores(directory_, durability,
-                                    [this](Task task) { thread_->run(std::move(task)); });
+    auto opened = open_rocks_stores({.directory = directory_,
+                                     .durability = durability,
+                                     .run = [this](Task task) { thread_->run(std::move(task)); }});
     ASSERT_TRUE(opened.has_value());
     stores_ = std::move(*opened);
+    ASSERT_EQ(stores_.begin_writing(), "");
   }
   DefinitionStore& store() { return *stores_.definitions; }
   /// An id, waiting for more where none is left.
@@ -209,16 +210,16 @@ TEST_F(DefinitionStoreTest, ADirectoryThatCannotBeIsAnError) {
   std::filesystem::remove_all(directory_);
   // A directory that is a file cannot be opened either.
   { std::ofstream(directory_) << "x"; }
-  auto opened = open_rocks_stores(directory_, Durability::os, [](Task) {});
+  auto opened = open_rocks_stores({directory_});
   EXPECT_FALSE(opened.has_value());
   std::filesystem::remove(directory_);
   open();
 }
 
 TEST_F(DefinitionStoreTest, TheSecondToOpenIsRefused) {
-  auto second = open_rocks_stores(directory_, Durability::os, [](Task) {});
-  ASSERT_FALSE(second.has_value());
-  EXPECT_EQ(second.error(), make_error_code(StoreError::locked));
+  auto second = open_rocks_stores({directory_});
+  ASSERT_TRUE(second.has_value());
+  EXPECT_NE(second->begin_writing().find("/LOCK"), std::string::npos);
 }
 
 TEST_F(DefinitionStoreTest, ALockThatCannotBeOpenedIsNotHeldByAnother) {
@@ -226,9 +227,9 @@ TEST_F(DefinitionStoreTest, ALockThatCannotBeOpenedIsNotHeldByAnother) {
   const std::string path = directory_ + "/LOCK";
   ASSERT_TRUE(std::filesystem::remove(path));
   ASSERT_TRUE(std::filesystem::create_directory(path));
-  auto opened = open_rocks_stores(directory_, Durability::os, [](Task) {});
-  ASSERT_FALSE(opened.has_value());
-  EXPECT_NE(opened.error(), make_error_code(StoreError::locked));
+  auto opened = open_rocks_stores({directory_});
+  ASSERT_TRUE(opened.has_value());
+  EXPECT_NE(opened->begin_writing().find("Is a directory"), std::string::npos);
   std::filesystem::remove(path);
   open();
 }

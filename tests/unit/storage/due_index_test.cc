@@ -455,9 +455,10 @@ TEST(DueIndex, RangeDeletionsAmidPutsKeepTheTableWhole) {
   const std::string directory = testing::TempDir() + "tarry-due-" + std::to_string(::getpid());
   std::filesystem::remove_all(directory);
   {
-    auto db = open_due_db(directory);
+    auto db = open_due_db({directory});
     ASSERT_TRUE(db);
-    auto rocks = make_rocks_due_table(*db);
+    auto rocks = make_rocks_due_table({});
+    rocks->attach(*db);
     FakeTable fake;
     std::mt19937_64 random(5);
     uint64_t sequence = 0;
@@ -500,9 +501,10 @@ TEST(DueIndex, RangeDeletionsAmidPutsKeepTheTableWhole) {
   }
   // The database is empty after a reopen.
   {
-    auto db = open_due_db(directory);
+    auto db = open_due_db({directory});
     ASSERT_TRUE(db);
-    auto rocks = make_rocks_due_table(*db);
+    auto rocks = make_rocks_due_table({});
+    rocks->attach(*db);
     for (uint64_t generation = 1; generation <= 3; ++generation) {
       DuePage page;
       ASSERT_TRUE(rocks->read(generation, {}, UINT64_MAX, 10, page));

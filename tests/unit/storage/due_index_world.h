@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "storage/due_store.h"
+#include "storage/read_alarm.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/due_index.h"
 
@@ -28,7 +29,11 @@ class FakeTable final : public DueTable {
   }
   bool read(uint64_t generation, DueKey from, uint64_t until_due_ms, size_t count_max,
             DuePage& page) override {
-    if (refuse()) return false;
+    ++reads;
+    if (refuse()) {
+      page.failure = "the table refuses";
+      return false;
+    }
     for (auto row = rows.lower_bound({generation, from}); row != rows.end(); ++row) {
       if (row->first.first != generation) break;
       if (page.items.size() == count_max || row->second.due_ms > until_due_ms) {
@@ -52,7 +57,7 @@ class FakeTable final : public DueTable {
   bool refuse() { return refuse_percent > 0 && random() % 100 < refuse_percent; }
 
   std::map<std::pair<uint64_t, DueKey>, DueItem> rows;
-  uint64_t puts = 0;
+  uint64_t puts = 0, reads = 0;
   uint32_t refuse_percent = 0;
   std::mt19937 random{7};
 };
@@ -67,8 +72,8 @@ class DueIndexWorld {
       fake = fake_table.get();
       table = std::move(fake_table);
     }
-    store =
-        make_due_store(std::move(table), [this](Task task) { work.push_back(std::move(task)); });
+    store = make_due_store(
+        std::move(table), [this](Task task) { work.push_back(std::move(task)); }, &alarm);
     store->set_memory_budget(budget);
     open();
   }
@@ -106,6 +111,7 @@ class DueIndexWorld {
   uint64_t now() { return shard.now().floor_ms(); }
   DueStoreCore& core() { return *static_cast<DueStoreImpl&>(*store).core(); }
 
+  ReadAlarm alarm;
   ManualClock clock;
   Shard shard;
   std::deque<Task> work;

@@ -1,0 +1,76 @@
+#include "storage/definition_reader.h"
+
+#include "storage/record_codec.h"
+#include "storage/rocks_stores_db.h"
+#include "tarrymq/runtime/bytes.h"
+#include "tarrymq/storage/store_error.h"
+
+namespace tarry {
+namespace {
+
+uint32_t add_to_fingerprint(uint32_t sum, std::string_view bytes) {
+  std::byte length[4];
+  store_le<uint32_t>(length, static_cast<uint32_t>(bytes.size()));
+  return checksum(as_bytes(bytes).data(), bytes.size(), checksum(length, sizeof length, sum));
+}
+
+}  // namespace
+
+RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
+                                            std::string_view bytes) {
+  std::string shown;
+  for (const char c : bytes.substr(0, 100)) shown += c >= ' ' && c <= '~' ? c : '?';
+  return {StoreError::wrong_format,
+          "the definitions in " + directory + " have " + what + " '" + shown +
+              "'; they were written by another version of TarryMQ, and this one reads format "
+              "version " +
+              std::string(kDefinitionsFormat)};
+}
+
+Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all) {
+  const std::string& directory = open.db->GetName();
+  StoredDefinitions stored;
+  std::string format;
+  const auto status = open.db->Get({}, definition_keys::kFormat, &format);
+  if (!status.ok() && !status.IsNotFound()) return definitions_read_failure(directory, status);
+  if (status.ok() && format != kDefinitionsFormat)
+    return definitions_of_another_version(directory, "format version", format);
+  uint64_t count = 0;
+  uint32_t sum = 0;
+  rocksdb::ReadOptions once;
+  once.fill_cache = false;
+  const std::unique_ptr<rocksdb::Iterator> it(open.db->NewIterator(once));
+  for (it->SeekToFirst(); it->Valid(); it->Next(), ++count) {
+    const std::string_view key = it->key().ToStringView(), value = it->value().ToStringView();
+    sum = add_to_fingerprint(add_to_fingerprint(sum, key), value);
+    if (key.starts_with(definition_keys::kPrefix)) {
+      if (keep_all) stored.all.emplace_back(key.substr(1), value);
+    } else if (key == definition_keys::kFormat) {
+      stored.has_format = true;
+    } else if (key == definition_keys::kWritten && value.empty()) {
+      stored.ever_written = true;
+    } else if (key == definition_keys::kQueueId && value.size() == sizeof(uint64_t)) {
+      stored.next_queue_id = load_be<uint64_t>(as_bytes(value).data());
+    } else {
+      return definitions_of_another_version(directory, "an unknown entry with the key", key);
+    }
+  }
+  if (!it->status().ok()) return definitions_read_failure(directory, it->status());
+  stored.fingerprint = std::to_string(count) + "-" + std::to_string(sum);
+  return stored;
+}
+
+Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options) {
+  const auto opened = read_definitions_db(options);
+  if (!opened) return opened.error();
+  if (!*opened) return StoredDefinitions{};
+  auto stored = read_definitions(**opened, true);
+  // Earlier releases stored the text of a read error in place of the fingerprint.
+  const bool known = !options.fingerprint.empty() && !options.fingerprint.starts_with("unreadable");
+  if (!stored || !known || stored->fingerprint == options.fingerprint) return stored;
+  return RocksFailure{StoreError::damaged, "the definitions in " + options.directory +
+                                               " are not what they were at the last stop (" +
+                                               options.fingerprint + "): " + stored->fingerprint};
+}
+
+}  // namespace tarry

@@ -1,0 +1,45 @@
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "storage/rocks_stores.h"
+
+namespace tarry {
+
+struct RocksDb;
+
+/// The keys of the definitions' database. FORMAT_ROCKSDB.md describes them.
+namespace definition_keys {
+inline constexpr char kPrefix = 'd';
+inline constexpr std::string_view kFormat = "m/format", kWritten = "m/written",
+                                  kQueueId = "m/queue-id";
+}  // namespace definition_keys
+inline constexpr std::string_view kDefinitionsFormat = "1";
+
+using DefinitionList = std::vector<std::pair<std::string, std::string>>;
+
+/// The whole content of the definitions' database.
+struct StoredDefinitions {
+  DefinitionList all;  // in key order, without the prefix
+  bool has_format = false;
+  bool ever_written = false;
+  uint64_t next_queue_id = 1;
+  std::string fingerprint;
+};
+
+/// Reads every key, or fails. Without `keep_all`, the member `all` stays empty.
+Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all);
+
+/// Reads a database that nobody has open, changes no file, and compares it with
+/// `options.fingerprint`. A database that does not exist is empty.
+Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options);
+
+/// Words the refusal of something that this version does not know. `bytes` is its stored name.
+RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
+                                            std::string_view bytes);
+
+}  // namespace tarry

@@ -1,0 +1,251 @@
+// Both RocksDB instances on a disk that fails, and starts that must not change a file.
+#include <gtest/gtest.h>
+
+#include <deque>
+
+#include "storage/definition_reader.h"
+#include "storage/rocks_stores_db.h"
+#include "support/faulty_file_system.h"
+#include "support/rocks_files.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/store_error.h"
+
+namespace tarry {
+namespace {
+
+using testing::IsSubstring;
+
+/// The test plays the store thread.
+class RocksErrors : public testing::Test {
+ protected:
+  RocksErrors() {
+    (void)set_log_level("off");
+    set_rocks_env(env_.get());
+    EXPECT_FALSE(fs_.make_directory("/d"));
+    EXPECT_FALSE(fs_.sync_directory("/"));
+    options_.run = [this](Task task) { tasks_.push_back(std::move(task)); };
+    options_.run_after = [this](std::chrono::milliseconds pause, Task task) {
+      pauses_.push_back(pause.count());
+      later_.push_back(std::move(task));
+    };
+  }
+  ~RocksErrors() override {
+    stop();
+    set_rocks_env(nullptr);
+  }
+  /// Returns "" or the refusal.
+  std::string open() {
+    auto opened = open_rocks_stores(options_);
+    if (!opened) return opened.error().text;
+    stores_ = std::move(*opened);
+    return {};
+  }
+  std::string start() {
+    const std::string refusal = open();
+    return refusal.empty() ? stores_.begin_writing() : refusal;
+  }
+  void stop() {
+    stores_ = {};
+    tasks_.clear();
+    later_.clear();
+  }
+  void kill() {
+    const auto as_it_is = fs_.clone();
+    stop();
+    as_it_is->copy_to(fs_);
+  }
+  void run_tasks() {
+    while (!tasks_.empty()) {
+      for (Task& task : std::exchange(tasks_, {})) task();
+    }
+  }
+  void end_pauses() {
+    for (Task& task : std::exchange(later_, {})) task();
+    run_tasks();
+  }
+  void put(const std::string& key, size_t bytes = 100) {
+    stores_.definitions->write({{{key, std::string(bytes, 'x')}}, {}}, [this] { ++confirmed_; });
+    run_tasks();
+  }
+  std::string keys() {
+    std::string all;
+    for (const auto& [key, value] : stores_.definitions->read_all()) all += key;
+    return all;
+  }
+  std::string log_path() const {
+    std::string last;
+    for (const std::string& path : fs_.all_files()) {
+      if (path.starts_with("/d/db/0") && path.ends_with(".log")) last = std::max(last, path);
+    }
+    return last;
+  }
+  uint64_t log_bytes() const { return fs_.size_of(log_path()); }
+  void make_hole(uint64_t begin, uint64_t end) {
+    const std::vector<std::byte> zeros(end - begin);
+    const ByteSpan piece(zeros);
+    ASSERT_FALSE((*fs_.open(log_path(), FileSystem::Open::write))->pwritev({&piece, 1}, begin));
+  }
+  static FileError io_error() { return make_error_code(boost::system::errc::io_error); }
+  static std::vector<DueItem> due_items(uint64_t due_ms) {
+    DueEntry due;
+    due.due_ms = due_ms;
+    return {DueItem::pack(due, due_ms)};
+  }
+
+  FaultyFileSystem fs_;
+  std::unique_ptr<rocksdb::Env> env_ = make_rocks_env(fs_);
+  RocksOptions options_{"/d/db"};
+  RocksStores stores_;
+  std::deque<Task> tasks_, later_;
+  std::vector<int64_t> pauses_;
+  int confirmed_ = 0;
+};
+
+TEST_F(RocksErrors, NothingIsWrittenBeforeBeginWriting) {
+  for (const std::string expected : {"", "a"}) {
+    const uint64_t calls = fs_.calls();
+    ASSERT_EQ(open(), "");
+    EXPECT_EQ(keys(), expected);
+    put("never");
+    EXPECT_FALSE(stores_.definitions->next_queue_id());
+    EXPECT_FALSE(
+        static_cast<DueStoreImpl&>(*stores_.due).core()->table().put(1, due_items(1), true));
+    run_tasks();
+    stop();
+    EXPECT_EQ(fs_.calls(), calls);
+
+    ASSERT_EQ(open(), "");
+    put("a");
+    ASSERT_EQ(stores_.begin_writing(), "");
+    run_tasks();
+    kill();
+  }
+  EXPECT_EQ(confirmed_, 2);
+}
+
+TEST_F(RocksErrors, AFailedWriteLeavesTheStoreThreadFreeAndPausesLongerEachTime) {
+  ASSERT_EQ(start(), "");
+  fs_.set_fault([](auto&, auto&) { return io_error(); });
+  for (const char* key : {"a", "b", "c"}) put(key);
+  for (int i = 0; i < 6; ++i) end_pauses();
+  EXPECT_EQ(pauses_, (std::vector<int64_t>{50, 100, 200, 400, 800, 1600, 1600}));
+  EXPECT_EQ(confirmed_, 0);
+  fs_.set_fault(nullptr);
+  end_pauses();
+  EXPECT_EQ(confirmed_, 3);
+  EXPECT_EQ(keys(), "abc");
+}
+
+TEST_F(RocksErrors, AHoleInWhatWasNeverSyncedEndsTheLog) {
+  options_.durability = Durability::os;
+  ASSERT_EQ(start(), "");
+  put("a");
+  const uint64_t begin = log_bytes();
+  for (const char* key : {"b", "c", "d"}) put(key);
+  kill();
+  make_hole(begin + 50, begin + 150);
+  options_.durability = Durability::fsync;  // what counts is how the log was written
+  ASSERT_EQ(start(), "");
+  EXPECT_EQ(keys(), "a");
+}
+
+TEST_F(RocksErrors, AHoleThatRocksDbWouldSkipEndsTheLogToo) {
+  constexpr uint64_t kBlockEnd = 32768, kRecordOverhead = 29;
+  options_.durability = Durability::os;
+  ASSERT_EQ(start(), "");
+  put("a");
+  const uint64_t begin = log_bytes();
+  put("b", kBlockEnd - begin - kRecordOverhead);
+  ASSERT_EQ(log_bytes(), kBlockEnd);
+  put("c");
+  kill();
+  make_hole(begin, kBlockEnd);
+  ASSERT_EQ(start(), "");
+  EXPECT_EQ(keys(), "a");
+  put("d");
+  kill();
+  ASSERT_EQ(start(), "");
+  EXPECT_EQ(keys(), "ad");
+}
+
+TEST_F(RocksErrors, AHoleInALongLastRecordIsAccepted) {
+  ASSERT_EQ(start(), "");
+  put("a");
+  put("b", 100'000);
+  kill();
+  make_hole(4096, 8192);
+  ASSERT_EQ(start(), "");
+  EXPECT_EQ(keys(), "a");
+}
+
+TEST_F(RocksErrors, AHoleInWhatWasSyncedIsRefused) {
+  options_.durability = Durability::os;
+  ASSERT_EQ(start(), "");
+  put("a", 10'000);
+  (void)stores_.definitions->next_queue_id();  // the reservation is always synced
+  run_tasks();
+  put("b");
+  kill();
+  make_hole(4096, 8192);
+  EXPECT_PRED_FORMAT2(IsSubstring, log_path() + " is damaged at byte", open());
+}
+
+TEST_F(RocksErrors, ALogWithoutNotesIsJudgedByTheConfiguredDurability) {
+  {
+    const auto db = *open_definitions_db(options_, true);
+    for (const char* key : {"da", "db", "dc"})
+      ASSERT_TRUE(db->db->Put({}, key, std::string(4000, 'x')).ok());
+  }
+  make_hole(4096, 5120);
+  EXPECT_PRED_FORMAT2(IsSubstring, "is damaged at byte", open());
+  options_.durability = Durability::os;
+  ASSERT_EQ(start(), "");
+  EXPECT_EQ(keys(), "a");
+}
+
+TEST_F(RocksErrors, AnUnknownKeyIsRefused) {
+  for (const char* key : {"x/new", "m/new"}) {
+    ASSERT_TRUE((*open_definitions_db(options_, true))->db->Put({}, key, "").ok());
+    const std::string refusal = open();
+    for (const char* word : {"/d/db", key, "format version 1"})
+      EXPECT_PRED_FORMAT2(IsSubstring, word, refusal);
+  }
+}
+
+TEST_F(RocksErrors, TheDueTableComesBackAfterAnyFailedCallWithAllItsEntries) {
+  ASSERT_FALSE(fs_.make_directory("/d/db"));
+  std::atomic<int> calls = 1;
+  for (int first_bad = 0; first_bad < calls; ++first_bad) {
+    SCOPED_TRACE(first_bad);
+    const auto db = *open_due_db(options_);
+    const auto table = make_rocks_due_table(options_);
+    table->attach(db);
+    ASSERT_TRUE(table->put(2, due_items(1), true));
+    ASSERT_TRUE(db->db->Flush({}).ok());
+    ASSERT_TRUE(db->db->CompactRange({}, nullptr, nullptr).ok());
+    calls = 0;
+    fs_.set_fault([&](auto&, auto&) { return calls++ < first_bad ? FileError() : io_error(); });
+    size_t taken = 0;
+    for (uint64_t due_ms = 1; due_ms <= 2; ++due_ms) {
+      taken += table->put(1, due_items(due_ms), true);
+      (void)db->db->Flush({});  // these may fail
+      if (due_ms == 1) (void)table->erase(2, kDueKeyMax);
+    }
+    (void)db->db->CompactRange({}, nullptr, nullptr);
+    taken += table->put(1, due_items(3), true);
+    end_pauses();
+    end_pauses();
+    DuePage during, after;
+    EXPECT_TRUE(table->read(1, {}, UINT64_MAX, 10, during));
+    EXPECT_EQ(during.items.size(), taken);
+    fs_.set_fault(nullptr);
+    end_pauses();
+    ASSERT_TRUE(table->put(1, due_items(4), true));
+    ASSERT_TRUE(db->db->Flush({}).ok());
+    ASSERT_TRUE(table->read(1, {}, UINT64_MAX, 10, after));
+    EXPECT_EQ(after.items.size(), taken + 1);
+  }
+}
+
+}  // namespace
+}  // namespace tarry
