@@ -45,6 +45,7 @@ class ManagementFace final : public Management {
                                Answer<void> answer) override;
 
   WallTime now() override;
+  TimeOfDay time_of_day() override;
   OverviewInfo overview(const Scope& scope) override;
   std::vector<VhostInfo> vhosts() override;
   std::vector<ExchangeInfo> exchanges(const Scope& scope) override;
@@ -121,6 +122,7 @@ class ManagementFace final : public Management {
                       Answer<uint64_t> answer);
 
   Core& core_;
+  TimeOfDayMeter time_of_day_;
   RetryFace retry_face_;
 };
 

@@ -394,6 +394,7 @@ std::vector<std::shared_ptr<const ConnectionFigures>> ManagementFace::connection
 }
 
 WallTime ManagementFace::now() { return core_.clock.wall_now(); }
+TimeOfDay ManagementFace::time_of_day() { return time_of_day_.read(core_.clock); }
 
 std::shared_ptr<const ConnectionFigures> ManagementFace::connection(ConnectionId id) {
   return core_.connections.find(id);

@@ -15,13 +15,14 @@ int64_t read(clockid_t id) {
 
 }  // namespace
 
+// CLOCK_BOOTTIME counts the time that the machine is suspended, which CLOCK_MONOTONIC does not.
 SystemClock::SystemClock(int64_t offset_ns, WallTime not_before)
-    : steady_start_{read(CLOCK_MONOTONIC)},
+    : steady_start_{read(CLOCK_BOOTTIME)},
       wall_start_{std::max(read(CLOCK_REALTIME) + offset_ns, not_before.ns)} {}
 
-SteadyTime SystemClock::steady_now() const { return {read(CLOCK_MONOTONIC)}; }
+SteadyTime SystemClock::steady_now() const { return {read(CLOCK_BOOTTIME)}; }
 WallTime SystemClock::wall_now() const {
-  return {wall_start_.ns + (read(CLOCK_MONOTONIC) - steady_start_.ns)};
+  return {wall_start_.ns + (read(CLOCK_BOOTTIME) - steady_start_.ns)};
 }
 WallTime SystemClock::system_now() const { return {read(CLOCK_REALTIME)}; }
 int64_t SystemClock::offset_ns() const { return wall_now().ns - system_now().ns; }

@@ -4,9 +4,9 @@
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
-#include <boost/asio/steady_timer.hpp>
 #include <mutex>
 
+#include "runtime/wake_timer.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/invariant.h"
 
@@ -25,13 +25,13 @@ constexpr int kStageRounds = 4;
 /// for it with one call of the system, and the woken side needs none), a steady timer for the
 /// wheel.
 struct Shard::Wakeup {
-  explicit Wakeup(boost::asio::io_context& context) : io(context), timer(context) {}
+  Wakeup(boost::asio::io_context& context, const Clock& clock)
+      : io(context), timer(context, clock) {}
 
   boost::asio::io_context& io;
-  boost::asio::steady_timer timer;
+  WakeTimer timer;
   using Keep = boost::asio::executor_work_guard<boost::asio::io_context::executor_type>;
   std::unique_ptr<Keep> keep;
-  std::optional<SteadyTime> timer_due;
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
   std::atomic<bool> signalled{false};  // a handler for it is on its way
@@ -48,7 +48,7 @@ Shard::Shard(ShardId id, const Clock& clock)
       now_(clock.wall_now()),
       steady_now_(clock.steady_now()),
       timers_(steady_now_),
-      wakeup_(std::make_unique<Wakeup>(*io_)) {
+      wakeup_(std::make_unique<Wakeup>(*io_, clock)) {
   // Without work of its own a context would call itself finished, and not wait.
   wakeup_->keep = std::make_unique<Wakeup::Keep>(boost::asio::make_work_guard(*io_));
 }
@@ -189,17 +189,7 @@ bool Shard::turn(bool may_wait) {
   bool pending = !local_mail_.empty();
   for (auto& stage : hooks_) pending = pending || !stage.empty();
   if (may_wait && !pending) {
-    auto due = timers_.next_due();
-    if (due != wakeup_->timer_due) {
-      wakeup_->timer_due = due;
-      if (due) {
-        wakeup_->timer.expires_at(
-            std::chrono::steady_clock::time_point(std::chrono::nanoseconds(due->ns)));
-        wakeup_->timer.async_wait([](const boost::system::error_code&) {});
-      } else {
-        wakeup_->timer.cancel();
-      }
-    }
+    wakeup_->timer.set(timers_.next_due());
     time_is_stale_ = true;  // run_one() waits and then runs a handler, which must not see the time
                             // before the wait
     io_->run_one();
@@ -213,7 +203,6 @@ bool Shard::turn(bool may_wait) {
     any = true;
   }
   any = end_turn() || any;
-  if (wakeup_->timer_due && *wakeup_->timer_due <= steady_now_) wakeup_->timer_due.reset();
   return any;
 }
 

@@ -274,7 +274,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool released_ = false;
   bool gone_ = false;  // on_closed was called
 
-  SteadyTime last_heard_;
+  SteadyTime last_beat_, last_heard_;
   uint64_t sent_at_last_beat_ = 0;
   uint64_t bytes_in_ = 0, receives_ = 0, sends_ = 0;
   Timer deadline_;  // handshake, later the close

@@ -7,14 +7,17 @@ namespace tarry {
 /// was silent for two intervals while we listened is cut (AMQP 0-9-1, 4.2.7).
 void ConnectionImpl::start_heartbeat() {
   if (heartbeat_s_ == 0) return;
-  last_heard_ = shard().steady_now();
+  last_beat_ = last_heard_ = shard().steady_now();
   sent_at_last_beat_ = port_.outbound().appended();
   shard().timers().schedule(heartbeat_, shard().steady_now().plus_ms(heartbeat_s_ * 500));
 }
 
 void ConnectionImpl::on_heartbeat_timer() {
   const SteadyTime now = shard().steady_now();
-  if (!reading_) last_heard_ = now;
+  // A timer this late means that the machine was suspended, which is not the peer's silence.
+  const bool slept = now > last_beat_.plus_ms(heartbeat_s_ * 1'000);
+  last_beat_ = now;
+  if (!reading_ || slept) last_heard_ = now;
   if (now >= last_heard_.plus_ms(heartbeat_s_ * 2'000)) {
     log_for("session")->warn("{}: nothing heard for {} s, heartbeat is {} s: cut", name_,
                              (now.ns - last_heard_.ns) / 1'000'000'000, heartbeat_s_);

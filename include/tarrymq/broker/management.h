@@ -17,6 +17,7 @@
 #include "tarrymq/retry/retry_override.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/time_of_day.h"
 #include "tarrymq/session/connection_list.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -248,6 +249,8 @@ class Management {
 
   // -- Listings
   virtual WallTime now() = 0;  // broker time
+  /// Every instant of broker time that a client reads or sends must be converted with this.
+  virtual TimeOfDay time_of_day() = 0;
   virtual OverviewInfo overview(const Scope& scope) = 0;
   virtual std::vector<VhostInfo> vhosts() = 0;
   virtual std::vector<ExchangeInfo> exchanges(const Scope& scope) = 0;

@@ -44,7 +44,11 @@ std::string utc_text(int64_t ms) {
 void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
   constexpr int64_t kBusyNs = 1'000'000'000;
   if (active_at_ns == 0 || context.broker.now().ns - active_at_ns < kBusyNs) return;
-  out.lazy("idle_since", [&] { return utc_text(active_at_ns / 1'000'000) + "+00:00"; });
+  out.lazy("idle_since", [&] {
+    const uint64_t ms =
+        context.broker.time_of_day().from_broker_ms(WallTime{active_at_ns}.floor_ms());
+    return utc_text(static_cast<int64_t>(ms)) + "+00:00";
+  });
 }
 
 Login login_of(const Request& request) { return {request.caller.user}; }

@@ -61,7 +61,7 @@ void drop_cut_character(std::string& text) {
   }
 }
 
-Json waiting_json(WaitingMessage& message) {
+Json waiting_json(WaitingMessage& message, TimeOfDay day) {
   if (message.body.size() < message.body_bytes) drop_cut_character(message.body);
   GotMessage shown;
   shown.exchange = message.exchange;
@@ -73,23 +73,27 @@ Json waiting_json(WaitingMessage& message) {
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
   out["id"] = message.id;
-  out["due_at"] = message.due_ms;
+  out["due_at"] = day.from_broker_ms(message.due_ms);
   out["expires"] = message.expires;
-  out["rejected_at"] = message.rejected_ms;
+  out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
   out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
   out["delivery_count"] = message.delivery_count;
   out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
   return out;
 }
 
-Json instant_json(const std::optional<uint64_t>& ms) { return ms ? Json(*ms) : Json(); }
+Json instant_json(const std::optional<uint64_t>& ms, TimeOfDay day) {
+  return ms ? Json(day.from_broker_ms(*ms)) : Json();
+}
 
-Response page_response(WaitingPage& page, uint64_t number, uint64_t size) {
+Response page_response(WaitingPage& page, uint64_t number, uint64_t size, TimeOfDay day) {
   Json items = Json::array();
-  for (WaitingMessage& message : page.messages) items.push_back(waiting_json(message));
+  for (WaitingMessage& message : page.messages) items.push_back(waiting_json(message, day));
   Json rows = Json::array();
   for (const auto& row : page.histogram)
-    rows.push_back({{"from", row.from_ms}, {"to", row.to_ms}, {"count", row.count}});
+    rows.push_back({{"from", day.from_broker_ms(row.from_ms)},
+                    {"to", day.from_broker_ms(row.to_ms)},
+                    {"count", row.count}});
   const uint64_t count = items.size();
   return Response::json(
       Json{{"items", std::move(items)},
@@ -99,8 +103,8 @@ Response page_response(WaitingPage& page, uint64_t number, uint64_t size) {
            {"page_count", std::max<uint64_t>(1, (page.matching + size - 1) / size)},
            {"filtered_count", page.matching},
            {"total_count", page.total},
-           {"next_due_at", instant_json(page.next_due_ms)},
-           {"last_due_at", instant_json(page.last_due_ms)},
+           {"next_due_at", instant_json(page.next_due_ms, day)},
+           {"last_due_at", instant_json(page.last_due_ms, day)},
            {"histogram", std::move(rows)}});
 }
 
@@ -119,13 +123,14 @@ void list_delayed(Context& context, std::shared_ptr<Request> request, Responder 
   query.offset = (*page - 1) * *size;
   query.count = *size;
   query.payload_bytes = static_cast<uint32_t>(*payload);
-  query.due_before_ms = due_before;
+  const TimeOfDay day = context.broker.time_of_day();
+  if (due_before) query.due_before_ms = day.to_broker_ms(*due_before);
   operations->list_waiting(
       login_of(*request), request->capture(0), request->capture(1), query,
-      [responder, number = *page, page_size = *size](Result<WaitingPage, PeerError> result) {
+      [responder, day, number = *page, page_size = *size](Result<WaitingPage, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
-        responder.send_later([number, page_size, listed = std::move(*result)]() mutable {
-          return page_response(listed, number, page_size);
+        responder.send_later([day, number, page_size, listed = std::move(*result)]() mutable {
+          return page_response(listed, number, page_size, day);
         });
       });
 }
@@ -144,12 +149,14 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
   query.id = WaitingId::parse(id);
   if (!query.id) return responder.send(missing);
   query.payload_bytes = static_cast<uint32_t>(*payload);
-  operations->list_waiting(login_of(*request), request->capture(0), request->capture(1), query,
-                           [responder, missing](Result<WaitingPage, PeerError> result) {
-                             if (!result) return responder.send(error_response(result.error()));
-                             if (result->messages.empty()) return responder.send(missing);
-                             responder.send(Response::json(waiting_json(result->messages.front())));
-                           });
+  operations->list_waiting(
+      login_of(*request), request->capture(0), request->capture(1), query,
+      [responder, missing,
+       day = context.broker.time_of_day()](Result<WaitingPage, PeerError> result) {
+        if (!result) return responder.send(error_response(result.error()));
+        if (result->messages.empty()) return responder.send(missing);
+        responder.send(Response::json(waiting_json(result->messages.front(), day)));
+      });
 }
 
 std::optional<WaitingAct> act_of(const std::string& name) {
@@ -159,7 +166,7 @@ std::optional<WaitingAct> act_of(const std::string& name) {
   return std::nullopt;
 }
 
-WaitingFilter read_waiting_filter(const Json& object, BodyReader& outer) {
+WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader& outer) {
   WaitingFilter filter;
   if (!object.is_object() || object.empty()) {
     outer.fail(
@@ -186,12 +193,14 @@ WaitingFilter read_waiting_filter(const Json& object, BodyReader& outer) {
   number("delivery_count_max", filter.count_max);
   number("due_before", filter.due_before_ms);
   number("due_after", filter.due_after_ms);
+  if (filter.due_before_ms) filter.due_before_ms = day.to_broker_ms(*filter.due_before_ms);
+  if (filter.due_after_ms) filter.due_after_ms = day.to_broker_ms(*filter.due_after_ms);
   if (filter.value && filter.header.empty()) reader.fail("'value' needs a 'header'");
   if (reader.reason()) outer.fail("filter: " + *reader.reason());
   return filter;
 }
 
-WaitingOrder read_order(const Json& body, BodyReader& reader) {
+WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
   WaitingOrder order;
   if (!only_known(body, {"ids", "filter", "all"}, "the body", reader)) return order;
   const bool all = reader.flag("all", false);
@@ -203,7 +212,7 @@ WaitingOrder read_order(const Json& body, BodyReader& reader) {
         "{\"all\": true}");
     return order;
   }
-  if (body.contains("filter")) order.filter = read_waiting_filter(body["filter"], reader);
+  if (body.contains("filter")) order.filter = read_waiting_filter(body["filter"], day, reader);
   if (!body.contains("ids")) return order;
   const Json& ids = body["ids"];
   if (!ids.is_array() || ids.empty() || ids.size() > kIdsMax) {
@@ -233,7 +242,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
-  WaitingOrder order = read_order(*body, reader);
+  WaitingOrder order = read_order(*body, context.broker.time_of_day(), reader);
   order.act = *act;
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   operations->act_on_waiting(login_of(*request), request->capture(0), request->capture(1),

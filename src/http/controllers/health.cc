@@ -117,8 +117,9 @@ Response certificate_expiration(Context& context, const Request& request) {
                                  "': allowed is a number and days, weeks, months or years");
   }
   const OverviewInfo info = context.broker.overview({});
+  const uint64_t now_ms = context.broker.time_of_day().from_broker_ms(info.now_ms);
   const int64_t limit_s =
-      static_cast<int64_t>(info.now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;
+      static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;
   Json expired = Json::array();
   for (const ListenerInfo& listener : info.listeners) {
     if (!listener.certificate_until_s || *listener.certificate_until_s > limit_s) continue;

@@ -5,7 +5,9 @@
 namespace tarry::http {
 namespace {
 
-Json instant_or_null(uint64_t ms) { return ms == 0 ? Json() : Json(ms); }
+Json instant_or_null(Management& broker, uint64_t ms) {
+  return ms == 0 ? Json() : Json(broker.time_of_day().from_broker_ms(ms));
+}
 
 Json by_reason(const std::map<std::string, uint64_t>& counts) {
   Json out = Json::object();
@@ -43,7 +45,7 @@ uint64_t persistent_bytes(const QueueNumbers& n) {
                                static_cast<double>(all));
 }
 
-void put_counts(ObjectWriter& out, const QueueNumbers& n, int64_t now_ns) {
+void put_counts(ObjectWriter& out, const QueueNumbers& n, Management& broker) {
   out.put("messages", n.ready + n.unacked);
   out.put("messages_ready", n.ready);
   out.put("messages_unacknowledged", n.unacked);
@@ -55,10 +57,10 @@ void put_counts(ObjectWriter& out, const QueueNumbers& n, int64_t now_ns) {
   out.put("messages_delayed", n.delayed);
   out.put("message_bytes_delayed", n.delayed_bytes);
   out.put("messages_dead_lettering", n.dead_lettering);
-  out.put("next_due_at", instant_or_null(n.next_due_ms));
-  out.put("last_due_at", instant_or_null(n.last_due_ms));
+  out.put("next_due_at", instant_or_null(broker, n.next_due_ms));
+  out.put("last_due_at", instant_or_null(broker, n.last_due_ms));
   out.put("consumers", n.consumers);
-  const double capacity = n.consumers > 0 ? n.consumer_use.at(now_ns) : 0;
+  const double capacity = n.consumers > 0 ? n.consumer_use.at(broker.now().ns) : 0;
   out.put("consumer_capacity", capacity);
   out.put("consumer_utilisation", capacity);
   out.put("memory", n.memory_bytes);
@@ -155,7 +157,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("storage_version", 1);
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : Json());
   put_idle_since(out, context, queue.numbers.active_at_ns);
-  put_counts(out, queue.numbers, context.broker.now().ns);
+  put_counts(out, queue.numbers, context.broker);
   out.lazy("retry_stats", [&] { return retry_stats_json(queue.numbers); });
 
   const bool rated = fields.wants("message_stats") || fields.wants("messages_details") ||

@@ -118,6 +118,7 @@ class FakeManagement : public Management {
   }
 
   WallTime now() override { return WallTime::from_ms(overview_info.now_ms); }
+  TimeOfDay time_of_day() override { return {}; }
   OverviewInfo overview(const Scope&) override { return overview_info; }
   std::vector<VhostInfo> vhosts() override { return vhost_list; }
   std::vector<ExchangeInfo> exchanges(const Scope& scope) override {

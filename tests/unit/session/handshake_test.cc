@@ -246,6 +246,14 @@ TEST_F(HandshakeTime, APeerSilentForTwoIntervalsIsCut) {
   EXPECT_TRUE(pipe.aborted);
 }
 
+TEST_F(HandshakeTime, ASuspendDoesNotCountAsSilence) {
+  open_connection(0, 10);
+  advance_ms(3'600'000);
+  EXPECT_FALSE(pipe.aborted);
+  for (int i = 0; i < 4; ++i) advance_ms(5'000);
+  EXPECT_TRUE(pipe.aborted);
+}
+
 TEST_F(HandshakeTime, NoHeartbeatWhenTheClientWantsNone) {
   open_connection(0, 0);
   advance_ms(1'000'000);

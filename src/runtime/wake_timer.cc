@@ -1,0 +1,52 @@
+#include "runtime/wake_timer.h"
+
+#include <sys/timerfd.h>
+
+#include <algorithm>
+#include <boost/system/system_error.hpp>
+#include <cerrno>
+
+namespace tarry {
+namespace {
+
+constexpr int64_t kWakeSecondNs = 1'000'000'000;
+
+}  // namespace
+
+WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock)
+    : clock_(clock), descriptor_(io) {
+  const int fd = ::timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
+  if (fd < 0)
+    throw boost::system::system_error(errno, boost::system::system_category(), "timerfd_create");
+  descriptor_.assign(fd);
+}
+
+void WakeTimer::set(std::optional<SteadyTime> due) {
+  if (due == due_) return;
+  due_ = due;
+  if (!due) return arm(0);
+  // The timeout is relative because a Clock may have any origin. It is set again if the machine
+  // was suspended between reading the clock and setting it.
+  SteadyTime now;
+  do {
+    now = clock_.steady_now();
+    arm(std::max<int64_t>(due->ns - now.ns, 1));
+  } while (clock_.steady_now().ns - now.ns > kWakeSecondNs);
+  if (reading_) return;
+  reading_ = true;
+  descriptor_.async_read_some(boost::asio::buffer(&expirations_, sizeof expirations_),
+                              [this](const boost::system::error_code& error, size_t) {
+                                if (error == boost::asio::error::operation_aborted) return;
+                                reading_ = false;
+                                due_.reset();
+                              });
+}
+
+void WakeTimer::arm(int64_t in_ns) {
+  itimerspec timeout{};
+  timeout.it_value = {in_ns / kWakeSecondNs, in_ns % kWakeSecondNs};
+  // This call fails only for a bad descriptor or a malformed time.
+  (void)::timerfd_settime(descriptor_.native_handle(), 0, &timeout, nullptr);
+}
+
+}  // namespace tarry

@@ -1,0 +1,33 @@
+#pragma once
+
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <cstdint>
+#include <optional>
+
+#include "tarrymq/runtime/clock.h"
+
+namespace tarry {
+
+/// Ends an io_context's wait at a given time. Asio's own timers stand still while the machine is
+/// suspended. This one counts that time, and fires on resume if it is overdue.
+class WakeTimer {
+ public:
+  /// Throws boost::system::system_error if no descriptor is left, as Asio's timers do.
+  WakeTimer(boost::asio::io_context& io, const Clock& clock);
+
+  /// Replaces the time to wake at. Setting the same time again makes no system call.
+  void set(std::optional<SteadyTime> due);
+  void cancel() { descriptor_.cancel(); }
+
+ private:
+  void arm(int64_t in_ns);  // 0 disarms
+
+  const Clock& clock_;
+  boost::asio::posix::stream_descriptor descriptor_;
+  std::optional<SteadyTime> due_;
+  uint64_t expirations_ = 0;
+  bool reading_ = false;
+};
+
+}  // namespace tarry
