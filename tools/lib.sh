@@ -33,7 +33,6 @@ start_broker() {
   esac
   if kill -0 "$broker_pid" 2>/dev/null; then stop_broker; fi
   wait "$broker_pid" 2>/dev/null
-  broker_status=$?
   broker_pid=
   return 1
 }

@@ -11,6 +11,7 @@
 
 #include "main/machine_memory.h"
 #include "main/port_probe.h"
+#include "main/start_watch.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
@@ -20,6 +21,8 @@
 
 namespace tarry {
 namespace {
+
+constexpr char kInterrupted[] = "the start was interrupted";
 
 size_t worker_count(const Settings& settings) {
   if (settings.workers != 0) return settings.workers;
@@ -103,7 +106,7 @@ Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& setti
   std::unique_ptr<Daemon> daemon(new Daemon(settings));
   std::string error = daemon->open_tls();
   if (error.empty()) error = daemon->open();
-  if (error.empty()) error = daemon->listen();
+  if (error.empty()) error = stop_requested() ? kInterrupted : daemon->listen();
   if (!error.empty()) return error;
   return daemon;
 }
@@ -206,6 +209,7 @@ std::string Daemon::open() {
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);
   broker_options.stop_timeout_ms = static_cast<uint32_t>(settings_.shutdown_timeout_ms);
+  broker_options.interrupted = stop_requested;
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();
   broker_ = std::move(*broker);
@@ -231,6 +235,9 @@ std::string Daemon::load_definitions() {
   broker_->management().import_definitions(
       "", std::move(text).str(),
       [promise](Result<ImportReport, PeerError> result) { promise->set_value(std::move(result)); });
+  while (report.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
+    if (stop_requested()) return kInterrupted;
+  }
   const auto imported = report.get();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
   for (const std::string& line : imported->skipped) log_for("main")->warn("{}: {}", file, line);

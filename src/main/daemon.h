@@ -23,7 +23,7 @@ namespace tarry {
 class Daemon {
  public:
   /// Settings to a running broker. The error is one clear line (data directory or port in use,
-  /// damaged data); what had been started is stopped again.
+  /// damaged data); what had been started is stopped again. It also fails if stop_requested().
   static Result<std::unique_ptr<Daemon>, std::string> start(const Settings& settings);
   /// As after stop(), if that was not called.
   ~Daemon();

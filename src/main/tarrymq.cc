@@ -7,10 +7,12 @@
 #include <cerrno>
 #include <cstdio>
 #include <initializer_list>
+#include <optional>
 
 #include "main/command_line.h"
 #include "main/daemon.h"
 #include "main/service_manager.h"
+#include "main/start_watch.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
 
@@ -88,15 +90,22 @@ int fail(int status, const std::string& line) {
 }
 
 int run(const CommandLine& command_line) {
+  block_signals();
+  std::optional<StartWatch> watch(std::in_place);
   auto settings = load_settings(command_line);
   if (!settings) return fail(kExitRefused, settings.error().line);
   if (const std::string error = set_up_logs(*settings); !error.empty())
     return fail(kExitRefused, error);
-  block_signals();
   raise_descriptor_limit();
   const ServiceManager manager = ServiceManager::from_environment();
 
   auto daemon = Daemon::start(*settings);
+  watch.reset();
+  if (!daemon && stop_requested()) {
+    log_for("main")->info("the start was interrupted by a signal");
+    flush_logs();
+    return kExitWell;
+  }
   if (!daemon) return fail(kExitRefused, daemon.error());
   log_for("main")->info("tarrymq " TARRYMQ_VERSION " started: {}", (*daemon)->where());
   std::printf("tarrymq " TARRYMQ_VERSION " ready: %s\n", (*daemon)->where().c_str());

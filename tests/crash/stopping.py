@@ -1,0 +1,190 @@
+#!/usr/bin/env python3
+"""Stops tools/run in several ways, and interrupts the broker's start.
+
+    tests/crash/stopping.py --broker build/release/tarrymq [--only TEXT]
+
+tools/run works in a temporary tree, in which stubs replace the setup and the build.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import pty
+import shutil
+import signal
+import subprocess
+import sys
+from typing import Callable, Iterator
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from process import Broker, end_with_parent  # noqa: E402
+from verdicts import DEADLINE_S, TESTS, check, connect, faulty_disk, run_cases, until  # noqa: E402
+
+MESSAGES = 2000
+
+
+class Terminal:
+    """Runs a command in the foreground of a new pseudo-terminal."""
+
+    def __init__(self, command: list[str], environment: dict[str, str]) -> None:
+        master, slave = pty.openpty()
+        os.set_blocking(master, False)
+        self.master, self.text = open(master, "r+b", buffering=0), ""
+        # A test that runs in the background inherits an ignored SIGINT, which a shell cannot trap.
+        command = ["env", "--default-signal", "setsid", "--ctty", *command]
+        self.process = subprocess.Popen(
+            command,
+            stdin=slave,
+            stdout=slave,
+            stderr=slave,
+            env={**os.environ, **environment},
+            preexec_fn=end_with_parent,
+        )
+        os.close(slave)
+
+    def shows(self, text: str) -> bool:
+        with contextlib.suppress(OSError, ValueError):
+            while chunk := self.master.read(65536):
+                self.text += chunk.decode(errors="replace")
+        return text in self.text
+
+    def ctrl_c(self) -> None:
+        self.master.write(b"\x03")
+
+    def expect_success(self) -> None:
+        status = self.process.wait(DEADLINE_S)
+        self.shows("")
+        check(status == 0, f"the exit status is {status}: {self.text[-300:]}")
+
+
+@contextlib.contextmanager
+def tools_run(broker: Broker, *flags: str, build: str = "") -> Iterator[Terminal]:
+    root = pathlib.Path(broker.dir)
+    (root / "build/release").mkdir(parents=True)
+    (root / "build/release/tarrymq").symlink_to(broker.binary)
+    (root / "tools").mkdir()
+    for name in "run", "lib.sh":
+        shutil.copy(f"{TESTS}/../tools/{name}", root / "tools")
+    for name, script in ("setup", ""), ("cmake", ""), ("ninja", build):
+        (root / "tools" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (root / "tools" / name).chmod(0o755)
+    command = [f"{root}/tools/run", "--amqp-port", str(broker.port), "--http-port", str(broker.http), *flags]
+    terminal = Terminal(command, {"PATH": f"{root}/tools:{os.environ['PATH']}", **(broker.environment or {})})
+    try:
+        yield terminal
+    finally:
+        terminal.process.kill()
+        terminal.process.wait()
+        terminal.master.close()
+
+
+def keeps_messages(stop: Callable[[Terminal], None], killed: bool = False) -> Callable[[Broker], None]:
+    def case(broker: Broker) -> None:
+        # The client never answers connection.close, so a stray second signal has time to cut the stop short.
+        with tools_run(broker, "--goodbye-timeout-ms", "300") as terminal:
+            until(lambda: terminal.shows("Ctrl-C"), "tools/run does not print its welcome")
+            wire = connect(broker)
+            wire.declare(1, "q")
+            for _ in range(MESSAGES):
+                wire.publish(1, "", "q", b"unconfirmed")
+            wire.depth(1, "q")
+            stop(terminal)
+            if killed:
+                subprocess.run(["flock", broker.dir + "/data/lock", "true"], check=True, timeout=DEADLINE_S)
+            else:
+                terminal.expect_success()
+        check(os.path.exists(broker.dir + "/data/inventory"), "the stop was not clean")
+        depth = connect(broker.start()).depth(1, "q")
+        check(depth == MESSAGES, f"{depth} of {MESSAGES} messages are left")
+
+    return case
+
+
+def second_ctrl_c(broker: Broker) -> None:
+    with tools_run(broker, "--goodbye-timeout-ms", "600000") as terminal:
+        until(lambda: terminal.shows("Ctrl-C"), "tools/run does not print its welcome")
+        wire = connect(broker)
+
+        def ended() -> bool:
+            terminal.process.send_signal(signal.SIGINT)
+            return terminal.process.poll() is not None
+
+        until(ended, "repeating Ctrl-C does not end the stop")
+        check(terminal.process.returncode == 1, f"the exit status is {terminal.process.returncode}")
+        wire.close()
+
+
+def during_build(broker: Broker) -> None:
+    with tools_run(broker, build="exec 9>building; flock 9; touch begun; exec sleep 600") as terminal:
+        until(lambda: os.path.exists(broker.dir + "/begun"), "the build does not begin")
+        terminal.ctrl_c()
+        terminal.expect_success()
+        subprocess.run(["flock", broker.dir + "/building", "true"], check=True, timeout=DEADLINE_S)
+        check(not os.path.exists(broker.dir + "/data"), "the broker was started")
+
+
+def refused_start(broker: Broker) -> None:
+    with tools_run(broker, "--no-such-flag") as terminal:
+        check(terminal.process.wait(DEADLINE_S) == 2, "the broker's exit status is not passed on")
+
+
+def interrupted_import(broker: Broker, hanging_read: bool) -> None:
+    """The definitions come through a pipe, so the test decides how far the start gets."""
+    wire = connect(broker.start())
+    wire.declare(1, "q")
+    wire.publish(1, "", "q", b"kept")
+    wire.depth(1, "q")
+    wire.close()
+    broker.stop()
+    pipe = broker.dir + "/definitions"
+    os.mkfifo(pipe)
+    broker.environment = faulty_disk(broker, "0")
+
+    def open_pipe() -> int:
+        with contextlib.suppress(OSError):
+            return os.open(pipe, os.O_WRONLY | os.O_NONBLOCK)
+        return 0
+
+    with tools_run(broker, "--load-definitions", pipe, "--shutdown-timeout-ms", "600000") as terminal:
+        with open(until(open_pipe, "the broker does not read the definitions"), "w") as writer:
+            if not hanging_read:
+                with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
+                    word.write("E")
+                json.dump({"queues": [{"vhost": "/", "name": "new", "durable": True}]}, writer)
+                writer.close()
+                until(lambda: terminal.shows("Input/output error"), "the disk does not fail")
+            terminal.ctrl_c()
+            terminal.expect_success()
+        check(terminal.shows("the start was interrupted"), "the log does not mention the interruption")
+    broker.environment = None
+    check(connect(broker.start()).depth(1, "q") == 1, "the message is lost")
+
+
+def interrupted_recovery(broker: Broker) -> None:
+    def pending_signal() -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        os.kill(os.getpid(), signal.SIGTERM)
+
+    command = [broker.binary, "--data-dir", broker.dir + "/data", "--amqp-port", str(broker.port), "--http-port", "0"]
+    for _ in "a new data directory", "one with a queue":
+        run = subprocess.run(command, preexec_fn=pending_signal, capture_output=True, text=True, timeout=DEADLINE_S)
+        check(run.returncode == 0 and "the start was interrupted" in run.stderr and not run.stdout, str(run))
+        connect(broker.start()).declare(1, "q")
+        check(broker.stop() == 0, "the stop failed")
+
+
+if __name__ == "__main__":
+    cases = {
+        "Ctrl-C": keeps_messages(Terminal.ctrl_c),
+        "SIGTERM to the script": keeps_messages(lambda terminal: terminal.process.terminate()),
+        "SIGTERM to the group": keeps_messages(lambda terminal: os.killpg(terminal.process.pid, signal.SIGTERM)),
+        "a closed terminal": keeps_messages(lambda terminal: terminal.master.close()),
+        "SIGKILL to the script": keeps_messages(lambda terminal: terminal.process.kill(), killed=True),
+        "a later Ctrl-C cuts the stop short": second_ctrl_c,
+        "Ctrl-C during the build": during_build,
+        "a refused start": refused_start,
+        "a start that hangs in a read": lambda broker: interrupted_import(broker, True),
+        "a start that waits for a failing disk": lambda broker: interrupted_import(broker, False),
+        "a signal before the queues are opened": interrupted_recovery,
+    }
+    sys.exit(run_cases("stopping", cases))
