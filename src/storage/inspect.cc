@@ -6,9 +6,10 @@
 #include <optional>
 
 #include "storage/log_stream.h"
-#include "storage/read_request.h"
 #include "storage/segment_files.h"
 #include "storage/segment_index.h"
+#include "storage/stream_reader.h"
+#include "storage/unknown_content.h"
 
 namespace tarry {
 namespace {
@@ -31,38 +32,33 @@ std::string at_byte(const std::string& path, size_t at) {
   return path + ", byte " + std::to_string(at) + ": ";
 }
 
-std::vector<std::byte> file_bytes(FileSystem& files, const std::string& path,
-                                  std::vector<std::string>& damage) {
-  auto file = files.open(path, FileSystem::Open::read);
-  auto size = file ? (*file)->size() : Result<uint64_t>(file.error());
-  if (!size) {
-    damage.push_back(path + ": " + size.error().message());
-    return {};
-  }
-  std::vector<std::byte> bytes(*size);
-  if (auto read = (*file)->pread(bytes, 0); !read)
-    damage.push_back(path + ": " + read.error().message());
-  return bytes;
+bool refuse_unknown(const std::string& what, const std::string& path, size_t at,
+                    InspectedSegment& out) {
+  if (!what.empty()) out.error = unknown_content_text(path, at, what);
+  return !what.empty();
 }
 
 /// Believes a header as recovery does, but writes nothing.
 std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const std::string& path,
-                                          uint64_t incarnation, std::vector<std::string>& damage) {
+                                          uint64_t incarnation, InspectedSegment& out) {
   if (bytes.size() < kFileHeaderBytes) {
-    damage.push_back(path + ": " + std::to_string(bytes.size()) + " bytes, shorter than a header");
+    out.damage.push_back(path + ": " + std::to_string(bytes.size()) +
+                         " bytes, shorter than a header");
     return {};
   }
   FileHeader header;
   HeaderCheck check = decode_file_header(bytes, header);
-  if (check == HeaderCheck::good) return header;
+  if (check == HeaderCheck::good) {
+    if (refuse_unknown(unknown_in_header(bytes), path, 0, out)) return {};
+    return header;
+  }
   if (check == HeaderCheck::unused) return {};  // taken to be written over, and not begun
   if (check == HeaderCheck::other_version) {
-    damage.push_back(path + ": format version " +
-                     std::to_string(load_le<uint32_t>(bytes.data() + 8)) + ", this program reads " +
-                     std::to_string(kFormatVersion));
+    out.error = path + ": format version " + std::to_string(load_le<uint32_t>(bytes.data() + 8)) +
+                ", this program reads " + std::to_string(kFormatVersion);
     return {};
   }
-  damage.push_back(at_byte(path, 0) + "the header is damaged");
+  out.damage.push_back(at_byte(path, 0) + "the header is damaged");
   std::byte copy[kFileHeaderBytes];
   std::copy_n(bytes.begin(), kFileHeaderBytes, copy);
   if (repair_file_header(copy) && decode_file_header(copy, header) == HeaderCheck::good)
@@ -79,12 +75,17 @@ std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const s
 
 InspectedStream read_stream(FileSystem& files, const std::string& base, bool ack_log,
                             const std::vector<uint32_t>& parts, uint64_t incarnation,
-                            std::vector<std::string>& damage) {
+                            InspectedSegment& out) {
   InspectedStream stream;
   for (uint32_t part : parts) {
     const std::string path = LogStream::part_name(base, ack_log, part);
-    std::vector<std::byte> bytes = file_bytes(files, path, damage);
-    auto header = believed_header(bytes, path, incarnation, damage);
+    auto read = read_whole_file(files, path);
+    if (!read) {
+      out.error = read_failure_text(path, read.error());
+      return {};
+    }
+    std::vector<std::byte>& bytes = *read;
+    auto header = believed_header(bytes, path, incarnation, out);
     if (!header) continue;
     if (!stream.readable) stream.header = *header;
     stream.readable = true;
@@ -106,9 +107,10 @@ class SegmentInspector {
   }
 
   InspectedSegment run(const FoundParts& found) {
-    InspectedStream acks = read_stream(files_, base_, true, found.acks, 0, out_.damage);
+    InspectedStream acks = read_stream(files_, base_, true, found.acks, 0, out_);
     InspectedStream records = read_stream(files_, base_, false, found.records,
-                                          acks.readable ? acks.header.incarnation : 0, out_.damage);
+                                          acks.readable ? acks.header.incarnation : 0, out_);
+    if (!out_.error.empty()) return std::move(out_);
     if (found.records.empty())
       out_.damage.push_back(base_ + ".seg is missing, though its ack log is there");
     out_.ack_bytes = acks.bytes.size();
@@ -133,6 +135,8 @@ class SegmentInspector {
     const ByteSpan bytes(stream.bytes);
     size_t at = kFileHeaderBytes;
     while (at < bytes.size()) {
+      if (refuse_unknown(unknown_in_record(bytes.subspan(at), seed_), stream.path, at, out_))
+        return;
       auto head = check_record(bytes.subspan(at), seed_);
       if (head && head->kind == RecordKind::footer) {
         out_.sealed = true;
@@ -190,6 +194,9 @@ class SegmentInspector {
     for (size_t look = at; look < bytes.size();) {
       auto event = decode_event(bytes.subspan(look), seed_);
       if (!event) {
+        if (look == at &&
+            refuse_unknown(unknown_in_event(bytes.subspan(at), seed_), stream.path, at, out_))
+          return;
         ++look;
         continue;
       }
@@ -265,11 +272,23 @@ class SegmentInspector {
 
 }  // namespace
 
+Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path) {
+  auto file = files.open(path, FileSystem::Open::read);
+  if (!file) return file.error();
+  const auto size = (*file)->size();
+  if (!size) return size.error();
+  std::vector<std::byte> bytes(*size);
+  const auto read = (*file)->pread(bytes, 0);
+  if (!read) return read.error();
+  bytes.resize(*read);
+  return bytes;
+}
+
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory) {
   std::vector<InspectedSegment> out;
   auto entries = files.list(directory);
   if (!entries) {
-    out.emplace_back().damage.push_back(directory + ": " + entries.error().message());
+    out.emplace_back().error = read_failure_text(directory, entries.error());
     return out;
   }
   std::map<uint32_t, FoundParts> found;

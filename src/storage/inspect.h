@@ -37,11 +37,16 @@ struct InspectedSegment {
   uint32_t ordinals = 0, skipped = 0;
   std::vector<InspectedRecord> records;  // those whose bytes are whole
   std::vector<std::string> damage;       // a line each: which file, where, what
+  /// Set if a file could not be read or is of another version. The other fields are incomplete
+  /// then.
+  std::string error;
 };
+
+Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path);
 
 /// Reads a lane's directory as FORMAT.md says, and changes nothing; for tools and tests. Blocks,
 /// holds a segment's files in memory. Ascending by number. A directory that cannot be read is one
-/// segment with a line of damage.
+/// segment with an error.
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory);
 
 /// The definitions of a store, key and value as DefinitionStore has them; the database is not

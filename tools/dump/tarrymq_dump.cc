@@ -1,5 +1,8 @@
-// Shows what a data directory holds, record by record if asked, also a damaged one. Changes
-// nothing.
+// Shows what a data directory holds, record by record if asked, also a damaged one. Only
+// --recover changes files.
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <CLI/CLI.hpp>
 #include <cinttypes>
 #include <cstdio>
@@ -7,6 +10,7 @@
 #include <string>
 
 #include "storage/inspect.h"
+#include "storage/restore.h"
 #include "tarrymq/amqp/field_table.h"
 
 namespace {
@@ -22,7 +26,14 @@ struct Wanted {
 
 struct Totals {
   uint64_t segments = 0, fresh = 0, parked = 0, dying = 0, gone = 0, damage = 0;
+  uint64_t errors = 0;
 };
+
+void print_error(const std::string& line, Totals& totals) {
+  ++totals.errors;
+  std::fflush(stdout);
+  std::fprintf(stderr, "tarrymq-dump: ERROR %s\n", line.c_str());
+}
 
 /// Printable, the rest as \xNN.
 std::string shown(ByteSpan bytes, size_t most) {
@@ -82,6 +93,7 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
 }
 
 void print_segment(const InspectedSegment& s, const Wanted& wanted, Totals& totals) {
+  if (!s.error.empty()) return print_error(s.error, totals);
   std::map<InspectedRecord::State, uint64_t> counts;
   for (const InspectedRecord& r : s.records) ++counts[r.state];
   using State = InspectedRecord::State;
@@ -122,7 +134,9 @@ std::map<uint64_t, std::string> read_definitions(const Wanted& wanted, Totals& t
   const auto all = inspect_definitions(wanted.data_dir, error);
   std::map<uint64_t, std::string> names;
   std::printf("definitions: %zu\n", all.size());
-  if (!error.empty()) {
+  if (error.find(": IO error") != std::string::npos) {  // RocksDB's name for a failed call
+    print_error(error, totals);
+  } else if (!error.empty()) {
     ++totals.damage;
     std::printf("  DAMAGE %s\n", error.c_str());
   }
@@ -163,17 +177,24 @@ int run(const Wanted& wanted) {
       continue;
     std::printf("queue %s %s\n", queue.name.c_str(), name.c_str());
     auto lanes = files.list(top + "/" + queue.name);
-    if (!lanes) continue;
+    if (!lanes) {
+      print_error("cannot read " + top + "/" + queue.name + ": " + lanes.error().message(), totals);
+      continue;
+    }
     for (const DirectoryEntry& lane : *lanes) {
       if (!lane.directory) continue;
       const std::string directory = top + "/" + queue.name + "/" + lane.name;
       std::printf("  lane %s\n", lane.name.c_str());
+      const auto entries = files.list(directory);
+      if (!entries) {
+        print_error("cannot read " + directory + ": " + entries.error().message(), totals);
+        continue;
+      }
       for (const InspectedSegment& segment : inspect_log(files, directory))
         print_segment(segment, wanted, totals);
-      auto left = files.list(directory);
-      for (const DirectoryEntry& entry : left ? *left : std::vector<DirectoryEntry>{}) {
-        if (entry.name.ends_with(".damaged"))
-          std::printf("    kept aside: %s\n", entry.name.c_str());
+      for (const DirectoryEntry& entry : *entries) {
+        if (!entry.name.ends_with(".damaged")) continue;
+        std::printf("    kept aside: %s (see --recover)\n", entry.name.c_str());
       }
     }
   }
@@ -181,7 +202,37 @@ int run(const Wanted& wanted) {
               " dying, %" PRIu64 " gone; %" PRIu64 " findings of damage\n",
               totals.segments, totals.fresh, totals.parked, totals.dying, totals.gone,
               totals.damage);
+  if (totals.errors > 0) {
+    std::printf("These totals are incomplete because some files could not be read.\n");
+    return 2;
+  }
   return totals.damage > 0 ? 1 : 0;
+}
+
+int recover(const std::string& data_dir) {
+  struct stat queues {};
+  if (::geteuid() == 0 && ::stat((data_dir + "/queues").c_str(), &queues) == 0 &&
+      queues.st_uid != 0) {
+    std::fprintf(stderr,
+                 "tarrymq-dump: run --recover as the owner of the data (user %u); the broker could "
+                 "not write to files that root creates\n",
+                 queues.st_uid);
+    return 2;
+  }
+  Totals totals;
+  uint64_t restored = 0, left = 0;
+  const auto print = [&](RestoreOutcome outcome, const std::string& path, const std::string& text) {
+    if (outcome == RestoreOutcome::error) return print_error(path + ": " + text, totals);
+    const bool back = outcome == RestoreOutcome::restored;
+    ++(back ? restored : left);
+    std::printf("%s %s: %s\n", back ? "RESTORED" : "LEFT", path.c_str(), text.c_str());
+    std::fflush(stdout);
+  };
+  restore_damaged_files(posix_file_system(), data_dir, print);
+  std::printf("%" PRIu64 " restored, %" PRIu64 " left aside, %" PRIu64 " errors\n", restored, left,
+              totals.errors);
+  if (totals.errors > 0) return 2;
+  return left > 0 ? 1 : 0;
 }
 
 }  // namespace
@@ -189,19 +240,22 @@ int run(const Wanted& wanted) {
 int main(int argc, char** argv) {
   Wanted wanted;
   CLI::App app(
-      "Shows what a TarryMQ data directory holds, and where it is damaged. Changes nothing; of a "
-      "broker that runs "
-      "it sees what is on the disk.",
+      "Shows what a TarryMQ data directory holds, and where it is damaged. Without --recover it "
+      "changes nothing and can be used while the broker runs.",
       "tarrymq-dump");
   app.footer(
       "Times are broker time in ms since 1970. Exit status: 0 all whole, 1 damage was found, 2 not "
-      "readable.");
+      "readable. With --recover: 0 no file is left aside, 1 some are, 2 an error occurred.");
   app.add_option("data-dir", wanted.data_dir, "the broker's data directory")->required();
   app.add_option("--queue", wanted.queue, "only this queue: its name, or its directory's");
   app.add_flag("--records", wanted.records, "a line for each message that is not gone");
   app.add_flag("--gone", wanted.gone, "also those that are gone but still there");
   app.add_flag("--definitions", wanted.definitions, "a line for each definition");
   app.add_option("--body", wanted.body_bytes, "how many bytes of a body are shown; default 60");
+  bool recovering = false;
+  app.add_flag("--recover", recovering,
+               "put *.damaged files back into their queues; the broker must be stopped")
+      ->excludes("--queue", "--records", "--gone", "--definitions", "--body");
   CLI11_PARSE(app, argc, argv);
-  return run(wanted);
+  return recovering ? recover(wanted.data_dir) : run(wanted);
 }

@@ -1,0 +1,420 @@
+#include "storage/restore.h"
+
+#include <algorithm>
+#include <charconv>
+#include <map>
+#include <optional>
+#include <tuple>
+#include <vector>
+
+#include "storage/ack_events.h"
+#include "storage/inspect.h"
+#include "storage/inventory.h"
+#include "storage/log_stream.h"
+#include "storage/salvage.h"
+#include "storage/segment_files.h"
+#include "storage/unknown_content.h"
+
+namespace tarry {
+namespace {
+
+constexpr std::string_view kAsideSuffix = ".damaged";
+
+struct RestoreRun {
+  FileSystem& files;
+  const std::string& data_dir;
+  const Inventory& inventory;
+  const RestoreReport& report;
+};
+
+/// One file of a segment, either in use or set aside.
+struct SegmentMember {
+  std::string proper_path;  // without the suffix
+  bool aside = false;
+  FileHeader header;  // at first, only what the path says
+  std::vector<std::byte> bytes;
+  bool usable = false;  // `header` is complete and belongs to this segment
+  bool header_lost = false, reported = false;
+
+  std::string path() const { return aside ? proper_path + std::string(kAsideSuffix) : proper_path; }
+  std::string name() const { return proper_path.substr(proper_path.rfind('/') + 1); }
+  bool pending() const { return aside && !reported; }
+};
+
+template <class Number>
+Number leading_number(std::string_view text, int base) {
+  Number number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number, base);
+  return number;
+}
+
+std::optional<SegmentMember> member_named(const std::string& directory, std::string_view name,
+                                          const FileHeader& lane) {
+  SegmentMember member;
+  member.aside = name.ends_with(kAsideSuffix);
+  if (member.aside) name.remove_suffix(kAsideSuffix.size());
+  if (name.size() < 12) return {};
+  FileHeader& header = member.header = lane;
+  header.ack_log = name.ends_with(".ack");
+  header.number = leading_number<uint32_t>(name, 16);
+  header.part = leading_number<uint32_t>(name.substr(9), 10);
+  member.proper_path = LogStream::part_name(segment_base_name(directory, header.number),
+                                            header.ack_log, header.part);
+  if (member.name() != name) return {};
+  return member;
+}
+
+/// Restores the files of one segment. A function that returns false has reported all of them.
+class SegmentRestorer {
+ public:
+  SegmentRestorer(const RestoreRun& run, const std::string& directory,
+                  std::vector<SegmentMember> members)
+      : run_(run),
+        files_(run.files),
+        directory_(directory),
+        base_(segment_base_name(directory, members.front().header.number)),
+        members_(std::move(members)) {
+    // Of two files with one name, the one that was set aside is older.
+    const auto key = [](const SegmentMember& m) {
+      return std::tuple(m.header.ack_log, m.header.part, !m.aside);
+    };
+    std::sort(members_.begin(), members_.end(),
+              [&](const auto& a, const auto& b) { return key(a) < key(b); });
+    for (SegmentMember& m : members_) (m.header.ack_log ? acks_ : records_).push_back(&m);
+  }
+
+  /// The ack log goes first. If a start finds it alone, it sets it aside again, whereas a segment
+  /// without its ack log would deliver settled messages.
+  void run() {
+    if (read_members() && identify_members() && restore_acks()) restore_records();
+  }
+
+ private:
+  void report(SegmentMember& member, RestoreOutcome outcome, const std::string& text) {
+    if (member.pending()) run_.report(outcome, member.path(), text);
+    member.reported = true;
+  }
+  void leave(SegmentMember& member, const std::string& why) {
+    member.usable = false;
+    report(member, RestoreOutcome::left, why);
+  }
+  bool leave_all(const std::string& why) {
+    for (SegmentMember& member : members_) leave(member, why);
+    return false;
+  }
+  bool succeeded(const FileError& error, const std::string& action) {
+    if (!error) return true;
+    for (SegmentMember& member : members_)
+      report(member, RestoreOutcome::error, "cannot " + action + ": " + error.message());
+    return false;
+  }
+
+  // -- Deciding what the files are
+
+  bool read_members() {
+    const std::string retired = LogStream::retired_name(base_);
+    const auto marker = files_.open(retired, FileSystem::Open::read);
+    if (marker)
+      return leave_all("the segment is being removed; start and stop the broker, then try again");
+    if (marker.error() != boost::system::errc::no_such_file_or_directory)
+      return succeeded(marker.error(), "open " + retired);
+    for (SegmentMember& member : members_) {
+      auto bytes = read_whole_file(files_, member.path());
+      if (!bytes) return succeeded(bytes.error(), "read " + member.path());
+      member.bytes = std::move(*bytes);
+      if (!read_header(member)) return false;
+    }
+    return true;
+  }
+
+  bool read_header(SegmentMember& member) {
+    std::byte bytes[kFileHeaderBytes] = {};
+    std::copy_n(member.bytes.begin(), std::min(member.bytes.size(), sizeof bytes), bytes);
+    FileHeader found;
+    member.header_lost = decode_file_header(bytes, found) == HeaderCheck::bad;
+    if (member.header_lost && !repair_file_header(bytes)) return true;
+    const HeaderCheck check = decode_file_header(bytes, found);
+    if (check == HeaderCheck::other_version) {
+      return leave_all(member.path() + " has format version " +
+                       std::to_string(load_le<uint32_t>(bytes + 8)) +
+                       "; this program reads version " + std::to_string(kFormatVersion));
+    }
+    const auto place = [](const FileHeader& h) {
+      return std::tuple(h.queue_id, h.lane, h.number, h.ack_log, h.part);
+    };
+    if (check == HeaderCheck::unused) {
+      leave(member, "it is a spare file and holds no messages; you can delete it");
+    } else if (const std::string what = unknown_in_header(bytes); !what.empty()) {
+      return leave_all(unknown_content_text(member.path(), 0, what));
+    } else if (place(found) != place(member.header) || found.start < kFileHeaderBytes ||
+               found.start > UINT32_MAX) {
+      leave(member, "its header belongs to another file");
+    } else {
+      member.header = found;
+      member.usable = true;
+    }
+    return true;
+  }
+
+  std::optional<uint64_t> find_incarnation() const {
+    for (bool aside : {false, true}) {
+      for (const SegmentMember* part : records_) {
+        if (part->usable && part->aside == aside) return part->header.incarnation;
+      }
+    }
+    for (const SegmentMember* part : records_) {
+      if (part->reported || part->bytes.size() <= kFileHeaderBytes) continue;
+      if (auto named = trailer_incarnation(ByteSpan(part->bytes).last(kTrailerBytes))) return named;
+    }
+    for (const SegmentMember* part : acks_) {
+      if (part->usable) return part->header.incarnation;
+    }
+    for (const SegmentMember* part : records_) {
+      if (part->reported) continue;
+      const ByteSpan acks = acks_.empty() ? ByteSpan() : ByteSpan(acks_.front()->bytes);
+      // Any incarnation with this seed will do, except 0.
+      if (auto seed = solve_segment_seed(part->bytes, acks)) return uint64_t{1} << 32 | (*seed ^ 1);
+    }
+    return {};
+  }
+
+  bool identify_members() {
+    if (records_.empty())
+      return leave_all("its segment no longer exists, and an ack log holds no messages");
+    const auto incarnation = find_incarnation();
+    if (!incarnation)
+      return leave_all("the segment's header is lost, and none of its records can be verified");
+    incarnation_ = *incarnation;
+    for (SegmentMember& member : members_) {
+      if (!member.reported) identify(member);
+    }
+    for (const SegmentMember* used : records_) {
+      for (SegmentMember* part : records_) {
+        if (used->aside || !part->aside || part->header.part > used->header.part) continue;
+        leave(*part, "the broker has gone on with " + used->name() + ", which is never replaced");
+      }
+    }
+    std::erase_if(records_, [](const SegmentMember* part) { return !part->usable; });
+    return !records_.empty() || leave_all("its segment cannot be restored");
+  }
+
+  void identify(SegmentMember& member) {
+    FileHeader& header = member.header;
+    if (member.usable) {
+      if (header.incarnation != incarnation_) leave(member, "it belongs to another segment");
+      return;
+    }
+    const auto first =
+        find_whole(member.bytes, kFileHeaderBytes, header.ack_log, checksum_seed(incarnation_));
+    if (!first) {
+      return leave(member, header.ack_log
+                               ? "it holds no whole event, so settled messages may come again"
+                               : "it holds no whole record of this segment");
+    }
+    header.incarnation = incarnation_;
+    if (header.part > 0) header.start = *first;
+    member.usable = true;
+  }
+
+  // -- Changing them
+
+  /// Writes durably. With `cut`, the file ends behind the new bytes.
+  bool write(const std::string& path, uint64_t offset, ByteSpan bytes, bool cut) {
+    auto file = files_.open(path, FileSystem::Open::create);
+    FileError error = file ? FileError() : file.error();
+    if (!error && cut) error = (*file)->truncate(offset);
+    if (!error) error = (*file)->pwritev({&bytes, 1}, offset);
+    if (!error) error = (*file)->sync_data();
+    return succeeded(error, "write " + path);
+  }
+  bool write_header(const std::string& path, const FileHeader& header, bool cut) {
+    std::byte bytes[kFileHeaderBytes];
+    encode_file_header(bytes, header);
+    return write(path, 0, bytes, cut);
+  }
+  bool sync(const std::string& directory) {
+    return succeeded(files_.sync_directory(directory), "sync " + directory);
+  }
+  bool rename(const std::string& from, const std::string& to) {
+    return succeeded(files_.rename(from, to), "rename " + from) && sync(directory_);
+  }
+
+  /// Copies the file as it was found to an unused name, and adds that name to `text`.
+  bool keep_original(const SegmentMember& member, std::string& text) {
+    const std::string folder = run_.data_dir + "/originals";
+    const FileError made = files_.make_directory(folder);
+    if (made != boost::system::errc::file_exists && !succeeded(made, "create " + folder))
+      return false;
+    std::string name = member.proper_path.substr(run_.data_dir.size() + 1);
+    std::replace(name.begin(), name.end(), '/', '-');
+    for (int number = 1;; ++number) {
+      const std::string path = folder + "/" + name + "." + std::to_string(number);
+      const auto taken = files_.open(path, FileSystem::Open::read);
+      if (taken) continue;
+      if (taken.error() != boost::system::errc::no_such_file_or_directory)
+        return succeeded(taken.error(), "open " + path);
+      text += "; the original is kept as " + path;
+      return write(path, 0, member.bytes, true) && sync(folder) && sync(run_.data_dir);
+    }
+  }
+
+  bool give_name_back(SegmentMember& member, const std::optional<MissingFooter>& footer) {
+    std::string text = "renamed to " + member.name();
+    if (member.header_lost) text += "; its header was rebuilt";
+    const bool cut = footer && footer->offset < member.bytes.size();
+    if (cut) {
+      text += "; " + std::to_string(member.bytes.size() - footer->offset) +
+              " bytes behind its last whole record were cut off";
+    }
+    if ((member.header_lost || cut) && !keep_original(member, text)) return false;
+    if (member.header_lost && !write_header(member.path(), member.header, false)) return false;
+    if (footer && !write(member.path(), footer->offset, footer->bytes, true)) return false;
+    if (!rename(member.path(), member.proper_path)) return false;
+    report(member, RestoreOutcome::restored, text);
+    return true;
+  }
+
+  bool restore_acks() {
+    if (std::none_of(acks_.begin(), acks_.end(), [](auto* part) { return part->pending(); }))
+      return true;
+    if (std::any_of(acks_.begin(), acks_.end(), [](auto* part) { return !part->aside; }))
+      return merge_acks();
+    for (SegmentMember* part : acks_) {
+      if (part->pending() && !give_name_back(*part, {})) return false;
+    }
+    return true;
+  }
+
+  /// The broker has written new events at the offsets of those that were set aside. A new part at
+  /// the end of the log repeats all events, old and new, in their order. Repeating does no harm.
+  bool merge_acks() {
+    const uint32_t seed = checksum_seed(incarnation_);
+    FileHeader header = acks_.back()->header;
+    ++header.part;
+    header.incarnation = incarnation_;
+    header.start = kFileHeaderBytes;
+    std::vector<std::byte> events;
+    for (const SegmentMember* part : acks_) {
+      if (!part->usable) continue;
+      size_t end = part->header.start;
+      for (size_t at = end; at < part->bytes.size();) {
+        const ByteSpan rest = ByteSpan(part->bytes).subspan(at);
+        if (const auto event = decode_event(rest, seed)) {
+          events.insert(events.end(), rest.begin(), rest.begin() + event->bytes);
+          end = at += event->bytes;
+        } else if (const std::string what = unknown_in_event(rest, seed); !what.empty()) {
+          return leave_all(unknown_content_text(part->path(), at, what));
+        } else {
+          ++at;
+        }
+      }
+      if (!part->aside) header.start = end;
+    }
+    // The draft lies outside the log's directory, so that no inventory ever lists it.
+    const std::string draft = run_.data_dir + "/merged-acks.new";
+    const std::string merged = LogStream::part_name(base_, true, header.part);
+    if (!write_header(draft, header, true) || !write(draft, header.start, events, true) ||
+        !rename(draft, merged) || !sync(run_.data_dir)) {
+      return false;
+    }
+    for (SegmentMember* part : acks_) {
+      if (!part->pending()) continue;
+      std::string text = "its events were merged into " + merged.substr(directory_.size() + 1);
+      if (!keep_original(*part, text) ||
+          !succeeded(files_.unlink(part->path()), "remove " + part->path()) || !sync(directory_)) {
+        return false;
+      }
+      report(*part, RestoreOutcome::restored, text);
+    }
+    return true;
+  }
+
+  /// A start takes an open segment before a sealed one for a file that lost its end, unless the
+  /// inventory lists it. The broker may have sealed later segments since, so this one is sealed
+  /// too.
+  std::optional<MissingFooter> footer_to_add() const {
+    const SegmentMember& last = *records_.back();
+    const Inventory::Sizes* listed = run_.inventory.of(directory_);
+    if (listed && listed->contains(last.name())) return {};
+    std::vector<std::byte> stream;
+    for (const SegmentMember* part : records_) {
+      stream.resize(part->header.start);
+      const ByteSpan own =
+          ByteSpan(part->bytes).subspan(std::min(stream.size(), part->bytes.size()));
+      stream.insert(stream.end(), own.begin(), own.end());
+    }
+    auto footer = missing_footer(stream, incarnation_);
+    if (footer && footer->offset < last.header.start) return {};
+    return footer;
+  }
+
+  void restore_records() {
+    for (SegmentMember* part : records_) {
+      if (!part->pending()) continue;
+      if (!give_name_back(*part, part == records_.back() ? footer_to_add() : std::nullopt)) return;
+    }
+  }
+
+  const RestoreRun& run_;
+  FileSystem& files_;
+  const std::string directory_, base_;
+  std::vector<SegmentMember> members_;
+  std::vector<SegmentMember*> records_, acks_;  // ascending by part
+  uint64_t incarnation_ = 0;
+};
+
+std::vector<DirectoryEntry> list_or_report(const RestoreRun& run, const std::string& directory) {
+  auto entries = run.files.list(directory);
+  if (entries) return std::move(*entries);
+  run.report(RestoreOutcome::error, directory, entries.error().message());
+  return {};
+}
+
+void restore_lane(const RestoreRun& run, const std::string& directory, const FileHeader& lane) {
+  std::map<uint32_t, std::vector<SegmentMember>> segments;
+  for (const DirectoryEntry& entry : list_or_report(run, directory)) {
+    if (auto member = member_named(directory, entry.name, lane)) {
+      segments[member->header.number].push_back(*member);
+    } else if (entry.name.ends_with(kAsideSuffix)) {
+      run.report(RestoreOutcome::left, directory + "/" + entry.name,
+                 "this is not the name of a segment or an ack log");
+    }
+  }
+  for (auto& [number, members] : segments) {
+    if (std::any_of(members.begin(), members.end(), [](const auto& m) { return m.aside; }))
+      SegmentRestorer(run, directory, std::move(members)).run();
+  }
+}
+
+}  // namespace
+
+void restore_damaged_files(FileSystem& files, const std::string& data_dir,
+                           const RestoreReport& report) {
+  const std::string top = data_dir + "/queues";
+  // Taking the lock creates a file, which must not happen in a mistyped directory.
+  if (const auto queues = files.list(top); !queues)
+    return report(RestoreOutcome::error, top, queues.error().message());
+  const auto lock = files.lock(data_dir + "/lock");
+  if (!lock) {
+    const bool held = lock.error() == boost::system::errc::resource_unavailable_try_again;
+    return report(
+        RestoreOutcome::error, data_dir + "/lock",
+        held ? "the data directory is in use; stop the broker first" : lock.error().message());
+  }
+  const auto inventory = Inventory::read(files, data_dir);
+  if (!inventory)
+    return report(RestoreOutcome::error, data_dir + "/inventory", inventory.error().message());
+  const RestoreRun run{files, data_dir, *inventory, report};
+  for (const DirectoryEntry& queue : list_or_report(run, top)) {
+    if (!queue.directory) continue;
+    for (const DirectoryEntry& lane : list_or_report(run, top + "/" + queue.name)) {
+      if (!lane.directory) continue;
+      FileHeader header;
+      header.queue_id = leading_number<uint64_t>(queue.name, 16);
+      header.lane = leading_number<uint8_t>(lane.name, 10);
+      restore_lane(run, top + "/" + queue.name + "/" + lane.name, header);
+    }
+  }
+}
+
+}  // namespace tarry
