@@ -1,0 +1,276 @@
+#!/usr/bin/python3
+"""Checks that a build is compatible with every release.
+
+    tests/released/check.py BIN_DIR [RELEASE_DIR ...]
+
+The script starts the build on copies of each release's data and compares the content with expected.json. It then
+compares the programs' interfaces with api.json. Additions pass; anything that is gone or has another type fails.
+It prints three PASS or FAIL lines for each release, and exits with status 1 after a failure.
+"""
+import json
+import os
+import re
+import sys
+import tarfile
+import tempfile
+import time
+from typing import Any
+
+import pika
+
+import surface
+from harness import HERE, Broker, Object, Report, digest, quote, set_clock, until
+from typed_tables import PROPERTIES, Typed
+
+
+def message_of(method: Any, properties: Any, body: bytes) -> Object:
+    """Converts a delivery to the form that expected.json uses."""
+    headers = dict(properties.headers or {})
+    found = {
+        "body": digest(body),
+        "exchange": method.exchange,
+        "key": method.routing_key,
+        "redelivered": method.redelivered,
+        "count": headers.pop("x-delivery-count", ["l", 0])[1],
+        "headers": headers,
+    }
+    for name in PROPERTIES:
+        if name != "headers" and getattr(properties, name) is not None:
+            found[name] = getattr(properties, name)
+    return found
+
+
+def bodies(messages: list[Object]) -> list[str]:
+    return sorted(one["body"] for one in messages)
+
+
+def read_queue(channel: Any, name: str) -> list[Object]:
+    found: list[Object] = []
+    while True:
+        method, properties, body = channel.basic_get(name)
+        if method is None:
+            return found
+        found.append(message_of(method, properties, body))
+
+
+def check_messages(report: Report, where: str, expected: list[Object], found: list[Object]) -> None:
+    """Compares messages in order. One marked `may` can be missing: it was transient, or settled just before a kill."""
+    at = 0
+    for number, message in enumerate(expected):
+        message = dict(message)
+        may = message.pop("may", False)
+        if at < len(found) and found[at]["body"] == message["body"]:
+            report.same(message, found[at], f"{where}, message {number}")
+            at += 1
+        elif not may:
+            report.that(
+                False,
+                f"{where}, message {number} of {len(expected)}",
+                f"is {found[at]['body'] if at < len(found) else 'missing'}, was {message['body']}",
+            )
+            return
+    report.that(at == len(found), f"{where}: no extra messages", f"{len(found) - at} more of {len(found)}")
+
+
+def check_waiting(report: Report, broker: Broker, where: str, vhost: str, name: str, expected: list[Object]) -> None:
+    status, page = broker.ask(
+        "GET", f"/api/queues/{quote(vhost)}/{quote(name)}/delayed?page_size=500&payload_bytes=65536"
+    )
+    if not report.that(status == 200, f"{where}: the list of delayed messages", f"{status} {page}"):
+        return
+    found = {item["payload"]: item for item in page["items"]}
+    report.that(
+        len(expected) == page["total_count"], f"{where}: how many wait", f"{page['total_count']}, were {len(expected)}"
+    )
+    for message in expected:
+        item = found.get(message["payload"], {})
+        if not report.that(item, f"{where}: '{message['payload'][:40]}' waits"):
+            continue
+        first, last = map(broker.time_of_day, message["due"])
+        report.that(
+            first <= item["due_at"] <= last,
+            f"{where}: when '{message['payload'][:40]}' is due",
+            f"{item['due_at']}, was {first} to {last}",
+        )
+        report.same(message["item"], item, f"{where}: '{message['payload'][:40]}'")
+
+
+def check_definitions(report: Report, broker: Broker, expected: Object) -> None:
+    status, found = broker.ask("GET", "/api/definitions")
+    report.that(status == 200, "GET /api/definitions", status)
+    names = [
+        "vhost",
+        "name",
+        "user",
+        "source",
+        "destination",
+        "destination_type",
+        "routing_key",
+        "exchange",
+        "component",
+    ]
+
+    def identity(one: Object) -> str:
+        return json.dumps(
+            [one.get(name) for name in names] + [one.get("arguments") if "source" in one else 0], sort_keys=True
+        )
+
+    for section, entries in expected.items():
+        there = {identity(one): one for one in found.get(section, [])}
+        for entry in entries:
+            label = " ".join(str(entry[name]) for name in names if name in entry)
+            report.same(entry, there.get(identity(entry), {}), f"definitions, {section}: {label}")
+
+
+def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> None:
+    set_clock(data, expected["stopped_ms"] + 3600_000)
+    with Broker(bin_dir, data) as broker:
+        with open(broker.log) as log:
+            bad = [line for line in log if re.search(r" (error|critical) ", line)]
+        report.that(not bad, "the start logs no error", "".join(bad[:2]).strip())
+        check_definitions(report, broker, expected["definitions"])
+        for user, password, vhost in expected["logins"]:
+            try:
+                broker.connect(vhost, user, password).close()
+                report.that(True, "")
+            except Exception as error:  # pika has several exception classes for a refusal
+                report.that(False, f"log-in of '{user}'", repr(error)[:200])
+        for path, answer in expected["answers"].items():
+            report.same(answer, broker.ask("GET", path)[1], f"GET {path}")
+        for entry in expected["queues"]:
+            if "waiting" in entry:
+                check_waiting(
+                    report, broker, f"{entry['vhost']} {entry['name']}", entry["vhost"], entry["name"], entry["waiting"]
+                )
+        links: Object = {}
+        patience = time.monotonic() + 60  # for all messages that came due or expired while no broker ran
+        for entry in expected["declared"]:
+            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], broker.connect(entry["vhost"]))
+            declare_again(report, link, entry)
+        for entry in expected["queues"]:
+            where = f"{entry['vhost']} {entry['name']}"
+            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], broker.connect(entry["vhost"]))
+            channel = link.channel()
+            if "with" in entry:  # a redrive is moving them from one to the other
+                found = read_queue(channel, entry["name"]) + read_queue(channel, entry["with"])
+                report.that(
+                    bodies(found) == bodies(entry["ready"]),
+                    f"{where} and {entry['with']}: each dead letter appears once",
+                )
+            elif "ready" in entry:
+                least = sum(not one.get("may") for one in entry["ready"])
+                until(
+                    lambda: channel.queue_declare(entry["name"], passive=True).method.message_count >= least,
+                    patience - time.monotonic(),
+                )
+                check_messages(report, where, entry["ready"], read_queue(channel, entry["name"]))
+        report.that(broker.stop() == 0, "the broker stops cleanly")
+
+
+def declare_again(report: Report, link: Any, entry: Object) -> None:
+    """Repeats a declaration with the same arguments, as a client does whenever it starts."""
+    what = f"the same declaration of {entry['kind']} '{entry['name']}' in '{entry['vhost']}'"
+    channel, arguments = link.channel(), Typed(entry["arguments"])
+    try:
+        if entry["kind"] == "queue":
+            channel.queue_declare(entry["name"], durable=True, auto_delete=entry["auto_delete"], arguments=arguments)
+        else:
+            channel.exchange_declare(
+                entry["name"],
+                entry["type"],
+                durable=True,
+                auto_delete=entry["auto_delete"],
+                internal=entry["internal"],
+                arguments=arguments,
+            )
+        channel.close()
+        report.that(True, what)
+    except pika.exceptions.AMQPError as error:
+        report.that(False, what, error)
+
+
+def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> None:
+    with Broker(bin_dir, data) as broker:
+        now = time.time() * 1000
+        link = broker.connect()
+        for entry in expected["queues"]:
+            where, channel = f"killed: {entry['name']}", link.channel()
+            path = f"/api/queues/%2F/{quote(entry['name'])}/delayed?page_size=1000&payload_bytes=0"
+            waiting = {item["properties"]["message_id"]: item for item in broker.ask("GET", path)[1].get("items", [])}
+            ready = read_queue(channel, entry["name"])
+            ids = [one["message_id"] for one in ready]
+            of = {one["message_id"]: one for one in ready}
+            report.that(len(ids) == len(of), f"{where}: nothing is there twice")
+            report.that(not waiting.keys() & of.keys(), f"{where}: nothing waits and is ready")
+            for message in entry["messages"]:
+                id, state = message["id"], message["state"]
+                if state == "ready":
+                    report.that(
+                        id in of and of[id]["body"] == message["body"], f"{where}: {id}, confirmed and never settled"
+                    )
+                elif state == "waiting":  # until it is due, then it is ready
+                    item, due = waiting.get(id), [broker.time_of_day(ms) for ms in message["due"]]
+                    well = (
+                        id in of
+                        and of[id]["count"] == 1
+                        and of[id]["headers"].get("x-last-error") == ["S", message["error"]]
+                        and now > due[0]
+                    ) or (
+                        item
+                        and due[0] <= item["due_at"] <= due[1]
+                        and item["attempt"] == 1
+                        and item["last_error"] == message["error"]
+                    )
+                    report.that(well, f"{where}: {id} waits, as was confirmed", item or of.get(id, "missing"))
+            known = {message["id"] for message in entry["messages"]}
+            report.that(of.keys() | waiting.keys() <= known, f"{where}: every message was published")
+            fresh = [id for id in ids if of[id]["count"] == 0]
+            report.that(fresh == sorted(fresh), f"{where}: in order")
+
+
+def unpack(archive: str, into: str) -> str:
+    with tarfile.open(archive) as tar:
+        tar.extractall(into)
+    return into + "/data"
+
+
+def check_part(report: Report, bin_dir: str, release: str, part: str, folder: str) -> None:
+    with open(f"{release}/expected.json") as file:
+        expected = json.load(file)
+    if part == "data after a kill":
+        check_killed(report, bin_dir, unpack(f"{release}/data-killed.tar.xz", folder), expected["killed"])
+        return
+    data = unpack(f"{release}/data.tar.xz", folder)
+    if part == "data after a clean stop":
+        check_clean(report, bin_dir, data, expected["clean"])
+        return
+    with open(f"{release}/api.json") as file:
+        api = json.load(file)
+    found = surface.collect(bin_dir, data, expected["clean"]["stopped_ms"], api["config"], api["settings"])
+    surface.compare(report, api, found)
+
+
+def main() -> None:
+    if len(sys.argv) < 2 or not os.access(sys.argv[1] + "/tarrymq", os.X_OK):
+        sys.exit(__doc__)
+    releases = sys.argv[2:] or sorted(e.path for e in os.scandir(HERE) if os.path.exists(e.path + "/expected.json"))
+    if not releases:
+        sys.exit("FAIL there is no release to compare with")
+    failed = 0
+    for release in [os.path.abspath(path) for path in releases]:
+        for part in "data after a clean stop", "data after a kill", "interfaces":
+            report = Report()
+            with tempfile.TemporaryDirectory(prefix="released-") as folder:
+                try:
+                    check_part(report, sys.argv[1], release, part, folder)
+                except Exception as error:  # The other parts can still run.
+                    report.that(False, "the check ended early", repr(error))
+            verdict = "FAIL" if report.failed else "PASS"
+            counts = f"{report.passed} of {report.passed + report.failed} comparisons hold"
+            print(f"{verdict} released {os.path.basename(release)}, {part}: {counts}", flush=True)
+            failed += report.failed
+    sys.exit(1 if failed else 0)
+
+
+if __name__ == "__main__":
+    main()
