@@ -116,7 +116,7 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
 
 void ShardDesk::finish(Pending& pending) {
   if (pending.answer) {
-    pending.answer(pending.stored);
+    pending.answer(pending.stored && !pending.no_room);
     return;
   }
   // Those that have it already know it by its origin when it comes again.

@@ -35,7 +35,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   /// The token for a queue command; `answer` is called once with the reply.
   uint64_t expect(std::function<void(const QueueReply&)> answer);
   /// Publishes to each target; `answer` says whether at least one has stored it (durably where that
-  /// is owed).
+  /// is owed) and the disk refused it for none.
   void publish(PublishRequest request, const std::vector<std::shared_ptr<QueueHandle>>& targets,
                std::function<void(bool)> answer);
   void run_later(uint32_t delay_ms, std::function<void()> work);

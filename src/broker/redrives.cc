@@ -210,9 +210,14 @@ void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   RedriveEvents events;
   events.planned = [](const RedrivePlan&) {};
   events.counted = [targets](RedriveTargets found) { *targets = std::move(found); };
-  events.ended = [this, progress, targets, vhost = queue->identity.vhost,
+  events.ended = [this, progress, targets, source = std::weak_ptr(queue),
+                  vhost = queue->identity.vhost,
                   answer = std::move(answer)](RedriveEnd end, const std::string& reason) {
-    if (end != RedriveEnd::completed) return answer(PeerError::not_found(reason));
+    if (end != RedriveEnd::completed) {
+      const auto handle = source.lock();
+      const bool deleted = !handle || handle->gone();
+      return answer(deleted ? PeerError::not_found(reason) : PeerError::soft(506, reason));
+    }
     RedriveStarted counted{0, progress->matched.load(), {}, {}};
     if (counted.matched == 0) counted.reason = reason;
     {

@@ -92,6 +92,7 @@ void QueueActor::purge(Requester from, uint64_t token) {
     lane->log->purge();
     lane->requeued.clear();
     lane->returns.clear();
+    if (lane->paced) lane->paced->runs().clear();
   }
   if (companion_) companion_->clear();
   if (expiries_) expiries_->clear();
@@ -128,10 +129,10 @@ bool QueueActor::run_get(const Op& op) {
   while ((lane = highest_ready()) != nullptr) {
     Head head;
     const Fetch fetch = head_of(*lane, head);
-    if (fetch == Fetch::pending) return false;
+    if (fetch == Fetch::pending) return !lane->log->read_failure().empty() && refuse_get(op);
     if (fetch == Fetch::none) break;
     if (expired(head.fetched.record, head.redelivered)) {
-      if (!death_room()) return false;
+      if (!death_room()) return refuse_get(op);
       kill_head(*lane, head);
       continue;
     }
@@ -153,6 +154,18 @@ bool QueueActor::run_get(const Op& op) {
     reply.message_count = ready();
     answer(op.from, op.token, reply);
     return true;
+  }
+  answer(op.from, op.token, reply);
+  return true;
+}
+
+/// Answers a get that cannot proceed with the disk's error. Returns false if there is none.
+bool QueueActor::refuse_get(const Op& op) {
+  QueueReply reply;
+  reply.error = disk_error();
+  if (!reply.error) {
+    watch_disk();
+    return false;
   }
   answer(op.from, op.token, reply);
   return true;
@@ -183,7 +196,9 @@ void QueueActor::run_remove(const Op& op) {
   QueueReply reply;
   if (op.if_unused && consumers_.count() > 0) {
     reply.error = PeerError::precondition_failed(text_of(" in use"));
-  } else if (op.if_empty && ready() + delayed() + (holds() ? dead_lettering() : 0) > 0) {
+  } else if (op.if_empty &&
+             ready() + delayed() + (holds() || letters_wait_for_disk() ? dead_lettering() : 0) >
+                 0) {
     reply.error = PeerError::precondition_failed(text_of(" not empty"));
   } else {
     reply.message_count = ready() + delayed();

@@ -42,7 +42,7 @@ bool QueueActor::deliver_to(Consumer& consumer) {
   while (count < most && !blocked_ && consumer.batch_bytes < kPassBytes) {
     Lane* lane = highest_ready();
     if (!lane) break;
-    if (lane->returns.empty() && lane->requeued.empty()) {
+    if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable()) {
       count += deliver_fresh(*lane, consumer, most - count);
     } else if (deliver_one(*lane, consumer)) {
       ++count;
@@ -134,6 +134,7 @@ void QueueActor::kill_head(Lane& lane, Head& head) {
   if (head.from == Head::From::returned) {
     lane.returns_out.erase(position_key(head.fetched.position));
   }
+  if (head.from == Head::From::paced) lane.paced->forget({head.fetched.position, 1});
   kill(lane, {head.fetched.position, 1}, DeathReason::expired, last_shown(head.counter));
 }
 

@@ -11,6 +11,8 @@
 namespace tarry {
 namespace {
 
+constexpr int64_t kErrandPatienceMs = 2000;
+
 /// Takes a hexadecimal number and the sign behind it off the front; false if there is none.
 template <class Number>
 bool take_hex(std::string_view& text, char end, Number& out) {
@@ -117,6 +119,14 @@ void QueueErrand::wait_for_barrier() {
       self->again();
     }
   });
+}
+
+std::optional<PeerError> QueueErrand::stalled_by_disk() {
+  queue_.watch_disk();
+  const SteadyTime now = queue_.shard_.steady_now();
+  if (!idle_since_) idle_since_ = now;
+  if (now < idle_since_->plus_ms(kErrandPatienceMs)) return std::nullopt;
+  return queue_.disk_error();
 }
 
 uint64_t QueueErrand::new_move(uint8_t lane, const Position& position) {

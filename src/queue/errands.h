@@ -29,7 +29,13 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
   virtual void move_done(uint64_t, DeadLetterResult) {}
 
  protected:
-  void again() { queue_.schedule(); }
+  void again() {
+    idle_since_.reset();
+    queue_.schedule();
+  }
+  /// Returns the disk's error once the errand has not called again() for two seconds. An errand
+  /// whose caller waits for an answer asks this whenever it cannot proceed.
+  std::optional<PeerError> stalled_by_disk();
   /// step() is called again once all until now is durable; durable_ says so then.
   void wait_for_barrier();
   /// A token under which move_done() is called.
@@ -39,6 +45,9 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
 
   QueueActor& queue_;
   bool durable_ = false;
+
+ private:
+  std::optional<SteadyTime> idle_since_;
 };
 
 /// Whether a header payload has `name` among its headers, with `value` as text if one is asked for:

@@ -64,7 +64,7 @@ void QueueActor::check_expiry_later(Lane& lane, const Run& run, Kind kind, uint6
 void QueueActor::check_all_that_came_back() {
   for (auto& lane : lanes_) {
     if (!lane || !may_expire(*lane)) continue;
-    lane->requeued.for_each([&](const RequeuedRuns::Entry& entry) {
+    lane->for_each_requeued([&](const RequeuedRuns::Entry& entry) {
       check_expiry_later(*lane, entry.run, kExpiresRequeued, 0);
     });
     lane->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
@@ -124,12 +124,14 @@ DueEntry QueueActor::retimed(const DueEntry& entry, const RecordView& record) co
 /// before. False: it goes on waiting.
 bool QueueActor::retime_ended(Lane& lane, DueEntry& entry) {
   Fetched fetched;
-  switch (lane.log->read(entry.position, fetched)) {
+  const bool failing = !lane.log->read_failure().empty();
+  switch (failing ? Fetch::pending : lane.log->read(entry.position, fetched)) {
     case Fetch::none:  // damaged: the log has reported it
       return false;
     case Fetch::pending: {
+      if (failing && entry.kind == kDue) return true;  // delivery checks the expiry
       const uint64_t due_ms = due_of(entry);
-      entry.due_ms = now_floor_ms_ + kReadAgainMs;
+      entry.due_ms = now_floor_ms_ + (failing ? uint64_t{kDiskCheckMs} : kReadAgainMs);
       if (entry.kind == kExpiresParked)
         entry.delay_ms = static_cast<uint32_t>(due_ms - std::min(due_ms, entry.due_ms));
       companion_->park_at_once(entry);
@@ -225,7 +227,7 @@ void QueueActor::expire_entry(const DueEntry& entry) {
       if (!lane->log->take_fresh(entry.position, entry.body_bytes)) return;
       return kill(*lane, one, DeathReason::expired, 0);
     case kExpiresRequeued: {
-      auto taken = lane->requeued.take(entry.position);
+      auto taken = lane->take_requeued(entry.position);
       if (!taken) return;
       lane->log->take_back(entry.position);
       return kill(*lane, one, DeathReason::expired, last_shown(taken->counter));
@@ -251,6 +253,8 @@ void QueueActor::arm_expiry_timer() {
   uint64_t next = UINT64_MAX;
   if (death_room()) {  // else what makes room wakes us
     if (expiries_) next = expiries_->next_due_ms().value_or(UINT64_MAX);
+    // expire() could not take it yet. The index wakes the queue when it has read the entry.
+    if (next <= now_floor_ms_) next = now_floor_ms_ + kDiskCheckMs;
     for (auto& lane : lanes_) {
       if (!lane || !may_expire(*lane) || lane->log->fresh_count() == 0) continue;
       Fetched fetched;

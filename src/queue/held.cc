@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 
+#include "queue/errands.h"
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
 #include "tarrymq/storage/store.h"
@@ -26,6 +27,16 @@ constexpr uint64_t kHeldLogMs = 10'000;  // a line a queue at most
 bool QueueActor::must_hold(DeadLetterResult result) const {
   if (result == DeadLetterResult::stored) return false;
   return result == DeadLetterResult::no_room || holds();
+}
+
+/// True if deleting the queue now would lose dead letters that a healthy disk would have let go.
+bool QueueActor::letters_wait_for_disk() const {
+  return held_for_disk_ || (settings_.dead_letter_exchange && !read_failure().empty());
+}
+
+void QueueActor::hold_after(const Move& move, DeadLetterResult result) {
+  held_for_disk_ = result == DeadLetterResult::no_room;
+  hold(move, dead_letter_failure(result));
 }
 
 /// It stays where it is, and out. `why`: what the last try came to.
@@ -81,6 +92,7 @@ void QueueActor::adopt_found_dying() {
 
 void QueueActor::try_held() {
   if (held_->size() == 0) {
+    if (held_trying_ == 0) held_for_disk_ = false;
     held_hurry_ = false;
     return;
   }

@@ -69,9 +69,69 @@ std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) 
   return one;
 }
 
+std::vector<RequeuedRuns::Entry> RequeuedRuns::take_if(
+    const std::function<bool(const Entry&)>& wanted) {
+  std::vector<Entry> taken;
+  for (const auto& [key, entry] : by_position_) {
+    if (wanted(entry)) taken.push_back(entry);
+  }
+  for (const Entry& entry : taken) {
+    by_position_.erase(position_key(entry.run.first));
+    count_ -= entry.run.count;
+    body_bytes_ -= entry.body_bytes;
+  }
+  return taken;
+}
+
+const RequeuedRuns::Entry& RequeuedRuns::next_from(uint64_t key) const {
+  const auto it = by_position_.lower_bound(key);
+  return it == by_position_.end() ? front() : it->second;
+}
+
 void RequeuedRuns::clear() {
   by_position_.clear();
   count_ = body_bytes_ = 0;
+}
+
+void PacedRuns::add(const RequeuedRuns::Entry& entry) {
+  if (!pacing_) allow(0);
+  runs_.add(entry);
+}
+
+void PacedRuns::allow(uint64_t count) {
+  pacing_ = true;
+  allowance_ = std::min(count, runs_.count());
+}
+
+void PacedRuns::allow_all() {
+  pacing_ = false;
+  cursor_ = 0;
+}
+
+void PacedRuns::take_next() {
+  const Position position = next().run.first;
+  (void)runs_.take(position);
+  out_.insert(position_key(position));
+  if (!pacing_) return;
+  --allowance_;
+  cursor_ = position_key(position) + 1;
+}
+
+void PacedRuns::forget(const Run& run) {
+  for (uint32_t i = 0; i < run.count && !out_.empty(); ++i)
+    out_.erase(position_key(nth_of(run, i)));
+}
+
+bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
+  if (out_.erase(position_key(one.run.first)) == 0) return false;
+  runs_.add(one);
+  ++allowance_;
+  return true;
+}
+
+std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position) {
+  auto taken = requeued.take(position);
+  return taken || !paced ? taken : paced->runs().take(position);
 }
 
 void DueReturns::add(uint64_t due_ms, const Entry& entry) {

@@ -1,12 +1,15 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
 #include <set>
 #include <unordered_map>
+#include <unordered_set>
 #include <utility>
+#include <vector>
 
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/storage/message_log.h"
@@ -68,6 +71,10 @@ class RequeuedRuns {
   uint64_t take_front(std::optional<uint64_t> body_bytes);
   /// Takes one record from wherever it stands; none if it is not here.
   std::optional<Entry> take(const Position& position);
+  /// Removes and returns the runs for which `wanted` is true.
+  std::vector<Entry> take_if(const std::function<bool(const Entry&)>& wanted);
+  /// Returns the first run that starts at or after `key`, or front() if there is none.
+  const Entry& next_from(uint64_t key) const;
   template <class F>
   void for_each(F&& see) const {
     for (const auto& [key, entry] : by_position_) see(entry);
@@ -78,6 +85,37 @@ class RequeuedRuns {
   std::map<uint64_t, Entry> by_position_;  // key: first of the run; runs don't overlap
   uint64_t count_ = 0;
   uint64_t body_bytes_ = 0;
+};
+
+/// Holds runs that were requeued while the disk refused writes (retry-spec 28). They are delivered
+/// in rotation, and only as many as the owner allows.
+class PacedRuns {
+ public:
+  RequeuedRuns& runs() { return runs_; }
+  bool in_use() const { return !runs_.empty() || !out_.empty(); }
+  /// Adds a run and ends the effect of allow_all().
+  void add(const RequeuedRuns::Entry& entry);
+
+  /// Replaces the allowance. It never exceeds one rotation.
+  void allow(uint64_t count);
+  /// Ends the pacing. The remaining records are delivered in the order of the log.
+  void allow_all();
+  bool deliverable() const { return (!pacing_ || allowance_ > 0) && !runs_.empty(); }
+
+  /// The first record of this run is the next to deliver. Requires deliverable().
+  const RequeuedRuns::Entry& next() const { return runs_.next_from(cursor_); }
+  /// Removes that record, and remembers that it is out until forget() or put_back().
+  void take_next();
+  void forget(const Run& run);
+  /// Undoes take_next() for one record. Returns false if the record did not come from here.
+  bool put_back(const RequeuedRuns::Entry& one);
+
+ private:
+  RequeuedRuns runs_;
+  std::unordered_set<uint64_t> out_;  // position_key
+  uint64_t cursor_ = 0;               // position_key
+  uint64_t allowance_ = 0;
+  bool pacing_ = true;
 };
 
 /// Returns whose delay is over, in due order (retry-spec 24). Pure.
@@ -118,6 +156,7 @@ struct Lane {
   uint8_t number = 0;
   std::unique_ptr<MessageLog> log;
   RequeuedRuns requeued;
+  std::unique_ptr<PacedRuns> paced;  // null until the disk refuses a return
   DueReturns returns;
   /// Due times of returns that are out, so that one that is put back finds its place (by
   /// position_key).
@@ -134,9 +173,23 @@ struct Lane {
   Ticket arrivals_ticket = 0;  // 0: all are durable
   OpenArrivals open_arrivals;  // the same of a queue that is not durable
 
-  uint64_t ready() const { return log->fresh_count() + requeued.count() + returns.count(); }
-  uint64_t ready_bytes() const {
+  /// Length limits apply to these. Paced messages are exempt, so that a full disk drops nothing.
+  uint64_t unpaced() const { return log->fresh_count() + requeued.count() + returns.count(); }
+  uint64_t unpaced_bytes() const {
     return log->fresh_bytes() + requeued.body_bytes() + returns.body_bytes();
+  }
+  uint64_t ready() const { return unpaced() + (paced ? paced->runs().count() : 0); }
+  uint64_t ready_bytes() const {
+    return unpaced_bytes() + (paced ? paced->runs().body_bytes() : 0);
+  }
+  bool paced_deliverable() const { return paced && paced->deliverable(); }
+
+  /// These two cover both `requeued` and `paced`.
+  std::optional<RequeuedRuns::Entry> take_requeued(const Position& position);
+  template <class F>
+  void for_each_requeued(const F& see) const {
+    requeued.for_each(see);
+    if (paced) paced->runs().for_each(see);
   }
 };
 

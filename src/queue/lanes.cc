@@ -6,6 +6,11 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+namespace {
+
+constexpr uint64_t kUnopenedLogMs = 1000;
+
+}  // namespace
 
 Result<std::unique_ptr<MessageLog>> QueueActor::open_log(uint8_t number, bool recovering) {
   MessageLog::Options options;
@@ -42,6 +47,8 @@ Lane* QueueActor::lane_for(uint8_t priority) {
     return lane;
   auto log = open_log(number);
   if (!log) {
+    if (now_floor_ms_ < last_unopened_log_ms_ + kUnopenedLogMs) return nullptr;
+    last_unopened_log_ms_ = now_floor_ms_;
     home_.impl().log->error("{}: cannot open its log, publishes are refused: {}", text_of(""),
                             log.error().message());
     return nullptr;
@@ -52,7 +59,8 @@ Lane* QueueActor::lane_for(uint8_t priority) {
 
 Lane* QueueActor::highest_ready() {
   for (size_t i = lanes_.size(); i-- > 0;) {
-    if (lanes_[i] && lanes_[i]->ready() > 0) return lanes_[i].get();
+    Lane* lane = lanes_[i].get();
+    if (lane && (lane->unpaced() > 0 || lane->paced_deliverable())) return lane;
   }
   return nullptr;
 }
@@ -74,6 +82,7 @@ Fetch QueueActor::head_of(Lane& lane, Head& out) {
     const RequeuedRuns::Entry& entry = lane.requeued.front();
     if (entry.ticket != 0 && !store_.passed(entry.ticket)) {
       ask_gate();
+      watch_disk();
       return Fetch::pending;
     }
     const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
@@ -84,6 +93,18 @@ Fetch QueueActor::head_of(Lane& lane, Head& out) {
     out.from = Head::From::requeued;
     out.counter = entry.counter;
     out.redelivered = entry.redelivered || out.fetched.redelivered;
+    return fetch;
+  }
+  while (lane.paced_deliverable()) {
+    const RequeuedRuns::Entry entry = lane.paced->next();
+    const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
+    if (fetch == Fetch::none) {
+      (void)lane.paced->runs().take(entry.run.first);
+      continue;
+    }
+    out.from = Head::From::paced;
+    out.counter = entry.counter;
+    out.redelivered = true;
     return fetch;
   }
   const Fetch fetch = lane.log->peek(out.fetched);
@@ -102,6 +123,10 @@ void QueueActor::take_head(Lane& lane, Head& head) {
       return;
     case Head::From::requeued:
       (void)lane.requeued.take_front(head.fetched.record.body.size());
+      lane.log->take_back(head.fetched.position);
+      return;
+    case Head::From::paced:
+      lane.paced->take_next();
       lane.log->take_back(head.fetched.position);
       return;
     case Head::From::fresh:

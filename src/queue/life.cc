@@ -60,8 +60,11 @@ void QueueActor::use() { last_use_ = shard_.steady_now(); }
 
 void QueueActor::check_unused() {
   if (gone_ || !settings_.expires_ms || consumers_.count() > 0) return;
-  const SteadyTime due = last_use_.plus_ms(
+  SteadyTime due = last_use_.plus_ms(
       static_cast<int64_t>(std::min<uint64_t>(*settings_.expires_ms, INT64_MAX / 4'000'000)));
+  if (shard_.steady_now() >= due && letters_wait_for_disk()) {
+    due = shard_.steady_now().plus_ms(kDiskCheckMs);
+  }
   if (shard_.steady_now() >= due) {
     removing_ = true;
     schedule();
@@ -141,7 +144,7 @@ Timer& QueueActor::made(std::unique_ptr<Timer>& timer, void (QueueActor::*on_due
 }
 
 void QueueActor::cancel_timers() {
-  for (auto* timer : {&expiry_timer_, &unused_timer_, &purge_timer_, &held_timer_}) {
+  for (auto* timer : {&expiry_timer_, &unused_timer_, &purge_timer_, &held_timer_, &disk_timer_}) {
     if (*timer) (*timer)->cancel();
   }
 }

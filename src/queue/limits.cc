@@ -8,21 +8,33 @@ constexpr size_t kDropSlice = 4096;
 
 }  // namespace
 
+uint64_t QueueActor::unpaced() const {
+  uint64_t sum = 0;
+  for (const auto& lane : lanes_) sum += lane ? lane->unpaced() : 0;
+  return sum;
+}
+
+uint64_t QueueActor::unpaced_bytes() const {
+  uint64_t sum = 0;
+  for (const auto& lane : lanes_) sum += lane ? lane->unpaced_bytes() : 0;
+  return sum;
+}
+
 bool QueueActor::would_overflow(uint64_t body_bytes) const {
-  return (settings_.max_length && ready() + 1 > *settings_.max_length) ||
-         (settings_.max_length_bytes && ready_bytes() + body_bytes > *settings_.max_length_bytes);
+  return (settings_.max_length && unpaced() + 1 > *settings_.max_length) ||
+         (settings_.max_length_bytes && unpaced_bytes() + body_bytes > *settings_.max_length_bytes);
 }
 
 bool QueueActor::over_limit() const {
-  return (settings_.max_length && ready() > *settings_.max_length) ||
-         (settings_.max_length_bytes && ready_bytes() > *settings_.max_length_bytes);
+  return (settings_.max_length && unpaced() > *settings_.max_length) ||
+         (settings_.max_length_bytes && unpaced_bytes() > *settings_.max_length_bytes);
 }
 
 /// `passes_on`: it is taken all the same, to die here at once.
 bool QueueActor::refuse_if_full(const PublishRequest& request, bool& passes_on) {
   if (!would_overflow(request.body.size())) return false;
   // What a consumer takes at this turn's end is not in the way.
-  if (Consumer* consumer = consumers_.next(); consumer && consumer->capacity() > ready()) {
+  if (Consumer* consumer = consumers_.next(); consumer && consumer->capacity() > unpaced()) {
     return false;
   }
   if (settings_.overflow == Overflow::reject_publish_dlx) {

@@ -147,6 +147,7 @@ bool QueueActor::start_move() {
   if (!settings_.dead_letter_exchange) {  // a policy was taken away meanwhile
     note_held_try(move, false);
     if (holds()) {
+      held_for_disk_ = false;
       hold(move, "no dead-letter exchange is set");
       return true;
     }
@@ -228,7 +229,7 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
   moving_bytes_ -= move.bytes;
   note_held_try(move, result == DeadLetterResult::stored);
   if (move.has_source && !gone_ && must_hold(result)) {
-    hold(move, dead_letter_failure(result));
+    hold_after(move, result);
     return schedule();
   }
   if (is_holding()) {

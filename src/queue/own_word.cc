@@ -20,6 +20,11 @@ void QueueActor::settle_by_word(OwnWord word) {
                word.error);
     return owe_confirm(word);
   }
+  if (counting_ && disk_refuses()) [[unlikely]] {
+    // A positive confirm would promise that the counter, the delay and the error text are stored.
+    requeue_paced(lane, settled.run, settled.counter, settled.body_bytes);
+    return owe_confirm(word, true);
+  }
   if (!identity_.retry_enabled) return requeue_by_word(lane, word);
   // Whatever x-delayed-retry-type lists: who speaks of this very message means it.
   LateReject rejected{lane.number,     settled.run.first,

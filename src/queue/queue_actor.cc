@@ -128,7 +128,9 @@ void QueueActor::publish(const PublishRequest& request) {
     return schedule();
   }
   if (deduplicator_ && is_duplicate(request)) [[unlikely]] {
-    if (confirm) add_confirm(confirms_, request, false);
+    // The first copy may not be on the disk yet, and this confirm vouches for it.
+    const bool owes_barrier = request.persistent && identity_.durable;
+    if (confirm) add_confirm(owes_barrier ? next_durable_.confirms : confirms_, request, false);
     return schedule();
   }
   RecordParts parts;
@@ -242,7 +244,9 @@ void QueueActor::forget_if_empty() {
   if (ready() + unacked_ + delayed() > 0 || dead_lettering() + errand_moves_.size() > 0) return;
   transient_seen_ = persistent_seen_ = 0;
   for (auto& lane : lanes_) {
-    if (lane) lane->own_ttl_seen = false;
+    if (!lane) continue;
+    lane->own_ttl_seen = false;
+    lane->paced.reset();
   }
 }
 

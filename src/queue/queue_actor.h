@@ -36,10 +36,11 @@ class QueueShard;
 /// A message is in one place at a time:
 ///   fresh     behind a lane's cursor
 ///   requeued  Lane::requeued
+///   paced     Lane::paced (it was requeued while the disk refused writes)
 ///   returned  Lane::returns (its delay is over)
 ///   waiting   in the companion (parked), or on its way into it (late_rejects_)
 ///   out       with a consumer (unacked), or dying (deaths_, moves_)
-/// ready = fresh + requeued + returned.
+/// ready = fresh + requeued + paced + returned.
 class QueueActor final : public TurnHook, public std::enable_shared_from_this<QueueActor> {
  public:
   QueueActor(QueueShard& home, QueueId id, QueueIdentity identity, QueueSettings settings,
@@ -171,7 +172,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   };
   /// The next message of a lane.
   struct Head {
-    enum class From : uint8_t { returned, requeued, fresh } from;
+    enum class From : uint8_t { returned, requeued, paced, fresh } from;
     Fetched fetched;
     uint32_t counter;
     bool redelivered;
@@ -241,6 +242,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void run_gets();
   void run_late_ops();
   bool run_get(const Op& op);
+  bool refuse_get(const Op& op);
   void run_remove(const Op& op);
   void answer(Requester to, uint64_t token, const QueueReply& reply);
   void answer_later(Requester to, uint64_t token, QueueReply reply);
@@ -266,7 +268,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void reject(Lane& lane, const SettleRun& run);
   void reject_one(Lane& lane, LateReject rejected);
   void kill_rejected(Lane& lane, const LateReject& rejected, DeathReason reason);
-  void note_no_backoff();
   void park(Lane& lane, const LateReject& rejected, const RecordView* record);
   uint64_t delay_of(const LateReject& rejected, uint32_t counter);
   void run_late_rejects();
@@ -281,6 +282,16 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void run_purge_delayed();
   void go_on_purging();
 
+  // disk_trouble.cc
+  static constexpr int64_t kDiskCheckMs = 1000;
+  bool disk_refuses() const;
+  std::string_view read_failure() const;
+  std::optional<PeerError> disk_error() const;
+  void requeue_paced(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);
+  void pace_unstored_requeues(Lane& lane);
+  void watch_disk();
+  void check_disk();
+
   // own_word.cc
   void requeue_by_word(Lane& lane, const OwnWord& word);
   void mark_dying(Lane& lane, const Position& position, DeathReason reason, uint32_t delivery_count,
@@ -291,6 +302,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   // held.cc
   bool holds() const { return settings_.dead_letter_at_least_once; }
   void hold(const Move& move, const char* why);
+  void hold_after(const Move& move, DeadLetterResult result);
+  bool letters_wait_for_disk() const;
   bool must_hold(DeadLetterResult result) const;
   void add_held(const DueEntry& entry);
   void adopt_found_dying();
@@ -321,6 +334,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void cancel_timers();
 
   // limits.cc
+  uint64_t unpaced() const;
+  uint64_t unpaced_bytes() const;
   bool would_overflow(uint64_t body_bytes) const;
   bool over_limit() const;
   bool refuse_if_full(const PublishRequest& request, bool& passes_on);
@@ -439,7 +454,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t moving_bytes_ = 0;
   uint64_t next_token_ = 1;
   uint64_t last_drop_log_ms_ = 0, drops_since_log_ = 0;
-  uint64_t last_no_backoff_log_ms_ = 0, no_backoff_since_log_ = 0;
+  uint64_t last_paced_log_ms_ = 0, paced_since_log_ = 0;
+  uint64_t last_unopened_log_ms_ = 0;
 
   std::vector<std::shared_ptr<QueueErrand>> errands_;
   /// Moves that belong to errands, by token; null: of a redrive that a crash interrupted, at that
@@ -461,11 +477,12 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint32_t held_trying_ = 0;    // of the present batch
   bool held_hurry_ = false;     // one got through: the others are tried at once
   bool held_hurrying_ = false;  // the present batch was begun so
+  bool held_for_disk_ = false;  // letters are held, and the disk refused the latest one
   uint64_t held_tried_ms_ = 0;
   uint64_t last_held_log_ms_ = 0;
   std::unique_ptr<Timer> held_timer_;
 
-  std::unique_ptr<Timer> expiry_timer_, unused_timer_;
+  std::unique_ptr<Timer> expiry_timer_, unused_timer_, disk_timer_;
   SteadyTime last_use_;
   Counts counts_;
   bool had_consumers_ = false;

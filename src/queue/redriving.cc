@@ -74,7 +74,7 @@ bool Redriving::step() {
   for (;;) {
     switch (state_) {
       case State::find:
-        if (!find_some()) return false;
+        if (!find_some() && !give_up_dry_run()) return false;
         break;
       case State::planned:
         return false;
@@ -90,7 +90,8 @@ bool Redriving::step() {
       case State::last_moves:
         if (!flights_.empty()) return false;
         state_ = State::last_barrier;
-        wait_for_barrier();
+        durable_ = order_.dry_run;  // a dry run writes nothing
+        if (!durable_) wait_for_barrier();
         break;
       case State::last_barrier:
         if (!durable_) return false;
@@ -101,6 +102,14 @@ bool Redriving::step() {
         return true;
     }
   }
+}
+
+/// The caller of a dry run waits for its answer. A real redrive continues when the disk recovers.
+bool Redriving::give_up_dry_run() {
+  if (!order_.dry_run) return false;
+  const auto error = stalled_by_disk();
+  if (error) stop(RedriveEnd::stopped, error->text);
+  return error.has_value();
 }
 
 void Redriving::go() {
@@ -155,7 +164,7 @@ void Redriving::open_lane(size_t number) {
   early_nth_ = 0;
   fresh_from_ = {};
   if (!lane_) return;
-  lane_->requeued.for_each([&](const RequeuedRuns::Entry& entry) {
+  lane_->for_each_requeued([&](const RequeuedRuns::Entry& entry) {
     early_.push_back({entry.run, 0});
   });
   lane_->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
@@ -380,7 +389,7 @@ bool Redriving::take_out(Candidate& candidate, Flight& flight) {
     if (!taken) return false;
     flight.counter = taken->counter;
   } else {
-    auto taken = lane.requeued.take(position);
+    auto taken = lane.take_requeued(position);
     if (!taken) return false;
     flight.counter = taken->counter;
     flight.redelivered = taken->redelivered;

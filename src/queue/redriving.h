@@ -61,6 +61,7 @@ class Redriving final : public QueueErrand {
   /// None: the filter does not match, or nothing says where it should go.
   std::optional<Death> match(const Candidate& candidate) const;
   bool find_some();
+  bool give_up_dry_run();
   void count_target(const std::string& queue);
   std::string why_nothing() const;
   bool move_some();

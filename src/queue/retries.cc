@@ -15,7 +15,6 @@ namespace {
 // once cost no memory).
 constexpr size_t kReturnsMax = 64 * 1024;
 constexpr int64_t kPurgeStepMs = 10;
-constexpr uint64_t kNoBackoffLogMs = 1000;
 
 void add_life(ParkEvent& event, const RecordView& record) {
   event.no_ttl = record.ttl_ms == kNoTtl;
@@ -42,6 +41,8 @@ void QueueActor::reject_one(Lane& lane, LateReject rejected) {
   }
   const auto max_age_ms = settings_.retry.max_age_ms;
   if (!may_expire(lane) && !max_age_ms) return park(lane, rejected, nullptr);
+  // A commit or a confirm may be waiting. The expiry is then checked when the message is due.
+  if (!lane.log->read_failure().empty()) return park(lane, rejected, nullptr);
   Fetched fetched;
   switch (lane.log->read(rejected.position, fetched)) {
     case Fetch::pending:
@@ -82,33 +83,9 @@ uint64_t QueueActor::delay_of(const LateReject& rejected, uint32_t counter) {
   return retry.jitter_percent > 0 ? jittered_delay_ms(retry, delay_ms, random_() >> 20) : delay_ms;
 }
 
-/// A line a queue at most every second: a message that is rejected over and over comes by here as
-/// often.
-void QueueActor::note_no_backoff() {
-  ++no_backoff_since_log_;
-  if (now_floor_ms_ < last_no_backoff_log_ms_ + kNoBackoffLogMs) return;
-  last_no_backoff_log_ms_ = now_floor_ms_;
-  home_.impl().log->warn(
-      "{}: its retry queue cannot store {} message(s) (no room on the disk or it fails), requeued "
-      "without delay",
-      text_of(""), std::exchange(no_backoff_since_log_, 0));
-}
-
-/// `record` is given if it may expire. What cannot be stored comes back at once (retry-spec 28), so
-/// its raised counter is not waited for: that is written once the disk takes it, and a crash before
-/// may lower it (retry-spec 16 speaks of what was stored).
+/// `record` is given if the message may expire and could be read.
 void QueueActor::park(Lane& lane, const LateReject& rejected, const RecordView* record) {
   const uint32_t counter = rejected.counter == UINT32_MAX ? UINT32_MAX : rejected.counter + 1;
-  if (identity_.durable && store_.store().refuses_appends()) {
-    note_no_backoff();
-    if (rejected.word) {
-      lane.log->note_error(rejected.position, rejected.word->error);
-      owe_confirm(*rejected.word);
-    }
-    lane.log->requeue({rejected.position, 1}, counter, true);
-    return add_requeued(lane, {{rejected.position, 1}, counter, true, rejected.body_bytes, 0},
-                        false);
-  }
   const uint64_t delay_ms = delay_of(rejected, counter);
   const uint64_t due_ms = due_after(rejected.rejected_ms, delay_ms);
   ParkEvent event{due_ms, rejected.rejected_ms, counter, static_cast<uint32_t>(delay_ms),
@@ -129,7 +106,7 @@ void QueueActor::park(Lane& lane, const LateReject& rejected, const RecordView* 
   end_by_expiry(entry, expires_ms);
   // All that this entry says is in the event, and nothing that may change later. Of a transient
   // message there may be none.
-  entry.stored = identity_.durable && !record && transient_seen_ == 0;
+  entry.stored = identity_.durable && !record && !may_expire(lane) && transient_seen_ == 0;
   add_parked(entry);
   ++counts_.retries_scheduled;
   if (rejected.word) owe_confirm(*rejected.word);
@@ -217,7 +194,8 @@ void QueueActor::drain_entry(DueEntry entry) {
     kill(*lane, {entry.position, 1}, DeathReason::expired, last_shown(entry.counter));
     return;
   }
-  if (rejecting_ && ready() > 0 && would_overflow(entry.body_bytes)) return postpone(*lane, entry);
+  if (rejecting_ && unpaced() > 0 && would_overflow(entry.body_bytes))
+    return postpone(*lane, entry);
   lane->returns.add(entry.due_ms, {entry.position, entry.counter, entry.body_bytes});
   check_expiry_later(*lane, {entry.position, 1}, kExpiresReturned, entry.due_ms);
   ++counts_.retries_redelivered;
@@ -243,7 +221,7 @@ void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
   DueEntry again = entry;
   again.due_ms = due_ms;
   again.stored = false;  // not durable yet
-  if (may_expire(lane)) {
+  if (may_expire(lane) && lane.log->read_failure().empty()) {
     Fetched fetched;
     // A record that must be read from disk first is looked at when it is due: it is not delivered
     // late in any case.
@@ -252,7 +230,8 @@ void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
       end_by_expiry(again, fetched.record.expires_ms(queue_ttl_ms_));
     }
   }
-  lane.log->park(entry.position, event);
+  // Events would pile up, one per period. Without one, a restart only postpones the message again.
+  if (!disk_refuses()) lane.log->park(entry.position, event);
   companion().park_at_once(again);  // the counter is not raised: no barrier is owed
 }
 
@@ -289,8 +268,9 @@ void QueueActor::run_purge_delayed() {
   if (companion_->count() == younger.size()) purge_delayed_left_ = 0;
   // The rest is being read from disk or waits for its barrier.
   if (purge_delayed_left_ > 0) {
-    shard_.timers().schedule(made(purge_timer_, &QueueActor::go_on_purging),
-                             shard_.steady_now().plus_ms(kPurgeStepMs));
+    shard_.timers().schedule(
+        made(purge_timer_, &QueueActor::go_on_purging),
+        shard_.steady_now().plus_ms(read_failure().empty() ? kPurgeStepMs : kDiskCheckMs));
   }
 }
 

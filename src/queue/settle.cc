@@ -34,6 +34,8 @@ Lane& QueueActor::take_settled(const SettleRun& settled) {
 }
 
 void QueueActor::forget_returns_out(Lane& lane, const SettleRun& settled) {
+  if (lane.paced) [[unlikely]]
+    lane.paced->forget(settled.run);
   if (lane.returns_out.empty() || settled.counter == 0) return;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     lane.returns_out.erase(position_key(nth_of(settled.run, i)));
@@ -63,6 +65,9 @@ void QueueActor::settle_run(Outcome outcome, const SettleRun& settled) {
     case Outcome::channel_closed:
     case Outcome::recovered:
     case Outcome::timed_out:
+      if (counting_ && disk_refuses()) [[unlikely]] {
+        return requeue_paced(*lane, settled.run, settled.counter, settled.body_bytes);
+      }
       if (waits(outcome)) return reject(*lane, settled);
       return requeue_counted(*lane, settled);
     case Outcome::not_delivered:
@@ -102,16 +107,21 @@ void QueueActor::requeue_counted(Lane& lane, const SettleRun& settled) {
 
 void QueueActor::put_back(Lane& lane, const SettleRun& settled) {
   lane.log->requeue(settled.run, settled.counter, false);
-  if (settled.counter == 0 || lane.returns_out.empty()) {
+  const bool maybe_paced = lane.paced && lane.paced->in_use();
+  if (!maybe_paced && (settled.counter == 0 || lane.returns_out.empty())) {
     return add_requeued(
         lane, {settled.run, settled.counter, settled.counter > 0, settled.body_bytes, 0}, false);
   }
   const uint64_t each = settled.body_bytes / settled.run.count;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     const Position position = nth_of(settled.run, i);
+    if (maybe_paced && lane.paced->put_back({{position, 1}, settled.counter, true, each, 0})) {
+      check_expiry_later(lane, {position, 1}, kExpiresRequeued, 0);
+      continue;
+    }
     auto out = lane.returns_out.find(position_key(position));
     if (out == lane.returns_out.end()) {
-      add_requeued(lane, {{position, 1}, settled.counter, true, each, 0}, false);
+      add_requeued(lane, {{position, 1}, settled.counter, settled.counter > 0, each, 0}, false);
       continue;
     }
     lane.returns.add(out->second, {position, settled.counter, static_cast<uint32_t>(each)});

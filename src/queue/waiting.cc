@@ -32,6 +32,15 @@ void QueueActor::list_waiting(WaitingQuery query, std::function<void(WaitingPage
 }
 
 bool WaitingListing::step() {
+  if (advance()) return true;
+  WaitingPage refusal;
+  refusal.error = stalled_by_disk();
+  if (!refusal.error) return false;
+  done_(std::move(refusal));
+  return true;
+}
+
+bool WaitingListing::advance() {
   QueueActor& q = queue_;
   for (;;) {
     switch (state_) {
@@ -92,12 +101,14 @@ bool WaitingListing::step() {
 
 void WaitingListing::scan(DueKey from, uint64_t skip, uint64_t count) {
   state_ = State::scanning;
-  queue_.companion_->scan(from, skip, count, [this](std::vector<DueFound> found, bool whole) {
-    found_ = std::move(found);
-    whole_ = whole_ && whole;
-    state_ = after_scan_;
-    again();
-  });
+  queue_.companion_->scan(
+      from, skip, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+        if (alive.expired()) return;
+        found_ = std::move(found);
+        whole_ = whole_ && whole;
+        state_ = after_scan_;
+        again();
+      });
 }
 
 /// Of those that are due in that millisecond the one that is asked for.
@@ -199,7 +210,7 @@ void QueueActor::park_given(std::span<const GivenMessage> messages,
     outcome.error = PeerError::precondition_failed(
         text_of(" has no retries: nothing can wait there (x-delayed-retry-min is missing in its "
                 "declaration)"));
-  } else if (identity_.durable && store_.store().refuses_appends()) {
+  } else if (disk_refuses()) {
     outcome.error = PeerError::soft(506, text_of(": there is no room on the disk, or it fails"));
   }
   if (outcome.error) return done(std::move(outcome));

@@ -20,6 +20,7 @@ class WaitingListing final : public QueueErrand {
 
  private:
   enum class State : uint8_t { start, barrier, count, place, scanning, pick, read, done };
+  bool advance();
   void scan(DueKey from, uint64_t skip, uint64_t count);
   void pick();
   bool read_some();
@@ -58,6 +59,7 @@ class WaitingActing final : public QueueErrand {
     last_barrier,
     done
   };
+  bool advance();
   bool start();
   bool scan();
   bool match_some();
@@ -82,6 +84,7 @@ class WaitingActing final : public QueueErrand {
   std::vector<DueFound> found_;
   size_t next_ = 0;
   bool whole_ = true;
+  bool outdated_ = false;                // a read has failed since found_ was filled
   std::map<uint64_t, DueEntry> moving_;  // by token
   uint64_t moving_bytes_ = 0;
 };

@@ -48,6 +48,20 @@ WaitingActing::WaitingActing(QueueActor& queue, WaitingOrder order,
 }
 
 bool WaitingActing::step() {
+  if (advance()) return true;
+  // The queue's own errands have no caller, and must finish however long it takes.
+  if (order_.act == WaitingAct::retime || order_.act == WaitingAct::tidy) return false;
+  outcome_.error = stalled_by_disk();
+  if (!outcome_.error) return false;
+  const uint64_t applied = outcome_.affected + moving_.size();
+  outcome_.error->text += applied == 0 ? "; no message was changed"
+                                       : "; the action was applied to " + std::to_string(applied) +
+                                             " message(s), which a crash may undo";
+  finish();
+  return true;
+}
+
+bool WaitingActing::advance() {
   for (;;) {
     switch (state_) {
       case State::start:
@@ -117,17 +131,19 @@ bool WaitingActing::scan() {
     }
   }
   state_ = State::scanning;
-  queue_.companion_->scan(from_, 0, count, [this](std::vector<DueFound> found, bool whole) {
-    found_ = std::move(found);
-    whole_ = whole_ && whole;
-    next_ = 0;
-    state_ = found_.empty() ? State::moves : State::match;
-    if (!found_.empty()) {
-      from_ = found_.back().key();
-      ++from_.sequence;
-    }
-    again();
-  });
+  queue_.companion_->scan(
+      from_, 0, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+        if (alive.expired()) return;
+        found_ = std::move(found);
+        whole_ = whole_ && whole;
+        next_ = 0;
+        state_ = found_.empty() ? State::moves : State::match;
+        if (!found_.empty()) {
+          from_ = found_.back().key();
+          ++from_.sequence;
+        }
+        again();
+      });
   return true;
 }
 
@@ -172,6 +188,11 @@ bool WaitingActing::matches(const DueFound& found, const Fetched& fetched, Lane&
 /// Goes on in what was found; false if that has to wait.
 bool WaitingActing::match_some() {
   QueueActor& q = queue_;
+  if (order_.act == WaitingAct::dead_letter && !q.settings_.dead_letter_exchange) {
+    outcome_.reason = "the dead-letter exchange was removed while the action ran";
+    state_ = State::moves;
+    return true;
+  }
   std::vector<DueFound> group;
   std::vector<Fetched> fetched;
   uint64_t read_bytes = 0;
@@ -189,7 +210,13 @@ bool WaitingActing::match_some() {
       }
       const Fetch fetch = lane->log->read(found.entry.position, one);
       if (fetch == Fetch::pending) {
+        outdated_ = outdated_ || !lane->log->read_failure().empty();
         waits = true;
+        break;
+      }
+      if (std::exchange(outdated_, false)) {
+        // Entries may have left the companion during the failure, so scan again from here.
+        from_ = found.key();
         break;
       }
       if (fetch == Fetch::none) continue;
@@ -305,6 +332,17 @@ void WaitingActing::move_done(uint64_t token, DeadLetterResult result) {
     ++outcome_.affected;
     ++queue_.counts_.dead_lettered[static_cast<size_t>(DeathReason::rejected)];
     return drop_source(token, entry.lane, entry.position);
+  }
+  if (result == DeadLetterResult::no_room) {
+    // Some targets may have their copy already, so the message must not be retried here as well.
+    QueueActor::Move move{entry.lane, entry.position, DeathReason::rejected, 0, true};
+    move.delivery_count = queue_.last_shown(entry.counter);
+    move.body_bytes = entry.body_bytes;
+    queue_.hold_after(move, result);
+    ++outcome_.affected;
+    outcome_.reason =
+        "the disk is full or writes to it fail; the dead letters are held until it recovers";
+    return again();
   }
   // Nobody asked for it to be lost: it goes on waiting. On disk it never ceased to.
   ++outcome_.failed;

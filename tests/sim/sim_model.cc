@@ -101,6 +101,12 @@ bool Model::may_forget_errors(const CopyKey& key, const Copy& copy) const {
 }
 
 bool Model::fits(const CopyKey& key, const Copy& copy, const Place& place, const Seen& seen) {
+  if (place.maybe_uncounted()) {
+    const uint32_t counter = place.counter_before.value_or(0);
+    Place unchanged{Place::Kind::ready, counter, counter};
+    unchanged.error = seen.error == place.error ? place.error : place.error_before;
+    if (fits(key, copy, unchanged, seen)) return true;
+  }
   if (place.kind != Place::Kind::ready && place.kind != Place::Kind::waiting) return false;
   bool due = place.kind == Place::Kind::ready || seen.at_ms >= place.earliest_ms;
   due = due && (seen.error == place.error || may_forget_errors(key, copy));
@@ -186,6 +192,7 @@ void Model::check_death(const CopyKey& key, const CopyKey& from, const Copy& cop
 bool Model::error_fits(const Copy& copy, const std::string& error) const {
   for (size_t i = copy.uncertain ? 0 : copy.places.size() - 1; i < copy.places.size(); ++i) {
     if (copy.places[i].error == error) return true;
+    if (copy.places[i].maybe_uncounted() && copy.places[i].error_before == error) return true;
   }
   return false;
 }
@@ -266,9 +273,18 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   go(key, copy, {Place::Kind::gone});
 }
 
-/// What a return makes of it (retry-spec 2, 3, 34 and 39).
 Model::Place Model::after_return(const CopyKey& key, const Copy& copy, const Settlement& how,
                                  uint64_t now_ms) const {
+  Place place = after_counted_return(key, copy, how, now_ms);
+  place.counter_before = copy.held_counter;
+  place.error_before = copy.places.back().error;
+  place.in_trouble = trouble_;
+  return place;
+}
+
+/// What a return makes of it (retry-spec 2, 3, 34 and 39).
+Model::Place Model::after_counted_return(const CopyKey& key, const Copy& copy,
+                                         const Settlement& how, uint64_t now_ms) const {
   const QueueSpec& spec = queues_[key.queue];
   const uint32_t counter = copy.held_counter + 1;
   if (spec.limit && counter > *spec.limit) return {Place::Kind::dead};
@@ -388,16 +404,14 @@ void Model::disk_trouble(bool on) {
     // What its queue has not looked at yet.
     if (copy.touched <= checkpoint_event_) continue;
     if (!copy.confirmed) copy.certain = false;
-    for (Place& place : copy.places) place.earliest_ms = 0;
+    for (Place& place : copy.places) {
+      place.earliest_ms = 0;
+      place.in_trouble = true;
+    }
   }
 }
 
 void Model::crashed() {
-  for (auto& [key, copy] : copies_) {
-    // Requeued at once it did not wait for its barrier (retry-spec 28).
-    if (!copy.seen_in_trouble) continue;
-    for (Place& place : copy.places) place.lowest = 0;
-  }
   trouble_ = false;
   while (!acting_.empty()) act_done(acting_.begin()->first);
   lose_transient();

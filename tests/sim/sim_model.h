@@ -190,6 +190,11 @@ class Model {
     bool maybe_dead = false;           // or it died instead
     bool final = false;                // dead, and its settlement said so durably
     std::string error = {};            // the last that a consumer gave
+    // A return that the disk refuses leaves the message ready and as it was (retry-spec 28).
+    std::optional<uint32_t> counter_before = {};  // set if a return led here
+    std::string error_before = {};
+    bool in_trouble = false;
+    bool maybe_uncounted() const { return in_trouble && counter_before; }
   };
   struct Copy {
     std::vector<Place> places{
@@ -235,6 +240,8 @@ class Model {
   }
   Place after_return(const CopyKey& key, const Copy& copy, const Settlement& how,
                      uint64_t now_ms) const;
+  Place after_counted_return(const CopyKey& key, const Copy& copy, const Settlement& how,
+                             uint64_t now_ms) const;
   void lose_transient();
   void may_vanish(const CopyKey& key, Copy& copy);
   void acted_on(const CopyKey& key, Copy& copy, Act act);

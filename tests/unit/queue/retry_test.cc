@@ -459,25 +459,6 @@ TEST_F(Retries, Rule27_AMessageIsInOnePlaceAtEveryMoment) {
   }
 }
 
-TEST_F(Retries, Rule28_WithoutRoomForTheEventItIsRequeuedAtOnce) {
-  retry_queue(60'000);
-  declare();
-  publish({"a"});
-  auto got = get();
-  files_.full = true;
-  wait_until([&] { return store_->disk_alarm(); });
-  settle(Outcome::nack_requeue, {*got});
-  EXPECT_EQ(delayed(), 0u);
-  got = get();
-  ASSERT_TRUE(got);
-  EXPECT_EQ(got->counter, 1u);
-  files_.full = false;
-  wait_until([&] { return !store_->disk_alarm(); });
-  settle(Outcome::nack_requeue, {*got});  // the next one waits again
-  EXPECT_EQ(delayed(), 1u);
-  EXPECT_FALSE(get());
-}
-
 TEST_F(Retries, Rule29_AStepOfTheSystemsClockMovesNothing) {
   retry_queue(1000);
   declare();
