@@ -3,6 +3,7 @@
 
 #include <array>
 #include <atomic>
+#include <condition_variable>
 
 #include "storage/due_store.h"
 #include "storage/read_alarm.h"
@@ -18,6 +19,7 @@ constexpr size_t kKeyBytes = 24;
 constexpr size_t kValueBytes = 26;
 // So many range deletions since the last flush slow reads down.
 constexpr uint32_t kRangeDeletesPerFlush = 1000;
+constexpr uint64_t kFullMemtablesMax = 3;  // writes wait while so many are not flushed
 using Key = std::array<std::byte, kKeyBytes>;
 using Value = std::array<std::byte, kValueBytes>;
 
@@ -62,18 +64,40 @@ DueItem parse(const std::byte* key, const std::byte* value) {
           .kind = static_cast<uint8_t>(value[25])};
 }
 
-/// Brings the database back after a failed write. It cannot be opened anew like the definitions,
-/// because it has no log and would lose the entries that are still in its memory.
+rocksdb::Status begin_due_flush(rocksdb::DB& db) {
+  rocksdb::FlushOptions flush;
+  flush.wait = false;
+  flush.allow_write_stall = true;
+  return db.Flush(flush);
+}
+
+/// Stops the table's writes after a failure, and allows them again once the database has written
+/// what it holds. RocksDB repeats a failed compaction by itself, but not a failed flush.
 class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
  public:
   DueDbResumer(std::shared_ptr<RocksDb> db, const RocksOptions& options)
       : db_(std::move(db)), run_after_(options.run_after) {}
+  ~DueDbResumer() {
+    std::lock_guard lock(db_->on_failure_mutex);
+    db_->on_failure = nullptr;
+  }
+  void watch() {
+    std::lock_guard lock(db_->on_failure_mutex);
+    db_->on_failure = [this](const rocksdb::Status& status) { write_failed(status); };
+  }
+
+  /// Gives the background threads a moment. Returns false if they have failed.
+  bool wait_briefly() {
+    std::unique_lock lock(mutex_);
+    return !failed_.wait_for(lock, std::chrono::milliseconds(2), [this] { return stopped(); });
+  }
 
   bool stopped() const { return stopped_; }
 
   /// Any thread may call it.
   void write_failed(const rocksdb::Status& status) {
     if (stopped_.exchange(true)) return;
+    failed_.notify_all();
     log_for("storage")->error(
         "cannot write the due index in {}: {}; its entries stay in memory and the broker tries "
         "again",
@@ -91,12 +115,15 @@ class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
   }
 
   bool resume() {
-    // After a failed write of the manifest, Resume() asserts that deletions are off, but
-    // DeleteFilesInRange() does not turn them off. Neither switch can fail.
-    (void)db_->db->DisableFileDeletions();
-    const bool resumed = db_->db->Resume().ok();
-    (void)db_->db->EnableFileDeletions(resumed);
-    if (!resumed) return false;
+    using Properties = rocksdb::DB::Properties;
+    rocksdb::DB& db = *db_->db;
+    // A failed write of the manifest turns deletions off to protect a reopening, which never comes.
+    (void)db.EnableFileDeletions(true);
+    (void)begin_due_flush(db);  // a failure leaves a memtable behind
+    for (const auto* work :
+         {&Properties::kNumImmutableMemTable, &Properties::kNumRunningCompactions}) {
+      if (uint64_t count = 0; !db.GetIntProperty(*work, &count) || count > 0) return false;
+    }
     log_for("storage")->warn("the due index is written again");
     stopped_ = false;
     return true;
@@ -105,17 +132,21 @@ class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
   const std::shared_ptr<RocksDb> db_;
   const std::function<void(std::chrono::milliseconds, Task)> run_after_;
   std::atomic<bool> stopped_{false};
+  std::mutex mutex_;
+  std::condition_variable failed_;
 };
 
 class RocksDueTableImpl final : public RocksDueTable {
  public:
   explicit RocksDueTableImpl(RocksOptions options) : options_(std::move(options)) {
     write_options_.disableWAL = true;
+    write_options_.no_slowdown = true;
   }
 
   void attach(std::shared_ptr<RocksDb> db) override {
     db_ = std::move(db);
     resumer_ = std::make_shared<DueDbResumer>(db_, options_);
+    resumer_->watch();
     attached_ = true;
   }
 
@@ -126,9 +157,7 @@ class RocksDueTableImpl final : public RocksDueTable {
       (void)batch.Put(db_->family(), slice(make_key(generation, item.key())),
                       slice(make_value(item)));  // memory only
     }
-    auto options = write_options_;
-    options.no_slowdown = !may_wait;
-    return good(db_->db->Write(options, &batch));
+    return write(batch, may_wait);
   }
 
   bool read(uint64_t generation, DueKey from, uint64_t until_due_ms, size_t count_max,
@@ -167,13 +196,12 @@ class RocksDueTableImpl final : public RocksDueTable {
         !good(rocksdb::DeleteFilesInRange(db_->db.get(), db_->family(), &from, &to, false))) {
       return false;
     }
-    if (!good(db_->db->DeleteRange(write_options_, db_->family(), from, to))) return false;
+    rocksdb::WriteBatch batch;
+    (void)batch.DeleteRange(db_->family(), from, to);  // memory only
+    if (!write(batch, true)) return false;
     if (++range_deletes_ >= kRangeDeletesPerFlush) {
       range_deletes_ = 0;
-      rocksdb::FlushOptions flush;
-      flush.wait = false;
-      flush.allow_write_stall = true;
-      (void)good(db_->db->Flush(flush, db_->family()));  // the next thousand tries again
+      (void)begin_due_flush(*db_->db);  // the next thousand tries again
     }
     return true;
   }
@@ -184,10 +212,21 @@ class RocksDueTableImpl final : public RocksDueTable {
     rocksdb::WriteBatch batch(keys.size() * (kKeyBytes + 8));
     for (const DueKey& key : keys)
       (void)batch.Delete(db_->family(), slice(make_key(generation, key)));  // memory only
-    return good(db_->db->Write(write_options_, &batch));
+    return write(batch, true);
   }
 
  private:
+  /// The waiting is done here because RocksDB would go on waiting after a flush has failed.
+  bool write(rocksdb::WriteBatch& batch, bool may_wait) {
+    for (;;) {
+      uint64_t full = 0;
+      db_->db->GetIntProperty(rocksdb::DB::Properties::kNumImmutableMemTable, &full);
+      const auto status = full < kFullMemtablesMax ? db_->db->Write(write_options_, &batch)
+                                                   : rocksdb::Status::Incomplete();
+      if (!status.IsIncomplete() || !may_wait || !resumer_->wait_briefly()) return good(status);
+    }
+  }
+
   /// `Incomplete` is what no_slowdown says when background work lags behind: no error, only not
   /// now.
   bool good(const rocksdb::Status& status) {

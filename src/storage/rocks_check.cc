@@ -124,15 +124,21 @@ Result<std::string, RocksFailure> read_database_file(const std::string& path) {
 
 }  // namespace
 
-RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status) {
+std::string rocks_cause(const rocksdb::Status& status) {
   const std::string text = status.ToString();
+  // RocksDB drops the cause and guesses this when one open of CURRENT fails and the next succeeds.
+  if (text.find("Direct I/O is not supported") != std::string::npos)
+    return "IO error: CURRENT could not be opened";
+  const size_t at = text.find("IO error");
+  return at == std::string::npos ? text : text.substr(at, text.find('\n', at) - at);
+}
+
+RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status) {
+  const std::string text = rocks_cause(status);
   if (status.IsPathNotFound() || text.find("No such file") != std::string::npos)
     return definitions_damaged(path + ": " + text);
-  // RocksDB wraps some I/O errors in a Corruption status.
-  if (const size_t at = text.find("IO error"); at != std::string::npos)
-    return unreadable_path(path, text.substr(at, text.find('\n', at) - at));
-  return status.IsCorruption() ? definitions_damaged(path + ": " + text)
-                               : unreadable_path(path, text);
+  return text.starts_with("Corruption") ? definitions_damaged(path + ": " + text)
+                                        : unreadable_path(path, text);
 }
 
 Result<DefinitionFiles, RocksFailure> check_definition_files(const std::string& directory,

@@ -49,9 +49,9 @@ class RocksLogger final : public rocksdb::Logger {
   size_t GetLogFileSize() const override { return 0; }
 };
 
-/// Makes every background error a "hard" one: writes fail at once, reads go on, and Resume() may
-/// clear it. By default EIO stops an instance for good, and ENOSPC can stall writers without limit.
-class BackgroundErrors final : public rocksdb::EventListener {
+/// Makes writes of definitions fail at once after a background error, so that their store reopens
+/// the database. By default ENOSPC can stall a writer without limit.
+class StopOnErrors final : public rocksdb::EventListener {
  public:
   void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
     *error = rocksdb::Status(*error, rocksdb::Status::Severity::kHardError);
@@ -60,6 +60,22 @@ class BackgroundErrors final : public rocksdb::EventListener {
                             bool* automatic) override {
     *automatic = false;
   }
+};
+
+/// Reports background errors of the due database and keeps them from stopping it. There is no safe
+/// way back from a stop: reopening loses the entries in memory, and in RocksDB 7.8 Resume() can
+/// wait for ever for a flush that is never scheduled.
+class ContinueOnErrors final : public rocksdb::EventListener {
+ public:
+  explicit ContinueOnErrors(RocksDb& db) : db_(db) {}
+  void OnBackgroundError(rocksdb::BackgroundErrorReason, rocksdb::Status* error) override {
+    std::lock_guard lock(db_.on_failure_mutex);
+    if (db_.on_failure) db_.on_failure(*error);
+    *error = rocksdb::Status::OK();
+  }
+
+ private:
+  RocksDb& db_;
 };
 
 /// Ends the replay of a log at its hole. RocksDB mostly does so itself, but it skips zeros that
@@ -102,7 +118,6 @@ rocksdb::DBOptions database_options(const std::string& directory) {
   // memory waiting.
   options.env->LowerThreadPoolCPUPriority(rocksdb::Env::Priority::LOW, rocksdb::CpuPriority::kLow);
   options.rate_limiter.reset(rocksdb::NewGenericRateLimiter(64 * kMiB));
-  options.listeners = {std::make_shared<BackgroundErrors>()};
   options.max_total_wal_size = 16 * kMiB;
   options.bytes_per_sync = kMiB;
   options.use_direct_io_for_flush_and_compaction = !rocks_env && takes_direct_io(directory);
@@ -137,7 +152,9 @@ rocksdb::ColumnFamilyOptions definition_options(const std::shared_ptr<rocksdb::C
 rocksdb::ColumnFamilyOptions due_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   auto options = family_options(cache);
   options.write_buffer_size = 16 * kMiB;
-  options.max_write_buffer_number = 4;
+  // The table keeps to four memtables itself. At this limit RocksDB would refuse the call that
+  // repeats a failed flush.
+  options.max_write_buffer_number = 64;
   options.level0_file_num_compaction_trigger = 4;
   options.level0_slowdown_writes_trigger = 40;
   options.level0_stop_writes_trigger = 60;
@@ -241,6 +258,7 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   rocksdb::Options database(database_options(directory),
                             definition_options(rocksdb::NewLRUCache(8 * kMiB)));
   database.create_if_missing = create;
+  database.listeners = {std::make_shared<StopOnErrors>()};
   limit_descriptors(database, options.files_max);
   auto result = prepare_replay(*files, database);
   auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
@@ -252,7 +270,7 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   if (status.ok())
     status = database.env->NewDirectory(directory.substr(0, directory.rfind('/')), &above);
   if (status.ok()) status = above->Fsync();
-  if (!status.ok()) return cannot_open_for_writing(directory, status.ToString());
+  if (!status.ok()) return cannot_open_for_writing(directory, rocks_cause(status));
   for (const auto& [number, hole] : files->holes) {
     log_for("storage")->warn(
         "{} has a hole at byte {}, as a power cut leaves in data that was not synced; the changes "
@@ -277,13 +295,14 @@ OpenedDb open_due_db(const RocksOptions& options) {
   if (ec) return cannot_open_for_writing(directory, ec.message());
   rocksdb::Options database(database_options(directory),
                             due_options(rocksdb::NewLRUCache(32 * kMiB)));
+  auto result = std::make_shared<RocksDb>();
+  database.listeners = {std::make_shared<ContinueOnErrors>(*result)};
   database.error_if_exists = true;
   database.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(72 * kMiB);
   limit_descriptors(database, options.files_max);
   rocksdb::DB* opened = nullptr;
   const auto status = rocksdb::DB::Open(database, directory, &opened);
-  if (!status.ok()) return cannot_open_for_writing(directory, status.ToString());
-  auto result = std::make_shared<RocksDb>();
+  if (!status.ok()) return cannot_open_for_writing(directory, rocks_cause(status));
   result->db.reset(opened);
   return result;
 }

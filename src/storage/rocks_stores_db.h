@@ -2,7 +2,9 @@
 
 #include <rocksdb/db.h>
 
+#include <functional>
 #include <memory>
+#include <mutex>
 #include <string>
 
 #include "storage/due_store.h"
@@ -21,6 +23,9 @@ struct RocksDb {
 
   rocksdb::ColumnFamilyHandle* family() const { return db->DefaultColumnFamily(); }
 
+  /// The due database calls this on a background thread when a flush or a compaction fails.
+  std::function<void(const rocksdb::Status&)> on_failure;
+  std::mutex on_failure_mutex;                     // held while it is set or called
   std::shared_ptr<rocksdb::WalFilter> log_filter;  // the database points to it
   std::unique_ptr<rocksdb::DB> db;
 };
@@ -45,6 +50,9 @@ std::unique_ptr<RocksDueTable> make_rocks_due_table(const RocksOptions& options)
 /// a database is open.
 void set_rocks_env(rocksdb::Env* env);
 rocksdb::Env& current_rocks_env();
+
+/// Returns the text of a status. An I/O error that RocksDB wrapped in "Corruption" is unwrapped.
+std::string rocks_cause(const rocksdb::Status& status);
 
 /// Describes a failed read of `path`, which holds definitions, as damage or as an I/O error.
 RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status);

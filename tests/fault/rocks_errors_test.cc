@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <deque>
+#include <thread>
 
 #include "storage/definition_reader.h"
 #include "storage/rocks_stores_db.h"
@@ -25,6 +26,7 @@ class RocksErrors : public testing::Test {
     EXPECT_FALSE(fs_.sync_directory("/"));
     options_.run = [this](Task task) { tasks_.push_back(std::move(task)); };
     options_.run_after = [this](std::chrono::milliseconds pause, Task task) {
+      std::lock_guard lock(later_mutex_);
       pauses_.push_back(pause.count());
       later_.push_back(std::move(task));
     };
@@ -60,8 +62,24 @@ class RocksErrors : public testing::Test {
     }
   }
   void end_pauses() {
-    for (Task& task : std::exchange(later_, {})) task();
+    {
+      std::lock_guard lock(later_mutex_);
+      for (Task& task : std::exchange(later_, {})) tasks_.push_back(std::move(task));
+    }
     run_tasks();
+  }
+  bool pausing() {
+    std::lock_guard lock(later_mutex_);
+    return !later_.empty();
+  }
+  /// Waits until the flush has succeeded or something has failed.
+  void try_flush(rocksdb::DB& db) {
+    rocksdb::FlushOptions flush;
+    flush.wait = false;
+    flush.allow_write_stall = true;
+    ASSERT_TRUE(db.Flush(flush).ok());
+    for (uint64_t left = 1; left > 0 && !pausing(); std::this_thread::yield())
+      ASSERT_TRUE(db.GetIntProperty(rocksdb::DB::Properties::kNumImmutableMemTable, &left));
   }
   void put(const std::string& key, size_t bytes = 100) {
     stores_.definitions->write({{{key, std::string(bytes, 'x')}}, {}}, [this] { ++confirmed_; });
@@ -96,6 +114,7 @@ class RocksErrors : public testing::Test {
   std::unique_ptr<rocksdb::Env> env_ = make_rocks_env(fs_);
   RocksOptions options_{"/d/db"};
   RocksStores stores_;
+  std::mutex later_mutex_;  // RocksDB reports failures from its own threads
   std::deque<Task> tasks_, later_;
   std::vector<int64_t> pauses_;
   int confirmed_ = 0;
@@ -121,6 +140,73 @@ TEST_F(RocksErrors, NothingIsWrittenBeforeBeginWriting) {
     kill();
   }
   EXPECT_EQ(confirmed_, 2);
+}
+
+TEST_F(RocksErrors, AFailedReadAtAnyPointOfAStartIsNotDamageAndLosesNothing) {
+  ASSERT_EQ(start(), "");
+  put("a");
+  stop();  // "a" is in a table
+  ASSERT_EQ(start(), "");
+  put("b", 40'000);
+  put("c");
+  kill();  // the others are in the log
+  const auto whole = fs_.clone();
+  std::atomic<int> calls = 0;
+  for (int bad = 0; bad <= calls; ++bad) {
+    SCOPED_TRACE(bad);
+    whole->copy_to(fs_);
+    calls = 0;
+    fs_.set_read_fault([&](auto&, const std::string& path) {
+      const bool matters = !path.starts_with("/d/db/due") && !path.starts_with("/d/db/OPTIONS");
+      return matters && calls++ == bad ? io_error() : FileError();
+    });
+    const std::string refusal = start();
+    fs_.set_read_fault(nullptr);
+    if (refusal.empty()) {
+      EXPECT_EQ(keys(), "abc");
+    } else {
+      EXPECT_PRED_FORMAT2(IsSubstring, "IO error", refusal);
+      for (const char* word : {"damaged", "orrupt"})
+        EXPECT_PRED_FORMAT2(testing::IsNotSubstring, word, refusal);
+    }
+    stop();
+    ASSERT_EQ(open(), "");
+    EXPECT_EQ(keys(), "abc");
+    stop();
+  }
+}
+
+TEST_F(RocksErrors, AFailedReadAtTheStopDoesNotBecomeTheFingerprint) {
+  ASSERT_EQ(start(), "");
+  put("a");
+  stores_.definitions.reset();
+  fs_.set_read_fault([](auto&, auto&) { return io_error(); });
+  EXPECT_EQ(stores_.fingerprint(), "");
+  fs_.set_read_fault(nullptr);
+  stop();
+  options_.fingerprint = "unreadable:";  // as earlier releases stored it
+  EXPECT_EQ(open(), "");
+}
+
+TEST_F(RocksErrors, ManyTablesAreReadWithinTheShareOfDescriptors) {
+  constexpr uint64_t kTables = 40;
+  options_.files_max = 48;
+  fs_.limit_open_files(24);
+  ASSERT_FALSE(fs_.make_directory("/d/db"));
+  const auto db = *open_due_db(options_);
+  const auto table = make_rocks_due_table(options_);
+  table->attach(db);
+  for (uint64_t due_ms = 1; due_ms <= kTables; ++due_ms) {
+    ASSERT_TRUE(table->put(1, due_items(due_ms), true));
+    ASSERT_TRUE(db->db->Flush({}).ok());
+  }
+  DuePage failed, page;
+  fs_.set_read_fault([](auto&, auto&) { return io_error(); });
+  EXPECT_FALSE(table->read(1, {}, UINT64_MAX, kTables, failed));
+  EXPECT_PRED_FORMAT2(IsSubstring, "Input/output error", failed.failure);
+  fs_.set_read_fault(nullptr);
+  ASSERT_TRUE(table->read(1, {}, UINT64_MAX, kTables, page)) << page.failure;
+  EXPECT_EQ(page.items.size(), kTables);
 }
 
 TEST_F(RocksErrors, AFailedWriteLeavesTheStoreThreadFreeAndPausesLongerEachTime) {
@@ -212,10 +298,30 @@ TEST_F(RocksErrors, AnUnknownKeyIsRefused) {
   }
 }
 
+TEST_F(RocksErrors, AWriterWaitsForSlowFlushesButNotForFailingOnes) {
+  ASSERT_FALSE(fs_.make_directory("/d/db"));
+  const auto db = *open_due_db(options_);
+  ASSERT_TRUE(
+      db->db->SetOptions({{"write_buffer_size", "65536"}, {"arena_block_size", "4096"}}).ok());
+  const auto table = make_rocks_due_table(options_);
+  table->attach(db);
+  uint64_t count = 0;
+  ASSERT_TRUE(db->db->PauseBackgroundWork().ok());
+  while (table->put(1, due_items(count), false)) ++count;
+  fs_.set_fault([](auto&, auto&) { return io_error(); });
+  ASSERT_TRUE(db->db->ContinueBackgroundWork().ok());
+  while (table->put(1, due_items(count), true)) ++count;
+  fs_.set_fault(nullptr);
+  for (; !table->put(1, due_items(count), true); std::this_thread::yield()) end_pauses();
+  DuePage page;
+  ASSERT_TRUE(table->read(1, {}, UINT64_MAX, SIZE_MAX, page));
+  EXPECT_EQ(page.items.size(), count + 1);
+}
+
 TEST_F(RocksErrors, TheDueTableComesBackAfterAnyFailedCallWithAllItsEntries) {
   ASSERT_FALSE(fs_.make_directory("/d/db"));
-  std::atomic<int> calls = 1;
-  for (int first_bad = 0; first_bad < calls; ++first_bad) {
+  std::atomic<int> calls = 0;
+  for (int first_bad = 0; first_bad <= calls; ++first_bad) {
     SCOPED_TRACE(first_bad);
     const auto db = *open_due_db(options_);
     const auto table = make_rocks_due_table(options_);
@@ -228,10 +334,10 @@ TEST_F(RocksErrors, TheDueTableComesBackAfterAnyFailedCallWithAllItsEntries) {
     size_t taken = 0;
     for (uint64_t due_ms = 1; due_ms <= 2; ++due_ms) {
       taken += table->put(1, due_items(due_ms), true);
-      (void)db->db->Flush({});  // these may fail
+      try_flush(*db->db);
       if (due_ms == 1) (void)table->erase(2, kDueKeyMax);
     }
-    (void)db->db->CompactRange({}, nullptr, nullptr);
+    if (!pausing()) (void)db->db->CompactRange({}, nullptr, nullptr);  // it may fail
     taken += table->put(1, due_items(3), true);
     end_pauses();
     end_pauses();
@@ -239,7 +345,7 @@ TEST_F(RocksErrors, TheDueTableComesBackAfterAnyFailedCallWithAllItsEntries) {
     EXPECT_TRUE(table->read(1, {}, UINT64_MAX, 10, during));
     EXPECT_EQ(during.items.size(), taken);
     fs_.set_fault(nullptr);
-    end_pauses();
+    for (; pausing(); std::this_thread::yield()) end_pauses();
     ASSERT_TRUE(table->put(1, due_items(4), true));
     ASSERT_TRUE(db->db->Flush({}).ok());
     ASSERT_TRUE(table->read(1, {}, UINT64_MAX, 10, after));

@@ -2,6 +2,7 @@
 
 #include <rocksdb/file_system.h>
 
+#include <algorithm>
 #include <utility>
 
 namespace tarry {
@@ -152,9 +153,9 @@ class RocksFiles final : public rocksdb::FileSystem {
     return IOStatus::OK();
   }
   IOStatus FileExists(const std::string& path, const IOOptions&, IODebugContext*) override {
-    if (files_.list(trimmed(path)) || files_.open(path, tarry::FileSystem::Open::read))
-      return IOStatus::OK();
-    return IOStatus::NotFound(path);
+    if (files_.list(trimmed(path))) return IOStatus::OK();
+    const auto status = io_status(files_.open(path, tarry::FileSystem::Open::read).error(), path);
+    return status.IsPathNotFound() ? IOStatus::NotFound(path) : status;
   }
   IOStatus GetChildren(const std::string& path, const IOOptions&, std::vector<std::string>* out,
                        IODebugContext*) override {
@@ -227,10 +228,20 @@ class RocksFiles final : public rocksdb::FileSystem {
   tarry::FileSystem& files_;
 };
 
+/// RocksDB sleeps for a second after each background error. Tests do not wait for that.
+class ImpatientEnv final : public rocksdb::EnvWrapper {
+ public:
+  using EnvWrapper::EnvWrapper;
+  void SleepForMicroseconds(int micros) override {
+    EnvWrapper::SleepForMicroseconds(std::min(micros, 1000));
+  }
+};
+
 }  // namespace
 
 std::unique_ptr<rocksdb::Env> make_rocks_env(FileSystem& files) {
-  return rocksdb::NewCompositeEnv(std::make_shared<RocksFiles>(files));
+  return std::make_unique<ImpatientEnv>(
+      rocksdb::NewCompositeEnv(std::make_shared<RocksFiles>(files)));
 }
 
 }  // namespace tarry

@@ -30,7 +30,8 @@ class DueIndexErrors : public testing::Test {
     world_.settle();
     return result;
   }
-  DueIndexWorld world_{64};
+  ReadAlarm alarm_;
+  DueIndexWorld world_{64, nullptr, &alarm_};
 };
 
 TEST_F(DueIndexErrors, AFailedReadRaisesTheAlarmAndIsRepeatedWithGrowingPauses) {
@@ -40,10 +41,10 @@ TEST_F(DueIndexErrors, AFailedReadRaisesTheAlarmAndIsRepeatedWithGrowingPauses) 
   world_.advance(60'000);
   const size_t early = poll_for(10'000);
   EXPECT_LE(world_.fake->reads, 9u);
-  EXPECT_EQ(world_.alarm.text(), "the table refuses");
+  EXPECT_EQ(alarm_.text(), "the table refuses");
   world_.fake->refuse_percent = 0;
   EXPECT_EQ(early + poll_for(6000), kCount);
-  EXPECT_EQ(world_.alarm.text(), "");
+  EXPECT_EQ(alarm_.text(), "");
 }
 
 TEST_F(DueIndexErrors, TheAlarmEndsWithTheIndex) {
@@ -51,9 +52,9 @@ TEST_F(DueIndexErrors, TheAlarmEndsWithTheIndex) {
   world_.settle();
   world_.fake->refuse_percent = 100;
   poll_for(61'000);
-  ASSERT_NE(world_.alarm.text(), "");
+  ASSERT_NE(alarm_.text(), "");
   world_.index.reset();
-  EXPECT_EQ(world_.alarm.text(), "");
+  EXPECT_EQ(alarm_.text(), "");
 }
 
 TEST_F(DueIndexErrors, AFailedColdReadIsRepeatedWithGrowingPauses) {

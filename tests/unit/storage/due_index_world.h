@@ -65,7 +65,8 @@ class FakeTable final : public DueTable {
 /// A shard on a manual clock, and a store thread that runs when the test says so.
 class DueIndexWorld {
  public:
-  explicit DueIndexWorld(size_t budget, std::unique_ptr<DueTable> table = nullptr)
+  explicit DueIndexWorld(size_t budget, std::unique_ptr<DueTable> table = nullptr,
+                         ReadAlarm* alarm = nullptr)
       : shard(ShardId(0), clock) {
     if (!table) {
       auto fake_table = std::make_unique<FakeTable>();
@@ -73,7 +74,7 @@ class DueIndexWorld {
       table = std::move(fake_table);
     }
     store = make_due_store(
-        std::move(table), [this](Task task) { work.push_back(std::move(task)); }, &alarm);
+        std::move(table), [this](Task task) { work.push_back(std::move(task)); }, alarm);
     store->set_memory_budget(budget);
     open();
   }
@@ -111,7 +112,6 @@ class DueIndexWorld {
   uint64_t now() { return shard.now().floor_ms(); }
   DueStoreCore& core() { return *static_cast<DueStoreImpl&>(*store).core(); }
 
-  ReadAlarm alarm;
   ManualClock clock;
   Shard shard;
   std::deque<Task> work;
