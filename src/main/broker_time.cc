@@ -82,16 +82,23 @@ int64_t offset_at_start(const StoredTime& stored, const BootTime& boot_now, Wall
   return stored.broker_ns + (boot_now.ns - stored.boot.ns) - system_now.ns;
 }
 
-std::optional<StoredTime> BrokerTimeFile::read() const {
-  std::string path = directory_ + "/clock";
-  std::ifstream file(path);
-  if (!file) return std::nullopt;
-  std::ostringstream text;
-  text << file.rdbuf();
-  auto time = parse_time(text.str());
+Result<std::optional<StoredTime>, std::string> BrokerTimeFile::read() const {
+  const std::string path = directory_ + "/clock";
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0 && errno == ENOENT) return std::optional<StoredTime>();
+  if (fd < 0) return "cannot read " + path + ": " + ::strerror(errno);
+  std::string text(1024, '\0');  // longer than any valid line
+  size_t size = 0;
+  ssize_t got = 0;
+  while ((got = TEMP_FAILURE_RETRY(::read(fd, text.data() + size, text.size() - size))) > 0)
+    size += static_cast<size_t>(got);
+  const int cause = errno;
+  ::close(fd);
+  if (got < 0) return "cannot read " + path + ": " + ::strerror(cause);
+  text.resize(size);
+  auto time = parse_time(text);
   if (!time)
-    log_for("main")->error("{} is damaged or of another version: \"{}\"", path,
-                           text.str().substr(0, 80));
+    log_for("main")->error("{} is damaged or of another version: \"{}\"", path, text.substr(0, 80));
   return time;
 }
 
@@ -119,6 +126,7 @@ bool BrokerTimeFile::write(const StoredTime& time) const {
   const auto size = static_cast<ssize_t>(line.size());
   int fd = ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
   if (fd < 0) return false;
+  errno = ENOSPC;  // a short write sets none
   bool well = ::write(fd, line.data(), line.size()) == size && ::fsync(fd) == 0;
   int cause = errno;
   ::close(fd);

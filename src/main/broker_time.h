@@ -5,6 +5,7 @@
 #include <string>
 
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/result.h"
 
 namespace tarry {
 
@@ -37,8 +38,9 @@ int64_t offset_at_start(const StoredTime& stored, const BootTime& boot_now, Wall
 class BrokerTimeFile {
  public:
   explicit BrokerTimeFile(std::string data_dir) : directory_(std::move(data_dir)) {}
-  /// Nothing if there is no such file or it can't be read; the latter is logged.
-  std::optional<StoredTime> read() const;
+  /// Returns no time if the file is absent or damaged, and logs the latter. If the file cannot be
+  /// read, the error names it and the cause.
+  Result<std::optional<StoredTime>, std::string> read() const;
   /// Writes when the offset moved by more than a tenth of a second since the last write (the wall
   /// clock was stepped), when the last write is half a minute old, or when `now_at_any_rate`. A
   /// failure is logged and tried again next time.

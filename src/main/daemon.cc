@@ -183,13 +183,14 @@ std::string Daemon::open() {
 
   time_file_ = std::make_unique<BrokerTimeFile>(settings_.data_dir);
   auto known = time_file_->read();
-  if (!known && !store_->definitions().created()) {
+  if (!known) return known.error();
+  if (!*known && !store_->definitions().created()) {
     log_for("main")->warn(
         "broker time of the last run is not known; it goes on at the system's clock, so what waits "
         "may "
         "be early or late by as much as that was stepped");
   }
-  StoredTime stored = known.value_or(StoredTime{});
+  StoredTime stored = known->value_or(StoredTime{});
   clock_ = std::make_unique<SystemClock>(
       offset_at_start(stored, boot_time_now(), SystemClock().system_now()),
       WallTime{stored.broker_ns});

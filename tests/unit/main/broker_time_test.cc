@@ -27,19 +27,31 @@ class BrokerTime : public testing::Test {
     out << file.rdbuf();
     return out.str();
   }
+  std::optional<StoredTime> read() const {
+    const auto stored = BrokerTimeFile(directory_).read();
+    EXPECT_TRUE(stored) << stored.error();
+    return stored ? *stored : std::nullopt;
+  }
   void set_text(const std::string& text) const { std::ofstream(directory_ + "/clock") << text; }
 
   std::string directory_;
 };
 
-TEST_F(BrokerTime, WithoutAFileThereIsNoOffset) {
-  EXPECT_FALSE(BrokerTimeFile(directory_).read().has_value());
+TEST_F(BrokerTime, WithoutAFileThereIsNoOffset) { EXPECT_FALSE(read().has_value()); }
+
+TEST_F(BrokerTime, AFileThatCannotBeOpenedOrReadIsAnError) {
+  const std::string path = directory_ + "/clock";
+  std::filesystem::create_directory(path);
+  EXPECT_EQ(BrokerTimeFile(directory_).read().error(), "cannot read " + path + ": Is a directory");
+  std::filesystem::remove(path);
+  std::filesystem::create_symlink(path, path);
+  EXPECT_TRUE(BrokerTimeFile(directory_).read().has_error());
 }
 
 TEST_F(BrokerTime, Rule29_TheOffsetSurvivesARestart) {
   SystemClock before(2 * kHourNs);
   BrokerTimeFile(directory_).keep(before, true);
-  auto stored = BrokerTimeFile(directory_).read();
+  auto stored = read();
   ASSERT_TRUE(stored.has_value());
   EXPECT_NEAR(static_cast<double>(stored->offset_ns), 2.0 * kHourNs, 1e9);
   SystemClock after(stored->offset_ns, WallTime{stored->broker_ns});
@@ -51,7 +63,7 @@ TEST_F(BrokerTime, Rule29_ASystemClockSetBackBetweenRunsDoesNotSetBrokerTimeBack
   // As if the last run had ended an hour ahead of what the system's clock shows now.
   SystemClock last(kHourNs);
   BrokerTimeFile(directory_).keep(last, true);
-  auto stored = BrokerTimeFile(directory_).read();
+  auto stored = read();
   ASSERT_TRUE(stored.has_value());
   SystemClock next(0, WallTime{stored->broker_ns});
   EXPECT_GE(next.wall_now().ns, stored->broker_ns);
@@ -80,7 +92,7 @@ TEST_F(BrokerTime, AfterAStartOfTheMachineTheStoredOffsetIsAllThereIs) {
 TEST_F(BrokerTime, TheMachinesOwnTimeIsStored) {
   const BootTime before = boot_time_now();
   BrokerTimeFile(directory_).keep(SystemClock(), true);
-  const auto stored = BrokerTimeFile(directory_).read();
+  const auto stored = read();
   ASSERT_TRUE(stored.has_value());
   EXPECT_EQ(stored->boot.id, before.id);
   EXPECT_GE(stored->boot.ns, before.ns);
@@ -103,17 +115,17 @@ TEST_F(BrokerTime, NothingIsWrittenWhileNothingHasChanged) {
 TEST_F(BrokerTime, AnyByteThatChangedIsNoticed) {
   BrokerTimeFile(directory_).keep(SystemClock(kHourNs), true);
   const std::string whole = text();
-  ASSERT_TRUE(BrokerTimeFile(directory_).read().has_value());
+  ASSERT_TRUE(read().has_value());
   for (size_t at = 0; at < whole.size(); ++at) {
     for (char other : {'0', '1', '2', '9', '-', ' ', '\n', 'f'}) {
       std::string changed = whole;
       if (changed[at] == other) continue;
       changed[at] = other;
       set_text(changed);
-      EXPECT_FALSE(BrokerTimeFile(directory_).read().has_value()) << changed;
+      EXPECT_FALSE(read().has_value()) << changed;
     }
     set_text(whole.substr(0, at));
-    EXPECT_FALSE(BrokerTimeFile(directory_).read().has_value()) << at;
+    EXPECT_FALSE(read().has_value()) << at;
   }
 }
 
@@ -121,15 +133,15 @@ TEST_F(BrokerTime, AFileThatIsSomethingElseIsNotBelieved) {
   for (std::string bad :
        {"", "tarrymq-clock", "tarrymq-clock 2 1 1\n", "other 1 5 5\n", "tarrymq-clock 1 x 5\n"}) {
     set_text(bad);
-    EXPECT_FALSE(BrokerTimeFile(directory_).read().has_value()) << bad;
+    EXPECT_FALSE(read().has_value()) << bad;
   }
   set_text("tarrymq-clock 1 -5 7\n");
-  auto stored = BrokerTimeFile(directory_).read();
+  auto stored = read();
   ASSERT_TRUE(stored.has_value());
   EXPECT_EQ(stored->offset_ns, -5);
   EXPECT_EQ(stored->broker_ns, 7);
   set_text("tarrymq-clock 2 -5 7 f4dfc867\n");
-  EXPECT_TRUE(BrokerTimeFile(directory_).read().has_value());
+  EXPECT_TRUE(read().has_value());
 }
 
 }  // namespace
