@@ -9,7 +9,6 @@ namespace {
 constexpr std::array<std::string_view, 12> kKindNames = {
     "vhost",           "user",      "permission", "exchange",         "queue",  "binding", "policy",
     "operator_policy", "parameter", "tombstone",  "topic_permission", "redrive"};
-constexpr char kVersion = 1;
 
 std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   std::string key(kKindNames[static_cast<size_t>(kind)]);

@@ -12,9 +12,11 @@ namespace tarry {
 
 /// The definitions as DefinitionStore keeps them. Key: the kind, a zero byte, then each part of the
 /// name with its length (4 bytes, big-endian) in front, so that any byte may be in a name. Value:
-/// one version byte (1), then an AMQP field table. Unknown entries of a table are ignored, so that
-/// a later version may add some.
+/// one version byte (1), then an AMQP field table. definition_schema.cc lists the fields of each
+/// kind; a field that is not listed there makes the next start fail.
 namespace definition {
+
+inline constexpr char kVersion = 1;
 
 enum class Kind : uint8_t {
   vhost,

@@ -6,6 +6,7 @@
 
 #include "broker/declare.h"
 #include "broker/definition_codec.h"
+#include "broker/definition_schema.h"
 #include "broker/desk.h"
 #include "broker/holding.h"
 #include "broker/passwords.h"
@@ -126,16 +127,17 @@ void Recovery::begin_anew() {
 }
 
 Result<void, std::string> Recovery::sort_in(const std::string& key, const std::string& value) {
-  auto parsed = definition::parse_key(key);
-  if (!parsed) return std::string("a definition has a key that this version does not know");
-  auto table = definition::open_value(value);
-  if (!table)
-    return "the definition of '" + parsed->parts.back() + "' cannot be read: " + table.error();
-  if (parsed->kind == Kind::tombstone) {
-    tombstones_.insert(std::stoull(parsed->parts[0]));
+  auto decoded = definition::decode(key, value);
+  if (!decoded) {
+    return "refusing to start: " + core_.store.options().data_dir +
+           "/definitions-and-index: " + decoded.error();
+  }
+  auto& [parsed, table] = *decoded;
+  if (parsed.kind == Kind::tombstone) {
+    tombstones_.insert(std::stoull(parsed.parts[0]));
     return {};
   }
-  stored_[parsed->kind].push_back({std::move(parsed->parts), std::move(*table)});
+  stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table)});
   return {};
 }
 
