@@ -91,7 +91,8 @@ def receive(wire: Wire, count: int) -> list[Delivery]:
     deliveries: list[Delivery] = []
     while len(deliveries) < count:
         events = wire.take_early() or wire.poll(DEADLINE_S)
-        check(events and not isinstance(events[-1], Closed), "%d of %d came: %s" % (len(deliveries), count, events[-1:]))
+        check(events and not isinstance(events[-1], Closed),
+              "%d of %d came: %s" % (len(deliveries), count, events[-1:]))
         deliveries += [event for event in events if isinstance(event, Delivery)]
     return deliveries
 

@@ -31,7 +31,7 @@ class RocksErrors : public testing::Test {
       later_.push_back(std::move(task));
     };
   }
-  ~RocksErrors() override {
+  void TearDown() override {
     stop();
     set_rocks_env(nullptr);
   }

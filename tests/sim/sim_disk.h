@@ -116,7 +116,7 @@ class SimDueTable final : public DueTable {
     if (before == kDueKeyMax) tables_.erase(generation);
     return true;
   }
-  bool erase_keys(uint64_t generation, std::span<const DueKey> keys) {
+  bool erase_keys(uint64_t generation, std::span<const DueKey> keys) override {
     for (const DueKey& key : keys) tables_[generation].erase(key);
     return true;
   }

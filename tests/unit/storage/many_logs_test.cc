@@ -14,7 +14,7 @@ class ManyLogs : public LogTest {
     (void)set_log_level("off");
     options_.defer_writing = true;
   }
-  ~ManyLogs() override {
+  void TearDown() override {
     close_all();
     (void)set_log_level("info");
   }
