@@ -149,7 +149,10 @@ void QueueActor::start_errand(std::shared_ptr<QueueErrand> errand) {
 void QueueActor::run_errands() {
   for (size_t i = 0; i < errands_.size();) {
     const std::shared_ptr<QueueErrand> errand = errands_[i];
-    if (!errand->step()) {
+    const bool waits =
+        errand->scans() && !errand->holds_scan() &&
+        std::ranges::any_of(errands_, [](const auto& other) { return other->holds_scan(); });
+    if (waits || !errand->step()) {
       ++i;
       continue;
     }

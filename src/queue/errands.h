@@ -27,6 +27,10 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
   /// The queue has ended: answer so.
   virtual void queue_gone() = 0;
   virtual void move_done(uint64_t, DeadLetterResult) {}
+  /// The result of a scan of the companion is valid only until the next scan or erase. So errands
+  /// that scan take turns: none of them takes a step while another one holds a scan.
+  virtual bool scans() const { return false; }
+  virtual bool holds_scan() const { return false; }
 
  protected:
   void again() {

@@ -96,8 +96,9 @@ uint64_t QueueActor::due_of(const DueEntry& entry) {
 
 /// How long it waits. Of one that was to expire before, only the log knows it exactly.
 uint32_t QueueActor::period_of(const DueEntry& entry) const {
+  // A message that was parked over HTTP may never have been delivered: its counter is 0.
   return entry.kind == kExpiresParked
-             ? static_cast<uint32_t>(retry_delay_ms(settings_.retry, entry.counter))
+             ? static_cast<uint32_t>(retry_delay_ms(settings_.retry, std::max(entry.counter, 1u)))
              : entry.delay_ms;
 }
 

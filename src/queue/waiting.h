@@ -17,6 +17,8 @@ class WaitingListing final : public QueueErrand {
       : QueueErrand(queue), query_(query), done_(std::move(done)) {}
   bool step() override;
   void queue_gone() override;
+  bool scans() const override { return true; }
+  bool holds_scan() const override { return state_ == State::scanning; }
 
  private:
   enum class State : uint8_t { start, barrier, count, place, scanning, pick, read, done };
@@ -47,6 +49,8 @@ class WaitingActing final : public QueueErrand {
   bool step() override;
   void queue_gone() override;
   void move_done(uint64_t token, DeadLetterResult result) override;
+  bool scans() const override { return true; }
+  bool holds_scan() const override { return state_ == State::scanning || state_ == State::match; }
 
  private:
   enum class State : uint8_t {

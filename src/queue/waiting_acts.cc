@@ -87,7 +87,9 @@ bool WaitingActing::advance() {
         return false;
       case State::match:
         if (!match_some()) return false;
-        break;
+        if (queue_.errands_.size() == 1) break;
+        again();  // the others get their turn to scan
+        return false;
       case State::moves:
         if (!moving_.empty()) return false;
         state_ = State::last_barrier;

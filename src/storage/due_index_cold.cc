@@ -59,6 +59,7 @@ bool DueIndexImpl::keep_group(std::span<const DueItem> group) {
     last_ms = std::max(last_ms, item.due_ms);
   }
   if (first_ms < now_ms() + kColdKeepAheadMs) return false;
+  if (first_ms <= scanned_last_ms_ && last_ms >= scanned_first_ms_) return false;
   const uint8_t lane = group[0].lane;
   const uint32_t segment = group[0].segment;
   auto at = std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) {

@@ -163,6 +163,9 @@ class DueIndexImpl final : public DueIndex {
   std::unordered_set<uint64_t>
       erasing_;        // sequences in the table that are erased there, or in a page that comes
   DueKey scan_taken_;  // the latest that was taken since the latest scan began
+  /// The due times of what the latest scan found in memory. These entries must not become cold,
+  /// because erase() would not find them there.
+  uint64_t scanned_first_ms_ = 0, scanned_last_ms_ = 0;
   Timer timer_;
 
   ColdKeeper keeper_;

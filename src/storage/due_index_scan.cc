@@ -81,6 +81,8 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
   scan_taken_ = {};
   const size_t most = skip + count;
   std::vector<DueItem> held = held_from(from, most);
+  scanned_first_ms_ = held.empty() ? 0 : held.front().due_ms;
+  scanned_last_ms_ = held.empty() ? 0 : held.back().due_ms;
   if (table_count_ == 0) return done(found_in(held, skip, count), true);
   // What is before the cursor was read already. What moves between memory and table from now on is
   // seen at least once: puts that were given before are there, and nothing is erased before a page
