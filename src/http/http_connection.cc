@@ -22,6 +22,9 @@ namespace {
 constexpr uint64_t kDrainedBodyMax =
     64 << 10;  // of a refused request; more of it closes the connection
 
+/// Beast throws if the name or the value of a field is longer than this.
+constexpr size_t kFieldBytesMax = 65'533;
+
 Method method_of(bhttp::verb verb) {
   switch (verb) {
     case bhttp::verb::get:
@@ -78,7 +81,9 @@ void fill_header(Answer& out, const Response& response, bool keep_alive, uint32_
   out.set(bhttp::field::cache_control, "no-store");
   out.set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'");
   if (hsts_s > 0) out.set("Strict-Transport-Security", "max-age=" + std::to_string(hsts_s));
-  for (const auto& [name, value] : response.headers) out.set(name, value);
+  for (const auto& [name, value] : response.headers) {
+    if (value.size() <= kFieldBytesMax) out.set(name, value);
+  }
   out.keep_alive(keep_alive);
 }
 
@@ -160,6 +165,8 @@ void HttpConnection::read_proxy_header() {
 }
 
 void HttpConnection::begin_http() {
+  // The header limit does not cover the trailer of a chunked body. Only the buffer bounds that.
+  buffer_.max_size(kFieldBytesMax);
   if (stream_.has_tls()) return shake_hands();
   wait_for_request();
 }

@@ -27,6 +27,8 @@ void HttpConnection::abort() {
 
 void HttpConnection::keeps_us_waiting() {
   keeps_us_waiting_no_more();
+  // Closing it a second time would free no descriptor for a new connection.
+  if (!stream_.socket().is_open()) return;
   place_ = core_->waited_for.insert(core_->waited_for.end(), this);
 }
 

@@ -4,10 +4,10 @@
 #include <boost/asio/ssl/stream.hpp>
 #include <boost/beast/core/tcp_stream.hpp>
 #include <memory>
+#include <new>
 #include <optional>
 
 #include "http/handshake_turns.h"
-#include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/tls.h"
 
 namespace tarry::http {
@@ -104,7 +104,7 @@ class HttpStream {
  private:
   static SSL* new_session(const TlsContext& context) {
     SSL* session = SSL_new(context.current().get());
-    TARRY_INVARIANT(session != nullptr);
+    if (session == nullptr) throw std::bad_alloc();  // the transport drops this connection
     return session;
   }
   Plain plain_;

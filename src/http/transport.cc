@@ -5,6 +5,7 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <thread>
+#include <utility>
 
 #include "http/core.h"
 #include "http/http_connection.h"
@@ -22,6 +23,18 @@ constexpr auto kAcceptPause =
     std::chrono::milliseconds(100);  // after a failed accept (out of descriptors)
 constexpr auto kStopPatience = std::chrono::seconds(2);
 constexpr auto kSayAgain = std::chrono::seconds(10);  // that there are too many
+
+/// Beast and the JSON library report some bad input by throwing. Unwinding releases the connection
+/// that was being served, which closes it or answers 500, and all others go on.
+void serve_until_stopped(asio::io_context& io) {
+  while (!io.stopped()) {
+    try {
+      io.run();
+    } catch (const std::exception& error) {
+      log_for("http")->error("a request failed with an exception: {}", error.what());
+    }
+  }
+}
 }  // namespace
 
 void Core::post(std::function<void()> work) {
@@ -55,6 +68,7 @@ struct Transport::Impl {
     tcp::acceptor acceptor;
     asio::steady_timer pause;
     const TlsContext* tls;  // null: none
+    bool failing = false;   // the last accept failed, and the log says so
   };
 
   Impl(const HttpSettings& settings, Api& api)
@@ -107,16 +121,18 @@ void Transport::Impl::accept(Listener& listener) {
   listener.acceptor.async_accept([this, &listener](error_code ec, tcp::socket socket) {
     if (core->stopping || ec == asio::error::operation_aborted) return;
     if (ec) {
-      log_for("http")->warn("cannot accept a connection: {}; trying again", ec.message());
+      if (!std::exchange(listener.failing, true))
+        log_for("http")->warn("cannot accept a connection: {}; trying again", ec.message());
       listener.pause.expires_after(kAcceptPause);
       listener.pause.async_wait([this, &listener](error_code wait_error) {
         if (!wait_error && !core->stopping) accept(listener);
       });
       return;
     }
+    listener.failing = false;
+    accept(listener);  // first, so that an exception below does not end accepting
     if (core->connections.size() < core->settings.connections_max || make_room())
       HttpConnection::begin(std::move(socket), core, listener.tls);
-    accept(listener);
   });
 }
 
@@ -189,7 +205,7 @@ Result<std::unique_ptr<Transport>, std::string> Transport::start(const HttpSetti
   }
   if (impl->listeners.empty()) return std::string("HTTP: no address to listen at");
   for (auto& listener : impl->listeners) impl->accept(*listener);
-  impl->thread = std::thread([core = impl->core] { core->io.run(); });
+  impl->thread = std::thread([core = impl->core] { serve_until_stopped(core->io); });
   return std::unique_ptr<Transport>(new Transport(std::move(impl)));
 }
 

@@ -27,6 +27,7 @@ class EchoApi final : public Api {
   void serve(std::shared_ptr<Request> request, Responder responder) override {
     const std::string what = request->segments.empty() ? "" : request->segments[0];
     if (what == "drop") return;
+    if (what == "throw") throw std::runtime_error("thrown by the test");
     if (what == "hold") {
       std::lock_guard lock(mutex);
       held.push_back(std::move(responder));
@@ -35,6 +36,7 @@ class EchoApi final : public Api {
     }
     Response response;
     response.content_type = "text/plain";
+    if (what == "locate") response.headers.emplace_back("Location", request->body);
     response.body = what != "who"
                         ? std::move(request->body)
                         : request->peer_host + (request->peer_loopback ? ", this machine" : "");
@@ -71,6 +73,21 @@ TEST_F(TransportTest, AConnectionServesManyRequests) {
   for (int i = 0; i < 50; ++i)
     EXPECT_EQ(client.call("POST", "/", "body " + std::to_string(i)).body,
               "body " + std::to_string(i));
+}
+
+TEST_F(TransportTest, AnExceptionFailsOnlyItsRequest) {
+  start();
+  TestClient client(server->port());
+  EXPECT_EQ(client.call("GET", "/throw").status, 500);
+  EXPECT_EQ(client.call("POST", "/", "next").body, "next");
+}
+
+TEST_F(TransportTest, AnOversizedFieldIsLeftOutOfTheAnswer) {
+  start();
+  TestClient client(server->port());
+  const Reply reply = client.call("POST", "/locate", std::string(70'000, 'a'));
+  EXPECT_EQ(reply.status, 200);
+  EXPECT_FALSE(reply.headers.contains("location"));
 }
 
 TEST_F(TransportTest, ARequestThatComesByteByByteIsServed) {
