@@ -24,11 +24,6 @@ namespace {
 
 constexpr char kInterrupted[] = "the start was interrupted";
 
-size_t worker_count(const Settings& settings) {
-  if (settings.workers != 0) return settings.workers;
-  return std::max(1u, std::thread::hardware_concurrency());
-}
-
 uint64_t page_bytes() { return static_cast<uint64_t>(::sysconf(_SC_PAGESIZE)); }
 
 uint64_t resident_bytes() {
@@ -41,15 +36,6 @@ uint64_t resident_bytes() {
 uint64_t memory_limit(const Settings& settings) {
   if (settings.memory_limit_bytes != 0) return settings.memory_limit_bytes;
   return machine_memory() / 10 * 6;
-}
-
-/// The rest of the descriptors is for segments, definitions and HTTP: a broker full of clients
-/// still writes to its disk.
-size_t connections_max(const Settings& settings) {
-  if (settings.connections_max != 0) return settings.connections_max;
-  rlimit limit{};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY) return SIZE_MAX;
-  return limit.rlim_cur / 10 * 9;
 }
 
 std::string host_and_port(const std::string& host, uint64_t port) {
@@ -104,11 +90,34 @@ Daemon::~Daemon() {
 
 Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& settings) {
   std::unique_ptr<Daemon> daemon(new Daemon(settings));
-  std::string error = daemon->open_tls();
-  if (error.empty()) error = daemon->open();
-  if (error.empty()) error = stop_requested() ? kInterrupted : daemon->listen();
+  std::string error = daemon->plan_descriptors();
+  try {
+    if (error.empty()) error = daemon->open_tls();
+    if (error.empty()) error = daemon->open();
+    if (error.empty()) error = stop_requested() ? kInterrupted : daemon->listen();
+  } catch (const std::exception& thrown) {
+    // Asio and std::thread throw when the system refuses them a descriptor or a thread.
+    error = std::string("cannot start: ") + thrown.what() +
+            "; check the limits of open files, threads and memory";
+  }
   if (!error.empty()) return error;
+  log_descriptor_budget(daemon->demand_, daemon->budget_);
   return daemon;
+}
+
+std::string Daemon::plan_descriptors() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return "cannot read the limit of open files";
+  demand_ = {.limit = limit.rlim_cur,
+             .cores = std::thread::hardware_concurrency(),
+             .workers = settings_.workers,
+             .connections_max = settings_.connections_max,
+             .http = settings_.http_port != 0 || settings_.https_port != 0,
+             .metrics = settings_.metrics_port != 0};
+  const auto budget = split_descriptors(demand_);
+  if (!budget) return budget.error();
+  budget_ = *budget;
+  return {};
 }
 
 /// A bad file should be known before anything is touched.
@@ -155,6 +164,8 @@ void Daemon::reload(const Settings& settings) {
 std::string Daemon::open() {
   StoreOptions options;
   options.data_dir = settings_.data_dir;
+  options.segment_files_max = budget_.segment_files;
+  options.database_files_max = budget_.database_files;
   options.durability = settings_.durability == "os" ? Durability::os : Durability::fsync;
   options.tail_memory_bytes = settings_.tail_memory_bytes;
   options.disk_free_min_bytes = settings_.disk_free_min_bytes;
@@ -195,7 +206,7 @@ std::string Daemon::open() {
       offset_at_start(stored, boot_time_now(), SystemClock().system_now()),
       WallTime{stored.broker_ns});
   std::vector<Shard*> shards;
-  for (size_t i = 0; i < worker_count(settings_); ++i) {
+  for (size_t i = 0; i < budget_.workers; ++i) {
     workers_.push_back(std::make_unique<Worker>(ShardId(static_cast<uint16_t>(i)), *clock_));
     shards.push_back(&workers_.back()->shard);
   }
@@ -251,6 +262,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     HttpSettings http;
     http.binds = {settings_.bind};
     http.port = static_cast<uint16_t>(settings_.http_port);
+    http.connections_max = static_cast<uint32_t>(budget_.http_connections);
     http.process = operations_.get();
     http.plain = settings_.http_port != 0;
     http.tls = https_tls_.get();
@@ -269,6 +281,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   HttpSettings http;
   http.binds = {settings_.bind};
   http.port = static_cast<uint16_t>(settings_.metrics_port);
+  http.connections_max = static_cast<uint32_t>(budget_.metrics_connections);
   auto metrics = ManagementServer::start_metrics(http, broker_->management());
   if (!metrics) return metrics.error();
   metrics_ = std::move(*metrics);
@@ -295,7 +308,7 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   if (!listener)
     return "cannot listen on " + failed + " (amqp_port, amqps_port): " + listener.error().message();
   listener_ = std::move(*listener);
-  listener_->set_connections_max(connections_max(settings_));
+  listener_->set_connections_max(budget_.amqp_connections);
   for (size_t i = 0; i < protocols.size(); ++i) {
     listeners.push_back({protocols[i], settings_.bind, listener_->ports()[i]});
     if (addresses[i].tls != nullptr)

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "main/broker_time.h"
+#include "main/descriptor_budget.h"
 #include "main/operations.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/http/management_server.h"
@@ -48,6 +49,7 @@ class Daemon {
   explicit Daemon(const Settings& settings);
   std::string open();  // "" or the error line
   std::string load_definitions();
+  std::string plan_descriptors();
   std::string open_tls();
   std::string listen();
   std::string listen_http(std::vector<ListenerInfo>& listeners);
@@ -59,6 +61,8 @@ class Daemon {
 
   const Settings settings_;
   SessionSettings session_settings_;  // the listener refers to them
+  DescriptorDemand demand_;
+  DescriptorBudget budget_;
   // In the order of their making; destroyed from the last to the first.
   std::unique_ptr<Store> store_;
   std::unique_ptr<BrokerTimeFile> time_file_;

@@ -191,8 +191,8 @@ const SettingRow kRows[] = {
      .choices = "fsync|os"},
     {.name = "connections_max",
      .unit = "connections",
-     .text = "Most AMQP connections at once; one more is closed. 0: nine tenths of the descriptors "
-             "that the process may have.",
+     .text = "Most AMQP connections at once; one more is closed. 0: as many as the limit of open "
+             "files allows, which also caps any other value.",
      .field = &S::connections_max,
      .default_text = "0",
      .max = 10'000'000},

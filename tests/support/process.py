@@ -1,6 +1,7 @@
 """A broker of a test's own: starts, kills and measures it. Standard library only; Linux's /proc."""
 import ctypes
 import os
+import resource
 import shutil
 import signal
 import subprocess
@@ -22,6 +23,12 @@ class Broker:
         self.dir = tempfile.mkdtemp(prefix="tarrymq-test-")
         self.port, self.http = free_port(), free_port()
         self.p = None
+        self.limits = {}   # resource.RLIMIT_* to the soft and hard limit that the next start gets
+
+    def _prepare_child(self):
+        end_with_parent()
+        for which, value in self.limits.items():
+            resource.setrlimit(which, (value, value))
 
     def start(self, seconds=60):
         """Returns once clients may connect."""
@@ -29,7 +36,7 @@ class Broker:
                    str(self.http)] + self.args
         with open(os.path.join(self.dir, "log"), "ab") as log:
             self.p = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                      preexec_fn=end_with_parent, env=dict(os.environ, **(self.environment or {})))
+                                      preexec_fn=self._prepare_child, env=dict(os.environ, **(self.environment or {})))
         end = time.monotonic() + seconds
         while True:
             try:
