@@ -8,6 +8,8 @@
 
 #include "broker/passwords.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/start_thread.h"
 
 namespace tarry {
 namespace {
@@ -46,15 +48,25 @@ void SlowHashes::check(const std::string& hash, const std::string& password,
     std::lock_guard lock(mutex_);
     auto known = right_.find(hash);
     const bool remembered = known != right_.end() && known->second == fingerprint(hash, password);
-    if (!remembered && !stopping_ && jobs_.size() < kJobsMax) {
+    if (!remembered && !stopping_ && jobs_.size() < kJobsMax && ensure_thread()) {
       jobs_.push_back({hash, password, std::move(answer)});
-      if (!thread_.joinable()) thread_ = std::thread([this] { run(); });
       wake_.notify_one();
       return;
     }
     if (!remembered) return answer(false);
   }
   answer(true);
+}
+
+bool SlowHashes::ensure_thread() {
+  if (thread_.joinable()) return true;
+  auto started = start_thread([this] { run(); });
+  if (!started) {
+    log_for("broker")->error("a bcrypt password was not checked: {}", started.error());
+    return false;
+  }
+  thread_ = std::move(*started);
+  return true;
 }
 
 void SlowHashes::run() {

@@ -35,6 +35,8 @@ class SlowHashes {
     std::string hash, password;
     std::function<void(bool)> answer;
   };
+  /// Returns false if the system refuses the thread. The caller holds the mutex.
+  bool ensure_thread();
   void run();
   std::string fingerprint(std::string_view hash, std::string_view password) const;
 

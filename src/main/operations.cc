@@ -1,6 +1,7 @@
 #include "main/operations.h"
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/start_thread.h"
 
 namespace tarry {
 namespace {
@@ -18,12 +19,15 @@ Result<void, std::string> Operations::start_backup(const std::string& directory)
   if (cancel_) return std::string("the broker is stopping");
   if (backup_thread_.joinable())
     backup_thread_.join();  // of one that is over: its last step took this lock
+  // The thread takes the lock before it reads what is set below.
+  auto started = start_thread([this, directory] { run_backup(directory); });
+  if (!started) return started.error();
+  backup_thread_ = std::move(*started);
   backup_ = {};
   backup_.phase = BackupState::Phase::running;
   backup_.directory = directory;
   backup_.started_ms = clock_.system_now().floor_ms();
   progress_ = std::make_shared<BackupProgress>();
-  backup_thread_ = std::thread([this, directory] { run_backup(directory); });
   return {};
 }
 

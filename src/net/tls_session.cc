@@ -7,19 +7,21 @@
 #include <cerrno>
 #include <cstring>
 
-#include "tarrymq/runtime/invariant.h"
-
 namespace tarry {
 
 void TlsSession::Free::operator()(ssl_st* session) const { SSL_free(session); }
 
 TlsSession::TlsSession(const TlsContext& context, int fd)
     : context_(context), session_(SSL_new(context.current().get())) {
-  TARRY_INVARIANT(session_ != nullptr && SSL_set_fd(session_.get(), fd) == 1);
-  SSL_set_accept_state(session_.get());
+  if (session_ && SSL_set_fd(session_.get(), fd) != 1) session_.reset();
+  if (session_) SSL_set_accept_state(session_.get());
 }
 
 TlsSession::Step TlsSession::handshake() {
+  if (!session_) {
+    failure_ = "there is no memory for a TLS session";
+    return Step::failed;
+  }
   ERR_clear_error();
   errno = 0;
   const int done = SSL_do_handshake(session_.get());

@@ -8,6 +8,7 @@
 #include "routing/binding_index.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/random_seed.h"
 
 namespace tarry {
 
@@ -140,7 +141,7 @@ class RandomIndex : public BindingIndex {
   }
   void match(std::string_view, ByteSpan, RouteMatches& out) const override {
     if (all_.empty()) return;
-    thread_local std::minstd_rand random{std::random_device{}()};
+    thread_local std::minstd_rand random{random_seed()};
     append_destination(all_.at(std::uniform_int_distribution<size_t>(0, all_.size() - 1)(random)),
                        out);
   }

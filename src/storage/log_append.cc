@@ -5,6 +5,7 @@
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/random_seed.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
@@ -16,7 +17,7 @@ constexpr uint32_t kUnwrittenSegmentBytesMax = 64u << 20;
 constexpr uint64_t kUnhandedBytesMax = 1u << 20;
 
 uint64_t random_incarnation() {
-  static thread_local std::mt19937_64 engine{std::random_device{}()};
+  static thread_local std::mt19937_64 engine{random_seed()};
   for (;;) {
     uint64_t value = engine();
     if (checksum_seed(value) != 0) return value;
