@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <cmath>
 #include <cstdio>
 #include <limits>
 #include <utility>
@@ -238,7 +239,9 @@ std::string FieldValue::to_text() const { return std::visit(TextMaker{type}, val
 
 bool FieldValue::equivalent(const FieldValue& other) const {
   if ((is_integer() || is_float(*this)) && (other.is_integer() || is_float(other))) {
-    return number_of(*this) == number_of(other);
+    // Bindings are looked up with this comparison, so every value must be equivalent to itself.
+    const long double a = number_of(*this), b = number_of(other);
+    return a == b || (std::isnan(a) && std::isnan(b));
   }
   if (type != other.type) return false;
   if (type == 'D') {

@@ -44,19 +44,19 @@ Fault check_value(const std::byte*& p, const std::byte* end, int depth) {
 
 using table_walk::Fault;
 
-Result<void, std::string> validate_table(ByteSpan table) {
+namespace {
+
+Result<void, std::string> validate_at_depth(ByteSpan table, int depth) {
   const std::byte* start = table.data();
   const std::byte* p = start;
   const std::byte* const end = p + table.size();
   const std::byte* inner_end = nullptr;
   Fault fault = table_walk::check_size(p, end, inner_end);
   if (!fault && inner_end != end) fault = {"bytes behind the table", inner_end};
-  if (!fault) fault = table_walk::check_entries(p, end, 1, [](std::string_view) {});
+  if (!fault) fault = table_walk::check_entries(p, end, depth, [](std::string_view) {});
   if (fault) return table_walk::describe(fault, start);
   return {};
 }
-
-namespace {
 
 /// The value whose letter is at the front of `rest`, which was checked; nothing is read beyond it
 /// whatever it holds.
@@ -80,6 +80,8 @@ bool take_value(ByteSpan& rest, FieldView& out) {
 }
 
 }  // namespace
+
+Result<void, std::string> validate_table(ByteSpan table) { return validate_at_depth(table, 1); }
 
 bool TableReader::next(FieldView& out) {
   if (rest_.empty()) return false;
@@ -186,6 +188,11 @@ FieldValue field_value(const FieldView& field) {
 
 Result<FieldTable, std::string> FieldTable::decode(ByteSpan bytes) {
   if (auto checked = validate_table(bytes); !checked) return std::move(checked).error();
+  return build_table(bytes);
+}
+
+Result<FieldTable, std::string> decode_enclosing_table(ByteSpan bytes) {
+  if (auto checked = validate_at_depth(bytes, 0); !checked) return std::move(checked).error();
   return build_table(bytes);
 }
 

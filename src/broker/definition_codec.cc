@@ -3,6 +3,8 @@
 #include <array>
 #include <initializer_list>
 
+#include "tarrymq/amqp/table_view.h"
+
 namespace tarry::definition {
 namespace {
 
@@ -236,7 +238,7 @@ std::string redrive_value(const FieldTable& table) { return make_value(table); }
 Result<FieldTable, std::string> open_value(std::string_view value) {
   if (value.empty() || value[0] != kVersion)
     return std::string("a definition of another format version");
-  return FieldTable::decode(as_bytes(value.substr(1)));
+  return decode_enclosing_table(as_bytes(value.substr(1)));
 }
 
 VhostInfo vhost_from(const std::string& name, const FieldTable& table) {

@@ -8,6 +8,7 @@
 #include "broker/passwords.h"
 #include "broker/retry_overrides.h"
 #include "broker/vhost_face.h"
+#include "tarrymq/amqp/table_view.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/retry_override_json.h"
 #include "tarrymq/runtime/shard.h"
@@ -76,6 +77,16 @@ std::vector<std::string> tags_in(const json& object) {
   return tags;
 }
 
+/// Arguments lie three levels down: in an entry of a list of the dump.
+constexpr int kDumpDepthMax = kTableDepthMax + 3;
+
+bool nested_deeper_than(const json& value, int levels) {
+  if (!value.is_structured()) return false;
+  return levels == 0 || std::any_of(value.begin(), value.end(), [levels](const json& inner) {
+           return nested_deeper_than(inner, levels - 1);
+         });
+}
+
 /// What is wrong with a dump before anything is done; empty: nothing. Of all vhosts (not into one),
 /// each entry says in which it belongs.
 std::string complaint_about(const json& dump, bool of_all_vhosts) {
@@ -83,6 +94,8 @@ std::string complaint_about(const json& dump, bool of_all_vhosts) {
                                             "policies",    "operator_policies", "exchanges",
                                             "queues",      "bindings"};
   if (!dump.is_object()) return "expected a JSON object";
+  if (nested_deeper_than(dump, kDumpDepthMax))
+    return "the definitions are nested more than " + std::to_string(kDumpDepthMax) + " deep";
   for (const char* list :
        {"users", "vhosts", "permissions", "topic_permissions", "parameters", "global_parameters",
         "policies", "operator_policies", "exchanges", "queues", "bindings"}) {

@@ -34,7 +34,8 @@ ArgumentValue argument_from_json(const json& value) {
 
 json to_json(const FieldTable& table) {
   json out = json::object();
-  for (const auto& [name, value] : table.entries) out[name] = to_json(value);
+  // If a name repeats, the first entry wins, as it does in FieldTable::find.
+  for (const auto& [name, value] : table.entries) out.emplace(name, to_json(value));
   return out;
 }
 

@@ -25,6 +25,7 @@ using definition::Kind;
 struct Stored {
   std::vector<std::string> parts;
   FieldTable table;
+  std::string key;
 };
 
 /// A queue to be brought back.
@@ -137,7 +138,7 @@ Result<void, std::string> Recovery::sort_in(const std::string& key, const std::s
     tombstones_.insert(std::stoull(parsed.parts[0]));
     return {};
   }
-  stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table)});
+  stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
   return {};
 }
 
@@ -289,6 +290,10 @@ void Recovery::make_bindings() {
     if (!bound) {
       log_for("broker")->error("binding from '{}' to '{}' in vhost '{}' left out: {}", spec.source,
                                spec.destination, s.parts[0], bound.error().text);
+    } else if (!*bound) {
+      // Version 0.1.0 stored equivalent bindings twice if they held a NaN. An unbind erases only
+      // the record that was loaded, so this one would bring the binding back.
+      core_.definitions.write({{}, {s.key}}, [] {});
     }
   }
 }

@@ -83,8 +83,10 @@ void Registry::remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& ent
                             DefinitionBatch& batch) {
   const QueueIdentity& identity = entry->identity();
   QueueId id = entry->handle->id;
-  unbind_destination(vhost, Destination::to_queue(id, identity.name), entry->stored(),
-                     {entry->sources.begin(), entry->sources.end()}, batch);
+  const auto unused =
+      unbind_destination(vhost, Destination::to_queue(id, identity.name), entry->stored(),
+                         {entry->sources.begin(), entry->sources.end()}, batch);
+  for (const std::string& exchange : unused) remove_exchange(vhost, exchange, batch);
   if (entry->stored()) {
     batch.erases.push_back(definition::queue_key(vhost.name, identity.name));
     batch.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
@@ -99,8 +101,11 @@ void Registry::remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& ent
   ++vhost.version;
 }
 
-void Registry::unbind_destination(Vhost& vhost, const Destination& destination, bool stored,
-                                  const std::vector<std::string>& sources, DefinitionBatch& batch) {
+std::vector<std::string> Registry::unbind_destination(Vhost& vhost, const Destination& destination,
+                                                      bool stored,
+                                                      const std::vector<std::string>& sources,
+                                                      DefinitionBatch& batch) {
+  std::vector<std::string> unused;
   for (const std::string& source : sources) {
     Exchange* exchange = vhost.find_exchange(source);
     if (!exchange) continue;
@@ -112,13 +117,25 @@ void Registry::unbind_destination(Vhost& vhost, const Destination& destination, 
       }
     }
     if (!removed.empty() && exchange->spec().auto_delete && exchange->empty())
-      remove_exchange(vhost, source, batch);
+      unused.push_back(source);
   }
+  return unused;
 }
 
 void Registry::remove_exchange(Vhost& vhost, std::string_view name, DefinitionBatch& batch) {
+  // A client can chain any number of auto-delete exchanges, so this must not recurse.
+  std::vector<std::string> left{std::string(name)};
+  while (!left.empty()) {
+    const std::vector<std::string> unused = remove_one_exchange(vhost, left.back(), batch);
+    left.pop_back();
+    left.insert(left.end(), unused.begin(), unused.end());
+  }
+}
+
+std::vector<std::string> Registry::remove_one_exchange(Vhost& vhost, std::string_view name,
+                                                       DefinitionBatch& batch) {
   auto it = vhost.exchanges.find(name);
-  if (it == vhost.exchanges.end()) return;
+  if (it == vhost.exchanges.end()) return {};
   std::unique_ptr<Exchange> exchange = std::move(it->second);
   vhost.exchanges.erase(it);
   bool stored = exchange->spec().durable;
@@ -132,6 +149,8 @@ void Registry::remove_exchange(Vhost& vhost, std::string_view name, DefinitionBa
     auto queue =
         binding.destination.is_queue() ? vhost.find_queue(binding.destination.name) : nullptr;
     if (queue) queue->sources.erase(exchange->name());
+    if (!binding.destination.is_queue())
+      vhost.exchange_sources[binding.destination.name].erase(exchange->name());
     // An erase of a binding that was never stored does no harm.
     if (stored && (!queue || queue->stored())) {
       batch.erases.push_back(definition::binding_key(
@@ -139,12 +158,11 @@ void Registry::remove_exchange(Vhost& vhost, std::string_view name, DefinitionBa
     }
   }
   std::vector<std::string> sources;
-  for (const auto& [source, other] : vhost.exchanges) {
-    if (!other->bindings_to(Destination::to_exchange(exchange->name())).empty())
-      sources.push_back(source);
-  }
+  if (const auto bound = vhost.exchange_sources.extract(exchange->name()))
+    sources.assign(bound.mapped().begin(), bound.mapped().end());
   ++vhost.version;
-  unbind_destination(vhost, Destination::to_exchange(exchange->name()), stored, sources, batch);
+  return unbind_destination(vhost, Destination::to_exchange(exchange->name()), stored, sources,
+                            batch);
 }
 
 std::optional<Destination> Registry::destination_of(const Vhost& vhost, const BindingSpec& spec,
@@ -174,6 +192,8 @@ Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
   auto added = exchange->bind(*destination, spec.routing_key, spec.arguments);
   if (!added || !*added) return added;
   if (spec.destination_is_queue) vhost.find_queue(spec.destination)->sources.insert(spec.source);
+  else
+    vhost.exchange_sources[spec.destination].insert(spec.source);
   if (stored && exchange->spec().durable) {
     batch.puts.emplace_back(definition::binding_key(vhost.name, spec.source, *destination,
                                                     spec.routing_key, spec.arguments),
@@ -199,6 +219,8 @@ bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& ba
   if (!exchange->unbind(*destination, spec.routing_key, spec.arguments)) return false;
   if (spec.destination_is_queue && bindings.size() == 1) {
     vhost.find_queue(spec.destination)->sources.erase(spec.source);
+  } else if (bindings.size() == 1) {
+    vhost.exchange_sources[spec.destination].erase(spec.source);
   }
   if (stored && exchange->spec().durable) {
     batch.erases.push_back(definition::binding_key(vhost.name, spec.source, *destination,

@@ -70,6 +70,8 @@ struct Vhost {
   QueueNumbers past;  // counters of queues that are gone
   const std::shared_ptr<ExchangeFigures> default_exchange = std::make_shared<ExchangeFigures>();
   ByName<std::unique_ptr<Exchange>> exchanges;  // without the default one
+  /// For each exchange that is the destination of bindings, the exchanges that they come from.
+  ByName<std::set<std::string>> exchange_sources;
   ByName<std::shared_ptr<QueueEntry>> queues;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> by_id;
   std::unordered_map<ConnectionId, std::vector<std::shared_ptr<QueueHandle>>>
@@ -133,8 +135,13 @@ class Registry {
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;
 
  private:
-  void unbind_destination(Vhost& vhost, const Destination& destination, bool stored,
-                          const std::vector<std::string>& sources, DefinitionBatch& batch);
+  /// These two return the auto-delete exchanges that lost their last binding. The caller removes
+  /// them.
+  std::vector<std::string> unbind_destination(Vhost& vhost, const Destination& destination,
+                                              bool stored, const std::vector<std::string>& sources,
+                                              DefinitionBatch& batch);
+  std::vector<std::string> remove_one_exchange(Vhost& vhost, std::string_view name,
+                                               DefinitionBatch& batch);
   std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
                                             bool& stored) const;
 };

@@ -16,6 +16,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const auto again = FieldTable::decode(as_bytes(once));
   FUZZ_CHECK(again.has_value());
   FUZZ_CHECK(again->encode() == once);
+  FUZZ_CHECK(again->equivalent(*table));
   size_t differing = 0, bools = 0;
   for (size_t i = 0; i < size; ++i) {
     if (std::to_integer<uint8_t>(in[i]) == static_cast<uint8_t>(once[i])) continue;

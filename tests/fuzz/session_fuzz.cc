@@ -1,6 +1,8 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
+#include "fuzz/routing_vhost.h"
+#include "support/odd_tables.h"
 #include "unit/session/fake_queues.inc"
 #include "unit/session/harness.h"
 
@@ -26,6 +28,7 @@ enum class Event : uint8_t {
   ready,           // a message for basic.get
   vanish,          // the queue, from the vhost
   no_consumption,  // a: bit 0 basic.consume is refused
+  topology,        // the client sends method a % 8 with key a / 8, exchange type b and odd table c
   kCount
 };
 
@@ -46,6 +49,7 @@ class FuzzedSession final : public SessionTest {
     std::string_view rest(reinterpret_cast<const char*>(data) + 1, size - 1);
     one_byte_at_a_time = flags & 1 && rest.size() < 300;
     settings.outbound_high_bytes = 2000;
+    access.vhost = std::make_shared<RoutingVhost>(home);
     home_queue_ = make_fake_queue(home, "q", flags & 64);
     access.vhost->queues["q"] = home_queue_;
     access.vhost->exchanges["f"] = {"q"};
@@ -133,12 +137,42 @@ class FuzzedSession final : public SessionTest {
         access.vhost->queues.erase("q");
         ++access.vhost->version;
         return;
+      case Event::topology:
+        return change_topology(a, b, c);
       case Event::no_consumption:
         q().consume_error.reset();
         if (on) q().consume_error = PeerError::not_found("no queue 'q' in vhost '/'");
         return;
       default:
         return happen_to_consumer(event, a, b, c);
+    }
+  }
+  /// Each exchange is named after its type.
+  void change_topology(uint8_t a, uint8_t b, uint8_t c) {
+    const char* type = kDeclarableTypes[b % kDeclarableTypes.size()];
+    const char* key = kOddBindingKeys[a / 8 % kOddBindingKeys.size()];
+    FieldTable odd = odd_tables()[c % odd_tables().size()];
+    if (a % 8 == 0) odd.set("x-delayed-type", FieldValue::text("headers"));
+    const std::string encoded = odd.encode();
+    const ByteSpan table = as_bytes(encoded);
+    switch (a % 8) {
+      case 0:
+        return say(1,
+                   method::ExchangeDeclare{type, type, false, false, false, false, false, table});
+      case 1:
+        return say(1, method::QueueBind{"q", type, key, false, table});
+      case 2:
+        return say(1, method::QueueUnbind{"q", type, key, table});
+      case 3:
+        return say(1, method::ExchangeBind{type, type, key, false, table});
+      case 4:
+        return say(1, method::ExchangeUnbind{type, type, key, false, table});
+      case 5:
+        return say(1, method::QueueDelete{"q", false, false, false});
+      case 6:
+        return say(1, method::ExchangeDelete{type, false, false});
+      default:
+        return say(1, method::QueueDeclare{"q", false, true, false, false, false, table});
     }
   }
   void happen_to_consumer(Event event, uint8_t a, uint8_t b, uint8_t c) {

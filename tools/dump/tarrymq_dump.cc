@@ -11,7 +11,7 @@
 
 #include "storage/inspect.h"
 #include "storage/restore.h"
-#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/amqp/table_view.h"
 
 namespace {
 
@@ -143,7 +143,7 @@ std::map<uint64_t, std::string> read_definitions(const Wanted& wanted, Totals& t
   for (const auto& [key, value] : all) {
     const auto parts = parts_of(key);
     const auto table =
-        value.empty() ? FieldTable::decode({}) : FieldTable::decode(as_bytes(value).subspan(1));
+        value.empty() ? FieldTable::decode({}) : decode_enclosing_table(as_bytes(value).subspan(1));
     std::string name;
     for (size_t i = 1; i < parts.size(); ++i)
       name += (i > 1 ? " / " : "") + shown(as_bytes(parts[i]), 300);

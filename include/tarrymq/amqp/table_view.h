@@ -17,6 +17,10 @@ inline constexpr int kTableDepthMax = 64;
 /// lengths, depth. The error says what was malformed and where.
 Result<void, std::string> validate_table(ByteSpan table);
 
+/// Works like FieldTable::decode, but allows one more level of nesting. A stored definition needs
+/// that level, because it holds a client's table as one of its values.
+Result<FieldTable, std::string> decode_enclosing_table(ByteSpan bytes);
+
 /// One entry of a raw table, looked at in place.
 struct FieldView {
   std::string_view name;
