@@ -3,7 +3,6 @@
 
 #include "support/queue_world.h"
 #include "tarrymq/queue/waiting.h"
-#include "tarrymq/storage/due_index.h"
 
 namespace tarry::test {
 namespace {
@@ -64,18 +63,6 @@ TEST_F(HeldUpOrder, AListingDoesNotHideThatMessagesCameDue) {
   let_it_finish();
   EXPECT_EQ(affected_, 4u);
   EXPECT_EQ(ready(), 4u);
-}
-
-TEST_F(HeldUpOrder, ItsMessagesAreFoundAfterTheyLeftMemory) {
-  hold_up_an_order();
-  store_->due().set_memory_budget(2);
-  // The refused four go back into the index, which is over its budget now.
-  letters_->answer = DeadLetterResult::stored;
-  on_shard([this] { letters_->answer_all(0); });
-  wait_until([this] { return open_ == 0; });
-  turns();
-  EXPECT_EQ(affected_, 4u);
-  EXPECT_EQ(delayed(), 4u);
 }
 
 }  // namespace

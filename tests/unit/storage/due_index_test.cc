@@ -271,6 +271,26 @@ TEST(DueIndex, ColdEntriesThatVanishedAreCountedNoMore) {
   EXPECT_EQ(world.index->next_due_ms(), std::nullopt);
 }
 
+TEST(DueIndexErase, FindsScannedEntriesThatLeftMemorySince) {
+  DueIndexWorld world(64);
+  world.index->set_cold_keeper([&world](uint8_t, uint32_t, std::span<const DueEntry>) {
+    return cold_reader(world, std::make_shared<ColdStore>());
+  });
+  const auto add = [&world](uint32_t id) {
+    DueEntry added = entry(world.now() + 60'000, id, 60'000);
+    added.lane = 0;
+    added.stored = true;
+    world.index->add(added);
+  };
+  for (uint32_t id = 0; id < 10; ++id) add(id);
+  std::vector<DueFound> found;
+  world.index->scan({}, 0, 10, [&](std::vector<DueFound> some, bool) { found = std::move(some); });
+  for (uint32_t id = 10; id < 200; ++id) add(id);
+  world.settle();
+  world.index->erase(found);
+  EXPECT_EQ(world.index->size(), 190u);
+}
+
 /// Random adds, takes, clears, clock steps and progress of the store thread against a sorted
 /// multimap.
 class DueIndexModel {
