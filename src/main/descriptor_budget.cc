@@ -8,7 +8,7 @@ namespace tarry {
 namespace {
 
 constexpr size_t kDescriptorLimitMin = 256, kAmqpConnectionsMin = 16;
-constexpr size_t kProcessReserve = 40, kWorkerReserve = 7;
+constexpr size_t kProcessReserve = 40, kWorkerReserve = 8;
 
 /// A fraction of the limit, kept within bounds.
 struct Share {

@@ -22,11 +22,11 @@ TEST(SplitDescriptors, TheSharesFitEveryLimitOnEveryMachine) {
 TEST(SplitDescriptors, ConnectionsMaxIsCapped) {
   EXPECT_EQ(
       split_descriptors({.limit = 2048, .cores = 2, .connections_max = 5000})->amqp_connections,
-      1802u);
+      1800u);
 }
 
 TEST(SplitDescriptors, StorageAndHttpGetWhatConnectionsMaxLeaves) {
-  EXPECT_EQ(split_descriptors({.limit = 2048, .cores = 2, .connections_max = 802})->segment_files,
+  EXPECT_EQ(split_descriptors({.limit = 2048, .cores = 2, .connections_max = 800})->segment_files,
             1064u);
   const auto budget = *split_descriptors({.limit = 8192, .connections_max = 1});
   EXPECT_EQ(budget.amqp_connections, 1u);
@@ -37,8 +37,8 @@ TEST(SplitDescriptors, StorageAndHttpGetWhatConnectionsMaxLeaves) {
 }
 
 TEST(SplitDescriptors, OnlyTheDefaultNumberOfWorkersIsLowered) {
-  EXPECT_EQ(split_descriptors({.limit = 256, .cores = 64})->workers, 9u);
-  EXPECT_EQ(split_descriptors({.limit = 256, .workers = 16})->workers, 16u);
+  EXPECT_EQ(split_descriptors({.limit = 256, .cores = 64})->workers, 8u);
+  EXPECT_EQ(split_descriptors({.limit = 256, .workers = 12})->workers, 12u);
 }
 
 TEST(SplitDescriptors, ARefusalNamesTheSmallestLimitThatWorks) {
@@ -46,8 +46,8 @@ TEST(SplitDescriptors, ARefusalNamesTheSmallestLimitThatWorks) {
   EXPECT_FALSE(split_descriptors({.limit = 255}));
   const auto refused = split_descriptors({.limit = 256, .workers = 32});
   ASSERT_FALSE(refused);
-  EXPECT_NE(refused.error().find("at least 360 "), std::string::npos) << refused.error();
-  EXPECT_TRUE(split_descriptors({.limit = 360, .workers = 32}));
+  EXPECT_NE(refused.error().find("at least 392 "), std::string::npos) << refused.error();
+  EXPECT_TRUE(split_descriptors({.limit = 392, .workers = 32}));
 }
 
 }  // namespace
