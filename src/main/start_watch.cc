@@ -6,6 +6,7 @@
 #include <chrono>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/start_thread.h"
 #include "tarrymq/runtime/log_file.h"
 
 namespace tarry {
@@ -16,7 +17,10 @@ bool stop_requested() {
          (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1);
 }
 
-StartWatch::StartWatch() : thread_([this] { watch(); }) {}
+StartWatch::StartWatch() {
+  // If the system refuses this thread, it refuses the next one too, and the start reports that.
+  if (auto started = start_thread([this] { watch(); })) thread_ = std::move(*started);
+}
 
 StartWatch::~StartWatch() {
   {
@@ -24,7 +28,7 @@ StartWatch::~StartWatch() {
     over_ = true;
   }
   changed_.notify_one();
-  thread_.join();
+  if (thread_.joinable()) thread_.join();
 }
 
 void StartWatch::watch() {

@@ -24,6 +24,7 @@
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/start_thread.h"
 
 namespace tarry {
 namespace {
@@ -186,6 +187,16 @@ RocksFailure cannot_open_for_writing(const std::string& directory, const std::st
           "cannot open the database in " + directory + " for writing: " + cause};
 }
 
+/// RocksDB starts its timer thread while it opens. If the system refuses, it throws and cannot
+/// unwind safely, so this first checks that a thread is available.
+template <class... Arguments>
+rocksdb::Status open_for_writing(const Arguments&... arguments) noexcept {
+  auto probe = start_thread([] {});
+  if (!probe) return rocksdb::Status::IOError(probe.error());
+  probe->join();
+  return rocksdb::DB::Open(arguments...);
+}
+
 rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
                                        const std::string& directory) {
   std::vector<std::string> names;
@@ -194,9 +205,9 @@ rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
     return listed;
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
   rocksdb::DB* opened = nullptr;
-  auto status = rocksdb::DB::Open(options, directory,
-                                  {{rocksdb::kDefaultColumnFamilyName, {}}, {kFormerDueFamily, {}}},
-                                  &handles, &opened);
+  const std::vector<rocksdb::ColumnFamilyDescriptor> families{
+      {rocksdb::kDefaultColumnFamilyName, {}}, {kFormerDueFamily, {}}};
+  auto status = open_for_writing(options, directory, families, &handles, &opened);
   if (!status.ok()) return status;
   std::unique_ptr<rocksdb::DB> db(opened);
   status = db->DropColumnFamily(handles[1]);
@@ -263,7 +274,7 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   auto result = prepare_replay(*files, database);
   auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
   rocksdb::DB* opened = nullptr;
-  if (status.ok()) status = rocksdb::DB::Open(database, directory, &opened);
+  if (status.ok()) status = open_for_writing(database, directory, &opened);
   result->db.reset(opened);
   // RocksDB makes its files' names durable, but not its directory's.
   std::unique_ptr<rocksdb::Directory> above;
@@ -301,7 +312,7 @@ OpenedDb open_due_db(const RocksOptions& options) {
   database.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(72 * kMiB);
   limit_descriptors(database, options.files_max);
   rocksdb::DB* opened = nullptr;
-  const auto status = rocksdb::DB::Open(database, directory, &opened);
+  const auto status = open_for_writing(database, directory, &opened);
   if (!status.ok()) return cannot_open_for_writing(directory, rocks_cause(status));
   result->db.reset(opened);
   return result;

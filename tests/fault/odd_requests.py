@@ -136,6 +136,23 @@ def no_threads(broker: Broker) -> None:
     check(request(broker.http, "POST", "/api/backup", backup)[0] == 202, "the second backup is refused")
 
 
+def few_threads_at_start(broker: Broker) -> None:
+    """Each start has room for one more thread's stack than the one before, until it has enough."""
+    broker.args = ["--workers", "2"]
+    broker.environment = {"MALLOC_ARENA_MAX": "1"}
+    other_bytes = broker.start().status("VmPeak") * 1024
+    broker.stop()
+    broker.limits[resource.RLIMIT_STACK] = 512 * MIB
+    for threads in range(32):
+        broker.limits[resource.RLIMIT_AS] = other_bytes + (128 + threads * 512) * MIB
+        try:
+            broker.start()
+            return
+        except SystemExit:
+            check(broker.p.poll() == 2, f"start {threads} hangs or crashes: {broker.p.poll()}")
+    raise AssertionError("the broker never starts")
+
+
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--broker", required=True)
@@ -150,6 +167,7 @@ def main() -> int:
         ("a message that was parked beyond its TTL is redelivered", never_delivered),
         ("concurrent requests dead-letter each waiting message once", concurrent_acts),
         ("a backup and a login fail while no thread can start", no_threads),
+        ("a start that gets too few threads is refused", few_threads_at_start),
     ))
 
 
