@@ -298,10 +298,12 @@ FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStrea
 }
 
 void Barrier::list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files) {
-  if (!std::exchange(files->listed_unsynced, true)) {
-    files->unsynced_order = ++unsynced_order_;
-    link.unsynced.push_back(files);
+  if (!link.first_written) {
+    link.first_written =
+        (files->records().unsynced() ? files->records() : files->acks()).unsynced_file();
+    link.first_written_rank = ++last_rank_;
   }
+  if (!std::exchange(files->listed_unsynced, true)) link.unsynced.push_back(files);
   if (!std::exchange(link.anything_unsynced, true)) link.unsynced_since = steady_clock::now();
 }
 
@@ -326,10 +328,17 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
     files->listed_unwritten = !good;
     if (!good) link.unwritten.push_back(files);
 
-    // A segment holds up to two descriptors until it is synced, so a large round syncs in batches.
+    // A segment holds up to two descriptors until it is synced, and there is a limit to them.
     size_t held = 0;
     for (const BarrierLink* other : all) held += 2 * other->unsynced.size();
-    if (needs_descriptors || held + 2 > options_.files_max / 2) sync_streams(all);
+    const bool at_limit = held + 2 > options_.files_max / 2;
+    if (needs_descriptors || (at_limit && !files_.syncfs_reports_errors())) {
+      sync_streams(all);
+    } else if (at_limit && files->listed_unsynced) {
+      files->records().release_file();
+      files->acks().release_file();
+      link.needs_syncfs = true;
+    }
   }
 }
 
@@ -355,19 +364,18 @@ bool Barrier::sync_due(const BarrierLink& link, bool lazily_too) const {
 /// Syncs the whole file system if many segments wait. Returns true if that has made all of their
 /// bytes and names durable, and false if each file still needs its own sync.
 Result<bool> Barrier::sync_at_once(const std::vector<BarrierLink*>& links) {
-  // syncfs reports the errors since its descriptor was opened, so it takes the one written first.
-  SegmentFiles* first = nullptr;
+  const BarrierLink* first = nullptr;
   size_t count = 0;
-  for (BarrierLink* link : links) {
-    for (auto& files : link->unsynced) {
-      if (!files->records().unsynced() && !files->acks().unsynced()) continue;  // given up
-      ++count;
-      if (!first || files->unsynced_order < first->unsynced_order) first = files.get();
-    }
+  bool needed = false;
+  for (const BarrierLink* link : links) {
+    if (link->unsynced.empty()) continue;
+    count += link->unsynced.size();
+    needed |= link->needs_syncfs;
+    if (!first || link->first_written_rank < first->first_written_rank) first = link;
   }
-  if (!first || count <= kSyncFilesMax) return false;
-  LogStream& stream = first->records().unsynced() ? first->records() : first->acks();
-  if (FileError error = stream.sync_file_system()) return {boost::system::in_place_error, error};
+  if (!first || (!needed && count <= kSyncFilesMax)) return false;
+  if (FileError error = first->first_written->sync_file_system())
+    return {boost::system::in_place_error, error};
   return files_.syncfs_reports_errors();
 }
 
@@ -379,7 +387,8 @@ void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
       for (LogStream* stream : {&files->records(), &files->acks()}) {
         if (!stream->unsynced()) continue;
         // Where syncfs failed, nothing is known about any file: each goes on in a new one.
-        const FileError error = at_once && !*at_once ? stream->sync() : at_once.error();
+        const FileError error =
+            at_once && !*at_once ? stream->unsynced_file()->sync_data() : at_once.error();
         if (!error) {
           stream->clear_durable();
           continue;
@@ -390,6 +399,8 @@ void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
       }
     }
     link->unsynced.clear();
+    link->first_written.reset();
+    link->needs_syncfs = false;
     if (at_once && *at_once) link->directories.clear();
   }
 }

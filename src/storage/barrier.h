@@ -61,6 +61,11 @@ struct BarrierLink {
       removed;                        // the ack logs go once the directory is synced
   std::set<std::string> directories;  // names changed, to be synced
   std::set<std::string> created_in;   // directories known to be there
+  /// The file that `unsynced` began with, and its rank among those of all links. syncfs reports the
+  /// errors since its descriptor was opened, so it has to be called on the earliest one.
+  std::shared_ptr<File> first_written;
+  uint64_t first_written_rank = 0;
+  bool needs_syncfs = false;  // some of `unsynced` have released their files
   Instant unsynced_since{};
   bool anything_unsynced = false, sync_wanted = false, failing = false;
   uint64_t failures = 0;  // in a row
@@ -152,7 +157,7 @@ class Barrier {
   uint64_t free_bytes_ = 0;  // when it was last looked
   bool low_space_ = false, no_space_ = false, any_failing_ = false;
   std::string failure_;
-  uint64_t space_checks_ = 0, unsynced_order_ = 0;
+  uint64_t space_checks_ = 0, last_rank_ = 0;
   uint32_t failed_rounds_ = 0;  // in a row
   std::chrono::steady_clock::time_point next_space_check_{}, next_retry_{};
   std::thread thread_;

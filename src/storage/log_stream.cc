@@ -72,6 +72,7 @@ Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
     on_disk_ = true;
     created = true;
     writing_ = opened;
+    unsynced_ = true;
   }
   cached_.put({opened, part.index, true});
   return opened;
@@ -94,6 +95,7 @@ FileError LogStream::write(bool& created) {
     }
     if (FileError error = (*file)->pwritev(group, start)) return error;
     writing_ = *file;
+    unsynced_ = true;
     blocks_bytes_ += at - start;
     unwritten_from_ = next = i;
   }
@@ -130,6 +132,7 @@ void LogStream::clear_durable() {
   pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(unwritten_from_));
   unwritten_from_ = 0;
   writing_.reset();
+  unsynced_ = false;
 }
 
 void LogStream::start_new_part() {
@@ -142,6 +145,7 @@ void LogStream::start_new_part() {
   }
   part_created_ = false;
   writing_.reset();
+  unsynced_ = false;
   unwritten_from_ = 0;
 }
 
@@ -149,6 +153,7 @@ void LogStream::drop_pieces() {
   pieces_.clear();
   unwritten_from_ = 0;
   writing_.reset();
+  unsynced_ = false;
 }
 
 FileError LogStream::retire() {

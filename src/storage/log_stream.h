@@ -43,12 +43,14 @@ class LogStream {
   void add(uint64_t offset, ByteSpan bytes);
   void add_owned(uint64_t offset, std::vector<std::byte> bytes);
   bool unwritten() const { return unwritten_from_ < pieces_.size(); }
-  bool unsynced() const { return writing_ != nullptr; }
+  bool unsynced() const { return unsynced_; }
   /// Writes what was added. `created` is set if a file was made.
   [[nodiscard]] FileError write(bool& created);
-  /// These two require unsynced().
-  [[nodiscard]] FileError sync() { return writing_->sync_data(); }
-  [[nodiscard]] FileError sync_file_system() { return writing_->sync_file_system(); }
+  /// The file that was written. It stays open until its sync or release_file(), because the kernel
+  /// may forget the write errors of a closed file.
+  const std::shared_ptr<File>& unsynced_file() const { return writing_; }
+  /// After this, only syncfs can make the stream durable.
+  void release_file() { writing_.reset(); }
   /// What was written is durable at the level that counts: the memory is no longer needed.
   void clear_durable();
   /// After a failed write or sync: what is not durable goes to a new part.
@@ -116,8 +118,7 @@ class LogStream {
   uint64_t blocks_bytes_ = 0;  // of part 0 that were written at some time
   std::vector<Piece> pieces_;  // not durable yet
   size_t unwritten_from_ = 0;
-  /// Stays open from a write until its sync, because the kernel may forget the write errors of a
-  /// closed file. The barrier bounds the number of these.
+  bool unsynced_ = false;
   std::shared_ptr<File> writing_;
   bool on_disk_ = false;
   bool part_created_ = false;

@@ -53,7 +53,6 @@ class SegmentFiles {
   bool durable = true;                 // false: nobody waits for its syncs
   std::optional<std::string> in_pool;  // the name of its file there, until that is prepared
   bool listed_unwritten = false, listed_unsynced = false;
-  uint64_t unsynced_order = 0;  // lower if it was listed as unsynced earlier
 
  private:
   void write_pending_skip();

@@ -74,26 +74,27 @@ class ManyLogs : public LogTest {
 };
 
 TEST_F(ManyLogs, StayWithinTheirDescriptors) {
-  begin(16);
-  store_->on_disk_alarm([](bool, const std::string& why) { ADD_FAILURE() << why; });
-  append_to_each();
-  commit();
-  cut_the_power();
-  expect_one_in_each();
+  for (const bool old_kernel : {false, true}) {
+    begin(16);
+    if (old_kernel) disk_->act_as_old_kernel();
+    store_->on_disk_alarm([](bool, const std::string& why) { ADD_FAILURE() << why; });
+    append_to_each();
+    commit();
+    cut_the_power();
+    expect_one_in_each();
+  }
 }
 
-TEST_F(ManyLogs, LoseNothingWhenTheSyncOfABatchFails) {
+TEST_F(ManyLogs, LoseNothingWhenSyncfsFails) {
   for (const bool old_kernel : {false, true}) {
-    for (const int n : {1, 2}) {
-      begin(160);
-      if (old_kernel) disk_->act_as_old_kernel();
-      fail("syncfs", n, n);
-      append_to_each();
-      commit();
-      EXPECT_GT(calls_, n);
-      cut_the_power();
-      expect_one_in_each();
-    }
+    begin(160);
+    if (old_kernel) disk_->act_as_old_kernel();
+    fail("syncfs", 1, 2);
+    append_to_each();
+    commit();
+    EXPECT_GT(calls_, 2);
+    cut_the_power();
+    expect_one_in_each();
   }
 }
 
