@@ -51,8 +51,15 @@ void Repairs::unlink(const std::string& path) {
 }
 
 void Repairs::put_aside(const std::string& path) {
-  steps_.push_back({"rename " + path,
-                    [path](FileSystem& files) { return files.rename(path, path + ".damaged"); }});
+  auto run = [path](FileSystem& files) -> FileError {
+    for (int n = 0;; ++n) {
+      const std::string aside = path + (n == 0 ? "" : "." + std::to_string(n)) + ".damaged";
+      const FileError error = files.open(aside, FileSystem::Open::read).error();
+      if (error == boost::system::errc::no_such_file_or_directory) return files.rename(path, aside);
+      if (error) return error;
+    }
+  };
+  steps_.push_back({"rename " + path, std::move(run)});
 }
 
 void Repairs::truncate(const std::string& path, uint64_t size_bytes) {

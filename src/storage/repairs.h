@@ -15,7 +15,7 @@ namespace tarry {
 class Repairs {
  public:
   void unlink(const std::string& path);
-  /// Renames the file to `path`.damaged.
+  /// Renames the file to `path`.damaged, or to `path`.N.damaged if that name is taken.
   void put_aside(const std::string& path);
   void truncate(const std::string& path, uint64_t size_bytes);
   void write_header(const std::string& path, std::vector<std::byte> header);

@@ -157,6 +157,13 @@ TEST_F(ReadErrors, APurgeOrADeletionEndsTheAlarm) {
   }
 }
 
+TEST_F(ReadErrors, AFileThatWasSetAsideIsNotOverwritten) {
+  const std::string acks = files_ending_in(".ack")[0];
+  ASSERT_FALSE(fs_.rename(files_ending_in(".seg")[0], acks + ".damaged"));
+  ASSERT_TRUE(StorageWorld(fs_).start());
+  EXPECT_EQ(files_ending_in(".damaged").size(), 2u);
+}
+
 TEST_F(ReadErrors, UnknownKindsAndFlagsRefuseTheStart) {
   const std::string open = files_ending_in(".seg").back(), acks = files_ending_in(".ack")[0];
   const std::pair<std::string, size_t> places[] = {{open, 12}, {open, 13}, {open, 15},
