@@ -18,8 +18,6 @@ include(cmake/rooms.cmake)
 
 # These bring the whole of a library's implementation: they stand alone in a unity build.
 set_source_files_properties(src/runtime/asio_impl.cc src/http/asio_ssl_impl.cc src/http/beast_impl.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-# Its private type Stored would clash with the public one in files that follow it.
-set_source_files_properties(src/broker/recovery.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # The rooms, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
 tarry_room(runtime LINK spdlog::spdlog Boost::headers Threads::Threads OpenSSL::SSL)

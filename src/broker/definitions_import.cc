@@ -9,6 +9,7 @@
 #include "broker/retry_overrides.h"
 #include "broker/vhost_face.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/broker/definitions_check.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/retry_override_json.h"
 #include "tarrymq/runtime/shard.h"
@@ -494,6 +495,11 @@ class Import : public std::enable_shared_from_this<Import> {
 };
 
 }  // namespace
+
+std::string check_definitions(const std::string& text) {
+  const json dump = json::parse(text, nullptr, false);
+  return dump.is_discarded() ? "the file is no JSON" : complaint_about(dump, true);
+}
 
 void ManagementFace::import_definitions(const std::string& vhost, std::string text,
                                         Answer<ImportReport> answer) {

@@ -22,7 +22,7 @@ namespace {
 
 using definition::Kind;
 
-struct Stored {
+struct StoredDefinition {
   std::vector<std::string> parts;
   FieldTable table;
   std::string key;
@@ -74,7 +74,7 @@ class Recovery {
   void begin_anew();
   Result<void, std::string> sort_in(const std::string& key, const std::string& value);
   Result<void, std::string> make_names();
-  Result<void, std::string> make_queue(const Stored& stored);
+  Result<void, std::string> make_queue(const StoredDefinition& stored);
   void bring_queues_back();
   /// The three steps of it: on that shard, then once, then on that shard.
   void open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins);
@@ -86,7 +86,7 @@ class Recovery {
 
   Core& core_;
   std::string refusal_;  // set before the third step
-  std::map<Kind, std::vector<Stored>> stored_;
+  std::map<Kind, std::vector<StoredDefinition>> stored_;
   std::vector<Returning> returning_;
   std::set<uint64_t> tombstones_;
   std::map<Origin, std::vector<QueueId>> holders_;
@@ -144,16 +144,16 @@ Result<void, std::string> Recovery::sort_in(const std::string& key, const std::s
 
 Result<void, std::string> Recovery::make_names() {
   Registry& registry = core_.registry;
-  for (const Stored& s : stored_[Kind::vhost]) {
+  for (const StoredDefinition& s : stored_[Kind::vhost]) {
     registry.add_vhost(s.parts[0])->about = definition::vhost_from(s.parts[0], s.table);
   }
-  for (const Stored& s : stored_[Kind::user])
+  for (const StoredDefinition& s : stored_[Kind::user])
     registry.users[s.parts[0]] = definition::user_from(s.parts[0], s.table);
-  for (const Stored& s : stored_[Kind::parameter]) {
+  for (const StoredDefinition& s : stored_[Kind::parameter]) {
     registry.parameters[{s.parts[0], s.parts[1], s.parts[2]}] =
         definition::parameter_from(s.parts, s.table);
   }
-  for (const Stored& s : stored_[Kind::permission]) {
+  for (const StoredDefinition& s : stored_[Kind::permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     PermissionInfo info = definition::permission_from(s.parts[0], s.parts[1], s.table);
@@ -163,7 +163,7 @@ Result<void, std::string> Recovery::make_names() {
       return "the permissions of user '" + info.user + "' are no regular expressions";
     vhost->rights[info.user] = Rights{info, *configure, *write, *read};
   }
-  for (const Stored& s : stored_[Kind::topic_permission]) {
+  for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     auto rights = compile_topic_rights(definition::topic_permission_from(s.parts, s.table));
@@ -172,7 +172,7 @@ Result<void, std::string> Recovery::make_names() {
     vhost->topic_rights[s.parts[1]].insert_or_assign(s.parts[2], std::move(*rights));
   }
   for (bool operators : {false, true}) {
-    for (const Stored& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
+    for (const StoredDefinition& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
       auto vhost = registry.find_vhost(s.parts[0]);
       if (!vhost) continue;
       auto policy =
@@ -182,7 +182,7 @@ Result<void, std::string> Recovery::make_names() {
       (operators ? vhost->operator_policies : vhost->policies)[s.parts[1]] = std::move(*policy);
     }
   }
-  for (const Stored& s : stored_[Kind::exchange]) {
+  for (const StoredDefinition& s : stored_[Kind::exchange]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     ExchangeDeclare d = definition::exchange_from(s.parts[1], s.table);
@@ -193,16 +193,16 @@ Result<void, std::string> Recovery::make_names() {
     if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
     vhost->exchanges[s.parts[1]] = std::move(*exchange);
   }
-  for (const Stored& s : stored_[Kind::redrive]) {
+  for (const StoredDefinition& s : stored_[Kind::redrive]) {
     if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;
   }
-  for (const Stored& s : stored_[Kind::queue]) {
+  for (const StoredDefinition& s : stored_[Kind::queue]) {
     if (auto made = make_queue(s); !made) return made;
   }
   return {};
 }
 
-Result<void, std::string> Recovery::make_queue(const Stored& s) {
+Result<void, std::string> Recovery::make_queue(const StoredDefinition& s) {
   Returning r;
   r.vhost = core_.registry.find_vhost(s.parts[0]);
   if (!r.vhost) return {};
@@ -281,7 +281,7 @@ void Recovery::make_queues_known(
 }
 
 void Recovery::make_bindings() {
-  for (const Stored& s : stored_[Kind::binding]) {
+  for (const StoredDefinition& s : stored_[Kind::binding]) {
     auto vhost = core_.registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     DefinitionBatch nothing_new;

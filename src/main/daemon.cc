@@ -12,6 +12,7 @@
 #include "main/machine_memory.h"
 #include "main/port_probe.h"
 #include "main/start_watch.h"
+#include "tarrymq/broker/definitions_check.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
@@ -162,6 +163,8 @@ void Daemon::reload(const Settings& settings) {
 }
 
 std::string Daemon::open() {
+  std::string definitions;
+  if (std::string error = read_definitions(definitions); !error.empty()) return error;
   StoreOptions options;
   options.data_dir = settings_.data_dir;
   options.segment_files_max = budget_.segment_files;
@@ -229,23 +232,32 @@ std::string Daemon::open() {
   if (auto begun = broker_->start(); !begun) return begun.error();
   started_ = true;
   time_file_->keep(*clock_, true);
-  return load_definitions();
+  return load_definitions(std::move(definitions));
 }
 
-std::string Daemon::load_definitions() {
+/// This comes first, so that a bad file refuses the start before anything has changed.
+std::string Daemon::read_definitions(std::string& text) const {
   if (settings_.load_definitions.empty()) return {};
   const std::string& file = settings_.load_definitions;
   std::ifstream in(file, std::ios::binary);
-  std::ostringstream text;
-  if (in.peek() != EOF) text << in.rdbuf();
+  std::ostringstream read;
+  if (in.peek() != EOF) read << in.rdbuf();
   // Bad: it is there and cannot be read, as a directory.
-  if (!in.is_open() || in.bad() || !text) return "cannot read " + file + " (load_definitions)";
+  if (!in.is_open() || in.bad() || !read) return "cannot read " + file + " (load_definitions)";
+  text = std::move(read).str();
+  const std::string complaint = check_definitions(text);
+  return complaint.empty() ? "" : file + " (load_definitions): " + complaint;
+}
+
+std::string Daemon::load_definitions(std::string text) {
+  const std::string& file = settings_.load_definitions;
+  if (file.empty()) return {};
   // Shared: the answer comes on a shard, and this thread may be gone before the last touch of the
   // promise.
   auto promise = std::make_shared<std::promise<Result<ImportReport, PeerError>>>();
   auto report = promise->get_future();
   broker_->management().import_definitions(
-      "", std::move(text).str(),
+      "", std::move(text),
       [promise](Result<ImportReport, PeerError> result) { promise->set_value(std::move(result)); });
   while (report.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
     if (stop_requested()) return kInterrupted;

@@ -48,7 +48,8 @@ class Daemon {
   struct Worker;
   explicit Daemon(const Settings& settings);
   std::string open();  // "" or the error line
-  std::string load_definitions();
+  std::string read_definitions(std::string& text) const;
+  std::string load_definitions(std::string text);
   std::string plan_descriptors();
   std::string open_tls();
   std::string listen();
