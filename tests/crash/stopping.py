@@ -18,7 +18,7 @@ from typing import Callable, Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from process import Broker, end_with_parent  # noqa: E402
-from verdicts import DEADLINE_S, TESTS, check, connect, faulty_disk, run_cases, until  # noqa: E402
+from broker_cases import DEADLINE_S, TESTS, check, connect, faulty_disk, run_script, until  # noqa: E402
 
 MESSAGES = 2000
 
@@ -187,4 +187,4 @@ if __name__ == "__main__":
         "a start that waits for a failing disk": lambda broker: interrupted_import(broker, False),
         "a signal before the queues are opened": interrupted_recovery,
     }
-    sys.exit(run_cases("stopping", cases))
+    sys.exit(run_script("stopping", cases))

@@ -12,7 +12,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from clock_steps import DAY_S, FakeClock  # noqa: E402
 from process import Broker  # noqa: E402
-from verdicts import api, check, connect, preload, receive, run_cases, until  # noqa: E402
+from broker_cases import api, check, connect, preload, receive, run_script, until  # noqa: E402
 from wire import Wire  # noqa: E402
 
 DELAY_MS = 3_000_000  # less than the simulated suspend
@@ -92,4 +92,4 @@ if __name__ == "__main__":
         "instants after a step back and a restart": lambda broker: instants(broker, -DAY_S, True),
         "delays and TTLs run during a suspend": suspend,
     }
-    sys.exit(run_cases("time", cases))
+    sys.exit(run_script("time", cases))

@@ -12,7 +12,7 @@ from typing import Iterable
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from process import Broker  # noqa: E402
-from verdicts import DEADLINE_S, api, check, connect, faulty_disk, receive, run_cases, until  # noqa: E402
+from broker_cases import DEADLINE_S, api, check, connect, faulty_disk, receive, run_script, until  # noqa: E402
 
 
 def body(number: int) -> bytes:
@@ -156,4 +156,4 @@ def read_errors(broker: Broker) -> None:
 
 if __name__ == "__main__":
     cases = whole_files, listed_in_inventory, ack_log_alone, lost_headers, lost_block, unusable_files, read_errors
-    sys.exit(run_cases("damaged files", {case.__name__.replace("_", " "): case for case in cases}))
+    sys.exit(run_script("damaged files", {case.__name__.replace("_", " "): case for case in cases}))

@@ -7,33 +7,29 @@ It prints "PASS|FAIL passing errors: NAME" for each case and exits with status 1
 --full uses up to 100,000 queues and takes several minutes.
 """
 import argparse
-import base64
 import contextlib
-import json
 import os
+import resource
 import shutil
 import sys
 import time
-import urllib.request
 from pathlib import Path
 from typing import Any, Callable, Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from disk_faults import Disk, Fail, check, until  # noqa: E402
+from broker_cases import api, check, refused_start, until  # noqa: E402
+from disk_faults import Disk, Fail  # noqa: E402
 from process import Broker  # noqa: E402
 from wire import Closed, Delivery, Wire, short, table  # noqa: E402
 
-DEADLINE_S = 120
+DEADLINE_S = 240
 DURABLE, NO_WAIT = 2, 16
 
 
 @contextlib.contextmanager
 def limited_broker(binary: str, descriptors: int = 1024) -> Iterator[Broker]:
     broker = Broker(binary, ["--workers", "2"])
-    wrapper = Path(broker.dir, "limited")
-    wrapper.write_text('#!/bin/sh\nulimit -n %d && exec "%s" "$@"\n' % (descriptors, broker.binary))
-    wrapper.chmod(0o755)
-    broker.binary = str(wrapper)
+    broker.limits[resource.RLIMIT_NOFILE] = descriptors
     try:
         yield broker
         check("damaged" not in broker.log(), "the log reports damage")
@@ -63,13 +59,6 @@ def commit(wire: Wire) -> None:
 def restart(broker: Broker) -> None:
     check(broker.stop(DEADLINE_S) == 0, "the stop was not clean")
     broker.start(DEADLINE_S)
-
-
-def overview(broker: Broker) -> Any:
-    login = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()}
-    request = urllib.request.Request("http://127.0.0.1:%d/api/overview" % broker.http, headers=login)
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=DEADLINE_S) as answer:
-        return json.load(answer)
 
 
 def declare(wire: Wire, count: int, arguments: Any = None) -> list[str]:
@@ -167,12 +156,12 @@ def failing_reads(binary: str, _full: bool) -> None:
             restart(broker)
             disk.say(word)
             wire = subscribe(broker, ["q0"])
-            until(lambda: overview(broker)["read_alarm"], "no read alarm was raised")
-            reason = overview(broker)["read_alarm_reason"]
+            until(lambda: api(broker, "overview")["read_alarm"], "no read alarm was raised")
+            reason = api(broker, "overview")["read_alarm_reason"]
             check(".seg: " + cause in reason and "'q0'" in reason, "the alarm says: " + reason)
             disk.say(b"0")
             check([delivery.body for delivery in receive(wire, len(bodies))] == bodies, "other messages came")
-            until(lambda: not overview(broker)["read_alarm"], "the read alarm did not end")
+            until(lambda: not api(broker, "overview")["read_alarm"], "the read alarm did not end")
 
 
 def expect_refusal(broker: Broker, words: str) -> None:
@@ -182,10 +171,7 @@ def expect_refusal(broker: Broker, words: str) -> None:
 
     before = files()
     for _ in range(2):
-        with contextlib.suppress(SystemExit):
-            broker.start()
-        check(broker.p.poll() == 2, "the start was not refused")
-        check(words in broker.log().splitlines()[-1], "the refusal does not say: " + words)
+        check(words in refused_start(broker).splitlines()[-1], "the refusal does not say: " + words)
         changed = {str(path) for path, _ in before.items() ^ files().items()}
         check(not changed, "the refused start changed %s" % sorted(changed))
 

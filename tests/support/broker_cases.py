@@ -1,13 +1,17 @@
 """Helpers for scripts whose cases each start a broker of their own."""
+import argparse
 import http.client
 import json
+import os
+import subprocess
 import time
-from typing import Any, Callable, Iterable
+from typing import Any, Callable, Iterable, Mapping
 
 from process import Broker
-from wire import Wire
+from wire import Delivery, Wire
 
 DEADLINE_S = 60
+TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
 
 def check(good: object, complaint: object) -> None:
@@ -15,11 +19,12 @@ def check(good: object, complaint: object) -> None:
         raise AssertionError(complaint)
 
 
-def until(reached: Callable[[], object], complaint: str) -> None:
+def until(condition: Callable[[], Any], why: str) -> Any:
     end = time.monotonic() + DEADLINE_S
-    while not reached():
-        check(time.monotonic() < end, complaint)
+    while not (result := condition()):
+        check(time.monotonic() < end, why)
         time.sleep(0.02)
+    return result
 
 
 def connect(broker: Broker) -> Wire:
@@ -27,6 +32,17 @@ def connect(broker: Broker) -> Wire:
     wire = Wire(broker.port)
     wire.open()
     return wire
+
+
+def receive(wire: Wire, count: int) -> list[Delivery]:
+    got: list[Delivery] = []
+
+    def complete() -> bool:
+        got.extend(event for event in wire.take_early() + wire.poll(0.02) if isinstance(event, Delivery))
+        return len(got) >= count
+
+    until(complete, f"fewer than {count} messages were delivered")
+    return got
 
 
 def request(port: int, method: str, path: str, body: object = None) -> tuple[int, Any]:
@@ -40,6 +56,26 @@ def request(port: int, method: str, path: str, body: object = None) -> tuple[int
         return reply.status, json.loads(text) if "json" in reply.getheader("Content-Type", "") else text
     finally:
         connection.close()
+
+
+def api(broker: Broker, path: str, body: Any = None) -> Any:
+    """Sends a GET request, or a POST request if there is a body, and returns the decoded response."""
+    return request(broker.http, "POST" if body else "GET", "/api/" + path, body)[1]
+
+
+def preload(broker: Broker, source: str) -> dict[str, str]:
+    """Compiles a C file below tests/ and returns the environment that preloads it."""
+    library = os.path.join(broker.dir, "shim.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-w", "-o", library, os.path.join(TESTS, source), "-ldl"], check=True)
+    return {"LD_PRELOAD": library}
+
+
+def faulty_disk(broker: Broker, fault: str) -> dict[str, str]:
+    """Returns the environment in which the data directory has one of the faults of disk_shim.c."""
+    word = os.path.join(broker.dir, "word")
+    with open(word, "w") as file:
+        file.write(fault)
+    return {**preload(broker, "fault/disk_shim.c"), "DISK_SHIM_WORD": word, "DISK_SHIM_DIR": broker.dir + "/data"}
 
 
 def refused_start(broker: Broker) -> str:
@@ -69,3 +105,12 @@ def run_cases(group: str, binary: str, only: str, cases: Iterable[tuple[str, Cal
         finally:
             broker.end()
     return status
+
+
+def run_script(group: str, cases: Mapping[str, Callable[[Broker], None]]) -> int:
+    """Runs the cases that the command line selects."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--broker", required=True)
+    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
+    options = parser.parse_args()
+    return run_cases(group, options.broker, options.only, cases.items())
