@@ -74,7 +74,7 @@ ColdReader QueueActor::reader_of(uint8_t lane, uint32_t segment, uint64_t queue_
                                  bool stored) {
   return [=, this](size_t at_most, auto done) {
     find_lane(lane)->log->read_parked(segment, at_most, [=](ParkedRead read) {
-      ColdRead cold{true, {}, read.left, read.next_ms};
+      ColdRead cold{{}, read.left, read.next_ms};
       cold.entries.reserve(read.records.size());
       for (const RecoveredPark& park : read.records) {
         cold.entries.push_back({entry_of(park, lane, queue_ttl_ms), park.position.ordinal});

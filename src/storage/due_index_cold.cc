@@ -98,7 +98,6 @@ void DueIndexImpl::tend_cold(uint64_t now_ms) {
         shard_.steady_now().plus_ms(static_cast<int64_t>(std::min<uint64_t>(wait_ms, UINT32_MAX))));
     return;
   }
-  if (this->now_ms() < cold_pause_.until_ms) return arm(cold_timer_, cold_pause_.until_ms);
   if (first_held_ms() < cold_min_ms_) return;  // taking that comes by here again
   read_cold(*std::min_element(cold_.begin(), cold_.end(), [](const Cold& a, const Cold& b) {
     return a.entries.first_due_ms < b.entries.first_due_ms;
@@ -126,26 +125,20 @@ void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
   const auto at =
       std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) { return cold.id == id; });
   const auto waiting = std::exchange(after_cold_, {});
-  if (read.good) {
-    cold_pause_ = {};
-    // Some may have vanished with where they were stored.
-    size_ -= at->entries.count - read.entries.size() - read.left;
-    const uint64_t first_sequence = at->sequence_base + 1;
-    at->entries.count = read.left;
-    at->entries.first_due_ms = read.next_due_ms;
-    if (read.left == 0) cold_.erase(at);
-    find_cold_min();
-    for (const ColdRead::One& one : read.entries) {
-      add_to_memory(DueItem::pack(one.entry, first_sequence + one.rank));
-      count_change(1);
-    }
-    tend_cold(now_ms());
-  } else {
-    cold_pause_.extend(now_ms());
-    arm(cold_timer_, cold_pause_.until_ms);
+  // Some may have vanished with where they were stored.
+  size_ -= at->entries.count - read.entries.size() - read.left;
+  const uint64_t first_sequence = at->sequence_base + 1;
+  at->entries.count = read.left;
+  at->entries.first_due_ms = read.next_due_ms;
+  if (read.left == 0) cold_.erase(at);
+  find_cold_min();
+  for (const ColdRead::One& one : read.entries) {
+    add_to_memory(DueItem::pack(one.entry, first_sequence + one.rank));
+    count_change(1);
   }
-  for (const auto& task : waiting) task(read.good);
-  if (read.good && std::exchange(wake_wanted_, false) && waker_) waker_();
+  tend_cold(now_ms());
+  for (const auto& task : waiting) task();
+  if (std::exchange(wake_wanted_, false) && waker_) waker_();
 }
 
 void DueIndexImpl::find_cold_min() {
@@ -157,9 +150,8 @@ void DueIndexImpl::end_cold() {
   cold_.clear();
   cold_min_ms_ = UINT64_MAX;
   reading_cold_ = 0;
-  cold_pause_ = {};
   cold_timer_.cancel();
-  for (auto& task : std::exchange(after_cold_, {})) shard_.post([task] { task(true); });
+  for (auto& task : std::exchange(after_cold_, {})) shard_.post(std::move(task));
 }
 
 // -- Scanning
@@ -176,28 +168,23 @@ DueIndexImpl::Cold* DueIndexImpl::cold_at(DueKey from) {
 
 /// What comes before the end of what was found is read, until nothing is missing.
 void DueIndexImpl::scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done) {
-  scan_held(
-      from, 0, skip + count,
-      [this, from, skip, count, done = std::move(done)](std::vector<DueFound> found,
-                                                        bool whole) mutable {
-        const bool full = found.size() == skip + count;
-        const uint64_t last_ms = found.empty() ? 0 : found.back().entry.due_ms;
-        Cold* cold = cold_at(from);
-        const bool misses_some = cold && !(full && cold->entries.first_due_ms > last_ms);
-        if (!misses_some || !whole) {
-          const auto skipped = static_cast<ptrdiff_t>(std::min(skip, found.size()));
-          found.erase(found.begin(), found.begin() + skipped);
-          return done(std::move(found), whole);
-        }
-        after_cold_.push_back([self = self_, from, skip, count, done = std::move(done)](bool good) {
-          if (!*self) return;
-          if (good) return (*self)->scan_with_cold(from, skip, count, done);
-          (*self)->scan_held(from, skip, count, [done](std::vector<DueFound> some, bool) {
-            done(std::move(some), false);
-          });
-        });
-        if (reading_cold_ == 0) read_cold(*cold);
-      });
+  scan_held(from, 0, skip + count,
+            [this, from, skip, count, done = std::move(done)](std::vector<DueFound> found,
+                                                              bool whole) mutable {
+              const bool full = found.size() == skip + count;
+              const uint64_t last_ms = found.empty() ? 0 : found.back().entry.due_ms;
+              Cold* cold = cold_at(from);
+              const bool misses_some = cold && !(full && cold->entries.first_due_ms > last_ms);
+              if (!misses_some || !whole) {
+                const auto skipped = static_cast<ptrdiff_t>(std::min(skip, found.size()));
+                found.erase(found.begin(), found.begin() + skipped);
+                return done(std::move(found), whole);
+              }
+              after_cold_.push_back([self = self_, from, skip, count, done = std::move(done)] {
+                if (*self) (*self)->scan_with_cold(from, skip, count, done);
+              });
+              if (reading_cold_ == 0) read_cold(*cold);
+            });
 }
 
 }  // namespace tarry

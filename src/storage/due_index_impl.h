@@ -146,7 +146,7 @@ class DueIndexImpl final : public DueIndex {
 
   int64_t uncounted_ = 0;  // change of entries in memory that the core has not been told of
   size_t steps_ = 0;       // since the budget was looked at
-  Pause put_pause_, read_pause_, cold_pause_;
+  Pause put_pause_, read_pause_;
   uint32_t refused_puts_ = 0;
   std::unique_ptr<Timer> spill_timer_;  // made when the table first refuses entries
 
@@ -173,7 +173,7 @@ class DueIndexImpl final : public DueIndex {
   uint64_t cold_min_ms_ = UINT64_MAX;
   uint64_t cold_id_ = 0;       // of the latest that came
   uint64_t reading_cold_ = 0;  // the id of what is being read; 0: nothing
-  std::vector<std::function<void(bool good)>> after_cold_;  // scans that wait for that
+  std::vector<std::function<void()>> after_cold_;  // scans that wait for that
   Timer cold_timer_;
 };
 

@@ -200,7 +200,7 @@ rocksdb::Status open_for_writing(const Arguments&... arguments) noexcept {
 rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
                                        const std::string& directory) {
   std::vector<std::string> names;
-  const auto listed = rocksdb::DB::ListColumnFamilies(options, directory, &names);
+  auto listed = rocksdb::DB::ListColumnFamilies(options, directory, &names);
   if (!listed.ok() || std::find(names.begin(), names.end(), kFormerDueFamily) == names.end())
     return listed;
   std::vector<rocksdb::ColumnFamilyHandle*> handles;

@@ -97,7 +97,7 @@ Chunk* ShardStore::new_chunk(uint32_t bytes) {
   auto* chunk = new Chunk;
   chunk->capacity = bytes;
   chunk->data = pool_.take(bytes);
-  TARRY_INVARIANT(chunk->data != nullptr && "out of memory");
+  TARRY_INVARIANT(chunk->data != nullptr);  // out of memory
   impl().tail_bytes.fetch_add(bytes, std::memory_order_relaxed);
   if (memory_short()) wake();
   return chunk;

@@ -51,7 +51,6 @@ struct ColdRead {
     DueEntry entry;
     uint32_t rank = 0;
   };
-  bool good = true;                   // false: not now
   std::vector<One> entries;           // the earliest, in order of due time and rank
   uint64_t left = 0;                  // how many are still to be read,
   uint64_t next_due_ms = UINT64_MAX;  // and when the first of those is due

@@ -57,20 +57,6 @@ TEST_F(DueIndexErrors, TheAlarmEndsWithTheIndex) {
   EXPECT_EQ(alarm_.text(), "");
 }
 
-TEST_F(DueIndexErrors, AFailedColdReadIsRepeatedWithGrowingPauses) {
-  const uint64_t due_ms = world_.now();
-  int reads = 0;
-  ColdRead answer{false, {}};
-  world_.index->add_cold({1, due_ms, due_ms, 1, [&](size_t, auto done) {
-                            ++reads;
-                            world_.shard.post([&answer, done] { done(answer); });
-                          }});
-  EXPECT_EQ(poll_for(10'000), 0u);
-  EXPECT_LE(reads, 9);
-  answer = {true, {{entry(due_ms, 1), 0}}};
-  EXPECT_EQ(poll_for(6000), 1u);
-}
-
 TEST_F(DueIndexErrors, RefusedEntriesLeaveMemoryOnceTheTableTakesThem) {
   world_.fake->refuse_percent = 100;
   add_all();

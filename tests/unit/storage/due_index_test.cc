@@ -189,7 +189,7 @@ TEST(DueIndex, SeveralIndexesShareTheBudget) {
   EXPECT_EQ(world.index->size(), 20'000u);
 }
 
-/// Entries that lie elsewhere and are read a few at a time, which may fail.
+/// Entries that lie elsewhere and are read a few at a time.
 struct ColdStore {
   std::multimap<uint64_t, ColdRead::One> rest;  // by due time; those of one time in order of rank
   uint32_t ranks = 0;
@@ -210,11 +210,7 @@ struct ColdStore {
 ColdReader cold_reader(DueIndexWorld& world, std::shared_ptr<ColdStore> store) {
   return [&world, store](size_t at_most, std::function<void(ColdRead)> done) {
     world.work.push_back([&world, store, at_most, done] {
-      ColdRead read;
-      if (world.fake->refuse())
-        read.good = false;
-      else
-        read = store->read(at_most);
+      const ColdRead read = store->read(at_most);
       world.shard.post([done, read] { done(read); });
     });
   };
