@@ -317,7 +317,7 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
       good = false;
       needs_descriptors |= no_descriptor(error);
       failed(link, stream->path(), "write to", error);
-      if (!no_room(error)) stream->start_new_part();
+      if (!no_room(error)) stream->leave_failed_file();
     }
     if (!files->durable || options_.durability != Durability::fsync) {
       files->records().clear_durable();
@@ -394,7 +394,7 @@ void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
           continue;
         }
         failed(*link, stream->path(), "sync", error);
-        stream->start_new_part();
+        stream->leave_failed_file();
         if (!std::exchange(files->listed_unwritten, true)) link->unwritten.push_back(files);
       }
     }

@@ -135,6 +135,21 @@ void LogStream::clear_durable() {
   unsynced_ = false;
 }
 
+/// Without giving the space back, each attempt would leave a copy behind and fill the disk.
+void LogStream::leave_failed_file() {
+  if (part_created_) {
+    const Part& part = parts_.back();
+    const std::string name = part_name(base_, header_.ack_log, part.index);
+    // Part 0 always stays, because an ack log without it would look like a lost segment.
+    if (part.index > 0 && part.start == durable_end_ && !files_.unlink(name)) {
+      part_created_ = false;  // it held nothing durable, so a new file takes its number
+    } else if (auto file = files_.open(name, FileSystem::Open::write)) {
+      (void)(*file)->truncate(durable_end_);  // if this fails, the next part overrules the rest
+    }
+  }
+  start_new_part();
+}
+
 void LogStream::start_new_part() {
   cached_.clear();
   std::lock_guard lock(mutex_);

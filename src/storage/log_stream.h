@@ -53,8 +53,9 @@ class LogStream {
   void release_file() { writing_.reset(); }
   /// What was written is durable at the level that counts: the memory is no longer needed.
   void clear_durable();
-  /// After a failed write or sync: what is not durable goes to a new part.
-  void start_new_part();
+  /// After a failed write or sync: what is not durable goes to a new file, and the failed one gives
+  /// its space back.
+  void leave_failed_file();
   void drop_pieces();
   /// Nothing follows what was added: the file is cut behind it, if it is longer.
   void end_here() { ends_here_ = true; }
@@ -107,6 +108,7 @@ class LogStream {
   };
   Result<std::shared_ptr<File>> open_part(bool& created);
   [[nodiscard]] FileError write_end();
+  void start_new_part();
 
   FileSystem& files_;
   OpenFiles::Slot cached_;
