@@ -286,6 +286,7 @@ OverviewInfo ManagementFace::overview(const Scope& scope) {
   info.bytes_in = totals.bytes_in;
   info.bytes_out = totals.bytes_out;
   info.now_ms = core_.clock.wall_now().floor_ms();
+  info.disk_alarm_reason = core_.store.disk_alarm_reason();
   info.read_alarm = core_.store.read_alarm();
   info.disk_alarm = core_.store.disk_alarm();
   for (const std::string& alarm : core_.connections.alarms())

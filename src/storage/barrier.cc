@@ -41,7 +41,9 @@ Barrier::Barrier(FileSystem& files, Options options)
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });
 }
 
-Barrier::~Barrier() { (void)finish(); }
+Barrier::~Barrier() {
+  if (!stopping_) (void)finish();
+}
 
 bool Barrier::finish() {
   {
@@ -164,26 +166,42 @@ void Barrier::check_free_space() {
   update_alarm();
 }
 
+std::string Barrier::alarm_reason() {
+  std::lock_guard lock(mutex_);
+  return alarm_reason_;
+}
+
+void Barrier::set_definitions_failure(const std::string& failure) {
+  (void)run([this, failure] {  // after finish() nobody asks for the alarm
+    definitions_failure_ = failure;
+    update_alarm();
+  });
+}
+
 void Barrier::update_alarm() {
-  bool on = low_space_ || any_failing_;
-  std::string why = "there is room again";
+  const bool on = low_space_ || any_failing_ || !definitions_failure_.empty();
+  std::string why = definitions_failure_;
   if (any_failing_) {
     why = failure_;
-  } else if (on) {
+  } else if (low_space_) {
     why = std::to_string(free_bytes_) + " bytes are free on the disk of " + options_.data_dir +
           ", disk_free_min_bytes is " + std::to_string(options_.disk_free_min_bytes);
+  }
+  {
+    std::lock_guard lock(mutex_);
+    alarm_reason_ = why;
   }
   // Publishers stop at the first mark. What was under way then, dead letters and retries go on
   // below it: to refuse those while there is room would lose them.
   bool refuses = no_space_ || any_failing_;
   if (refuses_.exchange(refuses) != refuses && refuses) {
-    log_for("storage")->error("appends are refused until there is room: {}", why);
+    log_for("storage")->error("appends are refused until the disk recovers: {}", why);
   }
   if (alarm_.exchange(on) == on) return;
   if (on) {
     log_for("storage")->error("disk alarm: {}", why);
   } else {
-    log_for("storage")->warn("disk alarm is over: {}", why);
+    log_for("storage")->warn("disk alarm is over");
   }
   std::function<void(bool, const std::string&)> listener;
   {

@@ -107,6 +107,9 @@ class Barrier {
   /// Has the barrier's thread look at the free space, and waits for that.
   void check_free_space_now();
   bool disk_alarm() const { return alarm_.load(std::memory_order_relaxed); }
+  std::string alarm_reason();
+  /// Keeps the alarm on, without refusing appends, until it is called with "".
+  void set_definitions_failure(const std::string& failure);
   bool refuses_appends() const { return refuses_.load(std::memory_order_relaxed); }
   void on_disk_alarm(std::function<void(bool, const std::string&)> listener);
   const std::shared_ptr<OpenFiles>& open_files() { return open_files_; }
@@ -145,18 +148,19 @@ class Barrier {
   const Options options_;
   const std::shared_ptr<OpenFiles> open_files_;
 
-  std::mutex mutex_;  // the next five
+  std::mutex mutex_;  // guards this group
   std::condition_variable wake_, round_over_;
   std::vector<Incoming> inbox_;
   std::vector<BarrierLink*> links_;
   bool stopping_ = false, in_round_ = false;
   std::function<void(bool, const std::string&)> listener_;
+  std::string alarm_reason_;
 
   std::atomic<bool> alarm_{false}, refuses_{false};
   bool lost_ = false;  // a shard left before all of its was written; under the mutex
   uint64_t free_bytes_ = 0;  // when it was last looked
   bool low_space_ = false, no_space_ = false, any_failing_ = false;
-  std::string failure_;
+  std::string failure_, definitions_failure_;
   uint64_t space_checks_ = 0, last_rank_ = 0;
   uint32_t failed_rounds_ = 0;  // in a row
   std::chrono::steady_clock::time_point next_space_check_{}, next_retry_{};

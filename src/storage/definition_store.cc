@@ -228,6 +228,7 @@ std::string DefinitionState::open_if_closed(bool create) {
 
 void DefinitionState::log_outcome(const std::string& failure) {
   constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
+  if (!failure.empty() || failures_ > 0) options_.on_write_failure(failure);
   if (failure.empty()) {
     if (std::exchange(failures_, 0) > 0) log_for("storage")->warn("definitions are written again");
   } else if (failures_++ % kSayAgain == 0) {

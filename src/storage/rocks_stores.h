@@ -30,6 +30,8 @@ struct RocksOptions {
   /// Does the same after a pause, during which the store thread runs other tasks.
   std::function<void(std::chrono::milliseconds, Task)> run_after = {};
   ReadAlarm* read_alarm = nullptr;
+  /// Is told why a write of definitions failed, and "" when one succeeds again.
+  std::function<void(const std::string&)> on_write_failure = [](const std::string&) {};
 };
 
 /// Why the definitions cannot be used.

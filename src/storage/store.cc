@@ -193,6 +193,7 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .run = std::bind_front(&StoreThread::run, &impl.store_thread),
       .run_after = std::bind_front(&StoreThread::run_after, &impl.store_thread),
       .read_alarm = &impl.read_alarm,
+      .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
   });
   if (!rocks) return refuse(rocks.error());
   impl.open_databases = std::move(rocks->begin_writing);
@@ -250,7 +251,6 @@ std::string Store::begin_writing() {
 Store::~Store() {
   if (!impl_) return;
   bool clean = impl_->barrier->finish() && impl_->writing;
-  impl_->barrier.reset();
   impl_->store_thread.stop();
   impl_->pool->set_off(true);
   // The inventory says where each file ends; else a start looks for it.
@@ -326,6 +326,7 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
 
 void Store::on_store_thread(Task work) { impl_->store_thread.run(std::move(work)); }
 std::string Store::read_alarm() const { return impl_->read_alarm.text(); }
+std::string Store::disk_alarm_reason() const { return impl_->barrier->alarm_reason(); }
 bool Store::disk_alarm() const { return impl_->barrier->disk_alarm(); }
 bool Store::refuses_appends() const { return impl_->barrier->refuses_appends(); }
 void Store::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {

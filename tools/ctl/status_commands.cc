@@ -59,6 +59,8 @@ void status(Session& session) {
   line("Messages ready", std::to_string(number(overview, "queue_totals.messages_ready")));
   line("Unacknowledged", std::to_string(number(overview, "queue_totals.messages_unacknowledged")));
   line("Waiting for a retry", std::to_string(number(overview, "queue_totals.messages_delayed")));
+  if (const auto reason = overview.value("disk_alarm_reason", std::string()); !reason.empty())
+    line("Writing", "ALARM: " + reason);
   if (overview.value("read_alarm", false))
     line("Reading", "ALARM: " + overview.value("read_alarm_reason", std::string()));
   if (node.empty()) return;

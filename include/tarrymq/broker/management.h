@@ -167,6 +167,7 @@ struct OverviewInfo {
   uint64_t bytes_in = 0, bytes_out = 0;  // of all connections, those that are gone too
   uint64_t now_ms = 0;                   // broker time: what due times are to be compared with
   bool disk_alarm = false, memory_alarm = false;
+  std::string disk_alarm_reason;
   std::string read_alarm;  // the file that cannot be read and the cause; "" if there is none
   std::vector<ListenerInfo> listeners;
   NodeFacts facts;

@@ -82,6 +82,7 @@ class Store {
   /// True while less than disk_free_min_bytes are free or writes fail. Any thread. `listener` is
   /// called on a thread of the store's at each change.
   bool disk_alarm() const;
+  std::string disk_alarm_reason() const;  // "" while the alarm is off
   /// True while writes fail or less than half of disk_free_min_bytes is free: durable logs take
   /// nothing more. Any thread.
   bool refuses_appends() const;

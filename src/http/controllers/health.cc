@@ -17,7 +17,9 @@ Response unhealthy(Json details, std::string_view reason) {
 Response alarms(Context& context) {
   const OverviewInfo info = context.broker.overview({});
   Json list = Json::array();
-  if (info.disk_alarm) list.push_back(Json{{"node", info.node}, {"resource", "disk"}});
+  if (info.disk_alarm)
+    list.push_back(
+        Json{{"node", info.node}, {"resource", "disk"}, {"reason", info.disk_alarm_reason}});
   if (info.memory_alarm) list.push_back(Json{{"node", info.node}, {"resource", "memory"}});
   if (!info.read_alarm.empty())
     list.push_back(Json{{"node", info.node}, {"resource", "read"}, {"reason", info.read_alarm}});

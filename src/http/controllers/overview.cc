@@ -106,6 +106,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
              {"consumers", info.consumers}}},
            {"queue_totals", std::move(totals)},
            {"disk_alarm", info.disk_alarm},
+           {"disk_alarm_reason", info.disk_alarm_reason},
            {"read_alarm", !info.read_alarm.empty()},
            {"read_alarm_reason", info.read_alarm},
            {"memory_alarm", info.memory_alarm},

@@ -103,6 +103,18 @@ class BadDisk : public BrokerTest {
   std::unique_ptr<rocksdb::Env> env_;
 };
 
+TEST_F(BadDisk, DefinitionsThatCannotBeWrittenRaiseTheDiskAlarm) {
+  fill_definitions();
+  ASSERT_TRUE(declare_early(BrokerTest::queue("waits")).first);
+  ASSERT_TRUE(comes_true([this] { return store_->disk_alarm(); }));
+  EXPECT_NE(management().overview({}).disk_alarm_reason.find("definitions"), std::string::npos);
+  EXPECT_FALSE(store_->refuses_appends());
+  fill(false);
+  EXPECT_TRUE(comes_true([this] { return !store_->disk_alarm(); }));
+  vhost_.reset();
+  end();
+}
+
 TEST_F(BadDisk, ADeclarationThatFindsNoQueueIdWaitsByItselfAndIsAnsweredOnceThereIsRoom) {
   ASSERT_TRUE(declare(queue("there", false)));
   fill(true);

@@ -110,7 +110,7 @@ function Reach() {
 /** What stops publishers is told on every page: who looks at a quiet queue has to know. The overview says more. */
 function Alarm() {
   const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm');
-  const what = [data?.disk_alarm && 'the disk is nearly full', data?.memory_alarm && 'memory is over its limit'].filter(Boolean);
+  const what = [data?.disk_alarm && 'the disk is nearly full or failing', data?.memory_alarm && 'memory is over its limit'].filter(Boolean);
   const said = [what.length > 0 && `Publishers are blocked: ${what.join(', and ')}.`, data?.read_alarm && 'Some messages cannot be read.'].filter(Boolean);
   if (said.length === 0) return null;
   return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">More</a></p>`;

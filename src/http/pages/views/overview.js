@@ -39,7 +39,7 @@ const WAITING = [queue_column,
 function Alarms({ overview, node }) {
   const said = [];
   if (overview.disk_alarm || node?.disk_free_alarm) {
-    said.push(`The disk is nearly full${node?.disk_free !== undefined ? ` (${bytes(node.disk_free)} free)` : ''}: publishers are blocked until there is room. Nothing is lost.`);
+    said.push(`The disk is nearly full or failing${overview.disk_alarm_reason ? ` (${overview.disk_alarm_reason})` : ''}. Publishers are blocked until it recovers. Nothing is lost.`);
   }
   if (overview.memory_alarm || node?.mem_alarm) {
     said.push('Memory is over its limit: publishers are blocked until it falls. Consumers go on; more of them help.');
