@@ -87,6 +87,7 @@ bool BrokerImpl::stop() {
   }
   bool all = flushes->signal.wait_until(deadline, [&] { return flushes->left == 0; });
   all = core_.wait_for_writes(deadline) && all;
+  core_.stop_timed_out = !all;
   if (!all)
     log_for("broker")->error(
         "not everything could be written before the time for stopping ran out");

@@ -32,8 +32,9 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
 }
 
 Core::~Core() {
-  wait_for_writes(std::chrono::steady_clock::now() +
-                  std::chrono::milliseconds(options.stop_timeout_ms));
+  if (!stop_timed_out)
+    wait_for_writes(std::chrono::steady_clock::now() +
+                    std::chrono::milliseconds(options.stop_timeout_ms));
   {
     std::lock_guard lock(way_back_->mutex);
     way_back_->core = nullptr;

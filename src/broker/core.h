@@ -103,6 +103,7 @@ struct Core {
 
   /// What was handed over has been answered. False if the deadline came first. Not on a shard.
   bool wait_for_writes(std::chrono::steady_clock::time_point deadline);
+  bool stop_timed_out = false;  // if so, the destructor does not wait for the disk again
 
   /// The queue is gone: its name, bindings and definition. May be called more than once, on any
   /// shard.

@@ -96,9 +96,9 @@ void Barrier::detach(BarrierLink& link) {
     for (auto& item : inbox_) {
       if (item.link == &link) return false;
     }
-    return link.outstanding.empty();
+    return link.outstanding.empty() || link.failing;  // the broker has waited for the disk already
   };
-  if (!options_.manual && !round_over_.wait_for(lock, kDetachPatience, idle)) {
+  if (!options_.manual && (!round_over_.wait_for(lock, kDetachPatience, idle) || link.failing)) {
     log_for("storage")->error(
         "stopping while the disk fails ({}): what was not confirmed may be lost", failure_);
   }
