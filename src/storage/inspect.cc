@@ -300,6 +300,11 @@ std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& 
     const auto part = static_cast<uint32_t>(std::strtoul(entry.name.c_str() + 9, nullptr, 10));
     (ack_log ? found[number].acks : found[number].records).push_back(part);
   }
+  // Everything in such a segment was settled, and the next start removes what is left of it.
+  for (const DirectoryEntry& entry : *entries) {
+    if (entry.name.ends_with(".gone"))
+      found.erase(static_cast<uint32_t>(std::strtoul(entry.name.c_str(), nullptr, 16)));
+  }
   for (auto& [number, parts] : found) {
     std::sort(parts.records.begin(), parts.records.end());
     std::sort(parts.acks.begin(), parts.acks.end());

@@ -103,6 +103,11 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
     auto name = parse_name(entry.name);
     if (!name) continue;
     log_.next_number_ = std::max(log_.next_number_, name->number + 1);
+    if (entry.name.ends_with(".damaged") && !shard_.impl().writing) {
+      log_for("storage")->warn(
+          "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
+          log_.options.label, log_.options.directory, entry.name);
+    }
     if (!name->known) continue;
     if (!log_.options.durable) {
       repairs.unlink(log_.options.directory + "/" + entry.name);

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 
 #include "fault/storage_world.h"
+#include "storage/inspect.h"
 
 namespace tarry {
 namespace {
@@ -162,6 +163,13 @@ TEST_F(ReadErrors, AFileThatWasSetAsideIsNotOverwritten) {
   ASSERT_FALSE(fs_.rename(files_ending_in(".seg")[0], acks + ".damaged"));
   ASSERT_TRUE(StorageWorld(fs_).start());
   EXPECT_EQ(files_ending_in(".damaged").size(), 2u);
+}
+
+TEST_F(ReadErrors, TheDumpLeavesOutASegmentThatIsBeingRemoved) {
+  const std::string acks = files_ending_in(".ack")[0];
+  ASSERT_FALSE(fs_.rename(acks, acks.substr(0, acks.rfind('.')) + ".gone"));
+  EXPECT_EQ(inspect_log(fs_, acks.substr(0, acks.rfind('/'))).size(),
+            files_ending_in(".seg").size() - 1);
 }
 
 TEST_F(ReadErrors, UnknownKindsAndFlagsRefuseTheStart) {
