@@ -138,7 +138,7 @@ def interrupted_import(broker: Broker, hanging_read: bool) -> None:
     broker.stop()
     pipe = broker.dir + "/definitions"
     os.mkfifo(pipe)
-    broker.environment = faulty_disk(broker, "0")
+    broker.environment = faulty_disk(broker, "W")
 
     def open_pipe() -> int:
         with contextlib.suppress(OSError):
@@ -148,8 +148,6 @@ def interrupted_import(broker: Broker, hanging_read: bool) -> None:
     with tools_run(broker, "--load-definitions", pipe, "--shutdown-timeout-ms", "600000") as terminal:
         with open(until(open_pipe, "the broker does not read the definitions"), "w") as writer:
             if not hanging_read:
-                with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
-                    word.write("E")
                 json.dump({"queues": [{"vhost": "/", "name": "new", "durable": True}]}, writer)
                 writer.close()
                 until(lambda: terminal.shows("Input/output error"), "the disk does not fail")

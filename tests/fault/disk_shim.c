@@ -4,6 +4,7 @@
  *     '0' nothing   'F' no room: writes fail with ENOSPC   'E' EIO on writes   'Y' EIO on syncs
  *     'S' a sync takes 2 s   'M' EMFILE on open
  *     'R' EIO on reads of segments and ack logs   'A' EIO on all reads   'D' EIO on reads of directories
+ *     'W' EIO on writes to RocksDB's write-ahead log
  */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -58,7 +59,7 @@ static int read_fails(int fd) {
 
 static int write_fails(int fd) {
   char w = now();
-  if ((w != 'F' && w != 'E') || !on_bad_disk(fd)) return 0;
+  if ((w != 'F' && w != 'E' && w != 'W') || !is_below(fd, w == 'W' ? ".log" : "")) return 0;
   errno = w == 'F' ? ENOSPC : EIO;
   return 1;
 }
