@@ -24,9 +24,12 @@ class Broker:
         self.port, self.http = free_port(), free_port()
         self.p = None
         self.limits = {}   # resource.RLIMIT_* to the soft and hard limit that the next start gets
+        self.before_exec = None   # a function that the next start calls in the child
 
     def _prepare_child(self):
         end_with_parent()
+        if self.before_exec:
+            self.before_exec()
         for which, value in self.limits.items():
             resource.setrlimit(which, (value, value))
 
