@@ -296,7 +296,7 @@ def other_formats(folder):
         check(len(segments) == 1, segments)
         with open(segments[0], "rb") as file:
             whole = file.read()
-        for version in (0, 2, 77):
+        for version in (0, 3, 77):
             head = whole[:8] + struct.pack("<I", version) + whole[12:60]
             with open(segments[0], "wb") as file:
                 file.write(head + struct.pack("<I", crc32c(head, 0x74617272)) + whole[64:])

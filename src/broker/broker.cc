@@ -66,6 +66,9 @@ void BrokerImpl::close_connections() {
   core_.connections.close_all(320, "broker forced connection closure with reason 'shutdown'");
   auto patience = std::chrono::steady_clock::now() + milliseconds(core_.options.goodbye_timeout_ms);
   core_.signal.wait_until(patience, [this] { return core_.connections.size() == 0; });
+  // A connection that is committing closes when it has finished, which gives the signal.
+  core_.signal.wait_until(patience + milliseconds(core_.options.stop_timeout_ms),
+                          [this] { return core_.connections.commits == 0; });
   if (size_t left = core_.connections.size())
     log_for("broker")->warn("{} connections did not close in time", left);
 }

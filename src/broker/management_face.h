@@ -86,7 +86,8 @@ class ManagementFace final : public Management {
               Answer<void> answer) override;
   void publish(const Login& login, PublishMessage message, Answer<bool> answer) override;
   void get_messages(const Login& login, std::string vhost, std::string queue, uint32_t count,
-                    GetMode mode, Answer<std::vector<GotMessage>> answer) override;
+                    GetMode mode, uint64_t truncate,
+                    Answer<std::vector<GotMessage>> answer) override;
 
   Result<RetryInfo, PeerError> queue_retry(std::string_view vhost, std::string_view queue) override;
   void put_retry_override(const Login& login, std::string vhost, std::string queue,

@@ -1,4 +1,5 @@
 #include "broker/desk.h"
+#include "broker/getting.h"
 #include "broker/holding.h"
 #include "broker/management_face.h"
 #include "broker/success.h"
@@ -49,113 +50,6 @@ void publish_to(ShardDesk& desk, PublishRequest request, ByteSpan whole_header,
   request.header = whole_header;
   desk.publish(request, holding, joined);
 }
-
-std::string_view take_short_string(ByteSpan& bytes) {
-  if (bytes.empty()) return {};
-  size_t size = std::min(static_cast<size_t>(bytes[0]), bytes.size() - 1);
-  std::string_view out = as_text(bytes.subspan(1, size));
-  bytes = bytes.subspan(1 + size);
-  return out;
-}
-
-GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
-  GotMessage message;
-  ByteSpan route = delivery.record.route;
-  message.exchange = take_short_string(route);
-  message.routing_key = take_short_string(route);
-  message.body = as_text(delivery.record.body);
-  message.redelivered = delivery.redelivered;
-  message.message_count = still_ready;
-  message.header = as_text(delivery.record.header);
-  const int64_t count =
-      delivery.show_counter ? delivery.counter : 0;  // the first one has none (retry-spec 14)
-  if (count == 0 && delivery.last_error.empty()) return message;
-  if (auto view = PropertiesView::parse(delivery.record.header)) {
-    message.header.clear();
-    if (delivery.last_error.empty()) {
-      append_with_delivery_count(message.header, delivery.record.header, *view, count);
-    } else {
-      append_with_last_error(message.header, delivery.record.header, *view, count,
-                             delivery.last_error);
-    }
-  }
-  return message;
-}
-
-Outcome outcome_of(GetMode mode) {
-  switch (mode) {
-    case GetMode::ack_requeue_true:
-      return Outcome::put_back;
-    case GetMode::reject_requeue_true:
-      return Outcome::reject_requeue;
-    case GetMode::ack_requeue_false:
-      return Outcome::ack;
-    case GetMode::reject_requeue_false:
-      return Outcome::drop;
-  }
-  return Outcome::put_back;
-}
-
-/// Gets one after another, then settles them all: what is put back must not be got again by the
-/// same request.
-class Getting : public std::enable_shared_from_this<Getting> {
- public:
-  Getting(ShardDesk& desk, std::shared_ptr<QueueHandle> queue, uint32_t count, GetMode mode,
-          Answer<std::vector<GotMessage>> answer)
-      : desk_(desk),
-        queue_(std::move(queue)),
-        left_(count),
-        mode_(mode),
-        answer_(std::move(answer)) {}
-
-  void next() {
-    if (left_ == 0) {
-      finish({});
-      return;
-    }
-    --left_;
-    uint64_t token =
-        desk_.expect([self = shared_from_this()](const QueueReply& reply) { self->take(reply); });
-    queue_->get(false, desk_.me(), token);
-  }
-
- private:
-  void take(const QueueReply& reply) {
-    if (reply.error || !reply.got) {
-      finish(reply.error);
-      return;
-    }
-    const Delivery& delivery = *reply.got;
-    messages_.push_back(got_message(delivery, reply.message_count));
-    runs_.push_back({{delivery.position, 1},
-                     delivery.lane,
-                     delivery.counter,
-                     ConsumerId{},
-                     delivery.record.body.size()});
-    next();
-  }
-
-  void finish(const std::optional<PeerError>& error) {
-    // Last first: each is put back to the place before those that came after it.
-    for (auto run = runs_.rbegin(); run != runs_.rend(); ++run) {
-      if (mode_ == GetMode::ack_requeue_true) queue_->settle(outcome_of(mode_), {&*run, 1});
-    }
-    if (mode_ != GetMode::ack_requeue_true && !runs_.empty())
-      queue_->settle(outcome_of(mode_), runs_);
-    if (error && messages_.empty())
-      answer_(*error);
-    else
-      answer_(std::move(messages_));
-  }
-
-  ShardDesk& desk_;
-  const std::shared_ptr<QueueHandle> queue_;
-  uint32_t left_;
-  const GetMode mode_;
-  Answer<std::vector<GotMessage>> answer_;
-  std::vector<GotMessage> messages_;
-  std::vector<SettleRun> runs_;
-};
 
 Result<std::shared_ptr<QueueHandle>, PeerError> held_in(VhostFace& face, const std::string& name) {
   auto handle = face.find_queue(name);
@@ -372,15 +266,16 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
 }
 
 void ManagementFace::get_messages(const Login& login, std::string vhost, std::string queue_name,
-                                  uint32_t count, GetMode mode,
+                                  uint32_t count, GetMode mode, uint64_t truncate,
                                   Answer<std::vector<GotMessage>> answer) {
   using Messages = std::vector<GotMessage>;
+  const GetOrder order{count, mode, truncate, core_.options.got_bytes_max};
   in_vhost<Messages>(
       login, vhost, std::move(answer),
-      [this, queue_name, count, mode](VhostFace& face, const Actor& actor, Answer<Messages> done) {
+      [this, queue_name, order](VhostFace& face, const Actor& actor, Answer<Messages> done) {
         auto handle = face.open_queue(actor, queue_name);
         if (!handle) return done(handle.error());
-        std::make_shared<Getting>(*core_.desks[0], *handle, count, mode, std::move(done))->next();
+        get_for_operator(*core_.desks[0], *handle, order, std::move(done));
       });
 }
 

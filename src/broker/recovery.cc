@@ -320,11 +320,14 @@ void Recovery::finish_moves_from(size_t shard) const {
 void Recovery::clear_directories(const std::vector<QueueId>& directories) {
   std::set<uint64_t> known;
   for (const Returning& r : returning_) known.insert(r.id.value);
+  bool unknown_queues = false;
   for (QueueId id : directories) {
     if (known.contains(id.value) || tombstones_.contains(id.value)) continue;
+    unknown_queues = true;
     log_for("broker")->warn("directory {} belongs to no queue that is defined; it is left alone",
                             core_.store.queue_directory(id));
   }
+  core_.store.remove_unused_bodies(unknown_queues);
   for (uint64_t id : tombstones_) core_.remove_stored_queue(QueueId{id});
 }
 

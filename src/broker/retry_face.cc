@@ -9,6 +9,23 @@
 #include "tarrymq/retry/retry_arguments.h"
 
 namespace tarry {
+namespace {
+
+/// Reads the payloads that are in files, from message `next` on, and then answers.
+void read_body_files(const std::shared_ptr<WaitingPage>& page, size_t next,
+                     const Answer<WaitingPage>& answer) {
+  while (next < page->messages.size() && !page->messages[next].body_file) ++next;
+  if (next == page->messages.size()) return answer(std::move(*page));
+  WaitingMessage& message = page->messages[next];
+  const auto file = std::move(message.body_file);
+  file->read(*Shard::current(), 0, message.body.size(), [page, next, answer](BodyFile::Read read) {
+    if (!read.failure.empty()) return answer(PeerError::soft(506, read.failure));
+    page->messages[next].body = std::move(read.bytes);
+    read_body_files(page, next + 1, answer);
+  });
+}
+
+}  // namespace
 
 Result<std::shared_ptr<QueueHandle>, PeerError> RetryFace::find(const Login& login,
                                                                 const std::string& vhost_name,
@@ -51,7 +68,7 @@ void RetryFace::list_waiting(const Login& login, std::string vhost, std::string 
                  if (page.error)
                    answer(*page.error);
                  else
-                   answer(std::move(page));
+                   read_body_files(std::make_shared<WaitingPage>(std::move(page)), 0, answer);
                });
              });
 }

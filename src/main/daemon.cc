@@ -172,6 +172,7 @@ std::string Daemon::open() {
   options.durability = settings_.durability == "os" ? Durability::os : Durability::fsync;
   options.tail_memory_bytes = settings_.tail_memory_bytes;
   options.disk_free_min_bytes = settings_.disk_free_min_bytes;
+  options.record_memory_bytes = memory_limit(settings_) / 8;
   options.defer_writing = true;  // until the broker has accepted the start
   std::string why;
   auto store = Store::open(options, posix_file_system(), &why);
@@ -183,6 +184,13 @@ std::string Daemon::open() {
            (why.empty() ? store.error().message() : why);
   }
   store_ = std::move(*store);
+  session_settings_.body_files = &store_->bodies();
+  session_settings_.large_message_bytes =
+      settings_.large_message_bytes
+          ? settings_.large_message_bytes
+          : std::clamp<uint64_t>(memory_limit(settings_) / 256, 256 << 10, 16 << 20);
+  session_settings_.unfinished_memory_bytes =
+      std::max<uint64_t>(memory_limit(settings_) / 16, 2 << 20);
   // Before what takes long: a port in use should be known at once.
   for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
                             {"amqps_port", settings_.amqps_port},
@@ -224,6 +232,7 @@ std::string Daemon::open() {
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);
   broker_options.stop_timeout_ms = static_cast<uint32_t>(settings_.shutdown_timeout_ms);
+  broker_options.got_bytes_max = session_settings_.unfinished_memory_bytes;
   broker_options.interrupted = stop_requested;
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();

@@ -100,7 +100,7 @@ void LinkShard::abort_all() {
   }
   while (!links_.empty()) {
     auto link = links_.begin()->second;
-    link->finish();
+    link->finish_now();
   }
 }
 

@@ -221,6 +221,13 @@ void TcpLink::end_connection() {
 }
 
 void TcpLink::finish() {
+  constexpr int64_t kAskAgainMs = 20;
+  if (!connection_ || connection_->ready_to_end()) return finish_now();
+  failed_ = true;
+  links_.shard().timers().schedule(close_timer_, links_.shard().steady_now().plus_ms(kAskAgainMs));
+}
+
+void TcpLink::finish_now() {
   if (state_ == State::closed) return;
   auto self = shared_from_this();
   state_ = State::closed;

@@ -34,6 +34,8 @@ class TcpLink final : public OutboundPort,
   void abort() override;
   void on_turn_end() override;
   /// Ends it at once: the connection is told, and the link leaves its shard.
+  void finish_now();
+  /// Ends it as soon as the connection is ready for that.
   void finish();
 
  private:

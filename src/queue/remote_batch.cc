@@ -37,6 +37,7 @@ std::byte* Arena::allocate_slowly(size_t bytes) {
 }
 
 void Arena::reset() {
+  files_.clear();
   std::erase_if(blocks_, [](const Block& block) { return block.capacity > kBlockBytesMax; });
   if (blocks_.size() > 1) {
     // Of those that grew, the large ones are worth keeping.
@@ -54,7 +55,8 @@ RecordView Arena::copy(const RecordView& record) {
   const std::byte* route_end = record.route.data() + record.route.size();
   const std::byte* header_end = record.header.data() + record.header.size();
   if (record.header.data() == route_end &&
-      (record.body.empty() || record.body.data() == header_end)) {
+      (record.body.size() == 0 ||
+       (!record.body.in_file() && record.body.bytes().data() == header_end))) {
     const size_t all = record.route.size() + record.header.size() + record.body.size();
     const ByteSpan whole = copy(ByteSpan(record.route.data(), all));
     copied.route = whole.first(record.route.size());
@@ -64,7 +66,10 @@ RecordView Arena::copy(const RecordView& record) {
   }
   copied.route = copy(record.route);
   copied.header = copy(record.header);
-  copied.body = copy(record.body);
+  if (record.body.in_file())
+    keep(record.body.file());
+  else
+    copied.body = copy(record.body.bytes());
   return copied;
 }
 
@@ -87,13 +92,14 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
                               const PublishRequest& request) {
   static_assert(sizeof(Packed) % alignof(Origin) == 0);
   const size_t origin_bytes = request.origin ? sizeof(Origin) : 0;
-  const size_t payload = request.route.size() + request.header.size() + request.body.size();
+  const ByteSpan body = request.body.bytes();
+  const size_t payload = request.route.size() + request.header.size() + body.size();
   const size_t bytes =
       (sizeof(Packed) + origin_bytes + payload + alignof(Packed) - 1) & ~(alignof(Packed) - 1);
   std::byte* at = arena_.allocate(bytes, alignof(Packed));
   auto* packed = new (at) Packed{
       .publish_number = request.publish_number,
-      .body_bytes = request.body.size(),
+      .body = Body(at + sizeof(Packed) + origin_bytes + payload - body.size(), body.size()),
       .header_bytes = static_cast<uint32_t>(request.header.size()),
       .ttl_ms = request.ttl_ms,
       .counter = request.counter,
@@ -106,10 +112,14 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
       .has_delivery_count = request.has_delivery_count,
       .has_origin = request.origin != nullptr,
   };
+  if (request.body.in_file()) [[unlikely]] {
+    packed->body = request.body;
+    arena_.keep(request.body.file());
+  }
   std::byte* to = at + sizeof(Packed);
   if (request.origin) std::memcpy(to, static_cast<const void*>(request.origin), sizeof(Origin));
   to += origin_bytes;
-  for (ByteSpan part : {request.route, request.header, request.body}) {
+  for (ByteSpan part : {request.route, request.header, body}) {
     if (part.empty()) continue;
     std::memcpy(to, part.data(), part.size());
     to += part.size();
@@ -179,8 +189,8 @@ void RemoteBatch::run(Publishes& entry) {
     part += packed.route_bytes;
     request.header = {part, packed.header_bytes};
     part += packed.header_bytes;
-    request.body = {part, packed.body_bytes};
-    part += packed.body_bytes;
+    request.body = packed.body;
+    part += packed.body.bytes().size();
     request.persistent = packed.persistent;
     request.priority = packed.priority;
     request.hops = packed.hops;

@@ -46,6 +46,8 @@ class Arena {
   }
   /// The deliveries with everything that they point at.
   std::span<const Delivery> copy_deep(std::span<const Delivery> batch);
+  /// Keeps the file alive until reset().
+  void keep(BodyFile& file) { files_.push_back(file.shared_from_this()); }
   /// Empty again. A few blocks are kept for what comes next, so that a steady flow touches no new
   /// pages.
   void reset();
@@ -59,6 +61,7 @@ class Arena {
   RecordView copy(const RecordView& record);
 
   std::vector<Block> blocks_;
+  std::vector<std::shared_ptr<BodyFile>> files_;
   size_t in_use_ = 0;  // of the blocks; the last of these is the one allocated from
   std::byte* block_ = nullptr;
   size_t used_ = 0, capacity_ = 0;  // of that block
@@ -103,7 +106,8 @@ class RemoteBatch {
  private:
   /// A publish as it travels: this, its origin if it has one, and behind it route, header and body.
   struct Packed {
-    uint64_t publish_number, body_bytes;
+    uint64_t publish_number;
+    Body body;
     uint32_t header_bytes, ttl_ms, counter, channel_serial;
     uint16_t route_bytes, channel;
     uint8_t priority, hops;

@@ -175,7 +175,11 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
   const uint64_t shown = std::min<uint64_t>(query_.payload_bytes, record.body.size());
   if (payload_bytes_ + shown <= kWaitingPayloadBytesMax) {
     payload_bytes_ += shown;
-    message.body = as_text(record.body.first(shown));
+    message.body = as_text(record.body.bytes()).substr(0, shown);
+    if (record.body.in_file() && shown > 0) {
+      message.body.resize(shown);
+      message.body_file = record.body.file().shared_from_this();
+    }
   }
   message.last_error = lane.log->park_error(entry.position);
   page_.messages.push_back(std::move(message));

@@ -223,6 +223,15 @@ const SettingRow kRows[] = {
      .default_text = "134217728",
      .min = 1,
      .max = 512 * kMiB},
+    {.name = "large_message_bytes",
+     .unit = "bytes",
+     .text =
+         "A larger body goes to a file as it arrives instead of staying in memory. 0 means 1/256 "
+         "of the memory limit, but at least 256 KiB and at most 16 MiB.",
+     .field = &S::large_message_bytes,
+     .default_text = "0",
+     .min = 0,
+     .max = 512 * kMiB},
     {.name = "handshake_timeout_ms",
      .unit = "ms",
      .text = "Time that a new connection has until connection.open.",

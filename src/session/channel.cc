@@ -1,5 +1,7 @@
 #include "session/channel.h"
 
+#include <utility>
+
 #include "session/connection_impl.h"
 
 namespace tarry {
@@ -47,7 +49,8 @@ void Channel::on(const method::AccessRequest&) {
 void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
   if (closing_) return;
   closing_ = true;
-  content_ = {};
+  (void)std::exchange(content_, {});  // an assignment would keep the buffers
+  if (std::exchange(waits_for_writes_, false)) connection_.end_wait();
   connection_.forget_owed(*this, owed_.count());
   owed_.drop();
   replies_.reset();
@@ -61,6 +64,7 @@ void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
     end_consumer(consumer, true);
   }
   if (tx_) {
+    if (tx_->publishing) connection_.set_committer(nullptr);
     if (tx_->committing) connection_.end_wait();
     rollback_settlements();
     tx_.reset();
@@ -81,6 +85,7 @@ void Channel::end_turn() {
   if (!closing_) {
     pause_consumers();
     share_credit();
+    check_transaction_memory();
     continue_commit();
     flush_confirms();
   }
@@ -89,7 +94,7 @@ void Channel::end_turn() {
   f.consumers.store(static_cast<uint32_t>(consumers_.size()), relaxed);
   f.unacked.store(unacked_.count(), relaxed);
   f.unconfirmed.store(confirms_ ? confirms_->outstanding() : 0, relaxed);
-  f.uncommitted.store(tx_ ? tx_->publishes.size() : 0, relaxed);
+  f.uncommitted.store(tx_ ? tx_->publishes.count() : 0, relaxed);
   f.published.store(published_, relaxed);
   f.confirmed.store(confirmed_, relaxed);
   f.returned.store(returned_, relaxed);

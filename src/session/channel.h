@@ -17,6 +17,7 @@
 #include "session/unacked.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/timer_wheel.h"
 #include "tarrymq/session/connection_list.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -46,7 +47,7 @@ class Channel {
   const std::shared_ptr<ChannelFigures>& figures() const { return figures_; }
   size_t consumer_count() const { return consumers_.size(); }
 
-  // -- Frames (publish.cc)
+  // -- Frames (publish.cc, content.cc)
 
   /// basic.publish, with the bytes behind its frame: header and body frame are used in place when
   /// they are all there. Returns how many of `rest` were used.
@@ -66,7 +67,7 @@ class Channel {
   void credit_returned(Consumer& consumer, uint32_t count);
 
   // -- Direct reply-to (direct_reply.cc)
-  bool deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, ByteSpan body);
+  bool deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, Body body);
   bool hears(const ReplyAddress& address) const { return replies_ && replies_->address == address; }
 
   // -- For the connection
@@ -84,6 +85,8 @@ class Channel {
   void pause_consumers();  // or resumes them: as connection and channel.flow say
   void pause_consumer(Consumer& consumer);
   void flush_confirms();
+  /// Returns a delivery that the client cannot have received, without counting an attempt.
+  void take_back_unsent(uint64_t tag);
   /// What was put off to the end of the turn: credit, commits, confirms, figures.
   void end_turn();
 
@@ -94,8 +97,30 @@ class Channel {
     enum class State : uint8_t { none, header, body } state = State::none;
     std::string route, header, body;
     bool mandatory = false;
-    uint64_t body_size = 0;
+    uint64_t body_size = 0, received = 0;
+    std::shared_ptr<BodyFile> file;  // takes the body if it is set
+    MemoryCharge charge;
   };
+
+  /// Wraps a callback so that it runs only while this channel is open (connection_impl.h).
+  template <class F>
+  auto while_open(F then);
+
+  // content.cc
+  void publish_content();
+  /// True if copies of the body for all targets would need too much memory.
+  bool too_large_to_copy(uint64_t body_bytes, size_t targets) const;
+  /// Writes the body of a routed publish to a file, and then publishes it to `targets`.
+  void publish_through_file(const RouteTargets& targets, const HeldPublishes::Publish& message,
+                            bool persistent);
+
+  // spill.cc
+  /// Writes to a file. If `wait` is set, the connection takes no input until all writes are done.
+  void spill(BodyFile& file, std::string bytes, bool wait);
+  void spilled(const std::string& failure);
+  void watch_for_stall();
+  void refuse_unfinished(const std::string& why);
+  void refuse_for_memory();
 
   // publish.cc
   bool check_header(ByteSpan payload, PropertiesView& view);
@@ -110,7 +135,7 @@ class Channel {
             ByteSpan whole_header);
   bool is_duplicate(const RouteTargets& targets, ByteSpan route, const PropertiesView& view);
   void settle_noted(uint64_t tag, bool multiple, bool ack);
-  void return_unroutable(ByteSpan route, ByteSpan header, ByteSpan body);
+  void return_unroutable(ByteSpan route, ByteSpan header, Body body);
 
   // publish_alike.cc
   /// The publishes behind one that went to `targets`, while all that is before their bodies are the
@@ -137,7 +162,7 @@ class Channel {
   // direct_reply.cc
   void consume_replies(const method::BasicConsume& m, std::string_view name, std::string tag);
   bool address_request(const PropertiesView& view, ByteSpan header, std::string& out);
-  void publish_reply(ByteSpan route, bool mandatory, ByteSpan header, ByteSpan body);
+  void publish_reply(ByteSpan route, bool mandatory, ByteSpan header, Body body);
 
   // prefetch.cc
   void on(const method::BasicQos& m);
@@ -153,13 +178,24 @@ class Channel {
 
   // deliver.cc
   ByteSpan header_of(const Delivery& delivery);
+  /// Call it after the frames that body.bytes() went into. `tag` is 0 if nothing acknowledges it.
+  void send_if_in_file(Body body, uint64_t tag) {
+    if (body.in_file()) [[unlikely]]
+      send_file(body.file(), tag);
+  }
+  void send_file(BodyFile& file, uint64_t tag);
 
   // transaction.cc
   void on(const method::ConfirmSelect& m);
   void on(const method::TxSelect& m);
   void on(const method::TxCommit& m);
   void on(const method::TxRollback& m);
-  bool commit_publishes();
+  void hold_publish(const HeldPublishes::Publish& message);
+  void hold_settlement(Transaction::Settlement settlement);
+  void check_transaction_memory();
+  void commit_slice();
+  void read_held_piece(uint32_t attempt);
+  void resume_commit();
   void continue_commit();
   void commit_done();
   void rollback_settlements();
@@ -203,6 +239,11 @@ class Channel {
   OwedReplies owed_;
 
   Content content_;
+  uint32_t writes_out_ = 0;
+  bool waits_for_writes_ = false;
+  bool progressed_ = false;      // since the stall timer last fired
+  bool already_routed_ = false;  // the next publish goes to asked_targets_
+  std::unique_ptr<Timer> stall_timer_;
   RouteCache routes_;
   RouteTargets asked_targets_;  // scratch: of a route that is not in the cache
   struct {

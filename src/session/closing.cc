@@ -86,6 +86,10 @@ void ConnectionImpl::close(uint16_t code, std::string text) {
   affine_.check();
   if (state_ == State::closing || state_ == State::ended) return;
   if (state_ == State::header) return port_.abort();
+  if (committer_) {
+    postponed_close_ = std::make_unique<PeerError>(PeerError::connection(code, std::move(text)));
+    return touch(*committer_);
+  }
   begin_close(code, reply_text(PeerError::connection(code, std::move(text))), 0);
 }
 
@@ -141,6 +145,11 @@ void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
   });
   queues_.flush();
   if (vhost_) vhost_->connection_closed(id_);
+}
+
+bool ConnectionImpl::ready_to_end() {
+  if (committer_ && !std::exchange(peer_lost_, true)) touch(*committer_);
+  return !committer_;
 }
 
 void ConnectionImpl::on_closed() {

@@ -84,7 +84,15 @@ void ConnectionImpl::end_wait() {
 void ConnectionImpl::on_room() {
   affine_.check();
   held_up_ = false;
+  if (committer_) touch(*committer_);
   update_reading();
+}
+
+void ConnectionImpl::wait_if_held_up() {
+  if (publisher_ && !held_up_ && home_.publishes_held_up()) {
+    held_up_ = true;
+    home_.tell_of_room(id_);
+  }
 }
 
 size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
@@ -97,10 +105,7 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   if (state_ != State::header && state_ != State::ended) used += take_frames(bytes.subspan(used));
   in_on_bytes_ = false;
   queues_.flush();
-  if (publisher_ && !held_up_ && home_.publishes_held_up()) {
-    held_up_ = true;
-    home_.tell_of_room(id_);
-  }
+  wait_if_held_up();
   bytes_in_ += used;
   ++receives_;
   if (figures_) {
@@ -394,6 +399,10 @@ void ConnectionImpl::on_turn_end() {
   check_outbound();
   for (size_t i = 0; i < touched_.size(); ++i) touched_[i]->end_turn();
   touched_.clear();
+  if (postponed_close_ && !committer_) {
+    const auto reason = std::move(postponed_close_);
+    close(reason->code, reason->text);
+  }
   removed_.clear();
   queues_.flush();
   const size_t unsent = port_.outbound().unsent_bytes();

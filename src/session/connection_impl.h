@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "session/body_sender.h"
 #include "session/channel.h"
 #include "session/channel_table.h"
 #include "session/consumer.h"
@@ -38,6 +39,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   ConnectionId id() const override { return id_; }
   size_t on_bytes(ByteSpan bytes) override;
   void on_sent() override;
+  bool ready_to_end() override;
   void on_closed() override;
   void close(uint16_t code, std::string text) override;
   void set_blocked(bool blocked, std::string reason) override;
@@ -81,6 +83,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   OutboundBuffer& outbound() { return port_.outbound(); }
   void flush_later() { shard().at_turn_end(TurnStage::connections, *this); }
   void touch(Channel& channel);
+  BodySender& body_sender();
+  void cut() { port_.abort(); }
 
   /// What a peer did wrong becomes channel.close or connection.close. `method`: the offending one.
   /// After the replies that are owed before it.
@@ -92,6 +96,20 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void end_wait();
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
+
+  // -- A commit that gives its publishes to the queues in slices (transaction.cc)
+
+  /// Names the channel that does so, or null when it has finished. The connection does not end
+  /// in between.
+  void set_committer(Channel* channel);
+  bool committing() const { return committer_ != nullptr; }
+  /// False while the queues, the disk or the client are behind. The committer is touched when that
+  /// may have changed.
+  bool may_commit_more() const;
+  /// Call it after publishing. If the queues or the disk are behind, it waits for on_room().
+  void wait_if_held_up();
+  /// True if the connection only waits for its commit to end.
+  bool ending() const { return peer_lost_ || postponed_close_; }
 
   // -- Replies that wait for the disk (owed.cc, owed_replies.h)
 
@@ -117,7 +135,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   /// An auto-ack delivery was encoded: it is settled once the socket took it.
   void settle_when_sent(QueueRef& queue, const SettleRun& one);
-  bool send_reply(ByteSpan route, ByteSpan header, ByteSpan body);
+  bool send_reply(ByteSpan route, ByteSpan header, Body body);
   bool reply_name_known(std::string_view name);
   /// A delivery from a queue with a consumer timeout went out.
   void watch_timeouts(const Channel& channel, const UnackedRun& run);
@@ -206,7 +224,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void open_channel_method(uint16_t number);
 
   // direct_reply.cc
-  bool take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, ByteSpan body);
+  bool take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, Body body);
 
   void tell_blocked();
 
@@ -260,6 +278,11 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   std::vector<LaterFailure> failures_;  // no input is taken while there are any
   bool held_by_owed_ = false;           // the next frame waits for replies that are owed
 
+  std::unique_ptr<BodySender> body_sender_;  // null until a body is sent from a file
+  Channel* committer_ = nullptr;
+  std::unique_ptr<PeerError> postponed_close_;
+  bool peer_lost_ = false;
+
   int waits_ = 0;
   bool in_on_bytes_ = false;
   bool reading_ = true;
@@ -282,5 +305,23 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   Timer timeouts_;  // the next look at what is out for too long
   SteadyTime timeouts_at_;
 };
+
+template <class F>
+auto Channel::while_open(F then) {
+  return [home = &connection_.home(), id = connection_.id(), channel = number,
+          channel_serial = serial, then = std::move(then)](auto&&... result) {
+    ConnectionImpl* connection = ConnectionImpl::find(*home, id);
+    if (connection && connection->open_channel(channel, channel_serial))
+      then(std::forward<decltype(result)>(result)...);
+  };
+}
+
+inline bool Channel::too_large_to_copy(uint64_t body_bytes, size_t targets) const {
+  constexpr uint64_t kSharedBytesMin = 1024;  // a reference to a file costs memory, too
+  const SessionSettings& settings = connection_.settings();
+  return body_bytes > settings.large_message_bytes ||
+         (targets > 1 && body_bytes >= kSharedBytesMin &&
+          body_bytes * targets > settings.unfinished_memory_bytes);
+}
 
 }  // namespace tarry

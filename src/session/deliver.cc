@@ -34,8 +34,9 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
-    consumer.frames.append(out, tag, d.redelivered, d.record.route, header_of(d), d.record.body,
-                           frame_max);
+    consumer.frames.append(out, tag, d.redelivered, d.record.route, header_of(d),
+                           d.record.body.bytes(), frame_max);
+    send_if_in_file(d.record.body, tag);
     const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};
     if (consumer.no_ack) {
       connection_.settle_when_sent(consumer.queue, one);
@@ -51,6 +52,10 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     granted_out_ -= std::min<uint64_t>(granted_out_, used);
   }
   connection_.touch(*this);
+}
+
+void Channel::send_file(BodyFile& file, uint64_t tag) {
+  connection_.body_sender().add({number, serial, tag}, file);
 }
 
 void Channel::pause_consumers() {
@@ -120,7 +125,9 @@ void ConnectionImpl::on_sent() {
     figures_->sends.store(sends_, std::memory_order_relaxed);
     figures_->unsent_bytes.store(port_.outbound().unsent_bytes(), std::memory_order_relaxed);
   }
-  if (outbound_full_) flush_later();
+  if (body_sender_) body_sender_->pump();
+  if (outbound_full_ || body_sender_) flush_later();
+  if (committer_) touch(*committer_);
   if (unread_ && port_.outbound().appended() <= unread_from() + unread_bytes_max() / 2) {
     unread_ = false;
     update_reading();

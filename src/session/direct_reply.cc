@@ -102,7 +102,7 @@ bool Channel::address_request(const PropertiesView& view, ByteSpan header, std::
   return true;
 }
 
-void Channel::publish_reply(ByteSpan route, bool mandatory, ByteSpan header, ByteSpan body) {
+void Channel::publish_reply(ByteSpan route, bool mandatory, ByteSpan header, Body body) {
   connection_.touch(*this);
   ++published_;
   const bool routed = connection_.send_reply(route, header, body);
@@ -111,10 +111,11 @@ void Channel::publish_reply(ByteSpan route, bool mandatory, ByteSpan header, Byt
 }
 
 bool Channel::deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header,
-                            ByteSpan body) {
+                            Body body) {
   if (!replies_ || !(replies_->address == address)) return false;
-  replies_->frames.append(connection_.outbound(), ++delivery_tag_, false, route, header, body,
-                          connection_.frame_max());
+  replies_->frames.append(connection_.outbound(), ++delivery_tag_, false, route, header,
+                          body.bytes(), connection_.frame_max());
+  send_if_in_file(body, 0);
   ++delivered_no_ack_;
   connection_.touch(*this);
   return true;
@@ -122,7 +123,7 @@ bool Channel::deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpa
 
 /// To a channel of this shard at once; else by mail to the shard of its connection, which drops it
 /// if the channel is gone by then. False: nobody would get it.
-bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, ByteSpan body) {
+bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
   ReplyAddress address;
   if (!ReplyAddress::parse(split_route(route).routing_key, address)) return false;
   if (ConnectionImpl* near = find(home_, address.connection))
@@ -132,21 +133,23 @@ bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, ByteSpan body) 
   struct Mail {
     ReplyAddress address;
     std::string route, header, body;
+    std::shared_ptr<BodyFile> file;
   };
   auto mail =
       std::make_unique<Mail>(Mail{address, std::string(as_text(route)),
-                                  std::string(as_text(header)), std::string(as_text(body))});
+                                  std::string(as_text(header)), std::string(as_text(body.bytes())),
+                                  body.in_file() ? body.file().shared_from_this() : nullptr});
   far->shard().post([far, mail = std::move(mail)] {
     ConnectionImpl* to = find(*far, mail->address.connection);
     if (to)
       to->take_reply(mail->address, as_bytes(mail->route), as_bytes(mail->header),
-                     as_bytes(mail->body));
+                     mail->file ? Body(*mail->file) : Body(as_bytes(mail->body)));
   });
   return true;
 }
 
 bool ConnectionImpl::take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header,
-                                ByteSpan body) {
+                                Body body) {
   Channel* c = open_channel(address.channel, address.serial);
   return c && c->deliver_reply(address, route, header, body);
 }

@@ -1,6 +1,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdlib>
+#include <deque>
 #include <utility>
 
 #include "tarrymq/runtime/invariant.h"
@@ -53,9 +54,42 @@ thread_local SpareBuffers spare_buffers;
 
 }  // namespace
 
+struct OutboundBuffer::Gaps {
+  struct Range {
+    uint64_t start, end;  // positions in the stream
+  };
+  std::deque<Range> ranges;
+  OutboundBuffer filling;  // the next bytes of the first one
+};
+
+void OutboundBuffer::append_gap(uint64_t size) {
+  if (!gaps_) gaps_ = std::make_unique<Gaps>();
+  gaps_->ranges.push_back({appended(), appended() + size});
+  gap_bytes_ += size;
+}
+
+std::byte* OutboundBuffer::fill_gap(size_t size) { return gaps_->filling.append(size); }
+
+bool OutboundBuffer::gap_needs_bytes() const { return gaps_ && gaps_->filling.unsent_bytes() == 0; }
+
+ByteSpan OutboundBuffer::unsent_with_gaps() const {
+  const uint64_t start = gaps_->ranges.front().start;
+  return sent() < start ? ByteSpan(data_ + begin_, start - sent()) : gaps_->filling.unsent();
+}
+
+void OutboundBuffer::consume_gap(size_t size) {
+  gaps_->filling.consume(size);
+  sent_gap_bytes_ += size;
+  if (sent() == gaps_->ranges.front().end) gaps_->ranges.pop_front();
+  if (gaps_->ranges.empty()) gaps_.reset();
+}
+
+OutboundBuffer::OutboundBuffer() = default;
 OutboundBuffer::~OutboundBuffer() { std::free(data_); }
 
 void OutboundBuffer::consume(size_t size) {
+  if (gaps_ && sent() >= gaps_->ranges.front().start) [[unlikely]]
+    return consume_gap(size);
   TARRY_INVARIANT(size <= end_ - begin_);
   begin_ += size;
   if (begin_ < end_) return;

@@ -99,8 +99,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
     if (entries > 0) ++one.queue->uses;
     if (tx_) {
       if (entries >= 0) ++one.queue->uses;
-      tx_->settlements.push_back(
-          {one, Outcome::nack_requeue, std::make_shared<OwnWord>(std::move(word))});
+      hold_settlement({one, Outcome::nack_requeue, std::make_shared<OwnWord>(std::move(word))});
       return;
     }
     if (confirms_) {

@@ -49,7 +49,9 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
     return 0;
   }
   // Who only settles by amq.retry is a consumer: an alarm must not keep it from that.
-  if (!is_own_word_route(fields.route)) connection_.note_publisher();
+  // A transaction that has begun may finish, because it holds memory or disk space until then.
+  if (!is_own_word_route(fields.route) && !(tx_ && tx_->publishes.count() > 0))
+    connection_.note_publisher();
   const uint32_t frame_max = connection_.frame_max();
   const DecodedFrame head = decode_frame(rest, frame_max);
   if (is_content(head, FrameType::header, number) &&
@@ -90,64 +92,6 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
   return 0;
 }
 
-void Channel::on_header(ByteSpan payload) {
-  if (content_.state != Content::State::header) {
-    return connection_.fail(
-        nullptr,
-        PeerError::connection(reply::unexpected_frame,
-                              content_.state == Content::State::body
-                                  ? "expected content body, got non content body frame instead"
-                                  : "expected method frame, got non method frame instead"));
-  }
-  PropertiesView view;
-  if (!check_header(payload, view)) return;
-  content_.header.assign(as_text(payload));
-  content_.body.clear();
-  content_.body_size = view.body_size;
-  content_.state = Content::State::body;
-  // Not all of it at once: what a header promises need not come.
-  content_.body.reserve(static_cast<size_t>(std::min<uint64_t>(view.body_size, 1 << 20)));
-  if (view.body_size == 0) on_body({});
-}
-
-void Channel::on_body(ByteSpan payload) {
-  if (content_.state != Content::State::body) {
-    return connection_.fail(
-        nullptr,
-        PeerError::connection(
-            reply::unexpected_frame,
-            content_.state == Content::State::header
-                ? "expected content header for class 60, got non content header frame instead"
-                : "expected method frame, got non method frame instead"));
-  }
-  if (payload.size() > content_.body_size - content_.body.size()) {
-    return connection_.fail(
-        nullptr, PeerError::connection(reply::unexpected_frame,
-                                       "content body of " +
-                                           std::to_string(content_.body.size() + payload.size()) +
-                                           " bytes is longer than the " +
-                                           std::to_string(content_.body_size) + " of its header"));
-  }
-  content_.body.append(as_text(payload));
-  // It is kept here until it is whole: an alarm stops it in the middle, or it would bring no end.
-  if (content_.body.size() < content_.body_size) return connection_.note_publisher();
-  Content content;
-  std::swap(content, content_);
-  // Parsed again: the first view borrowed the frame. It was checked, so it parses.
-  auto view = PropertiesView::parse(as_bytes(content.header));
-  if (!view)
-    return connection_.fail(nullptr, PeerError::connection(reply::frame_error, view.error()));
-  PublishRequest request;
-  request.route = as_bytes(content.route);
-  request.header = as_bytes(content.header);
-  request.body = as_bytes(content.body);
-  publish(request, content.mandatory, *view);
-  if (content.body.capacity() <= 64 << 10) {  // the buffers serve the next one
-    content.state = Content::State::none;
-    if (content_.state == Content::State::none) std::swap(content, content_);
-  }
-}
-
 bool Channel::check_header(ByteSpan payload, PropertiesView& view) {
   if (payload.size() < 2 || load_be<uint16_t>(payload.data()) != class_id::basic) {
     const int got = payload.size() < 2 ? 0 : load_be<uint16_t>(payload.data());
@@ -166,9 +110,10 @@ bool Channel::check_header(ByteSpan payload, PropertiesView& view) {
   if (view.body_size > most) {
     count_limit_hit(Limit::message_bytes);
     content_ = {};
-    connection_.fail(this, PeerError::precondition_failed(
-                               "message size " + std::to_string(view.body_size) +
-                               " is larger than configured max size " + std::to_string(most)));
+    connection_.fail(
+        this, PeerError::precondition_failed("message size " + std::to_string(view.body_size) +
+                                             " is larger than configured max size " +
+                                             std::to_string(most) + " (max_message_bytes)"));
     return false;
   }
   return true;
@@ -215,6 +160,10 @@ bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
 }
 
 const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& view) {
+  if (already_routed_) [[unlikely]] {
+    already_routed_ = false;
+    return &asked_targets_;
+  }
   VhostPort& vhost = connection_.vhost();
   const uint64_t version = vhost.topology_version();
   const bool extra_keys = view.has_cc || view.has_bcc;
@@ -270,12 +219,16 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   if (!targets && !to_reply) return nullptr;
   connection_.touch(*this);
   if (tx_ && !tx_->committing) {
-    tx_->publishes.push_back({std::string(as_text(route)), std::string(as_text(header)),
-                              std::string(as_text(request.body)), mandatory});
+    hold_publish({route, header, request.body, mandatory});
     return nullptr;
   }
   if (to_reply) {
     publish_reply(route, mandatory, request.header, request.body);
+    return nullptr;
+  }
+  if (too_large_to_copy(request.body.bytes().size(), targets->size())) [[unlikely]] {
+    publish_through_file(*targets, {route, header, request.body, mandatory},
+                         view.delivery_mode == 2);
     return nullptr;
   }
   ++published_;
@@ -348,7 +301,7 @@ void Channel::settle_noted(uint64_t tag, bool multiple, bool ack) {
   noted_in_.erase(begin, end);
 }
 
-void Channel::return_unroutable(ByteSpan route, ByteSpan header, ByteSpan body) {
+void Channel::return_unroutable(ByteSpan route, ByteSpan header, Body body) {
   // Those before it are not answered behind it: with `multiple`, its own confirm would swallow
   // theirs, and a client that takes the next confirm after a return for the returned message's
   // would take the wrong one.
@@ -356,7 +309,8 @@ void Channel::return_unroutable(ByteSpan route, ByteSpan header, ByteSpan body) 
   const RouteNames names = split_route(route);
   connection_.send(number, method::BasicReturn{reply::no_route, reply::name(reply::no_route),
                                                names.exchange, names.routing_key});
-  append_content(connection_.outbound(), number, header, body, connection_.frame_max());
+  append_content(connection_.outbound(), number, header, body.bytes(), connection_.frame_max());
+  send_if_in_file(body, 0);
   ++returned_;
 }
 

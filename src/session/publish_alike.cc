@@ -22,7 +22,7 @@ size_t Channel::publish_alike(const RouteTargets& targets, PublishRequest& reque
         std::memcmp(at + size_end, first.data() + size_end, first.size() - size_end) != 0)
       break;
     const auto body_size = load_be<uint64_t>(at + size_at);
-    if (body_size > most) break;
+    if (body_size > most || too_large_to_copy(body_size, targets.size())) break;
     size_t end = used + first.size();
     const std::byte* body = nullptr;
     if (body_size > 0) {

@@ -24,8 +24,7 @@ void Channel::settle_tag(uint64_t tag, bool multiple, Outcome outcome) {
   auto settle = [this, outcome](const UnackedRun& run, bool owns_use) {
     if (tx_) {
       if (!owns_use) ++run.queue->uses;
-      tx_->settlements.push_back({run, outcome});
-      return;
+      return hold_settlement({run, outcome});
     }
     give_back(run, outcome);
     if (owns_use) connection_.queues().release(*run.queue);
@@ -42,6 +41,14 @@ void Channel::settle_tag(uint64_t tag, bool multiple, Outcome outcome) {
     connection_.fail(this,
                      PeerError::precondition_failed("unknown delivery tag " + std::to_string(tag)));
   }
+}
+
+void Channel::take_back_unsent(uint64_t tag) {
+  (void)unacked_.take_one(tag, [this](const UnackedRun& run, int entries) {
+    if (entries > 0) ++run.queue->uses;
+    give_back(run, Outcome::not_delivered);
+    if (entries < 0) connection_.queues().release(*run.queue);
+  });
 }
 
 void Channel::recover() {

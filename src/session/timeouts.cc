@@ -58,7 +58,7 @@ void ConnectionImpl::check_timeouts() {
   const SteadyTime now = shard().steady_now();
   std::optional<SteadyTime> next;
   channels_.for_each([&](Channel& c) {
-    if (c.open()) c.check_timeouts(now);
+    if (c.open() && &c != committer_) c.check_timeouts(now);
     if (!c.open()) return;
     const auto at = c.next_timeout();
     if (at && (!next || *at < *next)) next = at;

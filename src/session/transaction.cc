@@ -1,7 +1,15 @@
+#include <utility>
+
 #include "session/channel.h"
 #include "session/connection_impl.h"
 
 namespace tarry {
+namespace {
+
+// A commit publishes about as much in one turn as one read from a socket would bring.
+constexpr uint64_t kCommitSliceBytes = 256u << 10, kCommitBytesPerCopy = 64;
+
+}  // namespace
 
 void Channel::on(const method::ConfirmSelect& m) {
   if (tx_) {
@@ -23,6 +31,42 @@ void Channel::on(const method::TxSelect&) {
   connection_.send(number, method::TxSelectOk{});
 }
 
+void Channel::hold_publish(const HeldPublishes::Publish& message) {
+  HeldPublishes& held = tx_->publishes;
+  held.add(message);
+  tx_->update_charge();
+  progressed_ = true;
+  const SessionSettings& settings = connection_.settings();
+  const size_t bytes = held.newest_bytes();
+  if (bytes < settings.large_message_bytes / 2 &&
+      !MemoryCharge::should_spill(bytes, settings.unfinished_memory_bytes))
+    return;
+  // The piece stays charged until it is written.
+  const auto file =
+      settings.body_files->create(static_cast<uint32_t>(bytes), {.uncommitted = true});
+  spill(*file, held.spill_to(file), true);
+}
+
+void Channel::hold_settlement(Transaction::Settlement settlement) {
+  progressed_ = true;
+  Transaction::Settlement* last = tx_->settlements.empty() ? nullptr : &tx_->settlements.back();
+  if (last && !last->word && !settlement.word && last->outcome == settlement.outcome &&
+      Unacked::join(last->run, settlement.run)) {
+    return connection_.queues().release(*settlement.run.queue);
+  }
+  if (settlement.word) tx_->word_bytes += sizeof(OwnWord) + settlement.word->error.size();
+  tx_->settlements.push_back(std::move(settlement));
+  tx_->update_charge();
+}
+
+/// Refuses a transaction that holds much of what cannot go to the disk while memory is short.
+void Channel::check_transaction_memory() {
+  if (!tx_ || tx_->committing) return;
+  const uint64_t budget = connection_.settings().unfinished_memory_bytes;
+  const uint64_t fixed = tx_->settlement_bytes() + tx_->publishes.handle_bytes();
+  if (fixed > budget / 32 && MemoryCharge::exhausted(budget)) refuse_for_memory();
+}
+
 /// Publishes first; once they are stored (durably, where that is owed) the settlements; once those
 /// are durable, commit-ok. The other order could lose messages in a crash (design-notes 3, row
 /// "tx").
@@ -34,29 +78,85 @@ void Channel::on(const method::TxCommit&) {
   tx_->stores_left = 0;
   tx_->syncs_left = 0;
   connection_.begin_wait();
-  if (!commit_publishes()) return;
+  tx_->publishing = true;
+  connection_.set_committer(this);
+  commit_slice();
   // The rest at the turn's end, or when the last queue has answered.
   connection_.touch(*this);
 }
 
-bool Channel::commit_publishes() {
-  std::vector<Transaction::Publish> publishes;
-  publishes.swap(tx_->publishes);
-  for (const auto& p : publishes) {
-    auto view = PropertiesView::parse(as_bytes(p.header));
+void Channel::commit_slice() {
+  HeldPublishes& held = tx_->publishes;
+  for (uint64_t bytes = 0; bytes < kCommitSliceBytes;) {
+    const auto next = held.take();
+    tx_->update_charge();
+    if (!next && held.count() == 0) {
+      tx_->publishing = false;
+      return connection_.set_committer(nullptr);
+    }
+    if (!next) return read_held_piece(1);
+    auto view = PropertiesView::parse(next->header);
     TARRY_INVARIANT(view.has_value());  // it was when it was published
     PublishRequest request;
-    request.route = as_bytes(p.route);
-    request.header = as_bytes(p.header);
-    request.body = as_bytes(p.body);
-    publish(request, p.mandatory, *view);
-    if (closing_ || !tx_) return false;  // e.g. the exchange was deleted meanwhile
+    request.route = next->route;
+    request.header = next->header;
+    request.body = next->body;
+    const uint64_t stores_before = tx_->stores_left;
+    publish(request, next->mandatory && !connection_.ending(), *view);
+    if (closing_ || waits_for_writes_) return;  // it closes if the exchange is gone, for example
+    bytes += (kCommitBytesPerCopy + next->header.size() + next->body.bytes().size()) *
+             std::max<uint64_t>(tx_->stores_left - stores_before, 1);
   }
-  return true;
+  tx_->resting = true;
+  connection_.shard().post(while_open([this] { resume_commit(); }));
+}
+
+/// A failed read is repeated for a while, because giving up leaves the transaction half applied.
+void Channel::read_held_piece(uint32_t attempt) {
+  constexpr uint32_t kAttemptsMax = 100;
+  constexpr int64_t kPauseMs = 100;
+  tx_->resting = true;
+  BodyFile& file = tx_->publishes.next_file();
+  file.read(connection_.shard(), 0, file.size(), while_open([this, attempt](BodyFile::Read read) {
+              if (read.failure.empty()) {
+                tx_->publishes.load(std::move(read.bytes));
+                return resume_commit();
+              }
+              if (read.damaged || attempt == kAttemptsMax) return refuse_unfinished(read.failure);
+              Shard& shard = connection_.shard();
+              tx_->read_again =
+                  std::make_unique<Timer>([this, attempt] { read_held_piece(attempt + 1); });
+              shard.timers().schedule(*tx_->read_again, shard.steady_now().plus_ms(kPauseMs));
+            }));
+}
+
+void Channel::resume_commit() {
+  tx_->resting = false;
+  connection_.touch(*this);
+}
+
+void ConnectionImpl::set_committer(Channel* c) {
+  committer_ = c;
+  if (!list_) return;
+  if (c)
+    ++list_->commits;
+  else
+    --list_->commits;
+}
+
+bool ConnectionImpl::may_commit_more() const {
+  // Returned messages must not pile up for a client that does not read them.
+  return !held_up_ &&
+         (ending() || port_.outbound().appended() <= unread_from() + unread_bytes_max());
 }
 
 void Channel::continue_commit() {
-  if (!tx_ || !tx_->committing || tx_->syncing || tx_->stores_left > 0) return;
+  if (tx_ && tx_->publishing && !tx_->resting && !waits_for_writes_ &&
+      connection_.may_commit_more()) {
+    commit_slice();
+    connection_.wait_if_held_up();
+  }
+  if (!tx_ || !tx_->committing || tx_->publishing || tx_->syncing || tx_->stores_left > 0) return;
   if (tx_->refused > 0) {
     return connection_.fail(
         this,
@@ -68,6 +168,8 @@ void Channel::continue_commit() {
   tx_->syncing = true;
   std::vector<Transaction::Settlement> settlements;
   settlements.swap(tx_->settlements);
+  tx_->word_bytes = 0;
+  tx_->update_charge();
   std::vector<std::shared_ptr<QueueHandle>> queues;
   for (const auto& s : settlements) {
     if (s.word) {
@@ -108,7 +210,7 @@ void Channel::commit_done() {
 void Channel::on(const method::TxRollback&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
-  tx_->publishes.clear();
+  (void)std::exchange(tx_->publishes, {});  // an assignment would keep the buffers
   rollback_settlements();
   connection_.touch(*this);
   connection_.send(number, method::TxRollbackOk{});
@@ -116,8 +218,9 @@ void Channel::on(const method::TxRollback&) {
 
 /// They become unacknowledged again, at their place.
 void Channel::rollback_settlements() {
-  for (const auto& s : tx_->settlements) unacked_.put_back(s.run);
-  tx_->settlements.clear();
+  for (const auto& s : std::exchange(tx_->settlements, {})) unacked_.put_back(s.run);
+  tx_->word_bytes = 0;
+  tx_->update_charge();
 }
 
 }  // namespace tarry

@@ -5,30 +5,39 @@
 #include <string>
 #include <vector>
 
+#include "session/held_publishes.h"
+#include "session/memory_charge.h"
 #include "session/unacked.h"
+#include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
 
 /// What a transactional channel holds back until tx.commit.
 struct Transaction {
-  struct Publish {
-    std::string route, header, body;
-    bool mandatory = false;
-  };
   struct Settlement {
     UnackedRun run;  // holds a use of its queue
     Outcome outcome;
     std::shared_ptr<OwnWord> word = nullptr;  // by a publish to amq.retry
   };
-  std::vector<Publish> publishes;
+  HeldPublishes publishes;
   std::vector<Settlement> settlements;
+  uint64_t word_bytes = 0;  // of the settlements' words
+  MemoryCharge charge;
+
+  uint64_t settlement_bytes() const {
+    return settlements.capacity() * sizeof(Settlement) + word_bytes;
+  }
+  void update_charge() { charge.set(publishes.memory_bytes() + settlement_bytes()); }
 
   // While tx.commit waits:
   bool committing = false;   // from tx.commit to commit-ok
+  bool publishing = false;   // not all publishes were given to the queues yet
+  bool resting = false;      // the next slice waits for a read or for the next turn
   bool syncing = false;      // the settlements were given to the queues
   uint64_t stores_left = 0;  // publishes that a queue has not answered for
   uint64_t refused = 0;
   uint64_t syncs_left = 0;
+  std::unique_ptr<Timer> read_again;
 };
 
 }  // namespace tarry

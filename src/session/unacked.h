@@ -51,20 +51,23 @@ class Unacked {
   /// own.
   bool push(const UnackedRun& one) {
     ++count_;
-    if (head_ < runs_.size()) {
-      UnackedRun& last = runs_.back();
-      if (last.count() > 0 && last.end_tag() == one.first_tag && last.queue == one.queue &&
-          last.settle.lane == one.settle.lane && last.settle.counter == one.settle.counter &&
-          last.settle.consumer == one.settle.consumer &&
-          one.since.ns - last.since.ns < kSameTimeNs &&
-          last.settle.run.first.segment == one.settle.run.first.segment &&
-          last.settle.run.first.ordinal + last.count() == one.settle.run.first.ordinal) {
-        ++last.settle.run.count;
-        last.settle.body_bytes += one.settle.body_bytes;
-        return false;
-      }
-    }
+    if (head_ < runs_.size() && join(runs_.back(), one)) return false;
     runs_.push_back(one);
+    return true;
+  }
+
+  /// Extends `last` by `next` if that continues it.
+  static bool join(UnackedRun& last, const UnackedRun& next) {
+    const bool continues =
+        last.count() > 0 && last.end_tag() == next.first_tag && last.queue == next.queue &&
+        last.settle.lane == next.settle.lane && last.settle.counter == next.settle.counter &&
+        last.settle.consumer == next.settle.consumer &&
+        next.since.ns - last.since.ns < kSameTimeNs &&
+        last.settle.run.first.segment == next.settle.run.first.segment &&
+        last.settle.run.first.ordinal + last.count() == next.settle.run.first.ordinal;
+    if (!continues) return false;
+    last.settle.run.count += next.count();
+    last.settle.body_bytes += next.settle.body_bytes;
     return true;
   }
 
@@ -155,7 +158,11 @@ class Unacked {
     auto at = std::upper_bound(
         runs_.begin() + static_cast<std::ptrdiff_t>(head_), runs_.end(), run.first_tag,
         [](uint64_t tag, const UnackedRun& other) { return tag < other.first_tag; });
-    runs_.insert(at, run);
+    // A run that was joined from several covers their dead entries, which would hide it.
+    const auto behind = std::find_if(
+        at, runs_.end(), [&](const UnackedRun& other) { return other.first_tag >= run.end_tag(); });
+    dead_ -= static_cast<size_t>(behind - at);
+    runs_.insert(runs_.erase(at, behind), run);
     count_ += run.count();
   }
 

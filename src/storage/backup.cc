@@ -118,6 +118,12 @@ class Backup {
   /// On the barrier's thread, with the store thread waiting.
   std::string note_files(const std::string& top) {
     if (std::string wrong = link_tree(top); !wrong.empty()) return wrong;
+    bodies_ = impl_.bodies->pinned();
+    std::erase_if(bodies_, [](const auto& body) {
+      return body->health == StoredBody::Health::missing_at_start;
+    });
+    if (!bodies_.empty()) directories_.emplace_back(kBodiesDirectory);
+    for (const auto& body : bodies_) progress_.bytes_total += body->reference().file_bytes();
     const std::string definitions = std::string("/") + kRocksDirectoryName;
     if (std::string wrong = impl_.checkpoint(staging_ + definitions); !wrong.empty()) return wrong;
     return note_checkpoint(definitions);
@@ -188,6 +194,11 @@ class Backup {
           copier_.copy(staging_ + one.path, partial_ + one.path, one.bytes, progress_);
       if (!wrong.empty()) return wrong;
     }
+    for (; !bodies_.empty(); bodies_.pop_back()) {
+      const std::string name = bodies_.back()->reference().name();
+      std::string wrong = copier_.copy(data_dir_ + name, partial_ + name, std::nullopt, progress_);
+      if (!wrong.empty()) return wrong;
+    }
     if (std::string wrong = copy_clock(); !wrong.empty()) return wrong;
     const auto copied = read_definitions(RocksOptions{partial_ + "/" + kRocksDirectoryName});
     if (!copied) return copied.error().text;
@@ -229,6 +240,7 @@ class Backup {
   std::string fingerprint_;               // of the definitions at the checkpoint
   std::vector<std::string> directories_;  // each behind the one it lies in
   std::vector<Noted> notes_;
+  std::vector<std::shared_ptr<StoredBody>> bodies_;  // holding them keeps their files
   std::string made_;  // the directory to remove if the backup fails
 };
 

@@ -55,7 +55,7 @@ std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const s
   if (check == HeaderCheck::unused) return {};  // taken to be written over, and not begun
   if (check == HeaderCheck::other_version) {
     out.error = path + ": format version " + std::to_string(load_le<uint32_t>(bytes.data() + 8)) +
-                ", this program reads " + std::to_string(kFormatVersion);
+                ", this program reads " + kReadableVersions;
     return {};
   }
   out.damage.push_back(at_byte(path, 0) + "the header is damaged");

@@ -34,12 +34,13 @@ LogState::LogState(ShardStore& shard, MessageLog::Options o, uint64_t& fresh_cou
       fresh_bytes_(fresh_bytes),
       segment_bytes_(shard.impl().segment_bytes_min) {}
 
-Segment* LogState::new_segment(uint32_t number, uint64_t incarnation) {
+Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_files) {
   auto segment = std::make_unique<Segment>();
   segment->log = this;
   segment->number = number;
-  SegmentFiles::Identity identity{options.directory, number, incarnation, options.queue_id,
-                                  options.lane};
+  segment->takes_body_files = body_files;
+  SegmentFiles::Identity identity{options.directory, number,       incarnation,
+                                  options.queue_id,  options.lane, body_files};
   Store::Impl& impl = shard_.impl();
   segment->files = std::make_shared<SegmentFiles>(impl.files, impl.barrier->open_files(), identity);
   segment->files->durable = options.durable;
@@ -48,18 +49,19 @@ Segment* LogState::new_segment(uint32_t number, uint64_t incarnation) {
 }
 
 /// The segment that takes the next record; closes the last one if it is full.
-Segment& LogState::open_segment(uint32_t bytes) {
+Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
   Segment* last = segments.empty() ? nullptr : segments.back().get();
   if (last && !last->sealed) {
     uint64_t end = uint64_t{last->end} + bytes;
     uint32_t limit = last->has_files ? last->target_bytes : kUnwrittenSegmentBytesMax;
-    if (end <= limit || last->count == 0) return *last;
+    const bool fits = end <= limit || last->count == 0;
+    if (fits && (!body_file || last->takes_body_files)) return *last;
     last->sealed = true;
     touch(*last, false);
     shard_.list_sweep(*this);
     segment_bytes_ = std::min(segment_bytes_ * 4, shard_.impl().segment_bytes_max);
   }
-  Segment* segment = new_segment(next_number_++, random_incarnation());
+  Segment* segment = new_segment(next_number_++, random_incarnation(), body_file);
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.
   if (options.durable && shard_.store().options().durability == Durability::fsync &&
@@ -86,9 +88,12 @@ Result<Position> LogState::append(const RecordParts& parts) {
   uint32_t bytes = record_bytes(parts);
   if (bytes == 0) return boost::system::errc::make_error_code(boost::system::errc::message_size);
   Segment* segment = segments.empty() ? nullptr : segments.back().get();
-  if (!segment || segment->sealed || segment->target_bytes < segment->end + uint64_t{bytes})
-      [[unlikely]] {
-    segment = &open_segment(bytes);
+  if (!segment || segment->sealed || segment->target_bytes < segment->end + uint64_t{bytes} ||
+      parts.body.in_file()) [[unlikely]] {
+    segment = &open_segment(bytes, parts.body.in_file());
+    if (parts.body.in_file())
+      bodies().add({segment->number, segment->count},
+                   static_cast<StoredBody&>(parts.body.file()).shared());
   }
   Chunk* chunk = segment->chunks.empty() ? nullptr : segment->chunks.back();
   if (!chunk || !chunk->data || chunk->start + chunk->used != segment->end ||
@@ -139,17 +144,28 @@ uint32_t LogState::delivered_in(const Segment& segment) const {
 }
 
 void LogState::fill(const Segment& segment, uint32_t ordinal, uint32_t offset, const Located& at,
-                    Fetched& out) const {
+                    Fetched& out) {
   out.record = decode_record(at.bytes, at.head);
   out.position = {segment.number, ordinal, offset};
+  if (at.head.has_body_file() || at.copied) [[unlikely]]
+    out.record.body = bodies().body_of(out.position, at.bytes, at.head);
   out.counter = out.record.counter;
   if (!segment.counters.empty()) out.counter = std::max(out.counter, segment.counters.get(ordinal));
   out.redelivered = out.counter > 0 || ordinal < segment.redelivered_below;
   out.has_error = !segment.errors.empty() && segment.errors.has(ordinal);
 }
 
-Fetch LogState::peeked(Segment& segment, const Fetched& found) {
-  const Fetch fetch = with_error(segment, found);
+Fetch LogState::peeked(Segment& segment, Fetched& found) {
+  peeked_body_ = static_cast<uint32_t>(found.record.body.size());
+  Fetch fetch = with_error(segment, found);
+  if (found.record.body.in_file() && fetch == Fetch::ok) [[unlikely]] {
+    fetch = bodies_->check(found.position);
+    if (fetch == Fetch::none) {
+      take();
+      settle({found.position, 1});
+      return peek_slow(found);
+    }
+  }
   if (fetch != Fetch::ok) [[unlikely]]
     peeked_bytes_ = 0;
   return fetch;
@@ -165,7 +181,6 @@ Fetch LogState::peek(Fetched& out) {
   at.head = load_head(at.bytes);
   fill(segment, cursor_.ordinal, cursor_.offset, at, out);
   peeked_bytes_ = at.head.length;
-  peeked_body_ = at.head.body_bytes();
   return peeked(segment, out);
 }
 
@@ -218,7 +233,8 @@ Fetch LogState::peek_slow(Fetched& out) {
       cursor_.offset += at.head.header_bytes;
       continue;
     }
-    if (segment.not_fresh.test(cursor_.ordinal)) {
+    if (segment.not_fresh.test(cursor_.ordinal) ||
+        (at.copied && segment.is_gone(cursor_.ordinal))) {
       ++cursor_.ordinal;
       cursor_.offset += at.head.length;
       continue;
@@ -226,7 +242,6 @@ Fetch LogState::peek_slow(Fetched& out) {
     if (segment.not_fresh.empty()) cursor_.chunk = segment.find_chunk(cursor_.offset);
     fill(segment, cursor_.ordinal, cursor_.offset, at, out);
     peeked_bytes_ = at.head.length;
-    peeked_body_ = at.head.body_bytes();
     return peeked(segment, out);
   }
   return Fetch::none;

@@ -221,13 +221,14 @@ void LogState::sweep() {
     std::erase(dirty_segments_, &segment);
     segments.erase(segments.begin() + static_cast<ptrdiff_t>(i));
   }
+  if (bodies_) bodies_->sweep();
   if (size_watcher && segments.size() != before_it) size_watcher();
 }
 
 bool LogState::lazy_tick() {
   bool idle = activity_ == activity_at_tick_;
   activity_at_tick_ = activity_;
-  bool more = !idle;
+  bool more = !idle || (bodies_ && bodies_->releasing());
   for (auto& segment : segments) {
     if (writes_events() && segment->has_files && segment->marked < delivered_in(*segment) &&
         segment->gone_prefix < delivered_in(*segment)) {
@@ -274,14 +275,14 @@ void LogState::hand_over_all() {
 }
 
 uint64_t LogState::memory_bytes() const {
-  uint64_t bytes = sizeof *this + window_.bytes;
+  uint64_t bytes = sizeof *this + window_.bytes + (bodies_ ? bodies_->memory_bytes() : 0);
   for (const ReadWindow& window : windows_) bytes += window.bytes;
   for (const auto& segment : segments) bytes += segment->memory_bytes();
   return bytes;
 }
 
 uint64_t LogState::disk_bytes() const {
-  uint64_t bytes = 0;
+  uint64_t bytes = bodies_ ? bodies_->disk_bytes() : 0;
   for (const auto& segment : segments) {
     if (segment->has_files)
       bytes += segment->published_offset - segment->hole_bytes + segment->events_offset;

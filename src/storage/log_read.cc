@@ -18,6 +18,7 @@ constexpr uint32_t kCursorWindowBytes = 256u << 10;
 constexpr uint32_t kOtherWindowBytes = 64u << 10;
 constexpr size_t kOtherWindows = 8;
 constexpr uint32_t kPageBytes = 4096;
+constexpr uint32_t kCopiedOutBytesMin = 256u << 10;
 
 }  // namespace
 
@@ -88,6 +89,13 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
           head_makes_sense(head) && head.ordinal == ordinal && head.kind != RecordKind::footer;
       if ((known && !sensible) || head.length > segment.published_offset - offset)
         return Fetch::none;
+      if (known && head.kind == RecordKind::record && head.length > kCopiedOutBytesMin &&
+          head.body_bytes() > shard_.store().options().record_memory_bytes) [[unlikely]] {
+        out = {p, head, true};
+        // Callers only step over a record that is gone, and they verify the one behind it.
+        if (segment.is_gone(ordinal)) return Fetch::ok;
+        return bodies().copy_out(segment, offset, head, out.bytes);
+      }
       if (there >= head.length) {
         if (!known) [[unlikely]] {
           if (unknown_in_record({p, there}, segment.files->seed()).empty()) return Fetch::none;
@@ -216,6 +224,11 @@ Fetch LogState::read(const Position& position, Fetched& out) {
   }
   if (result != Fetch::ok) return result;
   fill(*segment, position.ordinal, offset, at, out);
+  if (out.record.body.in_file()) [[unlikely]] {
+    result = bodies_->check(out.position);
+    if (result == Fetch::none) settle({out.position, 1});
+    if (result != Fetch::ok) return result;
+  }
   return with_error(*segment, out);
 }
 

@@ -2,39 +2,13 @@
 
 #include <algorithm>
 
+#include "storage/record_scanner.h"
 #include "storage/store_impl.h"
 #include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
-namespace {
-
-constexpr uint64_t kTriesAFile = 16;  // times its bytes, in checksums
-
-/// Finds the first whole record after `at` that has one of `ordinals`, or returns bytes.size().
-/// In a file that was written over, another segment's records follow. They fail this one's seed,
-/// but their bodies may look like heads of long records, so the search has a limit.
-size_t next_whole_record(ByteSpan bytes, size_t at, OrdinalRun ordinals, uint32_t seed) {
-  uint64_t tried_bytes = 0;
-  for (size_t next = at + 1; next + kHeadBytes <= bytes.size(); ++next) {
-    const RecordHead candidate = load_head(bytes.data() + next);
-    // As in decode_trailer(): each ordinal before it takes a head's bytes.
-    if (candidate.ordinal < ordinals.first ||
-        candidate.ordinal - ordinals.first >= ordinals.count ||
-        candidate.ordinal > (next - kFileHeaderBytes) / kHeadBytes) {
-      continue;
-    }
-    if (candidate.kind == RecordKind::footer || !head_makes_sense(candidate)) continue;
-    if (candidate.length > bytes.size() - next) continue;
-    if (check_record(bytes.subspan(next), seed)) return next;
-    tried_bytes += candidate.length;
-    if (tried_bytes > kTriesAFile * bytes.size()) break;
-  }
-  return bytes.size();
-}
-
-}  // namespace
 
 LogRecovery::LogRecovery(LogState& log, ShardStore& shard)
     : log_(log),
@@ -46,6 +20,7 @@ FileError LogState::recover(std::string& why) {
   LogRecovery recovery(*this, shard_);
   const FileError error = recovery.run();
   if (!error) shard_.impl().repair(std::move(recovery.repairs));
+  if (damaged > 0) shard_.impl().bodies->doubt_references();
   why = recovery.failure;
   return error;
 }
@@ -86,9 +61,7 @@ FileError LogRecovery::run() {
 /// All bytes of a stream at their offsets, each from the part that rules there; zeros where there
 /// are none.
 Result<std::vector<std::byte>> LogRecovery::read_all(Stream& stream) {
-  uint64_t size = stream.size;
-  if (stream.parts.size() > 1) size = std::max(size, stream.parts.back().start);
-  std::vector<std::byte> bytes(size);
+  std::vector<std::byte> bytes(stream.end());
   if (!stream.read(bytes, 0)) return error_of(stream);
   return bytes;
 }
@@ -129,8 +102,6 @@ FileError LogRecovery::read_trailer(Opening& opening) {
   if (!stream.read(bytes, stream.size - kTrailerBytes)) return error_of(stream);
   auto summary = decode_trailer(bytes, opening.segment->files->seed());
   if (!summary) return {};
-  if (const std::string unknown = unknown_in_trailer(bytes); !unknown.empty())
-    return refuse(stream.path(), stream.size - kTrailerBytes, unknown);
   uint64_t end =
       uint64_t{summary->footer_offset} + kHeadBytes + summary->index_bytes + kTrailerBytes;
   if (end != stream.size || summary->footer_offset < stream.parts.back().start) return {};
@@ -140,30 +111,26 @@ FileError LogRecovery::read_trailer(Opening& opening) {
 }
 
 FileError LogRecovery::scan(Opening& opening) {
-  auto all = read_all(opening.records);
-  if (!all) return all.error();
-  std::vector<std::byte>& bytes = *all;
-  uint32_t seed = opening.segment->files->seed();
   // What a whole trailer says of count and end stands: ordinals are in use by it.
   const uint32_t count_max = opening.sealed ? opening.summary.count : UINT32_MAX;
-  if (opening.sealed) bytes.resize(opening.summary.footer_offset);
+  const size_t end = opening.sealed ? opening.summary.footer_offset : opening.records.end();
+  RecordScanner scanner(opening.records, end, opening.segment->files->seed());
   SegmentIndex index;
   size_t at = kFileHeaderBytes;
-  auto rest = [&](size_t from) { return ByteSpan(bytes).subspan(std::min(from, bytes.size())); };
   for (;;) {
     uint32_t expected = index.summary().count;
     if (expected == count_max) break;
-    if (const std::string unknown = unknown_in_record(rest(at), seed); !unknown.empty())
+    if (const std::string unknown = scanner.unknown_record(at); !unknown.empty())
       return refuse(opening.records.path(at), at, unknown);
-    auto head = check_record(rest(at), seed);
+    auto head = scanner.whole_record(at);
     if (head && head->kind == RecordKind::footer && head->ordinal == expected)
       break;  // written again below
     if (head && head->ordinal == expected && head->kind == RecordKind::record) {
-      index.add(*head);
+      index.add(*head, scanner.message_bytes(at, *head));
       at += head->length;
       continue;
     }
-    const size_t skip_end_max = opening.sealed ? bytes.size() : bytes.size() - 1;
+    const size_t skip_end_max = opening.sealed ? end : end - 1;
     if (head && head->ordinal == expected && head->kind == RecordKind::skip &&
         head->ttl_ms <= count_max - expected && at + head->header_bytes <= skip_end_max) {
       index.add_skip(head->ttl_ms, head->header_bytes);
@@ -171,23 +138,24 @@ FileError LogRecovery::scan(Opening& opening) {
       continue;
     }
     // Torn, unless a whole record follows: then it is damage.
-    const size_t next =
-        next_whole_record(bytes, at, {expected + 1, count_max - expected - 1}, seed);
-    if (next + kHeadBytes > bytes.size()) {
-      if (!opening.sealed) note_open_end(opening, at, bytes.size());
+    const auto next = scanner.next_whole_record(at, {expected + 1, count_max - expected - 1});
+    if (opening.records.error()) break;
+    if (!next) {
+      if (!opening.sealed) note_open_end(opening, at, end);
       break;
     }
-    uint32_t lost = load_head(bytes.data() + next).ordinal - expected;
+    uint32_t lost = next->ordinal - expected;
     log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
-    index.add_skip(lost, static_cast<uint32_t>(next - at));
-    at = next;
+    index.add_skip(lost, static_cast<uint32_t>(next->at - at));
+    at = next->at;
   }
+  if (FileError error = error_of(opening.records)) return error;
   if (opening.sealed) {
     if (const uint32_t lost = count_max - index.summary().count; lost > 0) {
       log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
-      index.add_skip(lost, static_cast<uint32_t>(bytes.size() - at));
+      index.add_skip(lost, static_cast<uint32_t>(end - at));
     }
-    at = bytes.size();
+    at = end;
   }
   seal(opening, index, static_cast<uint32_t>(at));
   return {};

@@ -34,6 +34,7 @@ class LogRecovery {
     using StreamReader::StreamReader;
     uint64_t incarnation = 0;
     uint64_t size = 0;  // of the last part
+    uint64_t end() const { return parts.size() > 1 ? std::max(size, parts.back().start) : size; }
   };
   struct Opening {
     Opening(FileSystem& files, const std::string& base) : records(files, base, false) {}
@@ -105,6 +106,7 @@ class LogRecovery {
   void mark_gone(Opening& opening, uint32_t first, uint32_t count);
   [[nodiscard]] FileError take_stock(Opening& opening);
   void take_stock_of_run(Opening& opening, const IndexRun& run, uint32_t ordinal, uint32_t offset);
+  void add_body(Opening& opening, const Position& position, uint32_t record_bytes);
   void add_parked(Opening& opening, const IndexRun& run, uint32_t ordinal, uint32_t offset);
   void keep_batch(Opening& opening);
   bool read_at(Opening& opening, uint32_t offset, std::span<std::byte> out) {

@@ -1,6 +1,7 @@
 #include <algorithm>
 
 #include "storage/log_recovery.h"
+#include "storage/store_impl.h"
 #include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
 
@@ -142,7 +143,8 @@ FileError LogRecovery::take_stock(Opening& opening) {
   Segment& segment = *opening.segment;
   const SegmentSummary& summary = opening.summary;
   bool plain = segment.gone_count == 0 && opening.parks.count() == 0 && opening.dying.empty() &&
-               summary.skipped == 0 && summary.origins == 0 && summary.persistent == summary.count;
+               summary.skipped == 0 && summary.origins == 0 && summary.body_files == 0 &&
+               summary.persistent == summary.count;
   if (plain) {
     log_.fresh_count_ += summary.count;
     log_.fresh_bytes_ += summary.body_bytes;
@@ -211,6 +213,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
       }
     }
     if (segment.is_gone(i)) continue;
+    if (run.body_file) add_body(opening, {segment.number, i, offset}, run.bytes);
     if (auto dying = opening.dying.empty() ? opening.dying.end() : opening.dying.find(i);
         dying != opening.dying.end()) {
       const AckDying& d = dying->second;
@@ -226,6 +229,18 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
     ++log_.fresh_count_;
     log_.fresh_bytes_ += run.body_bytes;
   }
+}
+
+void LogRecovery::add_body(Opening& opening, const Position& position, uint32_t record_bytes) {
+  BodyStore& bodies = *shard_.impl().bodies;
+  const bool inside = uint64_t{position.offset} + record_bytes <= opening.summary.footer_offset;
+  std::vector<std::byte> record(inside ? record_bytes : 0);
+  if (!opening.records.read(record, position.offset)) return;
+  const auto head = check_record(record, opening.segment->files->seed());
+  // The damage is reported when the record's turn comes.
+  if (!head || head->kind != RecordKind::record || !head->has_body_file())
+    return bodies.doubt_references();
+  log_.bodies().add(position, bodies.open(body_reference(record.data(), *head)));
 }
 
 void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ordinal,

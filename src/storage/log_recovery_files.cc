@@ -103,6 +103,7 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
     auto name = parse_name(entry.name);
     if (!name) continue;
     log_.next_number_ = std::max(log_.next_number_, name->number + 1);
+    if (entry.name.ends_with(".damaged")) shard_.impl().bodies->doubt_references();
     if (entry.name.ends_with(".damaged") && !shard_.impl().writing) {
       log_for("storage")->warn(
           "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
@@ -150,8 +151,8 @@ FileError LogRecovery::open_part(const std::string& path, PartFile& part) {
   if (part.check == HeaderCheck::bad) return {};
   if (part.check == HeaderCheck::other_version) {
     failure = path + " is of format version " +
-              std::to_string(load_le<uint32_t>(part.header_bytes + 8)) +
-              "; this program reads version " + std::to_string(kFormatVersion);
+              std::to_string(load_le<uint32_t>(part.header_bytes + 8)) + "; this program reads " +
+              kReadableVersions;
     return make_error_code(StoreError::wrong_format);
   }
   const std::string unknown = unknown_in_header(part.header_bytes);

@@ -17,6 +17,8 @@ void LogState::touch(Segment& segment, bool owes) {
 
 void LogState::gone(Segment& segment, OrdinalRun run) {
   segment.mark_gone(run);
+  if (bodies_) [[unlikely]]
+    bodies_->take_gone(segment, run);
   if (!segment.held.empty()) {
     for (uint32_t i = 0; i < run.count; ++i) segment.held.reset(run.first + i);
   }
@@ -96,12 +98,13 @@ void LogState::park(const Position& position, const ParkEvent& event) {
     park.ttl_ms = event.ttl_ms;
     park.body_bytes = event.body_bytes;
   } else if (Chunk* chunk = segment->find_chunk(position.offset)) {
-    RecordHead head = load_head(chunk->data + (position.offset - chunk->start));
+    const std::byte* record = chunk->data + (position.offset - chunk->start);
+    RecordHead head = load_head(record);
     park.shape_known = true;
     park.no_ttl = head.ttl_ms == kNoTtl;
     park.published_ms = head.published_ms;
     park.ttl_ms = head.ttl_ms;
-    park.body_bytes = head.body_bytes();
+    park.body_bytes = body_size(record, head);
   }
   if (event.entry_body_bytes) {
     park.body_counted = true;
@@ -204,6 +207,7 @@ void LogState::purge() {
     segment.gone = std::move(gone_set);
     segment.gone_count = segment.count - spared_count;
     segment.held.clear();
+    if (bodies_) bodies_->take_gone(segment, {0, segment.count});
     if (writes_events() && (segment.handed_ordinal > 0 || !segment.unhanded_origins.empty())) {
       segment.last_gone = SIZE_MAX;
       put_all_gone(segment.events, segment.count, spared);

@@ -6,6 +6,7 @@
 #include <optional>
 #include <vector>
 
+#include "storage/log_bodies.h"
 #include "storage/segment.h"
 #include "storage/shard_store.h"
 #include "tarrymq/storage/message_log.h"
@@ -101,6 +102,7 @@ class LogState {
   std::vector<std::unique_ptr<Segment>> segments;  // ascending numbers; the last may be open
 
  private:
+  friend class LogBodies;
   friend class LogRecovery;
   friend class ReadRequest;
   friend class ErrorReading;
@@ -118,23 +120,27 @@ class LogState {
   struct Located {
     const std::byte* bytes = nullptr;
     RecordHead head{};
+    bool copied = false;  // `bytes` end before the body (LogBodies::copy_out)
   };
 
   // log_append.cc
-  Segment& open_segment(uint32_t record_bytes);
-  Segment* new_segment(uint32_t number, uint64_t incarnation);
+  Segment& open_segment(uint32_t record_bytes, bool body_file);
+  Segment* new_segment(uint32_t number, uint64_t incarnation, bool body_files = false);
   Chunk& chunk_for(Segment& segment, uint32_t bytes);
   void enter(Segment& segment) {
     cursor_ = {&segment, segment.first_ordinal, segment.first_offset, nullptr};
   }
   Fetch peek_slow(Fetched& out);
-  Fetch peeked(Segment& segment, const Fetched& found);
+  Fetch peeked(Segment& segment, Fetched& found);
   void pass_over_skip(Segment& segment, OrdinalRun run);
   Fetch lost_count();
   void fill(const Segment& segment, uint32_t ordinal, uint32_t offset, const Located& at,
-            Fetched& out) const;
+            Fetched& out);
   Segment* find(uint32_t number) const;
   uint32_t delivered_in(const Segment& segment) const;  // ordinals the cursor has passed
+
+  // log_bodies.cc
+  LogBodies& bodies();
 
   // log_lookup.cc
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
@@ -205,6 +211,7 @@ class LogState {
   uint64_t activity_ = 0, activity_at_tick_ = 0;
   std::vector<Segment*> dirty_segments_;
   std::map<Origin, Position> open_moves_;
+  std::unique_ptr<LogBodies> bodies_;  // null until the first large message
 
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest last

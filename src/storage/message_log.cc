@@ -21,6 +21,7 @@ void LogState::destroy() {
   destroyed = true;
   for (auto& segment : segments) remove_files(*segment);
   shard_.send_calls();
+  if (bodies_) bodies_->release_all();
   release_all_chunks();
   shard_.forget(*this);
   listed_dirty = listed_lazy = listed_sweep = listed_spillable = false;

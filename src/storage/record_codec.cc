@@ -4,6 +4,8 @@
 
 #include <cstring>
 
+#include "storage/stored_body.h"
+
 namespace tarry {
 namespace {
 
@@ -19,7 +21,8 @@ constexpr uint64_t kRecordBytesMax = 1u << 31;
 uint32_t record_bytes(const RecordParts& parts) {
   uint64_t bytes =
       kHeadBytes + (parts.origin ? kOriginBytes : 0) + (parts.counter ? kCounterBytes : 0);
-  bytes += parts.route.size() + parts.header.size() + parts.body.size();
+  bytes += parts.route.size() + parts.header.size();
+  bytes += parts.body.in_file() ? kBodyReferenceBytes : parts.body.size();
   if (bytes > kRecordBytesMax || parts.route.size() > UINT16_MAX) return 0;
   return static_cast<uint32_t>(bytes);
 }
@@ -29,6 +32,12 @@ void encode_record(std::byte* out, const RecordParts& parts, uint32_t ordinal,
   uint8_t flags = parts.persistent ? kFlagPersistent : 0;
   if (parts.origin) flags |= kFlagOrigin;
   if (parts.counter) flags |= kFlagCounter;
+  if (parts.body.in_file()) [[unlikely]] {
+    flags |= kFlagBodyFile;
+    static_cast<StoredBody&>(parts.body.file())
+        .reference()
+        .store(out + length - kBodyReferenceBytes);
+  }
   store_le<uint32_t>(out, 0);
   store_le<uint32_t>(out + 4, length);
   store_le<uint32_t>(out + 8, ordinal);
@@ -50,7 +59,7 @@ void encode_record(std::byte* out, const RecordParts& parts, uint32_t ordinal,
     store_le<uint32_t>(out, parts.counter);
     out += kCounterBytes;
   }
-  for (ByteSpan piece : {parts.route, parts.header, parts.body}) {
+  for (ByteSpan piece : {parts.route, parts.header, parts.body.bytes()}) {
     if (!piece.empty()) std::memcpy(out, piece.data(), piece.size());
     out += piece.size();
   }
@@ -115,7 +124,8 @@ bool head_makes_sense(const RecordHead& head) {
   switch (head.kind) {
     case RecordKind::record:
       return uint64_t{head.fixed_bytes()} + head.route_bytes + head.header_bytes <= head.length &&
-             head.length <= kRecordBytesMax;
+             head.length <= kRecordBytesMax &&
+             (!head.has_body_file() || head.body_bytes() == kBodyReferenceBytes);
     case RecordKind::skip:
       // How many ordinals, in how many bytes: else 32 bytes could keep a start busy for seconds.
       return head.length == kHeadBytes && head.ttl_ms > 0 &&
@@ -138,7 +148,7 @@ std::optional<RecordHead> check_record(ByteSpan bytes, uint32_t seed) {
 void encode_file_header(std::byte* out, const FileHeader& header) {
   std::memset(out, 0, kFileHeaderBytes);
   std::memcpy(out, header.ack_log ? kAckMagic : kSegmentMagic, 8);
-  store_le<uint32_t>(out + 8, kFormatVersion);
+  store_le<uint32_t>(out + 8, header.version);
   store_le<uint32_t>(out + 12, header.number);
   store_le<uint64_t>(out + 16, header.incarnation);
   store_le<uint64_t>(out + 24, header.start);
@@ -152,7 +162,7 @@ void encode_file_header(std::byte* out, const FileHeader& header) {
 void encode_unused_header(std::byte* out) {
   std::memset(out, 0, kFileHeaderBytes);
   std::memcpy(out, kUnusedMagic, 8);
-  store_le<uint32_t>(out + 8, kFormatVersion);
+  store_le<uint32_t>(out + 8, kFirstFormatVersion);
   store_le<uint32_t>(out + 60, checksum(out, 60, kHeaderSeed));
 }
 
@@ -176,7 +186,8 @@ HeaderCheck decode_file_header(ByteSpan bytes, FileHeader& out) {
   const bool unused = std::memcmp(p, kUnusedMagic, 8) == 0;
   if (!ack && !unused && std::memcmp(p, kSegmentMagic, 8) != 0) return HeaderCheck::bad;
   if (load_le<uint32_t>(p + 60) != checksum(p, 60, kHeaderSeed)) return HeaderCheck::bad;
-  if (load_le<uint32_t>(p + 8) != kFormatVersion) return HeaderCheck::other_version;
+  const auto version = load_le<uint32_t>(p + 8);
+  if (version < kFirstFormatVersion || version > kFormatVersion) return HeaderCheck::other_version;
   if (unused) return HeaderCheck::unused;
   out = {.ack_log = ack,
          .number = load_le<uint32_t>(p + 12),
@@ -185,7 +196,8 @@ HeaderCheck decode_file_header(ByteSpan bytes, FileHeader& out) {
          .start = load_le<uint64_t>(p + 24),
          .queue_id = load_le<uint64_t>(p + 32),
          .lane = static_cast<uint8_t>(p[44]),
-         .written_over = p[45] != std::byte{0}};
+         .written_over = p[45] != std::byte{0},
+         .version = version};
   return HeaderCheck::good;
 }
 

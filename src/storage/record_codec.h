@@ -4,13 +4,17 @@
 #include <optional>
 #include <span>
 
+#include "storage/body_codec.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/storage/record.h"
 
 namespace tarry {
 
 /// The bytes of segments and their records: storage/FORMAT.md. All little-endian.
-inline constexpr uint32_t kFormatVersion = 1;
+inline constexpr uint32_t kFormatVersion = 2;
+/// Only a segment that refers to body files needs version 2. All other files keep this one.
+inline constexpr uint32_t kFirstFormatVersion = 1;
+inline constexpr const char* kReadableVersions = "version 1 or 2";
 inline constexpr uint32_t kFileHeaderBytes = 64;
 inline constexpr uint32_t kHeadBytes = 32;
 inline constexpr uint32_t kOriginBytes = 24;
@@ -22,6 +26,7 @@ enum class RecordKind : uint8_t { record = 1, skip = 2, footer = 3 };
 inline constexpr uint8_t kFlagPersistent = 1;
 inline constexpr uint8_t kFlagOrigin = 2;
 inline constexpr uint8_t kFlagCounter = 4;
+inline constexpr uint8_t kFlagBodyFile = 8;
 
 /// The fixed head, without the checksum (which the barrier's thread may be writing while a shard
 /// reads the rest).
@@ -38,6 +43,8 @@ struct RecordHead {
     return kHeadBytes + (flags & kFlagOrigin ? kOriginBytes : 0) +
            (flags & kFlagCounter ? kCounterBytes : 0);
   }
+  bool has_body_file() const { return (flags & kFlagBodyFile) != 0; }
+  /// The bytes behind the header: the body, or the reference to its file.
   uint32_t body_bytes() const { return length - fixed_bytes() - route_bytes - header_bytes; }
 };
 
@@ -54,12 +61,21 @@ inline RecordHead load_head(const std::byte* p) {
           .header_bytes = load_le<uint32_t>(p + 28)};
 }
 
+/// Requires head.has_body_file().
+inline BodyReference body_reference(const std::byte* p, const RecordHead& head) {
+  return BodyReference::load(p + head.length - kBodyReferenceBytes);
+}
+/// The size of the message's body, wherever that is stored.
+inline uint32_t body_size(const std::byte* p, const RecordHead& head) {
+  return head.has_body_file() ? body_reference(p, head).size : head.body_bytes();
+}
+
 /// 0 if the parts are too long for a record.
 uint32_t record_bytes(const RecordParts& parts);
 /// Writes all but the checksum; `out` has record_bytes(parts).
 void encode_record(std::byte* out, const RecordParts& parts, uint32_t ordinal,
                    uint64_t published_ms, uint32_t length);
-/// The view borrows from `p`.
+/// The view borrows from `p`. If the record has a body file, the caller must replace the body.
 RecordView decode_record(const std::byte* p, const RecordHead& head);
 Origin decode_origin(const std::byte* p);  // Requires: kFlagOrigin
 
@@ -86,6 +102,7 @@ struct FileHeader {
   uint64_t queue_id = 0;
   uint8_t lane = 0;
   bool written_over = false;  // what follows its last record may be of the file's former life
+  uint32_t version = kFirstFormatVersion;
 };
 void encode_file_header(std::byte* out, const FileHeader& header);
 /// Of a file that may be written over (segment_pool.h): no segment, whatever is behind it.

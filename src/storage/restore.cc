@@ -136,8 +136,8 @@ class SegmentRestorer {
     const HeaderCheck check = decode_file_header(bytes, found);
     if (check == HeaderCheck::other_version) {
       return leave_all(member.path() + " has format version " +
-                       std::to_string(load_le<uint32_t>(bytes + 8)) +
-                       "; this program reads version " + std::to_string(kFormatVersion));
+                       std::to_string(load_le<uint32_t>(bytes + 8)) + "; this program reads " +
+                       kReadableVersions);
     }
     const auto place = [](const FileHeader& h) {
       return std::tuple(h.queue_id, h.lane, h.number, h.ack_log, h.part);

@@ -100,7 +100,7 @@ std::optional<MissingFooter> missing_footer(ByteSpan segment, uint64_t incarnati
     const auto head = check_record(segment.subspan(at), seed);
     if (!head || head->ordinal != index.summary().count) break;
     if (head->kind == RecordKind::record) {
-      index.add(*head);
+      index.add(*head, body_size(segment.data() + at, *head));
       at += head->length;
     } else if (head->kind == RecordKind::skip && at + head->header_bytes < segment.size()) {
       index.add_skip(head->ttl_ms, head->header_bytes);

@@ -82,6 +82,7 @@ struct Segment {
   } dead;               // handed over as gone, but the barrier was not told yet
   bool sealed = false;  // nothing is appended any more
   bool seal_handed = false;
+  bool takes_body_files = false;  // its header has the version that allows them
   bool has_files = false;      // the barrier was told to write something
   uint32_t first_ordinal = 0;  // where a cursor that comes in begins
   uint32_t first_offset = kFileHeaderBytes;

@@ -14,6 +14,7 @@ FileHeader header_of(const SegmentFiles::Identity& id, bool ack_log) {
   header.incarnation = id.incarnation;
   header.queue_id = id.queue_id;
   header.lane = id.lane;
+  if (id.body_files && !ack_log) header.version = kFormatVersion;
   return header;
 }
 
@@ -80,7 +81,7 @@ uint32_t SegmentFiles::add_records(uint32_t offset, std::span<std::byte> bytes,
     } else {
       write_pending_skip();
       seal_record(p, head.length, seed_);
-      index_.add(head);
+      index_.add(head, body_size(p, head));
     }
     at += head.length;
   }

@@ -23,6 +23,7 @@ class SegmentFiles {
     uint64_t incarnation = 0;
     uint64_t queue_id = 0;
     uint8_t lane = 0;
+    bool body_files = false;  // its records may refer to body files
   };
   SegmentFiles(FileSystem& files, const std::shared_ptr<OpenFiles>& open_files,
                const Identity& identity);

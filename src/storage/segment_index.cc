@@ -6,6 +6,7 @@ namespace tarry {
 namespace {
 
 constexpr char kTrailerMagic[8] = {'T', 'M', 'Q', 'F', 'O', 'O', 'T', '\n'};
+constexpr uint64_t kIndexBodyFile = uint64_t{1} << 35;  // above the size of the body
 
 void put_varint(std::vector<std::byte>& out, uint64_t v) {
   for (; v >= 0x80; v >>= 7) out.push_back(static_cast<std::byte>(v | 0x80));
@@ -29,7 +30,7 @@ bool take_varint(ByteSpan& in, uint64_t& v) {
 void SegmentIndex::append(const IndexRun& run) {
   if (run_.count && !run.skipped && !run_.skipped && run_.bytes == run.bytes &&
       run_.body_bytes == run.body_bytes && run_.persistent == run.persistent &&
-      run_.origin == run.origin) {
+      run_.origin == run.origin && run_.body_file == run.body_file) {
     run_.count += run.count;
     return;
   }
@@ -42,18 +43,20 @@ void SegmentIndex::flush() {
   put_varint(encoded_, run_.count);
   put_varint(encoded_, run_.bytes);
   uint64_t flags = (run_.skipped ? 1 : 0) | (run_.persistent ? 2 : 0) | (run_.origin ? 4 : 0);
+  if (run_.body_file) flags |= kIndexBodyFile;
   put_varint(encoded_, uint64_t{run_.body_bytes} << 3 | flags);
   run_ = {};
 }
 
-void SegmentIndex::add(const RecordHead& head) {
+void SegmentIndex::add(const RecordHead& head, uint32_t body_bytes) {
   bool persistent = head.flags & kFlagPersistent, origin = head.flags & kFlagOrigin;
   ++summary_.count;
   summary_.persistent += persistent;
   summary_.origins += origin;
-  summary_.body_bytes += head.body_bytes();
+  summary_.body_files += head.has_body_file();
+  summary_.body_bytes += body_bytes;
   summary_.last_published_ms = head.published_ms;
-  append({1, head.length, head.body_bytes(), false, persistent, origin});
+  append({1, head.length, body_bytes, false, persistent, origin, head.has_body_file()});
 }
 
 void SegmentIndex::add_skip(uint32_t ordinals, uint32_t bytes) {
@@ -84,6 +87,7 @@ std::vector<std::byte> SegmentIndex::footer(uint32_t offset, uint64_t incarnatio
   store_le<uint64_t>(t + 32, summary_.body_bytes);
   store_le<uint64_t>(t + 40, summary_.last_published_ms);
   store_le<uint64_t>(t + 48, incarnation);
+  store_le<uint32_t>(t + 56, summary_.body_files);
   store_le<uint32_t>(t + 60, checksum(t, 60, seed));
   seal_record(out.data(), length, seed);
   return out;
@@ -93,13 +97,15 @@ std::optional<IndexRun> IndexReader::next() {
   uint64_t count, bytes, body;
   if (!take_varint(rest_, count) || !take_varint(rest_, bytes) || !take_varint(rest_, body))
     return {};
-  if (count == 0 || count > UINT32_MAX || bytes > UINT32_MAX || body >> 3 > UINT32_MAX) return {};
+  if (count == 0 || count > UINT32_MAX || bytes > UINT32_MAX || body >= 2 * kIndexBodyFile)
+    return {};
   return IndexRun{static_cast<uint32_t>(count),
                   static_cast<uint32_t>(bytes),
                   static_cast<uint32_t>(body >> 3),
                   (body & 1) != 0,
                   (body & 2) != 0,
-                  (body & 4) != 0};
+                  (body & 4) != 0,
+                  (body & kIndexBodyFile) != 0};
 }
 
 std::optional<uint64_t> trailer_incarnation(ByteSpan bytes) {
@@ -123,6 +129,7 @@ std::optional<SegmentSummary> decode_trailer(ByteSpan bytes, uint32_t seed) {
   s.index_bytes = load_le<uint32_t>(t + 28);
   s.body_bytes = load_le<uint64_t>(t + 32);
   s.last_published_ms = load_le<uint64_t>(t + 40);
+  s.body_files = load_le<uint32_t>(t + 56);
   // More ordinals than the bytes before it can hold: else recovery would look at each of them.
   if (s.count > s.footer_offset / kHeadBytes) return {};
   return s;

@@ -13,7 +13,7 @@ struct IndexRun {
   uint32_t count = 0;
   uint32_t bytes = 0;       // of each record; of the whole range if it is skipped
   uint32_t body_bytes = 0;  // of each record
-  bool skipped = false, persistent = false, origin = false;
+  bool skipped = false, persistent = false, origin = false, body_file = false;
 };
 
 /// What the trailer of a sealed segment says. No counters, no acknowledgements: those are the ack
@@ -21,7 +21,7 @@ struct IndexRun {
 struct SegmentSummary {
   uint32_t footer_offset = 0;  // where the records end
   uint32_t count = 0;          // ordinals, skipped ones included
-  uint32_t skipped = 0, persistent = 0, origins = 0;
+  uint32_t skipped = 0, persistent = 0, origins = 0, body_files = 0;
   uint64_t body_bytes = 0;  // of all that was not skipped
   uint32_t index_bytes = 0;
   uint64_t last_published_ms = 0;
@@ -31,7 +31,7 @@ struct SegmentSummary {
 /// equal records.
 class SegmentIndex {
  public:
-  void add(const RecordHead& head);
+  void add(const RecordHead& head, uint32_t body_bytes);
   void add_skip(uint32_t ordinals, uint32_t bytes);
   /// The footer record, to be written at `offset`, where the records end. It ends with the trailer.
   std::vector<std::byte> footer(uint32_t offset, uint64_t incarnation);

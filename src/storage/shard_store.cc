@@ -34,6 +34,7 @@ ShardStore::~ShardStore() {
   impl().barrier->detach(link_);
   // Reads on their way post to the shard, which may end right after this.
   impl().store_thread.wait();
+  impl().body_thread.wait();
   for (Chunk* chunk : orphans_) {
     chunk->barrier_refs = 0;
     free_chunk_data(*chunk);

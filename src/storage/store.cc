@@ -97,16 +97,32 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
       files(f),
       manual(is_manual),
       store_thread(is_manual),
+      body_thread(is_manual),
       remover(f, [this](Task task) { store_thread.run(std::move(task)); }) {
   pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpare, segment_bytes_max,
                                        [this](Task task) { store_thread.run(std::move(task)); });
+  bodies = std::make_shared<BodyStore>(
+      files,
+      BodyStore::Options{
+          .data_dir = options.data_dir,
+          .syncs = options.durability == Durability::fsync,
+          .disk_free_min_bytes = options.disk_free_min_bytes,
+          .on_writer = std::bind_front(&StoreThread::run, manual ? &store_thread : &body_thread),
+          .on_reader = std::bind_front(&StoreThread::run, &store_thread),
+          .on_space_changed =
+              [this] { (void)barrier->run([this] { barrier->check_free_space(); }); },
+          .disk_alarm = [this] { return barrier->disk_alarm(); },
+      });
   Barrier::Options barrier_options;
   barrier_options.pool = pool;
   barrier_options.data_dir = options.data_dir;
   barrier_options.durability = options.durability;
   barrier_options.disk_free_min_bytes = options.disk_free_min_bytes;
   barrier_options.files_max = options.segment_files_max;
-  barrier_options.each_second = [this] { remover.retry(); };
+  barrier_options.each_second = [this] {
+    remover.retry();
+    bodies->retry_unlinks();
+  };
   barrier_options.manual = manual;
   barrier = std::make_unique<Barrier>(files, barrier_options);
 }
@@ -251,6 +267,8 @@ std::string Store::begin_writing() {
 Store::~Store() {
   if (!impl_) return;
   bool clean = impl_->barrier->finish() && impl_->writing;
+  impl_->bodies->close();
+  impl_->body_thread.stop();
   impl_->store_thread.stop();
   impl_->pool->set_off(true);
   // The inventory says where each file ends; else a start looks for it.
@@ -272,6 +290,12 @@ const StoreOptions& Store::options() const { return impl_->options; }
 FileSystem& Store::files() { return impl_->files; }
 DefinitionStore& Store::definitions() { return *impl_->definitions; }
 DueStore& Store::due() { return *impl_->due; }
+BodyFiles& Store::bodies() { return *impl_->bodies; }
+
+void Store::remove_unused_bodies(bool unknown_queues) {
+  if (unknown_queues) impl_->bodies->doubt_references();
+  impl_->bodies->remove_unused();
+}
 
 namespace {
 
@@ -309,6 +333,7 @@ Result<std::vector<QueueId>> Store::queue_directories() {
 }
 
 void Store::remove_queue_directory(QueueId id, Task removed) {
+  impl_->bodies->unpin_queue(id);
   // First through the barrier: what was handed over before may still be on its way to these files,
   // and a write that finds its directory gone would pass for a disk that fails. Refused at the end
   // of the process: the tombstone makes the next start do it.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "storage/barrier.h"
+#include "storage/body_store.h"
 #include "storage/directory_remover.h"
 #include "storage/inventory.h"
 #include "storage/read_alarm.h"
@@ -60,6 +61,10 @@ struct Store::Impl {
   std::unique_ptr<FileLock> lock;
   ReadAlarm read_alarm;
   StoreThread store_thread;
+  /// Writes body files, so that their syncs hold up neither reads nor confirms. A manual store uses
+  /// store_thread instead.
+  StoreThread body_thread;
+  std::shared_ptr<BodyStore> bodies;
   DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are
   /// empty.

@@ -21,11 +21,15 @@ std::string kind_and_flags(std::byte kind, uint32_t flags) {
 
 }  // namespace
 
+std::string describe_unknown_head(const std::byte* p) {
+  const uint32_t flags = static_cast<uint32_t>(p[13]) | static_cast<uint32_t>(p[15]) << 8;
+  return "a record " + kind_and_flags(p[12], flags);
+}
+
 std::string unknown_in_record(ByteSpan bytes, uint32_t seed) {
   if (bytes.size() < kHeadBytes || head_is_known(bytes.data())) return {};
   if (!has_right_checksum(bytes, kHeadBytes, seed)) return {};
-  const uint32_t flags = static_cast<uint32_t>(bytes[13]) | static_cast<uint32_t>(bytes[15]) << 8;
-  return "a record " + kind_and_flags(bytes[12], flags);
+  return describe_unknown_head(bytes.data());
 }
 
 std::string unknown_in_event(ByteSpan bytes, uint32_t seed) {
@@ -43,14 +47,10 @@ std::string unknown_in_header(ByteSpan bytes) {
   return known ? "" : "a header with additional fields";
 }
 
-std::string unknown_in_trailer(ByteSpan bytes) {
-  return load_le<uint32_t>(bytes.data() + 56) == 0 ? "" : "a trailer with additional fields";
-}
-
 std::string unknown_content_text(const std::string& path, uint64_t offset,
                                  const std::string& what) {
   return path + " has " + what + " at byte " + std::to_string(offset) +
-         ", which is unknown in storage format version " + std::to_string(kFormatVersion) +
+         ", which is unknown in storage format " + kReadableVersions +
          "; run the version of TarryMQ that wrote the file";
 }
 

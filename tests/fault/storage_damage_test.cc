@@ -23,8 +23,8 @@ struct Survey {
 Survey survey(StorageWorld& w) {
   Survey out;
   const auto note = [&](const Fetched& fetched, std::map<uint32_t, uint32_t>& into) {
-    const uint32_t id = StorageWorld::id_of(fetched);
-    EXPECT_EQ(as_text(fetched.record.body), w.body(id));
+    const uint32_t id = w.id_of(fetched);
+    EXPECT_EQ(as_text(fetched.record.body.bytes()), w.body(id));
     EXPECT_FALSE(out.holds(id)) << "doubled " << id;
     into[id] = fetched.counter;
   };
@@ -343,7 +343,7 @@ TEST_F(DamagedStore, AnOlderFormatIsRefusedWithWords) {
   ASSERT_TRUE(file);
   std::byte bytes[kFileHeaderBytes];
   ASSERT_TRUE((*file)->pread(bytes, 0));
-  store_le<uint32_t>(bytes + 8, kFormatVersion - 1);
+  store_le<uint32_t>(bytes + 8, kFirstFormatVersion - 1);
   store_le<uint32_t>(bytes + 60, checksum(bytes, 60, 0x7461'7272));
   const ByteSpan piece(bytes);
   ASSERT_EQ((*file)->pwritev({&piece, 1}, 0), FileError{});

@@ -39,7 +39,7 @@ void one_failure_everywhere(const std::string& kind, errc::errc_t what) {
     // Positions handed out before the failure are good after it.
     Fetched fetched;
     EXPECT_EQ(w.read(b.position, fetched), Fetch::ok);
-    EXPECT_EQ(StorageWorld::id_of(fetched), b.id);
+    EXPECT_EQ(w.id_of(fetched), b.id);
     EXPECT_EQ(w.log().park_error(b.position), "why");
     w.append(8);
     w.settle(w.deliver());
@@ -322,7 +322,7 @@ TEST(StorageFault, ARecordBehindOneThatIsNotWholeIsFoundByItsOrdinal) {
     for (const auto& out : outs) {
       Fetched fetched;
       EXPECT_EQ(w.read({out.position.segment, out.position.ordinal, 0}, fetched), Fetch::ok);
-      EXPECT_EQ(StorageWorld::id_of(fetched), out.id);
+      EXPECT_EQ(w.id_of(fetched), out.id);
     }
     EXPECT_EQ(w.log().damaged_count(), damaged);
     w.stop();

@@ -52,6 +52,7 @@ class StorageWorld {
     options.defer_writing = true;
     options.data_dir = "/d";
     options.durability = durability;
+    options.record_memory_bytes = record_memory_bytes;
     // One start lists what is parked, the next reads it when it is asked for.
     options.parked_listed_max = ++starts_ % 2 == 0 ? 0 : 1024;
     auto store = open_manual_store(options, fs_);
@@ -72,7 +73,9 @@ class StorageWorld {
       if (!log) return false;
       logs_[i] = std::move(*log);
     }
-    return store_->begin_writing().empty();
+    if (!store_->begin_writing().empty()) return false;
+    store_->remove_unused_bodies(false);
+    return true;
   }
   void stop() {
     for (auto& log : logs_) log.reset();
@@ -136,8 +139,14 @@ class StorageWorld {
     promises.try_emplace(id);
     return true;
   }
-  static uint32_t id_of(const Fetched& fetched) {
-    return static_cast<uint32_t>(std::stoul(std::string(as_text(fetched.record.body))));
+  std::string text_of(const Fetched& fetched) {
+    const Body& found = fetched.record.body;
+    if (!found.in_file()) return std::string(as_text(found.bytes()));
+    const BodyReference& file = static_cast<StoredBody&>(found.file()).reference();
+    return read_body(fs_, "/d", file, 0, file.size).bytes;
+  }
+  uint32_t id_of(const Fetched& fetched) {
+    return static_cast<uint32_t>(std::strtoul(text_of(fetched).c_str(), nullptr, 10));
   }
   Fetch peek(Fetched& out, size_t i = 0) {
     for (int n = 0; n < 10; ++n) {
@@ -259,7 +268,7 @@ class StorageWorld {
       EXPECT_EQ(result, Fetch::ok);
       if (result != Fetch::ok) continue;
       uint32_t id = id_of(fetched);
-      EXPECT_EQ(as_text(fetched.record.body), body(id));
+      EXPECT_EQ(text_of(fetched), body(id));
       EXPECT_EQ(park.body_bytes, body(id).size());
       EXPECT_EQ(park.published_ms, 1000u);
       EXPECT_TRUE(found.parked.emplace(id, park).second) << "doubled " << id;
@@ -285,7 +294,7 @@ class StorageWorld {
     Fetched fetched;
     while (peek(fetched, i) == Fetch::ok) {
       uint32_t id = id_of(fetched);
-      EXPECT_EQ(as_text(fetched.record.body), body(id));
+      EXPECT_EQ(text_of(fetched), body(id));
       seen_bytes += fetched.record.body.size();
       found.fresh.push_back(id);
       found.counters[id] = fetched.counter;
@@ -338,6 +347,7 @@ class StorageWorld {
   std::map<uint32_t, Promise> promises;
   std::set<size_t> deleted;
   size_t body_bytes = 40;
+  uint64_t record_memory_bytes = UINT64_MAX;
   uint32_t segment_bytes = 0;  // of all; 0: as they are
   Durability durability = Durability::fsync;
 

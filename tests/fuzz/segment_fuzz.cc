@@ -88,7 +88,7 @@ Seen open_and_read(FaultyFileSystem& files) {
     Fetched fetched;
     const Fetch got = (*log)->peek(fetched);
     if (got == Fetch::ok) {
-      seen.bodies.emplace_back(as_text(fetched.record.body));
+      seen.bodies.emplace_back(as_text(fetched.record.body.bytes()));
       (*log)->take();
     }
     shard.run_turn_for_test();

@@ -776,7 +776,7 @@ def definitions() -> Object:
 
 def make_clean(bin_dir: str, data: str) -> Object:
     shop, guests = Ledger("shop"), Ledger("gäste/ü")
-    with Broker(bin_dir, data) as broker:
+    with Broker(bin_dir, data, "--large-message-bytes", "100000") as broker:
         define(broker)
         shop.attach(broker)
         declare(shop)
@@ -838,7 +838,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
 
 def make_killed(bin_dir: str, data: str, seconds: float = 4) -> Object:
     """Kills a broker while two publishers and two consumers are working."""
-    broker = Broker(bin_dir, data)
+    broker = Broker(bin_dir, data, "--large-message-bytes", "350")
     link = broker.connect()
     link.channel().queue_declare("load", durable=True)
     link.channel().queue_declare("load-retry", durable=True, arguments={"x-delayed-retry-min": 4_000_000_000})

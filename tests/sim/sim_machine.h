@@ -113,7 +113,7 @@ class Machine {
   }
   /// Takes one and settles it so; what follows comes with the next rounds.
   void get(const std::string& queue, GetMode mode) {
-    management().get_messages(login_, "/", queue, 1, mode, [](auto) {});
+    management().get_messages(login_, "/", queue, 1, mode, UINT64_MAX, [](auto) {});
   }
   uint64_t ready(const std::string& queue) const {
     auto info = broker_->management().queue("/", queue);

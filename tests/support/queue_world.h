@@ -95,7 +95,7 @@ inline Got copy_of(ConsumerId consumer, const Delivery& d) {
   got.exchange = route.substr(1, length);
   got.key = route.substr(2 + length);
   got.header = as_text(d.record.header);
-  got.body = as_text(d.record.body);
+  got.body = as_text(d.record.body.bytes());
   got.position = d.position;
   got.lane = d.lane;
   got.counter = d.counter;
@@ -178,9 +178,9 @@ struct RecordingLetters final : DeadLetterSink {
   explicit RecordingLetters(QueueShard& queues) : queues_(queues) {}
   void route(const DeadLetter& l) override {
     letters.push_back({l.source, l.token, l.reason, std::string(l.exchange),
-                       std::string(as_text(as_bytes(l.header))), std::string(as_text(l.body)),
-                       l.routing_keys, l.cycle_queues, l.hops, l.priority, l.persistent,
-                       l.has_delivery_count, l.origin, l.already_in,
+                       std::string(as_text(as_bytes(l.header))),
+                       std::string(as_text(l.body.bytes())), l.routing_keys, l.cycle_queues, l.hops,
+                       l.priority, l.persistent, l.has_delivery_count, l.origin, l.already_in,
                        std::string(as_text(l.shown_route)), l.counter});
     if (answer) queues_.dead_letter_done(*l.source, l.token, *answer);
   }

@@ -242,7 +242,7 @@ class Wire:
         if kind == 2:
             size = struct.unpack_from(">Q", p, 4)[0]
             c = self.content[ch]
-            c[1], c[2] = (size, p), b""
+            c[1], c[2] = (size, p), bytearray()
             return self._complete(ch) if size == 0 else None
         if kind == 3:
             c = self.content[ch]
@@ -252,6 +252,7 @@ class Wire:
 
     def _complete(self, ch):
         (mid, a), (_, header), body = self.content.pop(ch)
+        body = bytes(body)
         flags = struct.unpack_from(">H", header, 12)[0]
         o = 14
         for bit in (15, 14):

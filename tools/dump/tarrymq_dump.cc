@@ -76,8 +76,17 @@ const char* word_of(InspectedRecord::State state) {
 
 void print_record(const InspectedRecord& r, const Wanted& wanted) {
   const RecordView view = decode_record(r.bytes.data(), r.head);
-  std::printf("      %u at byte %u: %s, published %" PRIu64 ", %s, %zu bytes", r.ordinal, r.offset,
-              word_of(r.state), view.published_ms, route_of(view).c_str(), view.body.size());
+  std::printf("      %u at byte %u: %s, published %" PRIu64 ", %s, %u bytes", r.ordinal, r.offset,
+              word_of(r.state), view.published_ms, route_of(view).c_str(),
+              body_size(r.bytes.data(), r.head));
+  std::string body(as_text(view.body.bytes()));
+  if (r.head.has_body_file()) {
+    const BodyReference file = body_reference(r.bytes.data(), r.head);
+    std::printf(" in %s", file.name().substr(1).c_str());
+    // One more byte than wanted shows that the body goes on.
+    const size_t bytes = std::min<size_t>(wanted.body_bytes, file.size) + 1;
+    body = read_body(posix_file_system(), wanted.data_dir, file, 0, bytes).bytes;
+  }
   if (r.counter) std::printf(", delivery count %u", r.counter);
   if (r.delivered) std::printf(", delivered before");
   if (r.state == InspectedRecord::State::parked) std::printf(", due %" PRIu64, r.due_ms);
@@ -88,8 +97,20 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
                 r.origin.lane, r.origin.segment, r.origin.ordinal);
   }
   if (!r.error.empty()) std::printf(", last error \"%s\"", shown(as_bytes(r.error), 200).c_str());
-  if (wanted.body_bytes) std::printf(": %s", shown(view.body, wanted.body_bytes).c_str());
+  if (wanted.body_bytes) std::printf(": %s", shown(as_bytes(body), wanted.body_bytes).c_str());
   std::printf("\n");
+}
+
+/// Only the body of a message that a start would bring back has to be there.
+void verify_body_file(const InspectedRecord& r, const Wanted& wanted, Totals& totals) {
+  if (!r.head.has_body_file() || r.state == InspectedRecord::State::gone) return;
+  const BodyReference file = body_reference(r.bytes.data(), r.head);
+  if (!file.persistent()) return;
+  const BodyFile::Read read = verify_body(posix_file_system(), wanted.data_dir, file, 0, file.size);
+  if (read.failure.empty()) return;
+  if (!read.damaged) return print_error(read.failure, totals);
+  std::printf("      DAMAGE %s\n", read.failure.c_str());
+  ++totals.damage;
 }
 
 void print_segment(const InspectedSegment& s, const Wanted& wanted, Totals& totals) {
@@ -104,6 +125,7 @@ void print_segment(const InspectedSegment& s, const Wanted& wanted, Totals& tota
               counts[State::fresh], counts[State::parked], counts[State::dying],
               counts[State::gone], s.skipped, s.ack_bytes, s.ack_events);
   for (const std::string& line : s.damage) std::printf("      DAMAGE %s\n", line.c_str());
+  for (const InspectedRecord& r : s.records) verify_body_file(r, wanted, totals);
   ++totals.segments;
   totals.fresh += counts[State::fresh];
   totals.parked += counts[State::parked];

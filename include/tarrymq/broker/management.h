@@ -183,6 +183,7 @@ struct GotMessage {
   std::string exchange, routing_key;
   std::string header;  // content header payload (PropertiesView::parse), x-delivery-count included
   std::string body;
+  uint64_t omitted_bytes = 0;  // of the body, beyond `truncate`
   bool redelivered = false;
   uint64_t message_count = 0;  // still ready behind this one
 };
@@ -311,7 +312,7 @@ class Management {
   /// At most `count` messages, oldest first; what the mode says is done to all of them once they
   /// are out.
   virtual void get_messages(const Login& login, std::string vhost, std::string queue,
-                            uint32_t count, GetMode mode,
+                            uint32_t count, GetMode mode, uint64_t truncate,
                             Answer<std::vector<GotMessage>> answer) = 0;
 
   // -- Retry override (retry-spec 36)

@@ -21,7 +21,7 @@ struct DeadLetter {
   std::string_view exchange;              // "" is the default exchange
   std::vector<std::string> routing_keys;  // the first is the message's; more are CC keys
   std::string_view header;                // content header payload
-  ByteSpan body;
+  Body body;
   bool persistent = false;
   uint8_t priority = 0;
   uint8_t hops = 0;  // raised by this one

@@ -41,7 +41,7 @@ struct Requester {
 struct PublishRequest {
   ByteSpan route;   // exchange and routing key as short strings
   ByteSpan header;  // content header payload (BCC already removed)
-  ByteSpan body;
+  Body body;
   bool persistent = false;
   uint8_t priority = 0;
   uint8_t hops = 0;

@@ -7,6 +7,7 @@
 
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/retry/due_histogram.h"
+#include "tarrymq/runtime/body.h"
 
 namespace tarry {
 
@@ -41,6 +42,8 @@ struct WaitingMessage {
   std::string body;         // cut to what was asked for
   uint64_t body_bytes = 0;  // of the whole
   std::string last_error;   // of the consumer that rejected it, "" if it said none
+  /// If set, `body` has its final length but still has to be read from this file.
+  std::shared_ptr<BodyFile> body_file;
 };
 
 struct WaitingQuery {

@@ -14,6 +14,7 @@ enum class Limit : uint8_t {
   frame_max,          // a frame above what was negotiated (4096 before that): 501
   channel_max,        // a channel number above what was negotiated: 530
   message_bytes,      // a body above max_message_bytes: 406
+  unfinished,         // no room for an unfinished message or transaction: 406
   table_depth,        // a field table nested deeper than 64: 501
   http_connections,   // more than 1024 to the HTTP ports: one of them is closed
   http_header,        // a header above 32 KiB: 431

@@ -12,6 +12,7 @@
 
 namespace tarry {
 
+class BodyFiles;
 class ConnectionList;
 
 /// Limits and offers of the AMQP listener; from the settings.
@@ -23,6 +24,11 @@ struct SessionSettings {
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
   uint32_t channels_per_connection_default = 0;
+  /// Takes large bodies and long transactions. It may be null while both limits below are off.
+  BodyFiles* body_files = nullptr;
+  uint64_t large_message_bytes = UINT64_MAX;  // a larger body goes to a file
+  /// What the unfinished messages and transactions of all connections may keep in memory.
+  uint64_t unfinished_memory_bytes = UINT64_MAX;
 };
 
 /// One AMQP connection: the protocol's state machine from header to close, its channels, and the
@@ -51,6 +57,9 @@ class Connection {
   virtual size_t on_bytes(ByteSpan bytes) = 0;
   /// The socket took some of outbound().
   virtual void on_sent() = 0;
+  /// The port has lost its peer. If this returns false, a commit is still giving its publishes to
+  /// the queues: the port waits and asks again, so that the transaction is not applied in part.
+  virtual bool ready_to_end() = 0;
   /// The peer closed, the socket failed, or close_after_flush finished. Nothing is sent any more.
   virtual void on_closed() = 0;
   /// From the broker: connection.close with this code and text (320 at shutdown or by the

@@ -84,6 +84,9 @@ class ConnectionList {
   /// included, while any is on.
   void set_blocked(bool blocked, const std::string& reason);
 
+  /// How many commits are giving their publishes to the queues. A stop waits for them.
+  std::atomic<uint32_t> commits{0};
+
   // -- For the session room
   void add(std::shared_ptr<ConnectionFigures> figures, QueueShard& home);
   void remove(ConnectionId id);

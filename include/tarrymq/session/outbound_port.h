@@ -1,6 +1,8 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
+#include <memory>
 #include <string>
 
 #include "tarrymq/runtime/bytes.h"
@@ -22,24 +24,40 @@ class OutboundBuffer {
   void append(ByteSpan bytes) {
     if (!bytes.empty()) std::memcpy(append(bytes.size()), bytes.data(), bytes.size());
   }
-  ByteSpan unsent() const { return {data_ + begin_, end_ - begin_}; }
-  size_t unsent_bytes() const { return end_ - begin_; }
+  /// Leaves room in the stream for `size` bytes that come later, through fill_gap(). It takes no
+  /// memory, and what is appended behind it waits for it.
+  void append_gap(uint64_t size);
+  /// Room for the next bytes of the first gap; valid until the next call.
+  std::byte* fill_gap(size_t size);
+  /// True if there is a gap and all bytes that were given for it have been sent.
+  bool gap_needs_bytes() const;
+
+  /// What can be sent now. Because of gaps it may be less than unsent_bytes().
+  ByteSpan unsent() const {
+    return gaps_ ? unsent_with_gaps() : ByteSpan(data_ + begin_, end_ - begin_);
+  }
+  size_t unsent_bytes() const { return appended() - sent(); }
   /// Bytes ever appended; position of the next byte in the stream of this connection.
-  uint64_t appended() const { return dropped_ + end_; }
+  uint64_t appended() const { return dropped_ + end_ + gap_bytes_; }
   /// Bytes ever taken by the socket.
-  uint64_t sent() const { return dropped_ + begin_; }
+  uint64_t sent() const { return dropped_ + begin_ + sent_gap_bytes_; }
   void consume(size_t size);
 
-  OutboundBuffer() = default;
+  OutboundBuffer();
   ~OutboundBuffer();
   OutboundBuffer(const OutboundBuffer&) = delete;
   OutboundBuffer& operator=(const OutboundBuffer&) = delete;
 
  private:
+  struct Gaps;
   void grow(size_t size);
+  ByteSpan unsent_with_gaps() const;
+  void consume_gap(size_t size);
   std::byte* data_ = nullptr;
   size_t begin_ = 0, end_ = 0, capacity_ = 0;
   uint64_t dropped_ = 0;
+  uint64_t gap_bytes_ = 0, sent_gap_bytes_ = 0;  // of all gaps so far
+  std::unique_ptr<Gaps> gaps_;                   // null while none is unsent
 };
 
 /// Port: what a session needs of its socket. Implemented by net (and by a pipe in tests). Own

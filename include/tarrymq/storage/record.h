@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <tuple>
 
+#include "tarrymq/runtime/body.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/ids.h"
 
@@ -59,7 +60,8 @@ struct RecordParts {
   bool persistent = false;         // false: dropped when the log is opened after a restart
   uint8_t hops = 0;                // dead-letter stages since a client published it, saturating
   const Origin* origin = nullptr;  // null: published by a client
-  ByteSpan route, header, body;    // borrowed for the call
+  ByteSpan route, header;          // borrowed for the call, like the body
+  Body body;
 };
 
 /// A record read back. The spans borrow; who hands out the view says how long they live.
@@ -69,7 +71,8 @@ struct RecordView {
   uint32_t counter = 0;
   bool persistent = false;
   uint8_t hops = 0;
-  ByteSpan route, header, body;
+  ByteSpan route, header;
+  Body body;
 
   uint64_t expires_ms(uint64_t queue_ttl_ms) const {  // UINT64_MAX: never
     uint64_t ttl = ttl_ms == kNoTtl ? UINT64_MAX : ttl_ms;

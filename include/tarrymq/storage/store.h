@@ -13,6 +13,7 @@
 
 namespace tarry {
 
+class BodyFiles;
 class FileLock;
 class FileSystem;
 class DefinitionStore;
@@ -36,6 +37,8 @@ struct StoreOptions {
   /// How many descriptors the message logs keep open at once (at least 16), and how many the two
   /// RocksDB instances do (at least 48).
   size_t segment_files_max = 512, database_files_max = 272;
+  /// A longer record is not read into memory. Its body is copied to a body file instead.
+  uint64_t record_memory_bytes = UINT64_MAX;
   /// If set, opening the store and its logs changes no file until Store::begin_writing().
   bool defer_writing = false;
 };
@@ -60,6 +63,11 @@ class Store {
   FileSystem& files();
   DefinitionStore& definitions();
   DueStore& due();
+  BodyFiles& bodies();
+  /// Removes the body files that no record refers to. Call it once, after the logs of all queues
+  /// were opened. If `unknown_queues` is set, some directories were not opened, and the files that
+  /// they may need are kept. It blocks.
+  void remove_unused_bodies(bool unknown_queues);
 
   /// The directory of a queue's logs, `queues/<id as 16 hex digits>`; a lane's is below it.
   std::string queue_directory(QueueId id) const;

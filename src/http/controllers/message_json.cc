@@ -104,7 +104,7 @@ Json got_json(const GotMessage& message, bool base64, std::optional<uint64_t> tr
   if (truncate && payload.size() > *truncate)
     payload = payload.substr(0, static_cast<size_t>(*truncate));
   const bool as_text = !base64 && is_utf8(payload);
-  return Json{{"payload_bytes", message.body.size()},
+  return Json{{"payload_bytes", message.body.size() + message.omitted_bytes},
               {"redelivered", message.redelivered},
               {"exchange", message.exchange},
               {"routing_key", message.routing_key},

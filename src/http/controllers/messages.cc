@@ -56,6 +56,7 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
   }
   context.broker.get_messages(
       login_of(*request), request->capture(0), request->capture(1), options->count, options->mode,
+      options->truncate.value_or(UINT64_MAX),
       [responder, options = *options](Result<std::vector<GotMessage>, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
         responder.send_later([options, messages = std::move(*result)] {

@@ -183,8 +183,9 @@ class BrokerTest : public testing::Test {
   }
   std::vector<GotMessage> get(std::string name, uint32_t count = 1,
                               GetMode mode = GetMode::ack_requeue_false) {
-    auto got = ask<Answered<std::vector<GotMessage>>>(
-        [&](auto answer) { management().get_messages(guest, "/", name, count, mode, answer); });
+    auto got = ask<Answered<std::vector<GotMessage>>>([&](auto answer) {
+      management().get_messages(guest, "/", name, count, mode, UINT64_MAX, answer);
+    });
     EXPECT_TRUE(got) << got.error().text;
     return got ? *got : std::vector<GotMessage>();
   }

@@ -230,7 +230,7 @@ class FakeManagement : public Management {
     published = std::move(message);
     give(answer, true);
   }
-  void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode,
+  void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode, uint64_t,
                     Answer<std::vector<GotMessage>> answer) override {
     got_count = count, got_mode = mode;
     give(answer, messages);

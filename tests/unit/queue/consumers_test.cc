@@ -210,7 +210,7 @@ TEST(Arena, RecordsThatLieInOnePieceAreCopiedInOne) {
   const RecordView copied = arena.copy_deep(std::span(&d, 1))[0].record;
   EXPECT_EQ(as_text(copied.route), "route");
   EXPECT_EQ(as_text(copied.header), "header");
-  EXPECT_EQ(as_text(copied.body), "body");
+  EXPECT_EQ(as_text(copied.body.bytes()), "body");
   EXPECT_NE(copied.route.data(), d.record.route.data());
   EXPECT_EQ(copied.route.data() + 11, copied.body.data());
 }

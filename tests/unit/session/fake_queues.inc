@@ -138,7 +138,7 @@ void QueueHandle::publish(const PublishRequest& r) {
   QueueActor& f = fake(*this);
   f.order.push_back("publish");
   f.published.push_back({std::string(as_text(r.route)), std::string(as_text(r.header)),
-                         std::string(as_text(r.body)), r.persistent, r.priority, r.ttl_ms,
+                         std::string(as_text(r.body.bytes())), r.persistent, r.priority, r.ttl_ms,
                          r.has_delivery_count, r.publish_number, r.channel, r.channel_serial,
                          r.from});
   if (r.publish_number != 0 && f.confirm_at_once)

@@ -339,9 +339,8 @@ TEST_P(Framing, WhoPublishedBeforeTheAlarmIsToldButReadFromUntilItPublishesAgain
   EXPECT_TRUE(pipe.reading);
 }
 
-TEST_P(Framing, AnAlarmStopsAPublishInItsMiddle) {
+TEST_P(Framing, APublishThatBeganBeforeAnAlarmMayFinish) {
   open();
-  // Its beginning came before the alarm; so many bodies of so many channels are in memory only.
   say(1, method::BasicPublish{"", "q", false, false});
   frame(FrameType::header, 1, PropertiesBuilder{}.build(30));
   frame(FrameType::body, 1, std::string(10, 'a'));
@@ -351,12 +350,6 @@ TEST_P(Framing, AnAlarmStopsAPublishInItsMiddle) {
   EXPECT_TRUE(pipe.reading);
   frame(FrameType::body, 1, std::string(10, 'b'));
   frame(FrameType::body, 1, std::string(10, 'c'));
-  const size_t left = input.size() / 2;
-  pump();
-  EXPECT_FALSE(pipe.reading);
-  EXPECT_EQ(input.size(), left);
-  EXPECT_TRUE(queue().published.empty());
-  on_shard([&] { connection->set_blocked(false, ""); });
   take();
   ASSERT_EQ(queue().published.size(), 1u);
   EXPECT_EQ(queue().published[0].body,

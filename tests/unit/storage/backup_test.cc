@@ -81,7 +81,7 @@ class BackupTest : public testing::Test {
     for (int turn = 0; turn < 100'000 && log_->fresh_count() > 0; ++turn) {
       Fetched fetched;
       if (log_->peek(fetched) == Fetch::ok) {
-        all.emplace_back(as_text(fetched.record.body));
+        all.emplace_back(as_text(fetched.record.body.bytes()));
         log_->take();
       }
       shard_->run_turn_for_test();

@@ -50,7 +50,7 @@ TEST_F(LogCursorTest, ARecordIsFoundBehindElidedOnesOfWhichAChunkIsStillInMemory
     Position by_ordinal = at[i];
     by_ordinal.offset = 0;
     ASSERT_EQ(read_wait(by_ordinal, fetched), Fetch::ok) << i;
-    EXPECT_EQ(as_text(fetched.record.body), std::to_string(i) + padding);
+    EXPECT_EQ(as_text(fetched.record.body.bytes()), std::to_string(i) + padding);
   }
   EXPECT_EQ(log_->damaged_count(), 0u);
 }

@@ -144,7 +144,7 @@ class LogTest : public testing::Test {
     Fetched fetched;
     EXPECT_EQ(peek_wait(fetched), Fetch::ok);
     last_ = fetched;
-    if (body) *body = std::string(as_text(fetched.record.body));
+    if (body) *body = std::string(as_text(fetched.record.body.bytes()));
     log_->take();
     return fetched.position;
   }
@@ -158,7 +158,7 @@ class LogTest : public testing::Test {
     std::vector<std::string> bodies;
     Fetched fetched;
     while (peek_wait(fetched) == Fetch::ok) {
-      bodies.push_back(std::string(as_text(fetched.record.body)));
+      bodies.push_back(std::string(as_text(fetched.record.body.bytes())));
       log_->take();
     }
     return bodies;

@@ -102,7 +102,7 @@ TEST_F(LogParkedTest, ABatchGivesEachOnceInTheOrderInWhichTheWaitsEnd) {
   EXPECT_EQ(log_->park_error(out[5]), "why");
   Fetched fetched;
   ASSERT_EQ(read_wait(first.records[0].position, fetched), Fetch::ok);
-  EXPECT_EQ(as_text(fetched.record.body), "body7");
+  EXPECT_EQ(as_text(fetched.record.body.bytes()), "body7");
   // What happens to others meanwhile is no matter.
   log_->take_back(out[7]);
   park(out[7], 9000, 2);

@@ -100,7 +100,7 @@ class LogRandomTest : public LogTest {
       return;
     }
     ASSERT_EQ(result, Fetch::ok) << "lost " << fresh_.size();
-    EXPECT_EQ(as_text(fetched.record.body), fresh_.front().body);
+    EXPECT_EQ(as_text(fetched.record.body.bytes()), fresh_.front().body);
     log_->take();
     out_.push_back(std::move(fresh_.front()));
     fresh_.pop_front();
@@ -112,7 +112,7 @@ class LogRandomTest : public LogTest {
     const Fetch result = log_->read({record.position.segment, record.position.ordinal, 0}, fetched);
     ASSERT_NE(result, Fetch::none) << "lost " << record.body.substr(0, 8);
     if (result == Fetch::ok) {
-      EXPECT_EQ(as_text(fetched.record.body), record.body);
+      EXPECT_EQ(as_text(fetched.record.body.bytes()), record.body);
     }
   }
   void settle_one(size_t index) {
@@ -137,7 +137,7 @@ class LogRandomTest : public LogTest {
     Position by_ordinal = record.position;
     if (random_.one_in(2)) by_ordinal.offset = 0;
     ASSERT_EQ(read_wait(by_ordinal, fetched), Fetch::ok) << record.position.ordinal;
-    EXPECT_EQ(as_text(fetched.record.body), record.body);
+    EXPECT_EQ(as_text(fetched.record.body.bytes()), record.body);
   }
 
   std::unique_ptr<FaultyFileSystem> fs_ = std::make_unique<FaultyFileSystem>();

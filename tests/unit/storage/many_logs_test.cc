@@ -56,7 +56,7 @@ class ManyLogs : public LogTest {
     for (auto& log : logs_) {
       ASSERT_EQ(log->fresh_count(), 1u);
       ASSERT_EQ(log->peek(fetched), Fetch::ok) << store_->read_alarm();
-      ASSERT_EQ(as_text(fetched.record.body), "kept");
+      ASSERT_EQ(as_text(fetched.record.body.bytes()), "kept");
     }
   }
   /// Fails the calls of this kind from the `first` to the `last`.

@@ -35,12 +35,12 @@ TEST_F(MessageLogTest, RecordsComeBackInOrderWithEverythingThatWasPutIn) {
   EXPECT_TRUE(fetched.redelivered);
   EXPECT_TRUE(fetched.record.persistent);
   EXPECT_EQ(as_text(fetched.record.header), "header");
-  EXPECT_EQ(as_text(fetched.record.body), "first");
+  EXPECT_EQ(as_text(fetched.record.body.bytes()), "first");
   log_->take();
   ASSERT_EQ(log_->peek(fetched), Fetch::ok);
   // A later record is never older than the one before it.
   EXPECT_EQ(fetched.record.published_ms, 123456789u);
-  EXPECT_EQ(as_text(fetched.record.body), "second");
+  EXPECT_EQ(as_text(fetched.record.body.bytes()), "second");
   EXPECT_FALSE(fetched.redelivered);
   log_->take();
   EXPECT_EQ(log_->peek(fetched), Fetch::none);
@@ -202,7 +202,7 @@ TEST_F(MessageLogTest, ParkedRecordsAreListedNotServed) {
   EXPECT_THAT(drain(), ElementsAre("body2", "body3", "body4"));
   Fetched fetched;
   ASSERT_EQ(read_wait(park.position, fetched), Fetch::ok);
-  EXPECT_EQ(as_text(fetched.record.body), "body1");
+  EXPECT_EQ(as_text(fetched.record.body.bytes()), "body1");
   log_->forget_recovered();
   log_->take_back(park.position);
   settle(park.position);
@@ -426,7 +426,7 @@ TEST_F(MessageLogTest, EveryRecordIsReadByPositionAlsoAcrossTheEndOfTheCursorsWi
   ASSERT_EQ(peek_wait(out), Fetch::ok);  // the cursor's window ends inside some record
   for (int i = 0; i < 700; ++i) {
     ASSERT_EQ(read_wait(positions[i], out), Fetch::ok) << i;
-    EXPECT_TRUE(as_text(out.record.body).starts_with(std::to_string(i) + "x")) << i;
+    EXPECT_TRUE(as_text(out.record.body.bytes()).starts_with(std::to_string(i) + "x")) << i;
   }
   EXPECT_EQ(log_->damaged_count(), 0u);
   EXPECT_EQ(log_->fresh_count(), 700u);
@@ -517,7 +517,7 @@ TEST_F(MessageLogTest, LentRecordsStayWhileTheyAreSettledInTheSameTurn) {
     lent.push_back(fetched);
   }
   for (auto& f : lent) log_->settle({f.position, 1});
-  for (auto& f : lent) EXPECT_EQ(as_text(f.record.body), body);
+  for (auto& f : lent) EXPECT_EQ(as_text(f.record.body.bytes()), body);
 }
 
 TEST_F(MessageLogTest, DestroyLeavesNoFiles) {

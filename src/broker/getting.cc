@@ -1,0 +1,146 @@
+#include "broker/getting.h"
+
+#include <algorithm>
+
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/shard.h"
+
+namespace tarry {
+namespace {
+
+std::string_view take_short_string(ByteSpan& bytes) {
+  if (bytes.empty()) return {};
+  size_t size = std::min(static_cast<size_t>(bytes[0]), bytes.size() - 1);
+  std::string_view out = as_text(bytes.subspan(1, size));
+  bytes = bytes.subspan(1 + size);
+  return out;
+}
+
+/// Fills in everything but the body.
+GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
+  GotMessage message;
+  ByteSpan route = delivery.record.route;
+  message.exchange = take_short_string(route);
+  message.routing_key = take_short_string(route);
+  message.redelivered = delivery.redelivered;
+  message.message_count = still_ready;
+  message.header = as_text(delivery.record.header);
+  const int64_t count =
+      delivery.show_counter ? delivery.counter : 0;  // the first one has none (retry-spec 14)
+  if (count == 0 && delivery.last_error.empty()) return message;
+  if (auto view = PropertiesView::parse(delivery.record.header)) {
+    message.header.clear();
+    if (delivery.last_error.empty()) {
+      append_with_delivery_count(message.header, delivery.record.header, *view, count);
+    } else {
+      append_with_last_error(message.header, delivery.record.header, *view, count,
+                             delivery.last_error);
+    }
+  }
+  return message;
+}
+
+Outcome outcome_of(GetMode mode) {
+  switch (mode) {
+    case GetMode::ack_requeue_true:
+      return Outcome::put_back;
+    case GetMode::reject_requeue_true:
+      return Outcome::reject_requeue;
+    case GetMode::ack_requeue_false:
+      return Outcome::ack;
+    case GetMode::reject_requeue_false:
+      return Outcome::drop;
+  }
+  return Outcome::put_back;
+}
+
+/// Gets one after another, then settles them all: what is put back must not be got again by the
+/// same request.
+class Getting : public std::enable_shared_from_this<Getting> {
+ public:
+  Getting(ShardDesk& desk, std::shared_ptr<QueueHandle> queue, const GetOrder& order,
+          Answer<std::vector<GotMessage>> answer)
+      : desk_(desk), queue_(std::move(queue)), order_(order), answer_(std::move(answer)) {}
+
+  void next() {
+    if (messages_.size() == order_.count) {
+      finish({});
+      return;
+    }
+    uint64_t token =
+        desk_.expect([self = shared_from_this()](const QueueReply& reply) { self->take(reply); });
+    queue_->get(false, desk_.me(), token);
+  }
+
+ private:
+  static constexpr uint64_t kMessageOverheadBytes = 512;  // of its JSON object
+
+  void take(const QueueReply& reply) {
+    if (reply.error || !reply.got) {
+      finish(reply.error);
+      return;
+    }
+    const Delivery& delivery = *reply.got;
+    const Body& body = delivery.record.body;
+    GotMessage& message = messages_.emplace_back(got_message(delivery, reply.message_count));
+    runs_.push_back(
+        {{delivery.position, 1}, delivery.lane, delivery.counter, ConsumerId{}, body.size()});
+    const size_t shown = std::min<uint64_t>(body.size(), order_.truncate);
+    message.omitted_bytes = body.size() - shown;
+    bytes_ += kMessageOverheadBytes + message.header.size() + shown;
+    if (bytes_ > order_.bytes_max) {
+      return leave_last(PeerError::precondition_failed(
+          "the message has " + std::to_string(body.size()) +
+          " bytes, but memory_limit_bytes allows only " + std::to_string(order_.bytes_max) +
+          " in one answer; use 'truncate', or get it over AMQP"));
+    }
+    if (!body.in_file()) {
+      message.body = as_text(body.bytes().first(shown));
+      return next();
+    }
+    body.file().read(*Shard::current(), 0, shown, [self = shared_from_this()](BodyFile::Read read) {
+      if (!read.failure.empty()) return self->leave_last(PeerError::soft(506, read.failure));
+      self->messages_.back().body = std::move(read.bytes);
+      self->next();
+    });
+  }
+
+  /// Returns the last message to its queue untouched, and ends the request.
+  void leave_last(const PeerError& why) {
+    queue_->settle(Outcome::not_delivered, {&runs_.back(), 1});
+    runs_.pop_back();
+    messages_.pop_back();
+    finish(why);
+  }
+
+  void finish(const std::optional<PeerError>& error) {
+    // Last first: each is put back to the place before those that came after it.
+    for (auto run = runs_.rbegin(); run != runs_.rend(); ++run) {
+      if (order_.mode == GetMode::ack_requeue_true)
+        queue_->settle(outcome_of(order_.mode), {&*run, 1});
+    }
+    if (order_.mode != GetMode::ack_requeue_true && !runs_.empty())
+      queue_->settle(outcome_of(order_.mode), runs_);
+    if (error && messages_.empty())
+      answer_(*error);
+    else
+      answer_(std::move(messages_));
+  }
+
+  ShardDesk& desk_;
+  const std::shared_ptr<QueueHandle> queue_;
+  const GetOrder order_;
+  uint64_t bytes_ = 0;
+  Answer<std::vector<GotMessage>> answer_;
+  std::vector<GotMessage> messages_;
+  std::vector<SettleRun> runs_;
+};
+
+}  // namespace
+
+void get_for_operator(ShardDesk& desk, std::shared_ptr<QueueHandle> queue, const GetOrder& order,
+                      Answer<std::vector<GotMessage>> answer) {
+  std::make_shared<Getting>(desk, std::move(queue), order, std::move(answer))->next();
+}
+
+}  // namespace tarry

@@ -1,0 +1,86 @@
+#include "session/body_sender.h"
+
+#include "session/connection_impl.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint32_t kSentPieceBytes = 128u << 10;
+// Nothing else can be sent on the connection in the middle of a body, so the patience is short.
+constexpr uint32_t kPieceAttemptsMax = 20;
+constexpr int64_t kPieceRetryMs = 100;
+
+struct GapSink {
+  OutboundBuffer& out;
+  std::byte* append(size_t size) { return out.fill_gap(size); }
+};
+
+}  // namespace
+
+BodySender& ConnectionImpl::body_sender() {
+  if (!body_sender_) body_sender_ = std::make_unique<BodySender>(*this);
+  return *body_sender_;
+}
+
+BodySender::BodySender(ConnectionImpl& connection)
+    : connection_(connection),
+      frame_bytes_(std::min(connection.frame_max(), kSentPieceBytes) -
+                   uint32_t{kFrameOverheadBytes}),
+      retry_([this] { read_piece(); }) {}
+
+void BodySender::add(const Recipient& recipient, BodyFile& file) {
+  const uint64_t frames = (uint64_t{file.size()} + frame_bytes_ - 1) / frame_bytes_;
+  connection_.outbound().append_gap(file.size() + frames * kFrameOverheadBytes);
+  streams_.push_back({recipient, file.shared_from_this()});
+  pump();
+}
+
+void BodySender::pump() {
+  if (reading_ || streams_.empty() || !connection_.outbound().gap_needs_bytes()) return;
+  reading_ = true;
+  read_piece();
+}
+
+void BodySender::read_piece() {
+  const Stream& stream = streams_.front();
+  const size_t whole_frames = size_t{kSentPieceBytes} / frame_bytes_ * frame_bytes_;
+  stream.file->read(
+      connection_.shard(), stream.offset, whole_frames,
+      [home = &connection_.home(), id = connection_.id()](const BodyFile::Read& read) {
+        if (ConnectionImpl* connection = ConnectionImpl::find(*home, id))
+          connection->body_sender().take_piece(read);
+      });
+}
+
+void BodySender::take_piece(const BodyFile::Read& read) {
+  if (!read.failure.empty()) {
+    if (read.damaged || ++failures_ == kPieceAttemptsMax) return give_up(read.failure);
+    Shard& shard = connection_.shard();
+    return shard.timers().schedule(retry_, shard.steady_now().plus_ms(kPieceRetryMs));
+  }
+  reading_ = false;
+  failures_ = 0;
+  Stream& stream = streams_.front();
+  GapSink sink{connection_.outbound()};
+  append_body(sink, stream.recipient.channel, as_bytes(read.bytes),
+              frame_bytes_ + uint32_t{kFrameOverheadBytes});
+  stream.offset += read.bytes.size();
+  if (stream.offset == stream.file->size()) streams_.pop_front();
+  connection_.flush_later();
+}
+
+/// AMQP cannot withdraw a message that has begun, so the connection is cut. The queue verifies the
+/// file before it delivers the message again.
+void BodySender::give_up(const std::string& failure) {
+  log_for("session")->error("{}: closed in the middle of a message: {}", connection_.name(),
+                            failure);
+  for (const Stream& stream : streams_) {
+    const Recipient& to = stream.recipient;
+    if (Channel* channel = connection_.open_channel(to.channel, to.channel_serial))
+      channel->take_back_unsent(to.delivery_tag);
+  }
+  connection_.cut();
+}
+
+}  // namespace tarry

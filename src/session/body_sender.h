@@ -1,0 +1,47 @@
+#pragma once
+
+#include <deque>
+#include <memory>
+
+#include "tarrymq/runtime/body.h"
+#include "tarrymq/runtime/timer_wheel.h"
+
+namespace tarry {
+
+class ConnectionImpl;
+
+/// Sends bodies from their files. Each body is a gap in the connection's outbound buffer, which is
+/// filled piece by piece as the socket takes it.
+class BodySender {
+ public:
+  struct Recipient {
+    uint16_t channel;
+    uint32_t channel_serial;
+    uint64_t delivery_tag;  // 0 if the client does not acknowledge it
+  };
+  explicit BodySender(ConnectionImpl& connection);
+
+  /// The body follows what the outbound buffer holds now.
+  void add(const Recipient& recipient, BodyFile& file);
+  /// Reads the next piece if the last one has been sent.
+  void pump();
+
+ private:
+  struct Stream {
+    Recipient recipient;
+    std::shared_ptr<BodyFile> file;
+    size_t offset = 0;
+  };
+  void read_piece();
+  void take_piece(const BodyFile::Read& read);
+  void give_up(const std::string& failure);
+
+  ConnectionImpl& connection_;
+  const uint32_t frame_bytes_;  // the payload of a full body frame
+  std::deque<Stream> streams_;
+  bool reading_ = false;
+  uint32_t failures_ = 0;  // in a row
+  Timer retry_;
+};
+
+}  // namespace tarry
