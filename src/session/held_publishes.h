@@ -9,8 +9,8 @@
 
 namespace tarry {
 
-/// The publishes of a transaction, in order. They are packed into pieces. The newest piece is in
-/// memory, and the owner moves earlier ones to files and reads them back for the commit.
+/// The publishes of a transaction, packed into one stream of bytes. Its end is in memory. The owner
+/// moves the rest to files and reads it back for the commit.
 class HeldPublishes {
  public:
   struct Publish {
@@ -21,14 +21,14 @@ class HeldPublishes {
 
   void add(const Publish& publish);
   size_t newest_bytes() const { return newest_.size(); }
-  /// Hands over the newest piece, which the caller writes to `file`.
-  std::string spill_to(std::shared_ptr<BodyFile> file);
+  /// Moves the newest bytes to files, by calling `write` once or twice.
+  void spill(BodyFiles& disk, const std::function<void(BodyFile&, std::string)>& write);
 
   /// Takes the next publish, which is valid until the next call. If there is none although count()
-  /// is not 0, the caller reads next_file() and passes it to load().
+  /// is not 0, the caller calls read_more() and passes the bytes to load().
   std::optional<Publish> take();
-  BodyFile& next_file() const { return *files_.front(); }
-  void load(std::string piece);
+  void read_more(Shard& shard, std::function<void(BodyFile::Read)> done) const;
+  void load(const std::string& bytes);
 
   uint64_t count() const { return count_; }
   bool uses_disk() const { return !files_.empty() || !bodies_.empty(); }
@@ -38,11 +38,18 @@ class HeldPublishes {
 
  private:
   static constexpr uint64_t kBytesPerHandle = 160;
+  struct Spilled {
+    std::shared_ptr<BodyFile> file;
+    size_t written = 0, read = 0;
+  };
+  bool next_is_loaded() const;
+
   std::string newest_, loaded_;
   size_t taken_bytes_ = 0;  // of loaded_
-  std::list<std::shared_ptr<BodyFile>> files_, bodies_;
+  std::list<Spilled> files_;
+  std::list<std::shared_ptr<BodyFile>> bodies_;
   std::shared_ptr<BodyFile> taken_body_;
-  uint64_t count_ = 0;
+  uint64_t count_ = 0, spilled_bytes_ = 0;
 };
 
 }  // namespace tarry

@@ -41,10 +41,9 @@ void Channel::hold_publish(const HeldPublishes::Publish& message) {
   if (bytes < settings.large_message_bytes / 2 &&
       !MemoryCharge::should_spill(bytes, settings.unfinished_memory_bytes))
     return;
-  // The piece stays charged until it is written.
-  const auto file =
-      settings.body_files->create(static_cast<uint32_t>(bytes), {.uncommitted = true});
-  spill(*file, held.spill_to(file), true);
+  // The bytes stay charged until they are written.
+  held.spill(*settings.body_files,
+             [this](BodyFile& file, std::string part) { spill(file, std::move(part), true); });
 }
 
 void Channel::hold_settlement(Transaction::Settlement settlement) {
@@ -116,18 +115,17 @@ void Channel::read_held_piece(uint32_t attempt) {
   constexpr uint32_t kAttemptsMax = 100;
   constexpr int64_t kPauseMs = 100;
   tx_->resting = true;
-  BodyFile& file = tx_->publishes.next_file();
-  file.read(connection_.shard(), 0, file.size(), while_open([this, attempt](BodyFile::Read read) {
-              if (read.failure.empty()) {
-                tx_->publishes.load(std::move(read.bytes));
-                return resume_commit();
-              }
-              if (read.damaged || attempt == kAttemptsMax) return refuse_unfinished(read.failure);
-              Shard& shard = connection_.shard();
-              tx_->read_again =
-                  std::make_unique<Timer>([this, attempt] { read_held_piece(attempt + 1); });
-              shard.timers().schedule(*tx_->read_again, shard.steady_now().plus_ms(kPauseMs));
-            }));
+  const auto take = [this, attempt](const BodyFile::Read& read) {
+    if (read.failure.empty()) {
+      tx_->publishes.load(read.bytes);
+      return resume_commit();
+    }
+    if (read.damaged || attempt == kAttemptsMax) return refuse_unfinished(read.failure);
+    Shard& shard = connection_.shard();
+    tx_->read_again = std::make_unique<Timer>([this, attempt] { read_held_piece(attempt + 1); });
+    shard.timers().schedule(*tx_->read_again, shard.steady_now().plus_ms(kPauseMs));
+  };
+  tx_->publishes.read_more(connection_.shard(), while_open(take));
 }
 
 void Channel::resume_commit() {

@@ -53,7 +53,7 @@ FileError BodyEncoder::append(File& file, ByteSpan bytes) {
     checksum_ = checksum(part.data(), part.size(), checksum_);
     written_ += part.size();
     pieces.push_back(part);
-    if (written_ % kBodyBlockBytes == 0 || written_ == body_.size) {
+    if (written_ % kBodyBlockBytes == 0 || bytes.empty()) {
       store_le(next_checksum, checksum_);
       pieces.emplace_back(next_checksum, kBodyChecksumBytes);
       next_checksum += kBodyChecksumBytes;

@@ -36,7 +36,8 @@ struct BodyReference {
 /// The id in the name of a file in the bodies directory, or nothing for any other name.
 std::optional<uint64_t> parse_body_name(const std::string& name);
 
-/// Writes a body that arrives in pieces of any size.
+/// Writes a body that arrives in pieces of any size. After each piece the file is a valid body of
+/// written() bytes.
 class BodyEncoder {
  public:
   explicit BodyEncoder(BodyReference body) : body_(body) {}

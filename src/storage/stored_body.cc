@@ -22,6 +22,7 @@ class StoredBody::Writing {
   Writing(const Writing&) = delete;
   Writing& operator=(const Writing&) = delete;
 
+  uint32_t written() const { return static_cast<uint32_t>(encoder_.written()); }
   size_t left() const { return body_.size - encoder_.written(); }
 
   const std::string& append(ByteSpan bytes) {
@@ -125,7 +126,9 @@ void StoredBody::read(Shard& shard, size_t offset, size_t bytes, std::function<v
   store_->options().on_reader([self = shared(), &shard, offset, bytes,
                                done = std::move(done)]() mutable {
     BodyStore& store = *self->store_;
-    Read got = read_body(store.files(), store.options().data_dir, self->reference_, offset, bytes);
+    const BodyReference written{self->reference_.id,
+                                self->writing_ ? self->writing_->written() : self->size()};
+    Read got = read_body(store.files(), store.options().data_dir, written, offset, bytes);
     Health sound = Health::sound;
     if (!got.failure.empty()) self->health.compare_exchange_strong(sound, Health::unchecked);
     shard.post([got = std::move(got), done = std::move(done)]() mutable { done(std::move(got)); });

@@ -44,7 +44,7 @@ def next_event(wire: Wire, *kinds: type) -> Any:
     def arrived() -> Any:
         events = wire.take_early() + wire.poll(0.5)
         found = next((event for event in events if isinstance(event, kinds)), None)
-        wire.early = [event for event in events if event is not found]
+        wire.early.extend(event for event in events if event is not found)
         return found
 
     return until(arrived, f"none of {kinds} arrived")
@@ -73,7 +73,10 @@ def expect(broker: Broker, queue: str, bodies: list[bytes], reject: bool = False
         wire.method(1, 60, 70, b"\0\0" + short(queue) + b"\0")
         [got] = receive(wire, 1)
         check(got.body == body, f"{queue} has delivered another body")
-        (wire.nack if reject else wire.ack)(1, got.tag)
+        if reject:
+            wire.nack(1, got.tag)
+        else:
+            wire.ack(1, got.tag)
     wire.depth(1, queue)
     wire.close()
 

@@ -122,7 +122,7 @@ class Wire:
         self.readable = select.poll()   # select() stops at descriptor 1024
         self.readable.register(self.s, select.POLLIN)
         self.buf, self.out = bytearray(), bytearray()
-        self.content = {}
+        self.content, self.early = {}, []
         self._write(before + b"AMQP\0\0\x09\x01")
         self.expect(0, 10, 10)
         properties = {"capabilities": dict.fromkeys(capabilities, True)} if capabilities else {}
@@ -185,12 +185,8 @@ class Wire:
             if time.monotonic() > end:
                 raise Gone("no answer %d.%d in %g s" % (cls, mid, timeout))
 
-    early = None
-
     def poll(self, timeout):
         """Events that came within `timeout` (returns as soon as there are some)."""
-        if self.early is None:
-            self.early = []
         end = time.monotonic() + timeout
         while True:
             events = self._parse()

@@ -30,7 +30,7 @@ class BodyFile : public std::enable_shared_from_this<BodyFile> {
   /// failure all further writes fail. The write that reaches size() completes the file.
   virtual void write(Shard& shard, std::string bytes,
                      std::function<void(const std::string&)> done) = 0;
-  /// Reads a range of a complete file. `done` runs later on `shard`.
+  /// Reads a range of what was written. No write may be under way. `done` runs later on `shard`.
   virtual void read(Shard& shard, size_t offset, size_t bytes, std::function<void(Read)> done) = 0;
 
  private:

@@ -178,7 +178,7 @@ TEST(Arena, DeepCopiesOutliveTheirSource) {
     copied = arena.copy_deep(std::span(&d, 1));
   }
   EXPECT_EQ(copied[0].record.body.size(), 300'000u);
-  EXPECT_EQ(as_text(copied[0].record.body).back(), 'b');
+  EXPECT_EQ(as_text(copied[0].record.body.bytes()).back(), 'b');
   EXPECT_EQ(as_text(copied[0].record.header), "header");
   EXPECT_EQ(copied[0].counter, 3u);
 }
@@ -212,7 +212,7 @@ TEST(Arena, RecordsThatLieInOnePieceAreCopiedInOne) {
   EXPECT_EQ(as_text(copied.header), "header");
   EXPECT_EQ(as_text(copied.body.bytes()), "body");
   EXPECT_NE(copied.route.data(), d.record.route.data());
-  EXPECT_EQ(copied.route.data() + 11, copied.body.data());
+  EXPECT_EQ(copied.route.data() + 11, copied.body.bytes().data());
 }
 
 }  // namespace
