@@ -4,6 +4,7 @@
 #include <latch>
 #include <utility>
 
+#include "storage/out_of_room.h"
 #include "storage/read_alarm.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
@@ -17,6 +18,7 @@ using std::chrono::steady_clock;
 constexpr milliseconds kLazySync{120};  // with the shard's 20 ms and a round: within 200 ms
 constexpr milliseconds kRetryPauseMax{1000};  // short, because publishers are blocked meanwhile
 constexpr milliseconds kSpaceCheck{1000};
+constexpr uint64_t kBytesPerSpaceCheck = 1u << 20;
 constexpr uint64_t kChecksATrim = 10;
 constexpr uint64_t kSyncedForPoolMax = 1u << 20;
 constexpr milliseconds kDetachPatience{5000};
@@ -28,9 +30,7 @@ bool missing(const FileError& error) {
 bool no_descriptor(const FileError& error) {
   return error.value() == EMFILE || error.value() == ENFILE;
 }
-bool no_room(const FileError& error) {
-  return error.value() == ENOSPC || error.value() == EDQUOT || no_descriptor(error);
-}
+bool no_room(const FileError& error) { return means_out_of_room(error) || no_descriptor(error); }
 
 }  // namespace
 
@@ -122,7 +122,7 @@ bool Barrier::wait_for_work() {
   bool lazy = std::any_of(links_.begin(), links_.end(),
                           [](const BarrierLink* l) { return l->anything_unsynced || l->failing; });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
-  wake_.wait_for(lock, wait, [&] { return stopping_ || !inbox_.empty(); });
+  wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
 
@@ -131,14 +131,35 @@ void Barrier::thread_main() {
     auto now = steady_clock::now();
     if (now >= next_space_check_) {
       next_space_check_ = now + kSpaceCheck;
-      check_free_space();
-      open_files_->sweep();
-      options_.each_second();
-      if (++space_checks_ % kChecksATrim == 0) options_.pool->trim_idle();
+      each_second();
     }
     run_round(false);
   }
   run_round(true);
+}
+
+void Barrier::each_second() {
+  repairs_failure_ = repairs_.apply(files_);
+  check_free_space();
+  open_files_->sweep();
+  options_.each_second();
+  if (++space_checks_ % kChecksATrim == 0 || disk_alarm()) options_.pool->trim_idle();
+  if (!disk_alarm()) return;
+  std::lock_guard lock(mutex_);
+  for (const BarrierLink* link : links_) link->wants_room();
+}
+
+void Barrier::finish_repairs(Repairs repairs) {
+  (void)run([this, left = std::move(repairs)]() mutable {  // or else the next start makes them
+    repairs_.take_over(std::move(left));
+    repairs_failure_ = repairs_.apply(files_);
+    update_alarm();
+  });
+}
+
+void Barrier::check_free_space_soon() {
+  std::lock_guard lock(mutex_);
+  if (!std::exchange(space_check_wanted_, true)) wake_.notify_one();
 }
 
 void Barrier::check_free_space_now() {
@@ -152,6 +173,7 @@ void Barrier::check_free_space_now() {
 }
 
 void Barrier::check_free_space() {
+  bytes_since_check_ = 0;
   auto free = files_.free_bytes(options_.data_dir);
   // What is kept for later must not be what is missing.
   const bool scarce = any_failing_ || (free && *free < options_.disk_free_min_bytes +
@@ -179,8 +201,8 @@ void Barrier::set_definitions_failure(const std::string& failure) {
 }
 
 void Barrier::update_alarm() {
-  const bool on = low_space_ || any_failing_ || !definitions_failure_.empty();
-  std::string why = definitions_failure_;
+  std::string why = repairs_failure_.empty() ? definitions_failure_ : repairs_failure_;
+  const bool on = low_space_ || any_failing_ || !why.empty();
   if (any_failing_) {
     why = failure_;
   } else if (low_space_) {
@@ -193,7 +215,11 @@ void Barrier::update_alarm() {
   }
   // Publishers stop at the first mark. What was under way then, dead letters and retries go on
   // below it: to refuse those while there is room would lose them.
-  bool refuses = no_space_ || any_failing_;
+  bool refuses = no_space_ || any_failing_ || !repairs_failure_.empty();
+  // The backlog must fit above the second mark. Below it, writing early would only fill the disk.
+  const uint64_t margin = options_.disk_free_min_bytes;
+  const uint64_t fits = free_bytes_ - std::min(free_bytes_, margin) + margin / 4;
+  backlog_bytes_max_ = refuses ? UINT64_MAX : std::max(fits, kBytesPerSpaceCheck);
   if (refuses_.exchange(refuses) != refuses && refuses) {
     log_for("storage")->error("appends are refused until the disk recovers: {}", why);
   }
@@ -217,12 +243,14 @@ void Barrier::apply(BarrierLink& link, Submission& submission) {
     switch (call.kind) {
       case BarrierCall::Kind::records:
         call.final_end = files.add_records(call.offset, call.bytes, call.elided);
+        bytes_since_check_ += call.bytes.size();
         break;
       case BarrierCall::Kind::dead:
         files.add_dead(call.offset, call.dead_bytes, call.ordinals);
         break;
       case BarrierCall::Kind::events:
         files.add_events(*call.events);
+        bytes_since_check_ += call.events->size();
         break;
       case BarrierCall::Kind::seal:
         files.seal(call.offset);
@@ -255,6 +283,8 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   const bool has_acks = files->acks().on_disk();
   FileError error = has_acks ? files->acks().retire() : FileError{};
   const bool marked = has_acks && !error;
+  // A rename can need a new block. Without it, a crash at this point only causes a false report.
+  if (means_out_of_room(error)) error = {};
   if (!error && may_recycle) files->in_pool = files->records().give_to_pool();
   if (!error) error = files->records().unlink_all();
   if (!marked && error) {
@@ -325,6 +355,16 @@ void Barrier::list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFile
   if (!std::exchange(link.anything_unsynced, true)) link.unsynced_since = steady_clock::now();
 }
 
+void Barrier::prepare_retry(BarrierLink& link) {
+  // Those that could not be removed are among them; of the others nothing is there any more.
+  for (auto& files : std::exchange(link.removed, {})) remove(link, files, false);
+  if (link.failing || !link.out_of_room) return;
+  // Removed segments keep descriptors and ack logs until the next sync, and the writes need that
+  // space.
+  sync_streams({&link});
+  sync_names(link);
+}
+
 void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all) {
   for (auto& files : std::exchange(link.unwritten, {})) {
     bool good = true, needs_descriptors = false;
@@ -336,6 +376,7 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
       needs_descriptors |= no_descriptor(error);
       failed(link, stream->path(), "write to", error);
       if (!no_room(error)) stream->leave_failed_file();
+      if (!files->records().on_disk()) break;  // an ack log alone would look like a lost segment
     }
     if (!files->durable || options_.durability != Durability::fsync) {
       files->records().clear_durable();
@@ -364,6 +405,7 @@ void Barrier::failed(BarrierLink& link, const std::string& path, const char* wha
                      const FileError& error) {
   constexpr uint64_t kSayAgain = 10;  // attempts: about ten seconds
   if (std::exchange(link.failing, true)) return;
+  link.out_of_room = means_out_of_room(error);
   std::string failure = std::string("could not ") + what + " " + path + ": " + error.message();
   if (link.failures++ % kSayAgain == 0)
     log_for("storage")->error("{}; the data stays in memory and the broker tries again", failure);
@@ -462,6 +504,7 @@ bool Barrier::run_round(bool lazily_too) {
     batch.swap(inbox_);
     links = links_;
     in_round_ = true;
+    if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
   }
   bool any = !batch.empty();
   for (Incoming& item : batch) {
@@ -476,10 +519,7 @@ bool Barrier::run_round(bool lazily_too) {
   std::vector<BarrierLink*> syncing;
   for (BarrierLink* link : links) {
     if (link->failing && !may_retry) continue;
-    if (std::exchange(link->failing, false)) {
-      // Those that could not be removed are among them; of the others nothing is there any more.
-      for (auto& files : std::exchange(link->removed, {})) remove(*link, files, false);
-    }
+    if (std::exchange(link->failing, false)) prepare_retry(*link);
     write_link(*link, links);
     if (sync_due(*link, lazily_too)) syncing.push_back(link);
   }
@@ -487,6 +527,8 @@ bool Barrier::run_round(bool lazily_too) {
   for (BarrierLink* link : syncing) sync_names(*link);
   any_failing_ = std::any_of(links.begin(), links.end(),
                              [](const BarrierLink* link) { return link->failing; });
+  out_of_room_ = std::ranges::any_of(links, [](auto* l) { return l->failing && l->out_of_room; });
+  if (bytes_since_check_ >= kBytesPerSpaceCheck) check_free_space();
   if (!any_failing_) {
     failed_rounds_ = 0;
   } else if (may_retry) {

@@ -13,6 +13,7 @@
 #include <thread>
 #include <vector>
 
+#include "storage/repairs.h"
 #include "storage/segment_files.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/store.h"
@@ -51,6 +52,8 @@ struct Submission {
 struct BarrierLink {
   /// Called on the barrier's thread with what has become durable, in order; posts it to the shard.
   std::function<void(std::vector<std::unique_ptr<Submission>>)> done;
+  /// Called on the barrier's thread about once a second while the disk alarm is on.
+  std::function<void()> wants_room;
 
  private:
   friend class Barrier;
@@ -68,6 +71,7 @@ struct BarrierLink {
   bool needs_syncfs = false;  // some of `unsynced` have released their files
   Instant unsynced_since{};
   bool anything_unsynced = false, sync_wanted = false, failing = false;
+  bool out_of_room = false;  // the last failure was a full disk
   uint64_t failures = 0;  // in a row
 };
 
@@ -106,6 +110,15 @@ class Barrier {
   bool finish();
   /// Has the barrier's thread look at the free space, and waits for that.
   void check_free_space_now();
+  /// Does the same without waiting. Whoever writes to the data directory without the barrier calls
+  /// it after each MiB or so.
+  void check_free_space_soon();
+  /// Repeats repairs that found the disk full. Appends are refused until they are made.
+  void finish_repairs(Repairs repairs);
+  /// Returns how many bytes may wait to be written without overrunning disk_free_min_bytes by much.
+  uint64_t backlog_bytes_max() const { return backlog_bytes_max_.load(std::memory_order_relaxed); }
+  /// Reports whether writes fail because the disk is full.
+  bool out_of_room() const { return out_of_room_.load(std::memory_order_relaxed); }
   bool disk_alarm() const { return alarm_.load(std::memory_order_relaxed); }
   std::string alarm_reason();
   /// Keeps the alarm on, without refusing appends, until it is called with "".
@@ -119,6 +132,8 @@ class Barrier {
   /// One round. `lazily_too`: also syncs what nobody waits for. Returns true if anything was done.
   bool run_round(bool lazily_too);
   void check_free_space();
+  /// Looks at the free space, repeats repairs, and gives space back during an alarm.
+  void each_second();
   /// Of what lies below `directory`, which is about to be removed, nothing more is written.
   void give_up(const std::string& directory);
 
@@ -132,6 +147,7 @@ class Barrier {
   bool wait_for_work();
   void apply(BarrierLink& link, Submission& submission);
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
+  void prepare_retry(BarrierLink& link);
   void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
   void list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files);
   [[nodiscard]] FileError write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream);
@@ -152,15 +168,18 @@ class Barrier {
   std::condition_variable wake_, round_over_;
   std::vector<Incoming> inbox_;
   std::vector<BarrierLink*> links_;
-  bool stopping_ = false, in_round_ = false;
+  bool stopping_ = false, in_round_ = false, space_check_wanted_ = false;
   std::function<void(bool, const std::string&)> listener_;
   std::string alarm_reason_;
 
-  std::atomic<bool> alarm_{false}, refuses_{false};
+  std::atomic<bool> alarm_{false}, refuses_{false}, out_of_room_{false};
+  std::atomic<uint64_t> backlog_bytes_max_{UINT64_MAX};
   bool lost_ = false;  // a shard left before all of its was written; under the mutex
-  uint64_t free_bytes_ = 0;  // when it was last looked
+  uint64_t free_bytes_ = UINT64_MAX;  // at the last check
+  uint64_t bytes_since_check_ = 0;
+  Repairs repairs_;
   bool low_space_ = false, no_space_ = false, any_failing_ = false;
-  std::string failure_, definitions_failure_;
+  std::string failure_, definitions_failure_, repairs_failure_;
   uint64_t space_checks_ = 0, last_rank_ = 0;
   uint32_t failed_rounds_ = 0;  // in a row
   std::chrono::steady_clock::time_point next_space_check_{}, next_retry_{};

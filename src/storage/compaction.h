@@ -30,6 +30,7 @@ class Compaction {
   Ticket ticket = 0;  // with it, what says "gone" is durable
   bool running = false;
   bool sync_acks = false;
+  bool lacks_footer = false;  // set by punch()
   std::string path, ack_path;
   std::vector<OrdinalRun> gone;  // ascending
 };

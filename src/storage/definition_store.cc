@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "storage/definition_reader.h"
+#include "storage/out_of_room.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
@@ -37,6 +38,7 @@ std::string id_value(uint64_t id) {
 struct PendingWrite {
   DefinitionBatch batch;
   Task done;
+  Task if_out_of_room = {};
 };
 
 /// What the store and its tasks share: a task may run after the store is gone.
@@ -71,6 +73,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   DefinitionList read_written();
 
   bool write_group();
+  void report_out_of_room();
   void schedule();
   void want_ids();
   void log_outcome(const std::string& failure);
@@ -103,6 +106,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
 };
 
 std::string DefinitionState::begin_writing() {
+  std::lock_guard writer(writer_);
   std::lock_guard db_lock(db_mutex_);
   std::string failure = open_if_closed(!has_format_);
   if (failure.empty() && !has_format_) {
@@ -110,10 +114,13 @@ std::string DefinitionState::begin_writing() {
     (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);  // memory only
     failure = write(batch, true);
   }
-  if (!failure.empty()) return failure;
+  // A broker that has data starts on a full disk, so that its consumers can make room.
+  if (!failure.empty() && (created_ || !has_format_ || !means_out_of_room(failure))) return failure;
+  log_outcome(failure);
   if (start_has_read_) at_start_.reset();
   std::lock_guard lock(mutex_);
   writable_ = true;
+  ids_wanted_ |= !failure.empty();  // this write is repeated until the database opens
   schedule();
   return {};
 }
@@ -178,10 +185,14 @@ bool DefinitionState::write_group() {
     sync = true;
   }
   if (batch.Count() > 0) {
-    std::lock_guard lock(db_mutex_);
+    std::unique_lock lock(db_mutex_);
     const std::string failure = write(batch, sync);
     log_outcome(failure);
-    if (!failure.empty()) return false;
+    if (!failure.empty()) {
+      lock.unlock();
+      if (means_out_of_room(failure)) report_out_of_room();
+      return false;
+    }
     log_synced_ = sync;
     at_start_.reset();
   }
@@ -202,6 +213,14 @@ bool DefinitionState::write_group() {
   }
   for (auto& then : have_ids) then();
   return true;
+}
+
+/// The caller holds writer_.
+void DefinitionState::report_out_of_room() {
+  if (closed_) return;
+  for (PendingWrite& one : writing_) {
+    if (Task then = std::exchange(one.if_out_of_room, {})) then();
+  }
 }
 
 /// After a failed write nothing is known about the log's end, and RocksDB goes on with that file or
@@ -279,8 +298,9 @@ void DefinitionState::close() {
     db_.reset();  // no fingerprint may promise what is perhaps not on the disk
     return;
   }
-  log_for("storage")->critical("{} changes of definitions could not be written and are lost",
-                               writing_.size());
+  const auto lost = std::ranges::count_if(writing_, [](auto& one) { return !one.batch.empty(); });
+  if (lost == 0) return;
+  log_for("storage")->critical("{} changes of definitions could not be written and are lost", lost);
 }
 
 /// The broker reads definitions only while it starts. Only tests read them from the database.
@@ -356,6 +376,8 @@ class RocksDefinitionStore final : public DefinitionStore {
   void write(DefinitionBatch batch, Task done) override {
     state_->enqueue({std::move(batch), std::move(done)});
   }
+
+  void if_out_of_room(Task then) override { state_->enqueue({{}, {}, std::move(then)}); }
 
   void write_and_wait(DefinitionBatch batch) override {
     struct Signal {

@@ -14,7 +14,9 @@ Result<bool> remove_tree(FileSystem& files, const std::string& path) {
   if (entries.error() == kMissing) return false;
   if (!entries) return {boost::system::in_place_error, entries.error()};
   FileError first;
-  for (const DirectoryEntry& entry : *entries) {
+  // In reverse order a segment goes before its ack log, so a crash revives no settled message.
+  for (auto it = entries->rbegin(); it != entries->rend(); ++it) {
+    const DirectoryEntry& entry = *it;
     const std::string child = path + "/" + entry.name;
     const FileError error =
         entry.directory ? remove_tree(files, child).error() : files.unlink(child);

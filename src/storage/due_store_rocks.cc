@@ -6,6 +6,7 @@
 #include <condition_variable>
 
 #include "storage/due_store.h"
+#include "storage/out_of_room.h"
 #include "storage/read_alarm.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
@@ -143,6 +144,19 @@ class RocksDueTableImpl final : public RocksDueTable {
     write_options_.no_slowdown = true;
   }
 
+  ~RocksDueTableImpl() override {
+    std::lock_guard lock(lifetime_->mutex);
+    lifetime_->ended = true;
+  }
+
+  std::string open() override {
+    std::string failure = try_open();
+    if (!means_out_of_room(failure)) return failure;
+    log_for("storage")->warn("{}; the due index stays in memory until there is room", failure);
+    open_later(1);
+    return {};
+  }
+
   void attach(std::shared_ptr<RocksDb> db) override {
     db_ = std::move(db);
     resumer_ = std::make_shared<DueDbResumer>(db_, options_);
@@ -216,6 +230,28 @@ class RocksDueTableImpl final : public RocksDueTable {
   }
 
  private:
+  struct Lifetime {
+    std::mutex mutex;
+    bool ended = false;
+  };
+
+  std::string try_open() {
+    auto opened = open_due_db(options_);
+    if (!opened) return opened.error().text;
+    attach(std::move(*opened));
+    return {};
+  }
+
+  void open_later(uint32_t failures) {
+    options_.run_after(std::chrono::milliseconds(retry_pause_ms(failures)),
+                       [this, lifetime = lifetime_, failures] {
+                         std::lock_guard lock(lifetime->mutex);
+                         if (lifetime->ended) return;
+                         if (!try_open().empty()) return open_later(failures + 1);
+                         log_for("storage")->warn("the due index is written again");
+                       });
+  }
+
   /// The waiting is done here because RocksDB would go on waiting after a flush has failed.
   bool write(rocksdb::WriteBatch& batch, bool may_wait) {
     for (;;) {
@@ -241,6 +277,7 @@ class RocksDueTableImpl final : public RocksDueTable {
   }
 
   const RocksOptions options_;
+  const std::shared_ptr<Lifetime> lifetime_ = std::make_shared<Lifetime>();
   std::atomic<bool> attached_{false};  // the next two are set and no longer change
   std::shared_ptr<RocksDb> db_;
   std::shared_ptr<DueDbResumer> resumer_;

@@ -6,10 +6,14 @@
 // over by a skip record, and the blocks behind it are given back to the file system as a hole.
 // Order: the events that say "gone" are durable; the skip records are; only then come the holes. So
 // a crash anywhere leaves gone records, skip records, or holes behind them.
+//
+// On a full disk the events may need the space of the holes, so the holes do not wait for them. If
+// the process dies in between, the next run reports those settled records as damaged.
 #include <algorithm>
 
 #include "storage/compaction.h"
 #include "storage/log_state.h"
+#include "storage/out_of_room.h"
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
@@ -72,8 +76,9 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
 Result<uint64_t> Compaction::punch() {
   if (sync_acks) {
     auto acks = store_files.open(ack_path, FileSystem::Open::write);
-    if (!acks) return acks.error();
-    if (FileError error = (*acks)->sync_data()) return error;
+    const FileError error = acks ? (*acks)->sync_data() : acks.error();
+    // On a full disk the last part may not have been created yet.
+    if (error && error != boost::system::errc::no_such_file_or_directory) return error;
   }
   auto file = store_files.open(path, FileSystem::Open::write);
   if (!file) return file.error();
@@ -82,8 +87,8 @@ Result<uint64_t> Compaction::punch() {
   std::vector<std::byte> footer(*size > end ? *size - end : 0);
   auto read = (*file)->pread(footer, end);
   if (!read) return read.error();
-  if (footer.size() < kHeadBytes + kTrailerBytes || !check_record(footer, files->seed()))
-    return uint64_t{0};
+  lacks_footer = footer.size() < kHeadBytes + kTrailerBytes || !check_record(footer, files->seed());
+  if (lacks_footer) return uint64_t{0};
   const ByteSpan index =
       ByteSpan(footer).subspan(kHeadBytes, footer.size() - kHeadBytes - kTrailerBytes);
   const std::vector<DeadRange> ranges = dead_ranges(index, gone);
@@ -105,22 +110,36 @@ Result<uint64_t> Compaction::punch() {
   return bytes;
 }
 
-bool LogState::may_compact(const Segment& segment) const {
+bool LogState::worth_compacting(const Segment& segment) const {
+  const bool alarm = shard_.store().disk_alarm();
   // Below three quarters gone it costs more than it gives; after a first time, when half of the
-  // rest went too.
-  const uint32_t worth = segment.compacted_gone + (segment.count - segment.compacted_gone) / 4 * 3;
-  const uint32_t again = segment.compacted_gone + (segment.count - segment.compacted_gone) / 2;
-  return segment.sealed && segment.has_files && segment.open_moves == 0 && !segment.all_gone() &&
-         segment.gone_count > (segment.compacted_gone ? again : worth) &&
-         segment.end >= kWorthBytes && segment.seal_handed && segment.chunks.empty() &&
+  // rest went too. During a disk alarm the space matters more than the cost.
+  const uint32_t rest = segment.count - segment.compacted_gone;
+  const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
+  return (options.durable || alarm) && segment.has_files && segment.end >= kWorthBytes &&
+         segment.gone_count > segment.compacted_gone + (alarm ? rest / 8 : usual) &&
          delivered_in(segment) >= segment.count && segment.files->records().single_part();
+}
+
+bool LogState::may_compact(const Segment& segment) const {
+  return segment.seal_handed && segment.open_moves == 0 && !segment.all_gone() &&
+         segment.chunks.empty();
+}
+
+/// Holes need the index in the footer. During an alarm no publisher comes to fill the segment, so
+/// one waiting message would keep all of it.
+void LogState::seal_for_compaction(Segment& segment) {
+  segment.sealed = true;
+  touch(segment, true);
+  shard_.when_durable([] {});  // nothing else asks for a sync if the log is transient
 }
 
 /// Begins, goes on or does nothing; true: it wants to be asked again soon.
 bool LogState::compact(Segment& segment) {
   if (segment.compaction) {
     Compaction& begun = *segment.compaction;
-    if (begun.running || !shard_.passed(begun.ticket) || shard_.impl().backup_running) return true;
+    const bool may_begin = shard_.passed(begun.ticket) || shard_.impl().barrier->out_of_room();
+    if (begun.running || !may_begin || shard_.impl().backup_running) return true;
     begun.running = true;
     Shard& shard = shard_.shard();
     shard_.store().on_store_thread([work = segment.compaction, &shard, &impl = shard_.impl()] {
@@ -133,7 +152,12 @@ bool LogState::compact(Segment& segment) {
     });
     return true;
   }
-  if (!options.durable || !may_compact(segment)) return false;
+  if (!worth_compacting(segment)) return false;
+  if (!may_compact(segment)) {
+    if (!shard_.store().disk_alarm()) return false;
+    if (!segment.seal_handed) seal_for_compaction(segment);
+    return true;
+  }
   auto work = std::make_shared<Compaction>(shard_.impl().files);
   work->log = this;
   work->files = segment.files;
@@ -168,16 +192,18 @@ std::vector<OrdinalRun> LogState::gone_runs(const Segment& segment) const {
 void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
   Segment* segment = find(work.segment);
   if (!segment || segment->compaction.get() != &work) return;
-  if (!punched) {
+  const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
+  const bool again = needs_room && shard_.store().disk_alarm();
+  if (!punched && !again) {
     log_for("storage")->warn("{}: could not give back space of {}: {}", options.label, work.path,
                              punched.error().message());
-  } else if (*punched > 0) {
+  } else if (punched && *punched > 0) {
     segment->hole_bytes = *punched;
   }
   uint32_t gone = 0;
   for (const OrdinalRun& run : work.gone) gone += run.count;
   // Also if it came to nothing: not tried again for the same.
-  segment->compacted_gone = gone;
+  if (!again) segment->compacted_gone = gone;
   forget_windows(*segment);  // they have records where there are holes now, and a walk may go on
                              // from one into the other
   segment->compaction.reset();

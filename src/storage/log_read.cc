@@ -182,7 +182,10 @@ Fetch LogState::find_record(Segment& segment, const Position& position, uint32_t
                             Located& at) {
   offset = position.offset;
   const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
-  return result == Fetch::ok ? locate(segment, position.ordinal, offset, false, at) : result;
+  if (result != Fetch::ok) return result;
+  const Fetch found = locate(segment, position.ordinal, offset, false, at);
+  // The record was settled and its space given back, but the ack log does not say so.
+  return found == Fetch::ok && at.head.kind == RecordKind::skip ? Fetch::none : found;
 }
 
 /// What was read of the segment is no longer to be relied on.

@@ -55,6 +55,7 @@ FileError LogRecovery::run() {
     }
   }
   if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
+  shard_.list_resting(log_);
   return {};
 }
 

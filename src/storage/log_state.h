@@ -195,6 +195,8 @@ class LogState {
   bool chunk_dead(const Segment& segment, const Chunk& chunk) const;
 
   // log_compact.cc
+  bool worth_compacting(const Segment& segment) const;
+  void seal_for_compaction(Segment& segment);
   bool may_compact(const Segment& segment) const;
   bool compact(Segment& segment);
   std::vector<OrdinalRun> gone_runs(const Segment& segment) const;

@@ -165,6 +165,7 @@ void LogStream::start_new_part() {
 }
 
 void LogStream::drop_pieces() {
+  cached_.clear();  // an open descriptor would keep the space of the unlinked file
   pieces_.clear();
   unwritten_from_ = 0;
   writing_.reset();

@@ -1,8 +1,10 @@
 #include "storage/repairs.h"
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
+#include "storage/out_of_room.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -24,16 +26,36 @@ void warn_of_repair(const std::string& what, const FileError& error) {
   log_for("storage")->warn("could not {}: {}; the next start tries again", what, error.message());
 }
 
+/// The seals that have to wait for room.
+struct PostponedSeals {
+  std::vector<Repairs::Seal> seals;
+  std::set<std::string> directories;
+  std::string reason;
+};
+
 /// Changes the file of each seal durably, and drops the seals for which that fails.
 template <class Change>
-void change_durably(FileSystem& files, std::vector<Repairs::Seal>& seals, Change change) {
+void change_durably(FileSystem& files, std::vector<Repairs::Seal>& seals, PostponedSeals& postponed,
+                    Change change) {
   const bool at_once = seals.size() > kSealsSyncedSinglyMax && files.syncfs_reports_errors();
   std::erase_if(seals, [&](const Repairs::Seal& seal) {
+    // A start takes an open segment before a sealed one for damage, so a log is sealed in order.
+    const std::string directory = seal.path.substr(0, seal.path.rfind('/'));
+    if (postponed.directories.contains(directory)) {
+      postponed.seals.push_back(seal);
+      return true;
+    }
     const FileError error = change_file(files, seal.path, [&](File& file) {
       const FileError changed = change(file, seal);
       return changed || at_once ? changed : file.sync_data();
     });
-    if (error) warn_of_repair("seal " + seal.path, error);
+    if (means_out_of_room(error)) {
+      postponed.seals.push_back(seal);
+      postponed.directories.insert(directory);
+      postponed.reason = "could not seal " + seal.path + ": " + error.message();
+    } else if (error && error != boost::system::errc::no_such_file_or_directory) {
+      warn_of_repair("seal " + seal.path, error);
+    }
     return error.failed();
   });
   if (!at_once || seals.empty()) return;
@@ -99,17 +121,27 @@ void Repairs::take_over(Repairs other) {
   std::ranges::move(other.seals_, std::back_inserter(seals_));
 }
 
-void Repairs::apply(FileSystem& files) {
+std::string Repairs::apply(FileSystem& files) {
   for (const Step& step : std::exchange(steps_, {})) {
     if (FileError error = step.run(files)) warn_of_repair(step.what, error);
   }
   // A trailer must end its file, so the cut is durable before the footer is written.
   std::vector<Seal> to_cut, ready;
   for (Seal& one : std::exchange(seals_, {})) (one.cut ? to_cut : ready).push_back(std::move(one));
-  change_durably(files, to_cut, [](File& file, const Seal& one) { return file.truncate(one.end); });
+  PostponedSeals postponed;
+  change_durably(files, to_cut, postponed,
+                 [](File& file, const Seal& one) { return file.truncate(one.end); });
+  for (Seal& one : to_cut) one.cut = false;
   std::ranges::move(to_cut, std::back_inserter(ready));
-  change_durably(files, ready,
-                 [](File& file, const Seal& one) { return write_at(file, one.footer, one.end); });
+  std::ranges::sort(ready, {}, &Seal::path);
+  change_durably(files, ready, postponed, [](File& file, const Seal& one) {
+    const FileError error = write_at(file, one.footer, one.end);
+    // After a clean stop, a part of a footer would look like damage.
+    if (means_out_of_room(error)) (void)file.truncate(one.end);
+    return error;
+  });
+  seals_ = std::move(postponed.seals);
+  return postponed.reason;
 }
 
 }  // namespace tarry

@@ -11,7 +11,7 @@ namespace tarry {
 
 /// The changes that recovery wants to make to files. Recovery only collects them, so a start that
 /// is refused changes nothing. A log works without its repairs: one that fails is logged, and the
-/// next start finds the need for it again.
+/// next start finds the need for it again. Seals that find the disk full are kept for another try.
 class Repairs {
  public:
   void unlink(const std::string& path);
@@ -32,8 +32,9 @@ class Repairs {
   void seal(Seal segment) { seals_.push_back(std::move(segment)); }
 
   void take_over(Repairs other);
-  /// Makes the changes and forgets them. It blocks.
-  void apply(FileSystem& files);
+  /// Makes the changes and forgets them. If seals are kept, it returns the reason, and otherwise
+  /// "". It blocks.
+  std::string apply(FileSystem& files);
 
  private:
   struct Step {

@@ -21,6 +21,7 @@
 #include "storage/definition_store.h"
 #include "storage/due_store.h"
 #include "storage/inspect.h"
+#include "storage/out_of_room.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/log.h"
@@ -121,6 +122,9 @@ rocksdb::DBOptions database_options(const std::string& directory) {
   options.rate_limiter.reset(rocksdb::NewGenericRateLimiter(64 * kMiB));
   options.max_total_wal_size = 16 * kMiB;
   options.bytes_per_sync = kMiB;
+  // Preallocation takes megabytes for logs that stay small, and on a full disk it takes the room
+  // that consumers have just made.
+  options.allow_fallocate = false;
   options.use_direct_io_for_flush_and_compaction = !rocks_env && takes_direct_io(directory);
   options.info_log = std::make_shared<RocksLogger>();
   options.stats_dump_period_sec = 0;
@@ -195,6 +199,31 @@ rocksdb::Status open_for_writing(const Arguments&... arguments) noexcept {
   if (!probe) return rocksdb::Status::IOError(probe.error());
   probe->join();
   return rocksdb::DB::Open(arguments...);
+}
+
+/// An open that finds the disk full leaves a log, a manifest and perhaps a table behind, so
+/// repeated attempts would use up the inodes. Nothing refers to these files unless CURRENT has
+/// changed.
+rocksdb::Status open_without_leftovers(const rocksdb::Options& options,
+                                       const std::string& directory, rocksdb::DB** opened) {
+  struct Files {
+    std::string current;
+    std::vector<std::string> names;
+  };
+  const auto read = [&](Files& files) {
+    return rocksdb::ReadFileToString(options.env, directory + "/CURRENT", &files.current).ok() &&
+           options.env->GetChildren(directory, &files.names).ok();
+  };
+  Files before, after;
+  const bool known = read(before);
+  auto status = open_for_writing(options, directory, opened);
+  if (!known || !means_out_of_room(status.ToString())) return status;
+  if (!read(after) || after.current != before.current) return status;
+  for (const std::string& name : after.names) {
+    if (std::ranges::find(before.names, name) != before.names.end()) continue;
+    (void)options.env->DeleteFile(directory + "/" + name);  // or else a successful open removes it
+  }
+  return status;
 }
 
 rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
@@ -274,7 +303,7 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   auto result = prepare_replay(*files, database);
   auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
   rocksdb::DB* opened = nullptr;
-  if (status.ok()) status = open_for_writing(database, directory, &opened);
+  if (status.ok()) status = open_without_leftovers(database, directory, &opened);
   result->db.reset(opened);
   // RocksDB makes its files' names durable, but not its directory's.
   std::unique_ptr<rocksdb::Directory> above;
@@ -343,13 +372,10 @@ Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options)
   auto stores = open_definition_store(options);
   if (!stores) return stores;
   auto table = make_rocks_due_table(options);
-  stores->begin_writing = [definitions = std::move(stores->begin_writing), due = table.get(),
-                           options]() -> std::string {
+  stores->begin_writing = [definitions = std::move(stores->begin_writing),
+                           due = table.get()]() -> std::string {
     if (std::string failure = definitions(); !failure.empty()) return failure;
-    auto opened = open_due_db(options);
-    if (!opened) return opened.error().text;
-    due->attach(std::move(*opened));
-    return {};
+    return due->open();
   };
   stores->due = make_due_store(std::move(table), options.run, options.read_alarm);
   return stores;

@@ -42,6 +42,9 @@ OpenedDb open_due_db(const RocksOptions& options);
 /// A due table that is empty and refuses entries until it is given its database.
 class RocksDueTable : public DueTable {
  public:
+  /// Opens and attaches an empty database, and returns "" or an error line. A full disk is not an
+  /// error: the table tries again on the store thread.
+  virtual std::string open() = 0;
   virtual void attach(std::shared_ptr<RocksDb> db) = 0;
 };
 std::unique_ptr<RocksDueTable> make_rocks_due_table(const RocksOptions& options);

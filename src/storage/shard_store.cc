@@ -11,6 +11,7 @@ namespace {
 
 constexpr int64_t kHandOverMs = 20;
 constexpr int64_t kLazyMs = 200;
+constexpr uint64_t kRestingBytesMin = 32u << 10;
 
 }  // namespace
 
@@ -23,6 +24,11 @@ ShardStore::ShardStore(Store& store, Shard& shard)
   link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
     shard.post([alive, done = std::move(done)]() mutable {
       if (*alive) (*alive)->take_back(std::move(done));
+    });
+  };
+  link_.wants_room = [&shard, alive = alive_] {
+    shard.post([alive] {
+      if (*alive) (*alive)->wake_resting();
     });
   };
   impl().barrier->attach(link_);
@@ -81,7 +87,16 @@ void ShardStore::list_lazy(LogState& log) {
   }
 }
 
+void ShardStore::list_resting(LogState& log) {
+  if (log.disk_bytes() >= kRestingBytesMin) resting_.insert(&log);
+}
+
+void ShardStore::wake_resting() {
+  for (LogState* log : std::exchange(resting_, {})) list_lazy(*log);
+}
+
 void ShardStore::forget(LogState& log) {
+  resting_.erase(&log);
   if (log.listed_dirty) std::erase(dirty_, &log);
   if (log.listed_spillable) std::erase(spillable_, &log);
   if (log.listed_sweep) std::erase(sweep_, &log);
@@ -124,12 +139,13 @@ void ShardStore::drop_chunk(Chunk* chunk) {
 
 bool ShardStore::memory_short() const {
   return store_.impl().tail_bytes.load(std::memory_order_relaxed) >
-         store_.options().tail_memory_bytes / 4 * 3;
+         std::min(store_.options().tail_memory_bytes / 4 * 3,
+                  store_.impl().barrier->backlog_bytes_max());
 }
 
 bool ShardStore::disk_is_behind() const {
   return store_.impl().unsynced_bytes.load(std::memory_order_relaxed) >
-         store_.options().tail_memory_bytes;
+         std::min(store_.options().tail_memory_bytes, store_.impl().barrier->backlog_bytes_max());
 }
 
 std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
@@ -277,7 +293,12 @@ void ShardStore::on_lazy_timer() {
   logs.swap(lazy_);
   for (LogState* log : logs) {
     log->listed_lazy = false;
-    if (log->lazy_tick()) list_lazy(*log);
+    const bool alarm = store_.disk_alarm();  // if so, the tick gives back all that it can
+    if (log->lazy_tick()) {
+      list_lazy(*log);
+    } else if (!alarm) {
+      list_resting(*log);
+    }
   }
   if (lazy_.empty()) pool_.trim();
 }

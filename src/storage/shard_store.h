@@ -4,6 +4,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <unordered_set>
 #include <vector>
 
 #include "storage/barrier.h"
@@ -37,6 +38,8 @@ class ShardStore : public TurnHook {
   /// The log wants to be swept at this turn's end / looked at when it is idle.
   void list_sweep(LogState& log);
   void list_lazy(LogState& log);
+  /// The log is idle. If its files are large enough to matter, a disk alarm wakes it.
+  void list_resting(LogState& log);
   void hand_over_now(LogState& log);
   /// Sends the calls added so far at once.
   void send_calls();
@@ -71,6 +74,7 @@ class ShardStore : public TurnHook {
   void on_age_timer();
   void on_lazy_timer();
   void arm_timers();
+  void wake_resting();
 
   Store& store_;
   Shard& shard_;
@@ -86,6 +90,7 @@ class ShardStore : public TurnHook {
   std::deque<HandedEvents> handed_events_;  // they come back in this order
 
   std::vector<LogState*> dirty_, spillable_, sweep_, lazy_;
+  std::unordered_set<LogState*> resting_;
   std::vector<BarrierCall> calls_;  // removals and the like
   bool calls_durable_ = false;
 

@@ -128,7 +128,10 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
 }
 
 void Store::Impl::repair(Repairs wanted) {
-  if (writing) return wanted.apply(files);
+  if (writing) {
+    if (!wanted.apply(files).empty()) barrier->finish_repairs(std::move(wanted));
+    return;
+  }
   std::lock_guard guard(start_mutex);
   repairs.take_over(std::move(wanted));
 }
@@ -254,13 +257,13 @@ std::string Store::begin_writing() {
       log_for("storage")->warn("could not remove {}: {}; the next start tries again", path,
                                removed.error().message());
   }
-  impl.barrier->check_free_space_now();
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
     return failure;
   if (FileError error = Inventory::remove(impl.files, data_dir))
     return "cannot remove " + data_dir + "/inventory: " + error.message();
   impl.writing = true;
-  impl.repairs.apply(impl.files);
+  impl.repair(std::exchange(impl.repairs, {}));
+  impl.barrier->check_free_space_now();  // so that the alarm is on before the first client comes
   return {};
 }
 

@@ -176,6 +176,26 @@ TEST_F(RocksErrors, AFailedReadAtAnyPointOfAStartIsNotDamageAndLosesNothing) {
   }
 }
 
+TEST_F(RocksErrors, AStartOnAFullDiskOpensBothDatabasesOnceThereIsRoom) {
+  const auto alarm = std::make_shared<std::string>();
+  options_.on_write_failure = [alarm](const std::string& why) { *alarm = why; };
+  ASSERT_EQ(start(), "");
+  put("a");
+  kill();
+  fs_.set_fault([](auto& kind, auto&) {
+    return kind == "unlink" ? FileError()
+                            : make_error_code(boost::system::errc::no_space_on_device);
+  });
+  ASSERT_EQ(start(), "");
+  EXPECT_PRED_FORMAT2(IsSubstring, "No space left", *alarm);
+  EXPECT_EQ(keys(), "a");
+  end_pauses();
+  fs_.set_fault(nullptr);
+  end_pauses();
+  EXPECT_EQ(*alarm, "");
+  EXPECT_TRUE(static_cast<DueStoreImpl&>(*stores_.due).core()->table().put(1, due_items(1), true));
+}
+
 TEST_F(RocksErrors, AFailedReadAtTheStopDoesNotBecomeTheFingerprint) {
   ASSERT_EQ(start(), "");
   put("a");

@@ -33,6 +33,7 @@ class SimDefinitionStore final : public DefinitionStore {
     pending_.push_back({std::move(batch), std::move(done)});
     run_([this] { write_one(); });
   }
+  void if_out_of_room(Task) override {}
   void write_and_wait(DefinitionBatch batch) override {
     while (!pending_.empty()) write_one();
     apply(batch);

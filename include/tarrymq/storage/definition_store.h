@@ -32,6 +32,9 @@ class DefinitionStore {
   virtual void write(DefinitionBatch batch, Task done) = 0;
   /// write() and wait. Not from a shard.
   virtual void write_and_wait(DefinitionBatch batch) = 0;
+  /// Runs `then` on the store thread if the changes handed over so far cannot be written because
+  /// the disk is full. If they are written, `then` never runs.
+  virtual void if_out_of_room(Task then) = 0;
   /// Everything, in key order. For the start; blocks.
   virtual std::vector<std::pair<std::string, std::string>> read_all() = 0;
   virtual std::optional<std::string> read(std::string_view key) = 0;
