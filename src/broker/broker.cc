@@ -30,7 +30,7 @@ class BrokerImpl final : public Broker {
     auto recovered = recover_broker(core_);
     if (!recovered) return recovered;
     core_.redrives->resume();
-    core_.when_queue_id([] {});  // reserved ahead of the first declaration
+    core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });
     if (core_.store.disk_alarm()) disk_alarm(true, core_.store.disk_alarm_reason());
     return {};

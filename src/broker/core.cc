@@ -13,6 +13,15 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+namespace {
+
+/// Returns a number above all ids that are reserved on disk. It grows with the clock, because a
+/// stored dead letter can still name a transient queue of an earlier run as its source.
+uint64_t first_unreserved_id(const Clock& clock) {
+  return (uint64_t{1} << 52) + clock.wall_now().floor_ms() * 1000;
+}
+
+}  // namespace
 
 Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
     : options(std::move(o)),
@@ -21,7 +30,8 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
       clock(c),
       shards(std::move(all)),
       started_at(c.steady_now()),
-      redrives(std::make_unique<Redrives>(*this)) {
+      redrives(std::make_unique<Redrives>(*this)),
+      next_unreserved_id_(first_unreserved_id(c)) {
   for (Shard* shard : shards) {
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
@@ -81,17 +91,25 @@ void Core::when_durable(Task then) {
     write({}, std::move(then));
 }
 
+std::optional<QueueId> Core::next_queue_id(bool durable) {
+  const auto id = definitions.next_queue_id();
+  return id || durable ? id : QueueId{next_unreserved_id_++};
+}
+
 void Core::when_queue_id(Task then) { definitions.when_queue_id(back_here(std::move(then))); }
 
 void Core::write(DefinitionBatch batch, Task then) {
-  definitions.write(std::move(batch), back_here(std::move(then)));
+  Task done = back_here(std::move(then), unstored_.add(batch));
+  definitions.write(std::move(batch), std::move(done));
 }
 
-Task Core::back_here(Task then) {
+Task Core::back_here(Task then, std::vector<size_t> changed) {
   writes_under_way_.fetch_add(1, std::memory_order_acq_rel);
-  return [way = way_back_, home = Shard::current(), then = std::move(then)]() mutable {
+  return [way = way_back_, home = Shard::current(), then = std::move(then),
+          changed = std::move(changed)]() mutable {
     std::lock_guard lock(way->mutex);
     if (!way->core) return;  // it could not wait for the disk any longer
+    way->core->unstored_.remove(changed);
     if (then && home)
       home->post(std::move(then));
     else if (then)
@@ -119,11 +137,12 @@ void Core::queue_ended(QueueHandle& queue) {
   // This takes the registry's lock, so whoever removed the name has handed the tombstone over.
   forget_queue(queue);
   // The queue has posted the closing of its logs, so nothing writes to its files after this task.
-  queue.shard().post([this, id = queue.id, stored = queue.identity.durable] {
-    if (stored)
-      when_durable([this, id] { remove_stored_queue(id); });
-    else
-      store.remove_queue_directory(id);
+  queue.shard().post([this, id = queue.id, durable = queue.identity.durable] {
+    if (!durable) return store.remove_queue_directory(id);
+    // On a full disk the tombstone needs the room that the messages take. If the process dies
+    // before it is written, the queue comes back without them.
+    definitions.if_out_of_room([files = &store, id] { files->remove_queue_directory(id, [] {}); });
+    when_durable([this, id] { remove_stored_queue(id); });
   });
 }
 

@@ -15,6 +15,7 @@
 #include "broker/login_guard.h"
 #include "broker/registry.h"
 #include "broker/slow_hashes.h"
+#include "broker/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
@@ -98,6 +99,13 @@ struct Core {
   /// `then` as above, once all that was handed over before is durable.
   void when_durable(Task then);
 
+  /// Says whether the last change of the definition with this key is durable.
+  Stored stored(std::string_view key) const {
+    return unstored_.may_contain(key) ? Stored::not_yet : Stored::yes;
+  }
+
+  /// Returns an id for a new queue. Only a durable queue may have to wait for one.
+  std::optional<QueueId> next_queue_id(bool durable);
   /// `then` as above, once there may be a queue id to give (DefinitionStore::next_queue_id).
   void when_queue_id(Task then);
 
@@ -136,7 +144,9 @@ struct Core {
     Core* core;  // null: ended
   };
   void write(DefinitionBatch batch, Task then);
-  Task back_here(Task then);
+  Task back_here(Task then, std::vector<size_t> changed = {});
+  UnstoredKeys unstored_;
+  std::atomic<uint64_t> next_unreserved_id_;
   std::atomic<uint64_t> writes_under_way_{0};
   const std::shared_ptr<WayBack> way_back_{new WayBack{{}, this}};
 };

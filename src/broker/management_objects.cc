@@ -7,6 +7,7 @@
 #include "broker/wording.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
@@ -242,6 +243,10 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
         std::vector<std::shared_ptr<QueueHandle>> targets;
         auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, &*view, targets);
         if (!routed) return done(routed.error());
+        if (core_.store.refuses_appends()) {
+          return done(PeerError::soft(506, "the message was refused because of the disk alarm: " +
+                                               core_.store.disk_alarm_reason()));
+        }
         std::string noted;
         if (routed->deduplicates && !targets.empty() &&
             face.seen_before(sent->exchange, *view, noted)) {

@@ -60,6 +60,16 @@ PeerError delayed_name_too_long(std::string_view name) {
       std::string(kHoldingPrefix) + "<name>'");
 }
 
+/// A bind or unbind that changes nothing waits only for an earlier change of the same binding.
+Stored binding_stored(const Core& core, const std::string& vhost, const BindingSpec& spec,
+                      const DefinitionBatch& changes) {
+  if (!changes.empty()) return Stored::not_yet;
+  const Destination to = spec.destination_is_queue
+                             ? Destination::to_queue(QueueId{1}, spec.destination)  // any id
+                             : Destination::to_exchange(spec.destination);
+  return core.stored(definition::binding_key(vhost, spec.source, to, spec.routing_key, {}));
+}
+
 }  // namespace
 
 void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
@@ -67,19 +77,9 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
   if (declare.name.size() > kNameBytesMax)
     return answer(name_too_long("exchange name", declare.name));
   declare.name = without_line_ends(std::move(declare.name));
-  QueueId holding;
-  if (!declare.passive && declares_delay(declare)) {
-    if (declare.name.size() > kDelayedExchangeNameBytesMax)
-      return answer(delayed_name_too_long(declare.name));
-    const auto id = core_.definitions.next_queue_id();
-    if (!id) {
-      return core_.when_queue_id(
-          [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
-            self->declare_exchange(kept.actor(), declare, answer);
-          });
-    }
-    holding = *id;
-  }
+  const bool delays = !declare.passive && declares_delay(declare);
+  if (delays && declare.name.size() > kDelayedExchangeNameBytesMax)
+    return answer(delayed_name_too_long(declare.name));
   Lock lock(core_.registry.mutex);
   auto refuse = [&](PeerError error) {
     lock.unlock();
@@ -102,7 +102,9 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     if (auto same = check_equivalent(name(), declare, existing->spec()); !same)
       return refuse(same.error());
     // It may have been declared a moment ago, and be still on its way to the disk.
-    const Stored stored = existing->spec().durable ? Stored::not_yet : Stored::yes;
+    const Stored stored = existing->spec().durable
+                              ? core_.stored(definition::exchange_key(name(), declare.name))
+                              : Stored::yes;
     lock.unlock();
     return tell(answer, {}, stored);
   }
@@ -119,6 +121,11 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     if (auto right = check(actor, Right::write, "exchange", *other->text()); !right)
       return refuse(right.error());
   }
+  const auto holding = delays ? core_.next_queue_id(declare.durable) : QueueId{};
+  if (!holding) {
+    return core_.when_queue_id([self = core_.face(vhost_), kept = KeptActor(actor), declare,
+                                answer] { self->declare_exchange(kept.actor(), declare, answer); });
+  }
   auto exchange = Exchange::create({declare.name, *type, declare.durable, declare.auto_delete,
                                     declare.internal, std::move(declare.arguments)});
   if (!exchange) {
@@ -131,7 +138,7 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     batch.puts.emplace_back(definition::exchange_key(name(), declare.name),
                             definition::exchange_value((*exchange)->spec()));
   }
-  if ((*exchange)->delays()) add_holding_queue(core_, *vhost_, **exchange, holding, batch);
+  if ((*exchange)->delays()) add_holding_queue(core_, *vhost_, **exchange, *holding, batch);
   core_.registry.refresh_policy(*vhost_, **exchange);
   vhost_->exchanges[declare.name] = std::move(*exchange);
   ++vhost_->version;
@@ -257,8 +264,9 @@ void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> ans
     lock.unlock();
     return answer(bound.error());
   }
+  const Stored stored = binding_stored(core_, name(), spec, batch);
   core_.commit(lock, std::move(batch));
-  tell(answer, {}, Stored::not_yet);
+  tell(answer, {}, stored);
 }
 
 bool VhostFace::is_bound(const Vhost& vhost, const BindingSpec& spec) {
@@ -283,8 +291,9 @@ void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> a
   }
   DefinitionBatch batch;
   core_.registry.unbind(*vhost_, spec, batch);
+  const Stored stored = binding_stored(core_, name(), spec, batch);
   core_.commit(lock, std::move(batch));
-  tell(answer, {}, Stored::not_yet);
+  tell(answer, {}, stored);
 }
 
 Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view exchange,

@@ -170,7 +170,8 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     self->declare_queue(kept.actor(), declare, answer);
   };
   // It may have been declared a moment ago, and its definition be still on its way to the disk.
-  const Stored stored = entry->stored() ? Stored::not_yet : Stored::yes;
+  const Stored stored =
+      entry->stored() ? core_.stored(definition::queue_key(name(), declare.name)) : Stored::yes;
   auto counted = [self, stored, answer](Result<QueueDeclared, PeerError> result) {
     const bool good = result.has_value();
     self->tell(answer, std::move(result), good ? stored : Stored::yes);
@@ -215,12 +216,10 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
     return answer(foreign.error());
-  const auto id = core_.definitions.next_queue_id();
+  const auto id = core_.next_queue_id(checked->identity.durable);
   if (!id) {
     return core_.when_queue_id(
         [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
-          // Nobody would delete what an ended connection owns.
-          if (declare.exclusive && !self->core_.connections.find(kept.connection)) return;
           self->declare_queue_unchecked(kept.actor(), declare, answer);
         });
   }

@@ -12,6 +12,7 @@
 #include <fstream>
 #include <sstream>
 #include <string_view>
+#include <utility>
 
 #include "tarrymq/runtime/log.h"
 
@@ -104,7 +105,7 @@ Result<std::optional<StoredTime>, std::string> BrokerTimeFile::read() const {
 
 void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
   StoredTime time{clock.offset_ns(), clock.wall_now().ns, boot_time_now()};
-  if (last_ && !now_at_any_rate) {
+  if (last_ && !now_at_any_rate && !failing_) {
     bool stepped = std::abs(time.offset_ns - last_->offset_ns) > kStepNs;
     if (stepped) {
       log_for("main")->warn("the system's clock was stepped by {} ms; what waits is not affected",
@@ -115,8 +116,10 @@ void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
   }
   if (write(time)) {
     last_ = time;
-  } else {
-    log_for("main")->warn("cannot write {}/clock: {}", directory_, ::strerror(errno));
+    failing_ = false;
+  } else if (!std::exchange(failing_, true)) {
+    log_for("main")->warn("cannot write {}/clock: {}; the broker tries again", directory_,
+                          ::strerror(errno));
   }
 }
 

@@ -50,6 +50,7 @@ class BrokerTimeFile {
   bool write(const StoredTime& time) const;
   std::string directory_;
   std::optional<StoredTime> last_;
+  bool failing_ = false;  // the failure has been logged
 };
 
 }  // namespace tarry

@@ -24,6 +24,7 @@ namespace tarry {
 namespace {
 
 constexpr char kInterrupted[] = "the start was interrupted";
+constexpr char kImporting[] = "low on disk: load_definitions is not finished";
 
 uint64_t page_bytes() { return static_cast<uint64_t>(::sysconf(_SC_PAGESIZE)); }
 
@@ -264,14 +265,29 @@ std::string Daemon::load_definitions(std::string text) {
   // Shared: the answer comes on a shard, and this thread may be gone before the last touch of the
   // promise.
   auto promise = std::make_shared<std::promise<Result<ImportReport, PeerError>>>();
-  auto report = promise->get_future();
+  import_ = promise->get_future();
   broker_->management().import_definitions(
       "", std::move(text),
       [promise](Result<ImportReport, PeerError> result) { promise->set_value(std::move(result)); });
-  while (report.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
+  const auto disk_full = std::make_shared<std::atomic<bool>>(false);
+  while (import_.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
     if (stop_requested()) return kInterrupted;
+    if (*disk_full) {
+      log_for("main")->warn("the disk is full; the import of {} finishes when there is room", file);
+      broker_->connections().set_blocked(true, kImporting);  // bindings may still be missing
+      return {};
+    }
+    // The import runs on this shard, so its users and permissions are in force by then.
+    workers_[0]->shard.post([this, disk_full] {
+      store_->definitions().if_out_of_room([disk_full] { *disk_full = true; });
+    });
   }
-  const auto imported = report.get();
+  return finish_import();
+}
+
+std::string Daemon::finish_import() {
+  const std::string& file = settings_.load_definitions;
+  const auto imported = import_.get();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
   for (const std::string& line : imported->skipped) log_for("main")->warn("{}: {}", file, line);
   log_for("main")->info("definitions of {} imported, {} remarks", file, imported->skipped.size());
@@ -378,6 +394,11 @@ void Daemon::tick() {
   time_file_->keep(*clock_);
   watch_memory();
   operations_->tick();
+  if (import_.valid() && import_.wait_for(std::chrono::seconds(0)) == std::future_status::ready) {
+    if (const std::string error = finish_import(); !error.empty())
+      log_for("main")->error("{}", error);
+    broker_->connections().set_blocked(false, kImporting);
+  }
 }
 
 bool Daemon::responsive() {

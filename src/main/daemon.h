@@ -1,6 +1,7 @@
 #pragma once
 
 #include <atomic>
+#include <future>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -9,6 +10,7 @@
 #include "main/descriptor_budget.h"
 #include "main/operations.h"
 #include "tarrymq/broker/broker.h"
+#include "tarrymq/broker/management.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/net/listener.h"
 #include "tarrymq/runtime/clock.h"
@@ -50,6 +52,7 @@ class Daemon {
   std::string open();  // "" or the error line
   std::string read_definitions(std::string& text) const;
   std::string load_definitions(std::string text);
+  std::string finish_import();
   std::string plan_descriptors();
   std::string open_tls();
   std::string listen();
@@ -78,6 +81,7 @@ class Daemon {
   std::unique_ptr<AmqpListener> listener_;
   std::unique_ptr<Operations> operations_;  // called by the servers below
   std::unique_ptr<ManagementServer> management_, metrics_;
+  std::future<Result<ImportReport, PeerError>> import_;  // valid while load_definitions runs
   bool started_ = false;  // the broker was brought up: a stop has something to flush
   bool flushed_ = true;
   bool memory_alarm_ = false;

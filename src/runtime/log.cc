@@ -146,16 +146,16 @@ class JsonFormatter final : public spdlog::formatter {
 };
 
 /// Lines to stderr or to a file, each with one write, so that nothing is in between when the file
-/// changes.
+/// changes. Lines that the file cannot take go to stderr.
 class LineWriter final : public spdlog::sinks::base_sink<std::mutex> {
  public:
   ~LineWriter() override { leave(STDERR_FILENO); }
   std::string open(const std::string& path) {
-    int fd = STDERR_FILENO;
-    if (!path.empty()) fd = ::open(path.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640);
-    if (fd < 0) return std::strerror(errno);
+    const int fd = path.empty() ? STDERR_FILENO : open_file(path);
+    if (fd < 0 && errno != ENOSPC && errno != EDQUOT) return std::strerror(errno);
     std::lock_guard lock(mutex_);
     leave(fd);
+    path_ = path;
     return "";
   }
 
@@ -163,21 +163,29 @@ class LineWriter final : public spdlog::sinks::base_sink<std::mutex> {
   void sink_it_(const spdlog::details::log_msg& message) override {
     spdlog::memory_buf_t line;
     formatter_->format(message, line);
-    // A line that cannot be written (a full disk) is given up: there is nobody to tell.
-    for (size_t at = 0; at < line.size();) {
-      const ssize_t written = ::write(fd_, line.data() + at, line.size() - at);
-      if (written < 0 && errno != EINTR) return;
-      if (written > 0) at += static_cast<size_t>(written);
-    }
+    if (fd_ < 0) fd_ = open_file(path_);
+    if (!write_line(fd_, line) && fd_ != STDERR_FILENO) write_line(STDERR_FILENO, line);
   }
   void flush_() override {}
 
  private:
+  static int open_file(const std::string& path) {
+    return ::open(path.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0640);
+  }
+  static bool write_line(int fd, const spdlog::memory_buf_t& line) {
+    for (size_t at = 0; at < line.size();) {
+      const ssize_t written = ::write(fd, line.data() + at, line.size() - at);
+      if (written < 0 && errno != EINTR) return false;
+      if (written > 0) at += static_cast<size_t>(written);
+    }
+    return true;
+  }
   void leave(int next) {
-    if (fd_ != STDERR_FILENO) ::close(fd_);
+    if (fd_ >= 0 && fd_ != STDERR_FILENO) ::close(fd_);
     fd_ = next;
   }
-  int fd_ = STDERR_FILENO;
+  int fd_ = STDERR_FILENO;  // negative while the disk has no room to create the file
+  std::string path_;
 };
 
 struct Logs {

@@ -116,23 +116,24 @@ TEST_F(BadDisk, DefinitionsThatCannotBeWrittenRaiseTheDiskAlarm) {
 }
 
 TEST_F(BadDisk, ADeclarationThatFindsNoQueueIdWaitsByItselfAndIsAnsweredOnceThereIsRoom) {
-  ASSERT_TRUE(declare(queue("there", false)));
+  ASSERT_TRUE(declare(queue("there", true)));
   fill(true);
-  QueueDeclare look = queue("there", false);
+  QueueDeclare look = queue("there", true);
   look.passive = true;
   Pending waiting;
   int given = 0;
   for (;; ++given) {
     ASSERT_LE(given, 20) << "never out of ids";
-    waiting = begin_declare(queue("q" + std::to_string(given), false));
-    // The shard goes on; an answer that needs no disk has come before this one.
+    waiting = begin_declare(queue("q" + std::to_string(given), true));
+    // The shard goes on; a queue that got an id exists before this answer comes.
     ASSERT_TRUE(declare(look));
-    if (!answered(waiting)) break;
+    if (!vhost().find_queue("q" + std::to_string(given))) break;
   }
+  EXPECT_TRUE(declare(queue("needs no reserved id", false)));
   EXPECT_GE(given, 1) << "ids are reserved ahead";
   // Whatever asks the broker for something else is answered, and so is one that waits when it comes
   // again.
-  Pending same = begin_declare(queue("q" + std::to_string(given), false));
+  Pending same = begin_declare(queue("q" + std::to_string(given), true));
   look.name = "q" + std::to_string(given);
   EXPECT_EQ(declare(look).error().code, 404);
   EXPECT_FALSE(answered(waiting));
@@ -163,6 +164,24 @@ TEST_F(BadDisk, AChangeTakesEffectBeforeItIsDurableAndTheRestIsToldInOrder) {
   EXPECT_TRUE(take(first));
   auto after = ask_for_disk();
   EXPECT_TRUE(take(after));
+}
+
+TEST_F(BadDisk, ARepeatedDeclarationWaitsOnlyForItsOwnObject) {
+  const auto bind_early = [this](const std::string& key) {
+    return on_shard<Stored>([&](auto answer) {
+      vhost().bind(actor(), {"amq.direct", "q", key, true, {}},
+                   [answer](Answered<void>, Stored stored) { answer(stored); });
+    });
+  };
+  ASSERT_TRUE(declare(queue("q", true)));
+  EXPECT_EQ(bind_early("old"), Stored::not_yet);
+  auto written = ask_for_disk();
+  ASSERT_TRUE(take(written));
+  fill(true);
+  EXPECT_EQ(bind_early("new"), Stored::not_yet);
+  EXPECT_EQ(bind_early("new"), Stored::not_yet);
+  EXPECT_EQ(bind_early("old"), Stored::yes);
+  EXPECT_EQ(declare_early(queue("q", true)).second, Stored::yes);
 }
 
 TEST_F(BadDisk, ADeletionTakesEffectBeforeItIsDurableAndTheNameIsFree) {

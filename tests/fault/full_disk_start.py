@@ -1,0 +1,309 @@
+#!/usr/bin/env python3
+"""Checks that the broker starts on a full disk, that clients can make room, and that it does not fill a disk itself.
+
+    tests/fault/full_disk_start.py --broker build/release/tarrymq [--only NAME] [--full-size]
+
+The disk is a small ext4 image. Where it cannot be mounted, disk_shim.c fails the writes, and the cases that need a
+disk with a size are skipped. --full-size lets the fast publishers fill 300 MiB instead of 100 MiB.
+"""
+import argparse
+import errno
+import json
+import os
+import subprocess
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Any, Callable
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from broker_cases import TESTS, api, check, connect, faulty_disk, receive, request, run_cases, until  # noqa: E402
+from process import Broker, end_with_parent  # noqa: E402
+from small_machine import MIB, SmallDisk  # noqa: E402
+from wire import Confirm, Unconfirmed, Wire, short, table  # noqa: E402
+
+GROUP = "start on a full disk"
+COUNT = 1000   # messages of 10 kB
+DURABLE, EXCLUSIVE = 2, 4
+RETRIES = {"x-delayed-retry-min": 3_600_000, "x-delivery-limit": 5}
+
+
+def small_disk(broker: Broker) -> SmallDisk:
+    broker.args += ["--disk-free-min-bytes", str(4 * MIB), "--workers", "2"]
+    return SmallDisk(broker, 48)
+
+
+def bind(wire: Wire, queue: str) -> None:
+    wire.call(1, 50, 20, b"\0\0" + short(queue) + short("x") + short(queue) + b"\0" + table(None), (50, 21))
+
+
+def declare_all(wire: Wire) -> Wire:
+    for name, kind, arguments in (("x", "direct", None), ("later", "x-delayed-message", {"x-delayed-type": "direct"})):
+        wire.call(1, 40, 10, b"\0\0" + short(name) + short(kind) + bytes([DURABLE]) + table(arguments), (40, 11))
+    for queue in ("q", "kept"):
+        wire.declare(1, queue, RETRIES)
+        bind(wire, queue)
+    return wire
+
+
+def publish(broker: Broker, queue: str, count: int) -> None:
+    wire, unconfirmed = connect(broker), Unconfirmed()
+    wire.confirm(1)
+
+    def confirmed() -> bool:
+        for event in wire.poll(1):
+            check(isinstance(event, Confirm) and event.ok, event)
+            unconfirmed.settle(event)
+        return not unconfirmed
+
+    for number in range(count):
+        wire.publish(1, "", queue, b"%10000d" % number, flush=True)
+        unconfirmed.sent += 1
+        if number % 100 == 99 or number == count - 1:
+            until(confirmed, "confirms are missing")
+    wire.close()
+
+
+def store_backlog(broker: Broker) -> None:
+    declare_all(connect(broker.start())).close()
+    publish(broker, "q", COUNT)
+    publish(broker, "kept", 3)
+
+
+def alarm(broker: Broker) -> Any:
+    return api(broker, "overview").get("disk_alarm_reason")
+
+
+def start_without_room(broker: Broker, disk: SmallDisk) -> None:
+    # The start removes the old due index, which would give it a little room.
+    subprocess.run(["rm", "-rf", broker.dir + "/data/definitions-and-index/due"], check=True)
+    disk.fill()
+    check(alarm(broker.start()), "the alarm is off")
+
+
+def consume(wire: Wire, queue: str = "q", count: int = COUNT, keep_every: int = 0) -> None:
+    """Checks the queue's messages and acknowledges them, except for every n-th one."""
+    wire.consume(1, queue, tag=queue)
+    got = receive(wire, count)
+    check([int(one.body) for one in got] == list(range(count)), "messages are lost, doubled or out of order")
+    for number, one in enumerate(got):
+        if not keep_every or number % keep_every:
+            wire.ack(1, one.tag)
+
+
+def expect_recovery(broker: Broker, disk: SmallDisk) -> None:
+    """On a real disk the clients' work must end the alarm."""
+    if not disk.real:
+        until(lambda: broker.disk_mib() < 1, "no room was made")
+        disk.make_room()
+    until(lambda: not alarm(broker), "the alarm does not end")
+
+
+def expect_intact(broker: Broker, left: int = 0) -> None:
+    wire = declare_all(connect(broker))
+    for queue in ("new", "new on the other shard"):
+        wire.declare(1, queue)
+        publish(broker, queue, 1)
+    check(not broker.kill(), "the broker has died")
+    wire = connect(broker.start())
+    check([wire.depth(1, queue) for queue in ("q", "kept", "new")] == [left, 3, 1], "messages are lost or back")
+    consume(wire, "kept", 3)
+    for words in ("damaged", "lost", "is missing"):
+        check(words not in broker.log(), f"the log says '{words}'")
+
+
+def consumers_make_room(broker: Broker) -> None:
+    with small_disk(broker) as disk:
+        store_backlog(broker)
+        for clean in (False, False, True):
+            check(not (broker.stop() if clean else broker.kill()), "the broker did not end as expected")
+            start_without_room(broker, disk)
+        publisher = Wire(broker.port, capabilities=["connection.blocked"])
+        publisher.confirm(publisher.open())
+        publisher.publish(1, "", "nowhere", b"", flush=True)
+        check(b"low on disk" in publisher.expect(0, 10, 60), "connection.blocked has no reason")
+        status, body = request(broker.http, "POST", "/api/exchanges/%2F/x/publish",
+                               {"routing_key": "q", "properties": {}, "payload": "", "payload_encoding": "string"})
+        check(status == 500 and "disk alarm" in body["reason"], body)
+        consume(declare_all(connect(broker)))
+        expect_recovery(broker, disk)
+        publisher.expect(0, 10, 61)
+        expect_intact(broker)
+
+
+def room_is_taken_at_once(broker: Broker) -> None:
+    """No write ever succeeds, and the log file is on the same disk."""
+    store_backlog(broker)
+    broker.stop()
+    broker.environment = faulty_disk(broker, "F")
+    broker.args += ["--log-file", broker.dir + "/data/broker.log"]
+    waiting = connect(broker.start())
+    waiting.method(1, 50, 10, b"\0\0" + short("waits") + bytes([DURABLE]) + table(None))
+    wire = declare_all(connect(broker))
+    wire.call(1, 50, 10, b"\0\0" + short("mine") + bytes([EXCLUSIVE]) + table(None), (50, 11))
+    bind(wire, "mine")
+    consume(wire)
+    wire.call(1, 20, 40, b"\0\xc8\0\0\0\0\0", (20, 41))
+    until(lambda: broker.disk_mib() < 1, "no room was made")
+    check("No space left" in broker.log(), "stderr does not get the lines that the log file refuses")
+    logs = list(Path(broker.dir, "data", "definitions-and-index").glob("*.log"))
+    check(len(logs) <= 2, "failed attempts to open the definitions leave files behind")
+    check(not waiting.poll(0), "a queue that is not stored was confirmed")
+    with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
+        word.write("0")
+    waiting.expect(1, 50, 11)
+    until(lambda: not alarm(broker), "the alarm does not end")
+    expect_intact(broker)
+
+
+def operator_makes_room(action: str, broker: Broker) -> None:
+    with small_disk(broker) as disk:
+        store_backlog(broker)
+        broker.kill()
+        start_without_room(broker, disk)
+        wire, method = connect(broker), {"purge": 30, "delete": 40}[action]
+        wire.method(1, 50, method, b"\0\0" + short("q") + b"\0")
+        expect_recovery(broker, disk)
+        wire.expect(1, 50, method + 1)
+        expect_intact(broker)
+
+
+def released_data(broker: Broker) -> None:
+    """The directory has waiting retries, and load_definitions adds to it."""
+    definitions = Path(broker.dir, "definitions.json")
+    definitions.write_text(json.dumps({
+        "users": [{"name": "loaded", "password": "secret", "tags": []}],
+        "permissions": [{"user": "loaded", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
+        "queues": [{"vhost": "/", "name": "loaded", "durable": True}]}))
+    broker.args += ["--load-definitions", str(definitions)]
+    with small_disk(broker) as disk:
+        os.makedirs(broker.dir + "/data", exist_ok=True)
+        subprocess.run(["tar", "-xf", TESTS + "/released/b09eec7/data-killed.tar.xz", "--strip-components=1",
+                        "-C", broker.dir + "/data/"], check=True)
+        start_without_room(broker, disk)
+        Wire(broker.port, user="loaded", password="secret").close()
+        disk.make_room()
+        until(lambda: "imported" in broker.log() and not alarm(broker), "the import does not finish")
+        publish(broker, "loaded", 1)
+        check(broker.stop() == 0 and "damaged" not in broker.log(), "the stop was not clean")
+
+
+def no_inodes(broker: Broker) -> None:
+    with small_disk(broker) as disk:
+        store_backlog(broker)
+        broker.kill()
+        subprocess.run(["rm", "-r", broker.dir + "/data/definitions-and-index/due"], check=True)
+        other = Path(broker.dir, "disk", "other")
+        other.mkdir()
+        try:
+            for number in range(os.statvfs(other).f_favail + 1):
+                (other / str(number)).touch()
+        except OSError as error:
+            check(error.errno == errno.ENOSPC, error)
+        broker.args += ["--log-file", str(other / "log")]
+        check("No space left" in alarm(broker.start()), "the alarm has no reason")
+        consume(declare_all(connect(broker)))
+        until(lambda: broker.disk_mib() < 1, "no room was made")
+        for number in range(100):
+            (other / str(number)).unlink()
+        expect_recovery(broker, disk)
+        expect_intact(broker)
+        check("disk alarm is over" in (other / "log").read_text(), "the log file was not created later")
+
+
+def no_segment_becomes_empty(broker: Broker) -> None:
+    with small_disk(broker) as disk:
+        store_backlog(broker)
+        broker.kill()
+        start_without_room(broker, disk)
+        wire = connect(broker)
+        consume(wire, keep_every=5)
+        expect_recovery(broker, disk)
+        expect_intact(broker, COUNT // 5)
+
+
+def open_segments_are_pinned(durable: bool, broker: Broker) -> None:
+    broker.args += ["--tail-memory-bytes", str(4 * MIB)]
+    with small_disk(broker) as disk:
+        wire = connect(broker.start())
+        wire.declare(1, "q", durable=durable)
+        publish(broker, "q", COUNT)
+        consume(wire, keep_every=50)
+
+        def compacted() -> bool:
+            disk.fill(3 * MIB)   # keeps the alarm on
+            return bool(broker.disk_mib() < 1)
+
+        until(compacted, "a few messages keep their segments")
+        disk.make_room()
+        expect_recovery(broker, disk)
+        wire.nack(1, 0, multiple=True)
+        check([int(one.body) for one in receive(wire, COUNT // 50)] == list(range(0, COUNT, 50)), "messages are lost")
+
+
+def fast_publisher(size_mib: int, durable: bool, broker: Broker) -> None:
+    with SmallDisk(broker, size_mib) as disk:
+        wire = connect(broker.start())
+        wire.declare(1, "q.0", durable=durable)
+        command = [broker.binary + "perf", "--uri", f"amqp://guest:guest@127.0.0.1:{broker.port}/", "--consumers", "0",
+                   "--size", "65536", "--count", str(32 * size_mib), "--persistent", "--confirm-window", "0",
+                   "--keep-queues", "--queue-prefix", "q", "throughput"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, preexec_fn=end_with_parent) as load:
+            try:
+                until(lambda: alarm(broker), "the alarm does not begin")
+                wire.declare(1, "q.0", durable=durable)
+            finally:
+                load.kill()
+        print(f"{disk.free_bytes() / MIB:.0f} MiB are free during the alarm", file=sys.stderr)
+        wire.consume(1, "q.0", no_ack=True)
+
+        def drained() -> bool:
+            while wire.poll(0.1):
+                pass
+            return not alarm(broker)
+
+        until(drained, "the alarm does not end")
+        check("refused" not in broker.log(), "the publisher used more than half of the margin")
+
+
+def can_mount(binary: str) -> bool:
+    broker = Broker(binary)
+    try:
+        with small_disk(broker) as disk:
+            return bool(disk.real)
+    finally:
+        broker.end()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--broker", required=True)
+    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
+    parser.add_argument("--full-size", action="store_true")
+    options = parser.parse_args()
+    size_mib = 300 if options.full_size else 100
+    cases: dict[str, Callable[[Broker], None]] = {
+        "consumers make room after repeated starts": consumers_make_room,
+        "another process takes all room at once": room_is_taken_at_once,
+        "a purge makes room": partial(operator_makes_room, "purge"),
+        "a delete makes room": partial(operator_makes_room, "delete"),
+        "released data and load_definitions": released_data,
+    }
+    mounted: dict[str, Callable[[Broker], None]] = {
+        "no inodes": no_inodes,
+        "no segment becomes empty": no_segment_becomes_empty,
+        "a few messages in a durable queue": partial(open_segments_are_pinned, True),
+        "a few messages in a transient queue": partial(open_segments_are_pinned, False),
+        "a fast publisher to a durable queue": partial(fast_publisher, size_mib, True),
+        "a fast publisher to a transient queue": partial(fast_publisher, size_mib, False),
+    }
+    if can_mount(options.broker):
+        cases |= mounted
+    else:
+        for name in mounted:
+            print(f"SKIP {GROUP}: {name} -- no file system can be mounted")
+    return int(run_cases(GROUP, options.broker, options.only, cases.items()))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
