@@ -79,6 +79,7 @@ struct Daemon::Worker {
 
 Daemon::Daemon(const Settings& settings) : settings_(settings) {
   session_settings_.frame_max = static_cast<uint32_t>(settings_.frame_max);
+  connection_memory.set_limit(memory_limit(settings_));
   session_settings_.channel_max = static_cast<uint16_t>(settings_.channel_max);
   session_settings_.heartbeat_s = static_cast<uint16_t>(settings_.heartbeat_s);
   session_settings_.max_message_bytes = settings_.max_message_bytes;
@@ -104,6 +105,10 @@ Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& setti
   }
   if (!error.empty()) return error;
   log_descriptor_budget(daemon->demand_, daemon->budget_);
+  if (daemon->connections_max() < daemon->budget_.amqp_connections) {
+    log_for("main")->info("connections_max is {}, which follows from memory_limit_bytes",
+                          daemon->connections_max());
+  }
   return daemon;
 }
 
@@ -326,6 +331,11 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   return {};
 }
 
+size_t Daemon::connections_max() const {
+  if (settings_.connections_max != 0) return budget_.amqp_connections;
+  return std::min(budget_.amqp_connections, connection_memory.default_connections_max());
+}
+
 std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   std::vector<ListenAddress> addresses;
   std::vector<const char*> protocols;
@@ -345,7 +355,7 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   if (!listener)
     return "cannot listen on " + failed + " (amqp_port, amqps_port): " + listener.error().message();
   listener_ = std::move(*listener);
-  listener_->set_connections_max(budget_.amqp_connections);
+  listener_->set_connections_max(connections_max());
   for (size_t i = 0; i < protocols.size(); ++i) {
     listeners.push_back({protocols[i], settings_.bind, listener_->ports()[i]});
     if (addresses[i].tls != nullptr)

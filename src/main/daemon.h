@@ -58,6 +58,7 @@ class Daemon {
   std::string listen();
   std::string listen_http(std::vector<ListenerInfo>& listeners);
   std::string listen_amqp(std::vector<ListenerInfo>& listeners);
+  size_t connections_max() const;
   void end_sockets();  // and all shards have taken what these gave back
   void watch_memory();
   void announce_listeners();   // tells the broker those that are open

@@ -1,5 +1,6 @@
 #include "net/acceptor.h"
 
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -15,10 +16,11 @@ constexpr int64_t kLongestBackOffMs = 1'000;
 
 }  // namespace
 
-Acceptor::Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor,
+Acceptor::Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
                    std::function<void(int)> on_socket)
     : shard_(shard),
       acceptor_(std::move(acceptor)),
+      places_(std::move(places)),
       on_socket_(std::move(on_socket)),
       retry_([this] { wait(); }) {}
 
@@ -41,6 +43,11 @@ void Acceptor::wait() {
 
 void Acceptor::accept_some() {
   for (int n = 0; n < kAcceptsPerTurn; ++n) {
+    if (places_.full()) {
+      if (!client_waits()) return wait();
+      if (places_.make_room())
+        return shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(1));
+    }
     int fd = ::accept4(acceptor_.native_handle(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
       back_off_ms_ = 0;
@@ -60,6 +67,11 @@ void Acceptor::accept_some() {
     }
   }
   wait();
+}
+
+bool Acceptor::client_waits() {
+  pollfd watched{acceptor_.native_handle(), POLLIN, 0};
+  return ::poll(&watched, 1, 0) > 0;
 }
 
 void Acceptor::back_off(int error) {

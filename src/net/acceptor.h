@@ -13,7 +13,12 @@ namespace tarry {
 /// Belongs to one shard, but may be made elsewhere before start() is posted.
 class Acceptor : public std::enable_shared_from_this<Acceptor> {
  public:
-  Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor,
+  /// When `full` is true and a client waits, `make_room` is called. If it returns true, a place is
+  /// being freed, and the client stays in the kernel's backlog until then.
+  struct Places {
+    std::function<bool()> full, make_room;
+  };
+  Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
            std::function<void(int)> on_socket);
   void start();
   void stop();
@@ -21,10 +26,12 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
  private:
   void wait();
   void accept_some();
+  bool client_waits();
   void back_off(int error);
 
   Shard& shard_;
   boost::asio::ip::tcp::acceptor acceptor_;
+  Places places_;
   std::function<void(int)> on_socket_;
   Timer retry_;
   int64_t back_off_ms_ = 0;

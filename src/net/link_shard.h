@@ -37,6 +37,8 @@ class LinkShard {
   /// While messages are small: a turn takes in no more than it can hand on, or consumers would
   /// starve.
   static constexpr size_t kSmallReceiveBytes = 64 << 10;
+  /// While many connections hold input at once (ConnectionMemory::input).
+  static constexpr size_t kTightReceiveBytes = 8 << 10;
   static constexpr size_t kSmallFrameBytes = 8 << 10;
   /// A link keeps at most this much of a partial frame beside the shared buffer; beyond it receives
   /// into its own.

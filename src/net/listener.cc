@@ -9,6 +9,7 @@
 
 #include "net/acceptor.h"
 #include "net/link_shard.h"
+#include "net/socket_state.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -54,6 +55,7 @@ Result<tcp::acceptor> listen_on(boost::asio::io_context& io, const ListenAddress
 
 struct AmqpListener::Impl {
   SessionSettings settings;
+  StoppedPublishers stopped;
   std::atomic<size_t> open_links{0};
   std::vector<std::unique_ptr<LinkShard>> shards;
   std::vector<std::shared_ptr<Acceptor>> acceptors;
@@ -77,13 +79,17 @@ struct AmqpListener::Impl {
                          open_links.load(), connections_max.load());
   }
 
+  bool full() const {
+    return open_links.load(std::memory_order_relaxed) >=
+           connections_max.load(std::memory_order_relaxed);
+  }
+
   void hand_out(int fd, const ListenerKind* kind) {
-    if (open_links.load(std::memory_order_relaxed) >=
-        connections_max.load(std::memory_order_relaxed))
-      return refuse(fd);
+    if (full()) return refuse(fd);
     // Here and not where it arrives, or a burst would be let in while its first sockets are on
     // their way.
-    open_links.fetch_add(1, std::memory_order_relaxed);
+    const size_t count = open_links.fetch_add(1, std::memory_order_relaxed) + 1;
+    limit_socket_buffers(fd, connection_memory.limit, count);
     LinkShard* to = shards[next_shard++ % shards.size()].get();
     if (&to->shard() == Shard::current()) return to->adopt(fd, *kind);
     to->shard().post([to, kind, socket = SocketInMail(fd)]() mutable {
@@ -102,11 +108,15 @@ Result<std::unique_ptr<AmqpListener>> AmqpListener::open(
   TARRY_INVARIANT(!homes.empty());
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
+  impl->settings.stopped_publishers = &impl->stopped;
   for (QueueShard* home : homes) {
     impl->shards.push_back(
         std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->open_links));
   }
   Shard& first = impl->first();
+  const Acceptor::Places places{
+      .full = [raw = impl.get()] { return raw->full(); },
+      .make_room = [raw = impl.get()] { return raw->stopped.close_one(); }};
   for (const auto& address : addresses) {
     auto acceptor = listen_on(first.io(), address);
     if (!acceptor) {
@@ -117,7 +127,7 @@ Result<std::unique_ptr<AmqpListener>> AmqpListener::open(
     impl->kinds.push_back(
         std::make_unique<ListenerKind>(ListenerKind{address.tls, address.proxy_sources}));
     impl->acceptors.push_back(std::make_shared<Acceptor>(
-        first, std::move(*acceptor),
+        first, std::move(*acceptor), places,
         [raw = impl.get(), kind = impl->kinds.back().get()](int fd) { raw->hand_out(fd, kind); }));
   }
   return std::unique_ptr<AmqpListener>(new AmqpListener(std::move(impl)));

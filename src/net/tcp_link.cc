@@ -3,6 +3,7 @@
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 
+#include "net/socket_state.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -85,16 +86,17 @@ bool TcpLink::receive() {
   // A large partial frame is not copied back and forth: it goes on growing where it is.
   const bool in_place = pending_.size() > LinkShard::kCopiedBytes;
   const size_t kept = pending_.size();
+  // Half a large frame here: the rest of it, and more of its kind, is worth a larger bite.
+  size_t wanted =
+      kept > LinkShard::kSmallFrameBytes ? LinkShard::kReceiveBytes : LinkShard::kSmallReceiveBytes;
+  if (connection_memory.input.tight()) wanted = LinkShard::kTightReceiveBytes;
   if (in_place) {
-    pending_.resize(kept + LinkShard::kReceiveBytes);
+    pending_.resize(kept + wanted);
     at = pending_.data();
   } else {
     at = links_.buffer();
     if (kept > 0) std::memcpy(at, pending_.data(), kept);
   }
-  // Half a large frame here: the rest of it, and more of its kind, is worth a larger bite.
-  const size_t wanted =
-      kept > LinkShard::kSmallFrameBytes ? LinkShard::kReceiveBytes : LinkShard::kSmallReceiveBytes;
   ssize_t n = tls_ ? tls_->read(at + kept, wanted)
                    : ::recv(socket_.native_handle(), at + kept, wanted, MSG_DONTWAIT);
   if (n <= 0) {
@@ -112,6 +114,7 @@ bool TcpLink::receive() {
     pending_.clear();
     take(at, kept + static_cast<size_t>(n));
   }
+  input_charge_.set(std::max(pending_.capacity(), static_cast<size_t>(n)));
   return static_cast<size_t>(n) == wanted;
 }
 
@@ -131,6 +134,12 @@ void TcpLink::offer_pending() {
   if (used == bytes.size()) return;
   bytes.erase(bytes.begin(), bytes.begin() + static_cast<std::ptrdiff_t>(used));
   pending_ = std::move(bytes);
+}
+
+void TcpLink::trim_pending() {
+  if (pending_.capacity() > pending_.size() && !connection_memory.input.ample())
+    pending_.shrink_to_fit();
+  input_charge_.set(pending_.capacity());
 }
 
 void TcpLink::request_flush() {
@@ -166,6 +175,16 @@ void TcpLink::abort() {
   request_flush();
 }
 
+void TcpLink::send_and_abort() {
+  const ByteSpan bytes = outbound_.unsent();
+  if (state_ == State::open && !failed_ && !bytes.empty()) (void)write(bytes);  // it may not fit
+  abort();
+}
+
+bool TcpLink::closed_by_peer() { return socket_closed_by_peer(socket_.native_handle()); }
+
+int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.native_handle()); }
+
 void TcpLink::on_turn_end() {
   auto self = shared_from_this();
   if (failed_) return finish();
@@ -174,15 +193,19 @@ void TcpLink::on_turn_end() {
     read_wanted_ = true;
   }
   if (state_ == State::open || state_ == State::flushing) send();
+  trim_pending();
   if (read_wanted_) read_on();
+}
+
+ssize_t TcpLink::write(ByteSpan bytes) {
+  if (tls_) return tls_->write(bytes);
+  return ::send(socket_.native_handle(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
 }
 
 void TcpLink::send() {
   ByteSpan bytes = outbound_.unsent();
   if (!bytes.empty() && !waiting_writable_) {
-    ssize_t n = tls_ ? tls_->write(bytes)
-                     : ::send(socket_.native_handle(), bytes.data(), bytes.size(),
-                              MSG_DONTWAIT | MSG_NOSIGNAL);
+    ssize_t n = write(bytes);
     if (n < 0 && !would_block(errno)) return finish();
     if (n > 0) {
       outbound_.consume(static_cast<size_t>(n));
@@ -234,8 +257,9 @@ void TcpLink::finish_now() {
   close_timer_.cancel();
   boost::system::error_code ignored;  // nothing to be done about a failed close
   socket_.close(ignored);
-  end_connection();
+  // The place is free before the connection leaves the list, or a waiting client might see neither.
   links_.remove(*this);
+  end_connection();
 }
 
 }  // namespace tarry

@@ -30,6 +30,9 @@ class TcpLink final : public OutboundPort,
   void set_reading(bool on) override;
   void close_after_flush() override;
   void close_after_peer() override;
+  void send_and_abort() override;
+  bool closed_by_peer() override;
+  int64_t unanswered_ms() override;
   /// At the end of the turn: whoever calls may be in the middle of the connection's work.
   void abort() override;
   void on_turn_end() override;
@@ -55,6 +58,8 @@ class TcpLink final : public OutboundPort,
   bool receive();
   void take(const std::byte* data, size_t size);
   void offer_pending();
+  void trim_pending();
+  ssize_t write(ByteSpan bytes);
   void send();
   void begin_drain();
   void drain();
@@ -66,6 +71,8 @@ class TcpLink final : public OutboundPort,
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
   std::vector<std::byte> pending_;  // received, not consumed yet
+  ShareClaim input_charge_{
+      connection_memory.input};  // pending_, and what was received in this turn
   Timer close_timer_;
   State state_ = State::open;
   bool reading_ = true;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/runtime/connection_memory.h"
 
 namespace tarry {
 
@@ -28,6 +29,9 @@ struct Consumer {
   // Of the present pass.
   std::vector<Delivery> batch;
   uint64_t batch_bytes = 0;
+
+  ShareClaim charge{connection_memory.output};
+  void update_charge() { charge.set(travelling_bytes + batch.capacity() * sizeof(Delivery)); }
 
   ConsumerId id() const { return request.consumer; }
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;

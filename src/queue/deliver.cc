@@ -9,7 +9,8 @@ namespace tarry {
 namespace {
 
 // What one consumer gets in a pass before the connections send; at least one message.
-constexpr uint64_t kPassBytes = 256 * 1024;
+constexpr uint64_t kPassBytes = 256 * 1024, kTightPassBytes = 4 * 1024;
+constexpr int64_t kMemoryRetryMs = 5;
 constexpr uint64_t kDeliveryOverheadBytes = 64;
 // With several consumers of one priority they are dealt to one by one while little waits, else in
 // bursts, or the runs that are settled together would shatter (design-notes 5).
@@ -17,20 +18,43 @@ constexpr uint64_t kLargeBacklog = 1000;
 constexpr uint32_t kBurst = 16;
 
 uint64_t cost_of(const RecordView& record) {
-  return kDeliveryOverheadBytes + record.route.size() + record.header.size() + record.body.size();
+  // A body in a file takes little memory. It only has to end the consumer's pass.
+  const uint64_t body = std::max<uint64_t>(record.body.bytes().size(),
+                                           std::min<uint64_t>(record.body.size(), kPassBytes));
+  return kDeliveryOverheadBytes + record.route.size() + record.header.size() + body;
 }
 
 }  // namespace
 
+uint64_t QueueActor::plan_pass() {
+  pass_bytes_ = connection_memory.output.tight() ? kTightPassBytes : kPassBytes;
+  // Other shards see the same room, and buffers take more than their contents.
+  constexpr uint64_t kPartOfRoom = 16;
+  return connection_memory.output.left() / kPartOfRoom;
+}
+
 void QueueActor::deliver() {
+  const uint64_t allowed = plan_pass();
+  uint64_t dealt = 0;
   blocked_ = false;
   for (;;) {
     Consumer* consumer = consumers_.next();
     if (!consumer || !highest_ready()) break;
+    if (dealt >= allowed) break;
+    if (pass_bytes_ == kTightPassBytes && consumer->travelling_bytes >= kTightPassBytes) {
+      consumers_.set_aside(*consumer);  // until arrived()
+      continue;
+    }
+    const uint64_t before = consumer->batch_bytes;
     if (!deliver_to(*consumer)) break;
+    dealt += consumer->batch_bytes - before;
   }
   flush_batches();
-  if (!blocked_ && consumers_.next() && highest_ready()) schedule();
+  if (blocked_ || !consumers_.next() || !highest_ready()) return;
+  if (allowed > 0) return schedule();
+  Timer& timer = made(memory_timer_, &QueueActor::schedule);
+  if (!timer.scheduled())
+    shard_.timers().schedule(timer, shard_.steady_now().plus_ms(kMemoryRetryMs));
 }
 
 bool QueueActor::deliver_to(Consumer& consumer) {
@@ -39,7 +63,7 @@ bool QueueActor::deliver_to(Consumer& consumer) {
   if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());
 
   uint32_t count = 0;
-  while (count < most && !blocked_ && consumer.batch_bytes < kPassBytes) {
+  while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
     Lane* lane = highest_ready();
     if (!lane) break;
     if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable()) {
@@ -51,7 +75,7 @@ bool QueueActor::deliver_to(Consumer& consumer) {
   consumer.outstanding += count;
   if (consumer.request.channel_limited) consumer.credit -= count;
   consumers_.refresh(consumer);
-  if (consumer.batch_bytes >= kPassBytes) {
+  if (consumer.batch_bytes >= pass_bytes_) {
     consumers_.set_aside(consumer);
   } else if (consumers_.next() == &consumer) {
     consumers_.rotate(consumer);
@@ -65,7 +89,7 @@ uint32_t QueueActor::deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most
   uint32_t count = 0;
   uint64_t bytes = 0, redelivered = 0;
   Fetched fetched;
-  while (count < most && consumer.batch_bytes < kPassBytes && log.fresh_count() > 0) {
+  while (count < most && consumer.batch_bytes < pass_bytes_ && log.fresh_count() > 0) {
     if (log.peek(fetched) != Fetch::ok) {
       blocked_ = true;
       break;
@@ -169,7 +193,8 @@ void QueueActor::flush_batches() {
     // The vector's room is used again.
     if (Consumer* still = consumers_.find(id); still && still->batch.empty()) {
       batch.clear();
-      still->batch.swap(batch);
+      if (connection_memory.output.ample()) still->batch.swap(batch);
+      still->update_charge();
     }
   }
   if (served_.empty()) {
@@ -212,6 +237,7 @@ void QueueActor::arrived(ConsumerId id, uint64_t bytes) {
   Consumer* consumer = consumers_.find(id);
   if (!consumer) return;
   consumer->travelling_bytes -= bytes;
+  consumer->update_charge();
   consumers_.refresh(*consumer);
   schedule();
 }

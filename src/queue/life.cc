@@ -144,7 +144,8 @@ Timer& QueueActor::made(std::unique_ptr<Timer>& timer, void (QueueActor::*on_due
 }
 
 void QueueActor::cancel_timers() {
-  for (auto* timer : {&expiry_timer_, &unused_timer_, &purge_timer_, &held_timer_, &disk_timer_}) {
+  for (auto* timer : {&expiry_timer_, &unused_timer_, &purge_timer_, &held_timer_, &disk_timer_,
+                      &memory_timer_}) {
     if (*timer) (*timer)->cancel();
   }
 }

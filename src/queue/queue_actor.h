@@ -230,6 +230,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   // deliver.cc
   void deliver();
+  /// Sets pass_bytes_, and returns how many bytes all consumers together may get in this pass.
+  uint64_t plan_pass();
   bool deliver_to(Consumer& consumer);
   uint32_t deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most);
   bool deliver_one(Lane& lane, Consumer& consumer);
@@ -481,6 +483,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t held_tried_ms_ = 0;
   uint64_t last_held_log_ms_ = 0;
   std::unique_ptr<Timer> held_timer_;
+  std::unique_ptr<Timer> memory_timer_;  // deliveries wait for memory
+  uint64_t pass_bytes_ = 0;              // what one consumer may get in this pass
 
   std::unique_ptr<Timer> expiry_timer_, unused_timer_, disk_timer_;
   SteadyTime last_use_;

@@ -191,8 +191,8 @@ const SettingRow kRows[] = {
      .choices = "fsync|os"},
     {.name = "connections_max",
      .unit = "connections",
-     .text = "Most AMQP connections at once; one more is closed. 0: as many as the limit of open "
-             "files allows, which also caps any other value.",
+     .text = "Most AMQP connections at once; one more is closed. 0: one for each 150 KiB of "
+             "memory_limit_bytes. The limit of open files caps any value.",
      .field = &S::connections_max,
      .default_text = "0",
      .max = 10'000'000},

@@ -6,7 +6,7 @@
 namespace tarry {
 namespace {
 
-constexpr uint32_t kSentPieceBytes = 128u << 10;
+constexpr uint32_t kSentPieceBytes = 128u << 10, kTightPieceBytes = 8u << 10;
 // Nothing else can be sent on the connection in the middle of a body, so the patience is short.
 constexpr uint32_t kPieceAttemptsMax = 20;
 constexpr int64_t kPieceRetryMs = 100;
@@ -25,14 +25,19 @@ BodySender& ConnectionImpl::body_sender() {
 
 BodySender::BodySender(ConnectionImpl& connection)
     : connection_(connection),
-      frame_bytes_(std::min(connection.frame_max(), kSentPieceBytes) -
-                   uint32_t{kFrameOverheadBytes}),
+
       retry_([this] { read_piece(); }) {}
 
+uint32_t BodySender::piece_bytes() {
+  return connection_memory.output.tight() ? kTightPieceBytes : kSentPieceBytes;
+}
+
 void BodySender::add(const Recipient& recipient, BodyFile& file) {
-  const uint64_t frames = (uint64_t{file.size()} + frame_bytes_ - 1) / frame_bytes_;
+  const uint32_t frame_bytes =
+      std::min(connection_.frame_max(), piece_bytes()) - uint32_t{kFrameOverheadBytes};
+  const uint64_t frames = (uint64_t{file.size()} + frame_bytes - 1) / frame_bytes;
   connection_.outbound().append_gap(file.size() + frames * kFrameOverheadBytes);
-  streams_.push_back({recipient, file.shared_from_this()});
+  streams_.push_back({recipient, file.shared_from_this(), frame_bytes});
   pump();
 }
 
@@ -44,7 +49,9 @@ void BodySender::pump() {
 
 void BodySender::read_piece() {
   const Stream& stream = streams_.front();
-  const size_t whole_frames = size_t{kSentPieceBytes} / frame_bytes_ * frame_bytes_;
+  const size_t whole_frames =
+      std::max<size_t>(piece_bytes() / stream.frame_bytes, 1) * stream.frame_bytes;
+  charge_.set(whole_frames);
   stream.file->read(
       connection_.shard(), stream.offset, whole_frames,
       [home = &connection_.home(), id = connection_.id()](const BodyFile::Read& read) {
@@ -61,10 +68,11 @@ void BodySender::take_piece(const BodyFile::Read& read) {
   }
   reading_ = false;
   failures_ = 0;
+  charge_.set(0);
   Stream& stream = streams_.front();
   GapSink sink{connection_.outbound()};
   append_body(sink, stream.recipient.channel, as_bytes(read.bytes),
-              frame_bytes_ + uint32_t{kFrameOverheadBytes});
+              stream.frame_bytes + uint32_t{kFrameOverheadBytes});
   stream.offset += read.bytes.size();
   if (stream.offset == stream.file->size()) streams_.pop_front();
   connection_.flush_later();

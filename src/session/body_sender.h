@@ -4,6 +4,7 @@
 #include <memory>
 
 #include "tarrymq/runtime/body.h"
+#include "tarrymq/runtime/connection_memory.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
@@ -30,14 +31,16 @@ class BodySender {
   struct Stream {
     Recipient recipient;
     std::shared_ptr<BodyFile> file;
+    uint32_t frame_bytes;  // the payload of a full body frame
     size_t offset = 0;
   };
+  static uint32_t piece_bytes();
   void read_piece();
   void take_piece(const BodyFile::Read& read);
   void give_up(const std::string& failure);
 
   ConnectionImpl& connection_;
-  const uint32_t frame_bytes_;  // the payload of a full body frame
+  ShareClaim charge_{connection_memory.output};  // the piece that is being read
   std::deque<Stream> streams_;
   bool reading_ = false;
   uint32_t failures_ = 0;  // in a row

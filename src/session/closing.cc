@@ -93,6 +93,13 @@ void ConnectionImpl::close(uint16_t code, std::string text) {
   begin_close(code, reply_text(PeerError::connection(code, std::move(text))), 0);
 }
 
+void ConnectionImpl::close_now(uint16_t code, const std::string& text) {
+  log_for("session")->warn("{}: closed: {}", name_, text);
+  close(code, text);
+  // A delivery without acknowledgement counts as done once it is sent, and the reset may lose it.
+  auto_acks_.empty() ? port_.send_and_abort() : port_.abort();
+}
+
 void ConnectionImpl::on(const method::ConnectionClose&) {
   const auto farewell = std::make_shared<Farewell>();
   farewell->say = [this] {
@@ -169,6 +176,7 @@ void ConnectionImpl::on_closed() {
   }
   queues_.flush();
   home_.remove_sink(id_);
+  set_stopped(false);
   if (!announced_) return;
   figures_->state.store(ConnectionState::closed, std::memory_order_relaxed);
   if (list_) list_->remove(id_);
@@ -178,6 +186,7 @@ void ConnectionImpl::on_closed() {
 void ConnectionImpl::remove_channel(uint16_t number) {
   if (figures_) figures_->remove_channel(number);
   removed_.push_back(channels_.remove(number));
+  charge_channels();
   flush_later();
 }
 

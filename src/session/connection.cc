@@ -78,6 +78,7 @@ void ConnectionImpl::update_reading() {
 void ConnectionImpl::end_wait() {
   TARRY_INVARIANT(waits_ > 0);
   --waits_;
+  get_charge_.set(0);
   update_reading();
 }
 
@@ -117,8 +118,10 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
 }
 
 size_t ConnectionImpl::take_frames(ByteSpan bytes) {
-  size_t used = 0;
+  size_t used = split_bytes_left_ > 0 ? take_split_body(bytes) : 0;
+  if (split_bytes_left_ > 0) return used;
   const OutboundBuffer& out = port_.outbound();
+  const bool gets_wait = connection_memory.gets.full() || connection_memory.output.full();
   const uint64_t answers_up_to = unread_from() + unread_bytes_max();
   while (takes_input()) {
     if (out.appended() > answers_up_to && state_ != State::closing) [[unlikely]] {
@@ -127,7 +130,7 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
     }
     const ByteSpan rest = bytes.subspan(used);
     const DecodedFrame frame = decode_frame(rest, frame_max_);
-    if (frame.status == FrameStatus::need_more) break;
+    if (frame.status == FrameStatus::need_more) return used + take_incomplete_frame(rest);
     if (frame.status != FrameStatus::frame) {
       // Nobody knows where the next frame begins: what is here is thrown away.
       if (state_ != State::closing) fail(nullptr, frame_error(frame.status, rest, frame_max_), 0);
@@ -137,6 +140,8 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
       held_by_owed_ = true;
       break;
     }
+    if (gets_wait && postpone_get(frame)) [[unlikely]]
+      break;
     used += frame.total_bytes;
     method_ = 0;
     switch (frame.type) {
@@ -366,6 +371,7 @@ ChannelConsumer& ConnectionImpl::add_consumer(Channel& c, std::string tag,
   consumer->channel = &c;
   auto& slot = consumers_[consumer_id];
   slot = std::move(consumer);
+  charge_channels();
   return *slot;
 }
 
@@ -380,6 +386,7 @@ void ConnectionImpl::drop_consumer(ConsumerId consumer_id) {
   queues_.release(it->second->queue);
   const std::shared_ptr<Farewell> farewell = std::move(it->second->farewell);
   consumers_.erase(it);
+  charge_channels();
   if (farewell) farewell->one_left();
   flush_later();
 }
@@ -410,7 +417,9 @@ void ConnectionImpl::on_turn_end() {
     figures_->consumer_count.store(consumer_count(), std::memory_order_relaxed);
     figures_->unsent_bytes.store(unsent, std::memory_order_relaxed);
   }
-  if (unsent > 0) port_.request_flush();
+  if (unsent == 0) return;
+  port_.request_flush();
+  if (!reader_timer_.scheduled()) watch_reader();
 }
 
 }  // namespace tarry

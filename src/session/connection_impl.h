@@ -56,6 +56,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // -- TurnHook
   void on_turn_end() override;
 
+  /// Closes the connection if an alarm has stopped it, because a new client needs its place.
+  void give_up_place();
+
   // -- For channels
 
   QueueShard& home() { return home_; }
@@ -127,6 +130,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// For a reply that no one waits for; runs whatever became of the channel.
   uint64_t expect_reply(std::function<void(const QueueReply&)> then);
 
+  /// Closes the connection and returns false if there is no memory for one more channel or
+  /// consumer.
+  bool admit_another(const char* what, size_t present);
+  /// Reserves memory for the answer to a basic.get, until the wait for it ends.
+  void reserve_for_get();
+
   Consumer& add_consumer(Channel& channel, std::string tag,
                          const std::shared_ptr<QueueHandle>& queue);
   Consumer* find_consumer(ConsumerId id);
@@ -154,7 +163,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// not read them, no more is asked for. Deliveries do not count: a client may well send something
   /// large while something large is on its way to it, and read only then.
   uint64_t unread_from() const { return std::max(port_.outbound().sent(), delivered_up_to_); }
-  uint64_t unread_bytes_max() const { return uint64_t{4} * settings_.outbound_high_bytes; }
+  uint64_t unread_bytes_max() const;
+  void resume_if_read();
 
   enum class State : uint8_t {
     header,      // waits for the protocol header
@@ -200,6 +210,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void fail_connection(const PeerError& error, uint32_t method);
   void fail_channel(Channel& channel, const PeerError& error, uint32_t method);
   void begin_close(uint16_t code, std::string_view text, uint32_t method);
+  /// Closes without waiting for the client, which may therefore miss the reason.
+  void close_now(uint16_t code, const std::string& text);
   void end(bool peer_said_goodbye = false);
   void release_all(const std::shared_ptr<Farewell>& farewell = nullptr);
   void close_channel(Channel& channel);
@@ -227,6 +239,25 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header, Body body);
 
   void tell_blocked();
+
+  // blocked_peer.cc
+  void set_stopped(bool stopped);
+  void watch_blocked_peer();
+  void check_blocked_peer();
+
+  // connection_memory.cc
+  void charge_channels();
+  /// While memory is tight, a body frame is handed on in pieces. Both return the bytes they used.
+  size_t take_incomplete_frame(ByteSpan bytes);
+  size_t take_split_body(ByteSpan bytes);
+  /// If the frame is a basic.get, stops the input for a moment and returns true.
+  bool postpone_get(const DecodedFrame& frame);
+  void on_get_timer();
+  size_t unsent_bytes_max() const;
+  /// Direct replies have no queue to wait in. False means that this one must be dropped.
+  bool admit_reply();
+  void watch_reader();
+  void check_reader();
 
   // heartbeat.cc
   void start_heartbeat();
@@ -296,6 +327,17 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   uint64_t delivered_up_to_ = 0;  // of what was appended to outbound()
   bool released_ = false;
   bool gone_ = false;  // on_closed was called
+
+  ShareClaim channels_charge_{connection_memory.channels}, get_charge_{connection_memory.gets};
+  size_t split_bytes_left_ = 0;  // of the payload of a body frame that is taken in pieces
+  uint16_t split_channel_ = 0;
+  bool get_postponed_ = false;
+  uint32_t idle_checks_ = 0;  // how often in a row check_reader() found that nothing was read
+  uint64_t sent_at_last_check_ = 0;
+  SteadyTime next_probe_;
+  Timer get_timer_{[this] { on_get_timer(); }};
+  Timer reader_timer_{[this] { check_reader(); }};
+  Timer blocked_timer_{[this] { check_blocked_peer(); }};
 
   SteadyTime last_beat_, last_heard_;
   uint64_t sent_at_last_beat_ = 0;

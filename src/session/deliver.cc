@@ -128,6 +128,10 @@ void ConnectionImpl::on_sent() {
   if (body_sender_) body_sender_->pump();
   if (outbound_full_ || body_sender_) flush_later();
   if (committer_) touch(*committer_);
+  resume_if_read();
+}
+
+void ConnectionImpl::resume_if_read() {
   if (unread_ && port_.outbound().appended() <= unread_from() + unread_bytes_max() / 2) {
     unread_ = false;
     update_reading();
@@ -137,8 +141,8 @@ void ConnectionImpl::on_sent() {
 /// At the turn's end, not from within a delivery: a queue would be in the middle of its work.
 void ConnectionImpl::check_outbound() {
   const size_t unsent = port_.outbound().unsent_bytes();
-  const bool full = outbound_full_ ? unsent >= settings_.outbound_high_bytes / 2
-                                   : unsent > settings_.outbound_high_bytes;
+  const size_t most = unsent_bytes_max();
+  const bool full = outbound_full_ ? unsent >= most / 2 : unsent > most;
   if (full == outbound_full_) return;
   outbound_full_ = full;
   channels_.for_each([](Channel& c) {

@@ -221,10 +221,12 @@ void ConnectionImpl::open_channel_method(uint16_t number) {
                                                    ") has reached the negotiated channel_max (" +
                                                    std::to_string(channel_max_) + ")"));
   }
+  if (!admit_another("channel", channels_.size())) return;
   if (auto allowed = vhost_->may_open_channel(*login_); !allowed)
     return fail(nullptr, allowed.error());
   Channel& opened = channels_.add(std::make_unique<Channel>(*this, number, next_serial_++));
   figures_->add_channel(opened.figures());
+  charge_channels();
   send(number, method::ChannelOpenOk{});
 }
 
@@ -237,7 +239,7 @@ void ConnectionImpl::set_blocked(bool blocked, std::string reason) {
     return;
   }
   alarm_.reset();
-  stopped_ = false;
+  set_stopped(false);
   if (std::exchange(told_blocked_, false)) {
     figures_->state.store(ConnectionState::running, std::memory_order_relaxed);
     if (capability_blocked_) send(0, method::ConnectionUnblocked{});
@@ -249,13 +251,14 @@ void ConnectionImpl::tell_blocked() {
   if (std::exchange(told_blocked_, true)) return;
   figures_->state.store(ConnectionState::blocked, std::memory_order_relaxed);
   if (capability_blocked_) send(0, method::ConnectionBlocked{*alarm_});
+  watch_blocked_peer();
 }
 
 void ConnectionImpl::note_publisher() {
   publisher_ = true;
   if (!alarm_ || stopped_) [[likely]]
     return;
-  stopped_ = true;
+  set_stopped(true);
   tell_blocked();
 }
 

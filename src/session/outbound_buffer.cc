@@ -34,7 +34,7 @@ class SpareBuffers {
   }
   void give(std::byte* data, size_t capacity) {
     for (Buffer& buffer : spare_) {
-      if (buffer.data || capacity > kLargest) continue;
+      if (buffer.data || capacity <= kKeptCapacity || capacity > kLargest) continue;
       buffer = {data, capacity};
       return;
     }
@@ -95,10 +95,11 @@ void OutboundBuffer::consume(size_t size) {
   if (begin_ < end_) return;
   dropped_ += begin_;
   begin_ = end_ = 0;
-  if (capacity_ > kKeptCapacity) {
+  if (capacity_ > kKeptCapacity || !connection_memory.output.ample()) {
     spare_buffers.give(data_, capacity_);
     data_ = nullptr;
     capacity_ = 0;
+    charge_.set(0);
   }
 }
 
@@ -108,14 +109,18 @@ void OutboundBuffer::grow(size_t size) {
   if (begin_ >= kept && capacity_ - kept >= size) {
     std::memmove(data_, data_ + begin_, kept);
   } else {
-    size_t wanted = std::max({kFirstCapacity, capacity_ * 2, kept + size});
-    std::byte* bigger = wanted >= kSharedFrom ? spare_buffers.take(wanted, wanted) : nullptr;
+    const bool tight = connection_memory.output.tight();
+    size_t wanted =
+        std::max({kFirstCapacity, tight ? kept + kept / 2 : capacity_ * 2, kept + size});
+    std::byte* bigger =
+        wanted >= kSharedFrom && !tight ? spare_buffers.take(wanted, wanted) : nullptr;
     if (!bigger) bigger = static_cast<std::byte*>(std::malloc(wanted));
     TARRY_INVARIANT(bigger != nullptr);
     if (kept > 0) std::memcpy(bigger, data_ + begin_, kept);
     std::free(data_);
     data_ = bigger;
     capacity_ = wanted;
+    charge_.set(capacity_);
   }
   dropped_ += begin_;
   begin_ = 0;

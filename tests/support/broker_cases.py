@@ -3,15 +3,21 @@ import argparse
 import http.client
 import json
 import os
+import ssl
 import subprocess
 import time
 from typing import Any, Callable, Iterable, Mapping
 
+from ports import free_port
 from process import Broker
 from wire import Delivery, Wire
 
 DEADLINE_S = 60
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+
+
+class Skip(Exception):
+    """The case cannot run on this machine."""
 
 
 def check(good: object, complaint: object) -> None:
@@ -63,6 +69,17 @@ def api(broker: Broker, path: str, body: Any = None) -> Any:
     return request(broker.http, "POST" if body else "GET", "/api/" + path, body)[1]
 
 
+def enable_tls(broker: Broker) -> tuple[int, ssl.SSLContext]:
+    """Gives the next start an AMQPS port. Returns the port and a context that trusts its certificate."""
+    port, cert, key = free_port(), broker.dir + "/cert.pem", broker.dir + "/key.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=localhost", "-out", cert, "-keyout", key], check=True, capture_output=True)
+    broker.args += ["--amqps-port", str(port), "--tls-cert", cert, "--tls-key", key]
+    context = ssl.create_default_context(cafile=cert)
+    context.check_hostname = False
+    return port, context
+
+
 def preload(broker: Broker, source: str) -> dict[str, str]:
     """Compiles a C file below tests/ and returns the environment that preloads it."""
     library = os.path.join(broker.dir, "shim.so")
@@ -98,6 +115,8 @@ def run_cases(group: str, binary: str, only: str, cases: Iterable[tuple[str, Cal
         try:
             case(broker)
             print(f"PASS {group}: {name}", flush=True)
+        except Skip as why:
+            print(f"SKIP {group}: {name} -- {why}", flush=True)
         except (Exception, SystemExit) as why:
             status = 1
             log = broker.log()[-200:] if broker.p else ""

@@ -6,6 +6,7 @@ no recovery, no threads, so that a test's ledger is the only memory.
 import collections
 import select
 import socket
+import ssl
 import struct
 import time
 
@@ -112,10 +113,12 @@ def untable(b, o=0):
 
 class Wire:
     def __init__(self, port, host="127.0.0.1", timeout=60.0, channel_max=100, vhost="/", user="guest", password="guest",
-                 capabilities=None, before=b""):
-        """`before`: bytes that come before AMQP, as a proxy's."""
+                 capabilities=None, before=b"", heartbeat=0, tls=None):
+        """`before`: bytes that come before AMQP, as a proxy's. `tls`: an ssl.SSLContext. No heartbeats are sent."""
         try:
             self.s = socket.create_connection((host, port), timeout=timeout)
+            if tls:
+                self.s = tls.wrap_socket(self.s)
         except OSError as e:
             raise Gone(str(e))
         self.s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -128,7 +131,7 @@ class Wire:
         properties = {"capabilities": dict.fromkeys(capabilities, True)} if capabilities else {}
         secret = long(b"\0" + user.encode() + b"\0" + password.encode())
         self.call(0, 10, 11, table(properties) + short("PLAIN") + secret + short("en_US"), (10, 30))
-        self.method(0, 10, 31, struct.pack(">HIH", channel_max, 131072, 0))
+        self.method(0, 10, 31, struct.pack(">HIH", channel_max, 131072, heartbeat))
         self.call(0, 10, 40, short(vhost) + short("") + b"\0", (10, 41))
 
     # -- writing
@@ -149,6 +152,19 @@ class Wire:
         if self.out:
             data, self.out = bytes(self.out), bytearray()
             self._write(data)
+
+    def offer(self):
+        """Sends as much of `out` as the socket takes without waiting. Returns True if nothing is left."""
+        timeout = self.s.gettimeout()
+        self.s.setblocking(False)
+        try:
+            while self.out:
+                del self.out[:self.s.send(self.out)]
+        except (BlockingIOError, ssl.SSLWantWriteError):
+            pass
+        finally:
+            self.s.settimeout(timeout)
+        return not self.out
 
     def call(self, ch, cls, mid, args, answer, timeout=60.0):
         self.method(ch, cls, mid, args)

@@ -44,7 +44,7 @@ class AmqpListener {
   const std::vector<uint16_t>& ports() const;
 
   /// Beyond so many open sockets a new one is closed at once, counted (runtime/limit_hits.h) and
-  /// logged now and then. Any thread.
+  /// logged now and then, unless a publisher that an alarm has stopped can make room. Any thread.
   void set_connections_max(size_t count);
   /// Takes connections from here on; those who knocked since open() have waited. Any thread, once.
   void start();

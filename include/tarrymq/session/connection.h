@@ -8,6 +8,7 @@
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/session/outbound_port.h"
+#include "tarrymq/session/stopped_publishers.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -21,6 +22,7 @@ struct SessionSettings {
   uint16_t channel_max = 2047;
   uint16_t heartbeat_s = 60;  // offered; 0: none
   uint64_t max_message_bytes = 128ull << 20;
+  StoppedPublishers* stopped_publishers = nullptr;  // set by the listener; may be null
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
   uint32_t channels_per_connection_default = 0;

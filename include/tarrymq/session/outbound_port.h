@@ -6,6 +6,7 @@
 #include <string>
 
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/connection_memory.h"
 
 namespace tarry {
 
@@ -48,12 +49,16 @@ class OutboundBuffer {
   OutboundBuffer(const OutboundBuffer&) = delete;
   OutboundBuffer& operator=(const OutboundBuffer&) = delete;
 
+  /// Stops counting a buffer that is about to be freed.
+  void drop_claim() { charge_.set(0); }
+
  private:
   struct Gaps;
   void grow(size_t size);
   ByteSpan unsent_with_gaps() const;
   void consume_gap(size_t size);
   std::byte* data_ = nullptr;
+  ShareClaim charge_{connection_memory.output};  // the capacity
   size_t begin_ = 0, end_ = 0, capacity_ = 0;
   uint64_t dropped_ = 0;
   uint64_t gap_bytes_ = 0, sent_gap_bytes_ = 0;  // of all gaps so far
@@ -79,6 +84,12 @@ class OutboundPort {
   virtual void close_after_peer() { close_after_flush(); }
   /// Close at once.
   virtual void abort() = 0;
+  /// Sends what the socket takes without waiting, and closes.
+  virtual void send_and_abort() { abort(); }
+  /// True if the peer has closed or reset the connection, even behind unread data.
+  virtual bool closed_by_peer() { return false; }
+  /// For how long the peer's host has not acknowledged what was sent; 0 if it answers.
+  virtual int64_t unanswered_ms() { return 0; }
 };
 
 }  // namespace tarry

@@ -1,0 +1,139 @@
+// Keeps a connection within the memory that all connections share (docs/connections.md).
+#include "tarrymq/runtime/connection_memory.h"
+
+#include <utility>
+
+#include "session/connection_impl.h"
+#include "tarrymq/runtime/limit_hits.h"
+
+namespace tarry {
+
+// -- Channels and consumers
+
+void ConnectionImpl::charge_channels() {
+  // These are measured sizes. A channel has its route cache, and a consumer its entry in the queue.
+  constexpr size_t kChannelBytes = 8 << 10, kConsumerBytes = 2 << 10;
+  channels_charge_.set(channels_.size() * kChannelBytes + consumers_.size() * kConsumerBytes);
+}
+
+bool ConnectionImpl::admit_another(const char* what, size_t present) {
+  constexpr size_t kAlwaysAllowed = 2;  // a client that leaks channels must not lock out the others
+  if (present < kAlwaysAllowed || !connection_memory.channels.full()) return true;
+  count_limit_hit(Limit::connection_memory);
+  fail(nullptr, PeerError::connection(
+                    reply::resource_error,
+                    std::string("there is no memory for another ") + what +
+                        ": channels and consumers have used up their share of memory_limit_bytes"));
+  return false;
+}
+
+// -- Input
+
+size_t ConnectionImpl::take_incomplete_frame(ByteSpan bytes) {
+  constexpr size_t kBodyBytesKept = 1 << 10, kOtherBytesKept = 16 << 10;
+  if (bytes.size() <= kBodyBytesKept || !connection_memory.input.tight()) return 0;
+  if (static_cast<FrameType>(bytes[0]) == FrameType::body) {
+    split_channel_ = load_be<uint16_t>(bytes.data() + 1);
+    split_bytes_left_ = load_be<uint32_t>(bytes.data() + 3);
+    return kFrameHeadBytes + take_split_body(bytes.subspan(kFrameHeadBytes));
+  }
+  if (bytes.size() <= kOtherBytesKept || !connection_memory.input.full()) return 0;
+  count_limit_hit(Limit::connection_memory);
+  close_now(reply::resource_error,
+            "incomplete frames have used up their share of memory_limit_bytes");
+  return bytes.size();
+}
+
+size_t ConnectionImpl::take_split_body(ByteSpan bytes) {
+  // The last byte waits for the end octet, so that a bad frame cannot complete a message.
+  const bool ends = bytes.size() > split_bytes_left_;
+  const size_t size = ends ? split_bytes_left_ : std::min(bytes.size(), split_bytes_left_ - 1);
+  if (size == 0 || !takes_input()) return 0;
+  const DecodedFrame piece{FrameStatus::frame, FrameType::body, split_channel_, bytes.first(size)};
+  if (is_held(piece)) {
+    held_by_owed_ = true;
+    return 0;
+  }
+  split_bytes_left_ -= size;
+  if (ends && std::to_integer<uint8_t>(bytes[size]) != kFrameEnd) {
+    fail(nullptr, PeerError::connection(reply::frame_error, "body frame with a bad end octet"), 0);
+    return bytes.size();
+  }
+  on_content_frame(piece);
+  return ends ? size + 1 : size;
+}
+
+// -- basic.get, whose answer has a size that is not known in advance
+
+bool ConnectionImpl::postpone_get(const DecodedFrame& frame) {
+  constexpr int64_t kRetryMs = 5;
+  if (state_ != State::running || frame.type != FrameType::method ||
+      peek_method_id(frame.payload) != method_id::basic_get)
+    return false;
+  get_postponed_ = true;
+  begin_wait();
+  shard().timers().schedule(get_timer_, shard().steady_now().plus_ms(kRetryMs));
+  return true;
+}
+
+void ConnectionImpl::reserve_for_get() {
+  constexpr uint64_t kAnswerBytesMax = 1 << 20;
+  constexpr int64_t kReservedMs = 500;  // a queue that does not answer must not hold up the others
+  if (!connection_memory.limited()) return;
+  get_charge_.set(std::min(settings_.large_message_bytes, kAnswerBytesMax));
+  shard().timers().schedule(get_timer_, shard().steady_now().plus_ms(kReservedMs));
+}
+
+void ConnectionImpl::on_get_timer() {
+  get_charge_.set(0);
+  if (std::exchange(get_postponed_, false)) end_wait();
+}
+
+// -- Output
+
+size_t ConnectionImpl::unsent_bytes_max() const {
+  constexpr size_t kTightBytes = 4 << 10;
+  return connection_memory.output.tight() ? kTightBytes : settings_.outbound_high_bytes;
+}
+
+uint64_t ConnectionImpl::unread_bytes_max() const {
+  constexpr uint64_t kTightBytes = 256 << 10, kFullBytes = 4 << 10;
+  if (!connection_memory.output.tight()) return uint64_t{4} * settings_.outbound_high_bytes;
+  return connection_memory.output.full() ? kFullBytes : kTightBytes;
+}
+
+bool ConnectionImpl::admit_reply() {
+  OutboundBuffer& out = port_.outbound();
+  constexpr size_t kTightBytes = 4 << 20;
+  const size_t most = connection_memory.output.full() ? unsent_bytes_max() : kTightBytes;
+  if (!connection_memory.output.tight() || out.unsent_bytes() <= most) return true;
+  count_limit_hit(Limit::connection_memory);
+  return false;
+}
+
+void ConnectionImpl::watch_reader() {
+  constexpr int64_t kCheckMs = 1'000;
+  if (!connection_memory.limited()) return;
+  sent_at_last_check_ = port_.outbound().sent();
+  shard().timers().schedule(reader_timer_, shard().steady_now().plus_ms(kCheckMs));
+}
+
+/// All deliveries wait while the share is full, so clients that do not read cannot keep it.
+void ConnectionImpl::check_reader() {
+  constexpr uint32_t kIdleChecksMax = 5;
+  OutboundBuffer& out = port_.outbound();
+  const bool waiting = !out.unsent().empty();
+  idle_checks_ = waiting && out.sent() == sent_at_last_check_ ? idle_checks_ + 1 : 0;
+  if (state_ != State::running || out.unsent_bytes() == 0) return;
+  if (idle_checks_ < kIdleChecksMax || !connection_memory.output.nearly_full()) {
+    resume_if_read();  // the limit rises when others give memory back
+    return watch_reader();
+  }
+  count_limit_hit(Limit::connection_memory);
+  close_now(reply::resource_error,
+            "the client does not read, and unsent data has used up its share of "
+            "memory_limit_bytes; use a smaller prefetch count");
+  out.drop_claim();  // it is freed in this turn, which may be enough for the others
+}
+
+}  // namespace tarry

@@ -1,0 +1,220 @@
+#!/usr/bin/env python3
+"""Hundreds of clients use a broker with 128 MiB at once (docs/connections.md).
+
+    tests/fault/connection_memory.py --broker build/release/tarrymq [--only NAME]
+
+Only cgroup v2 counts the kernel's socket buffers, so the cases add them to the broker's memory themselves.
+"""
+import os
+import re
+import resource
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from typing import Callable
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from broker_cases import api, check, connect, enable_tls, receive, run_script, until  # noqa: E402
+from process import Broker  # noqa: E402
+from small_machine import MIB, SmallMachine  # noqa: E402
+from wire import Gone, Wire, short  # noqa: E402
+
+MEMORY_MIB, CROWD = 128, 500
+
+
+def check_with_sockets(broker: Broker, port: int = 0) -> None:
+    listing = subprocess.check_output(["ss", "-Htmn", f"sport = :{port or broker.port}"], text=True)
+    sockets = sum(int(size) for size in re.findall(r"[(,][rfw](\d+)", listing)) / MIB
+    own = broker.status("RssAnon") / 1024
+    print(f"the process uses {own:.0f} MiB and its sockets {sockets:.0f} MiB", flush=True)
+    check(own + sockets < MEMORY_MIB * 0.9, "that leaves too little for the program's code and the page cache")
+
+
+def start_with_backlog(broker: Broker, count: int = 0, size: int = 0) -> Wire:
+    wire = connect(broker.start())
+    wire.declare(1, "work")
+    wire.publish(1, "", "work", bytes(size))
+    wire.out *= count
+    until(lambda: wire.depth(1, "work") == count, "the backlog is incomplete")
+    return wire
+
+
+def deaf_client(broker: Broker) -> Wire:
+    wire = connect(broker)
+    wire.s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
+    return wire
+
+
+def consume_at_once(crowd: list[Wire]) -> None:
+    for wire in crowd:
+        wire.call(1, 20, 20, b"\0", (20, 21))   # channel.flow
+        wire.consume(1, "work")
+    for wire in crowd:
+        wire.method(1, 20, 20, b"\1")
+
+
+def check_neighbour(broker: Broker, rounds: int = 100) -> None:
+    wire = connect(broker)
+    wire.declare(1, "neighbour", durable=False)
+    wire.consume(1, "neighbour", no_ack=True)
+    for _ in range(rounds):
+        wire.publish(1, "", "neighbour", b"hello", flush=True)
+        receive(wire, 1)
+
+
+def simultaneous_publishers(broker: Broker) -> None:
+    port, tls = enable_tls(broker)
+    watcher = start_with_backlog(broker)
+    body = os.urandom(120_000)
+    crowd = [Wire(port, tls=tls) for _ in range(CROWD)]
+    for wire in crowd:
+        wire.open()
+    for wire in crowd:
+        wire.publish(1, "", "work", body)
+        wire.s.sendall(wire.out[:-10])
+        del wire.out[:-10]
+    check_with_sockets(broker, port)
+    for wire in crowd:
+        wire.flush()
+    watcher.consume(1, "work", no_ack=True)
+    check(all(message.body == body for message in receive(watcher, CROWD)), "a body was changed")
+
+
+def blocked_publishers(broker: Broker) -> None:
+    broker.args += ["--disk-free-min-bytes", str(1 << 50)]
+    broker.start()
+    until(lambda: api(broker, "nodes")[0]["disk_free_alarm"], "there is no alarm")
+    crowd = [connect(broker) for _ in range(CROWD)]
+    for wire in crowd:
+        wire.publish(1, "", "nowhere", bytes(1000))
+        wire.out *= 400
+        wire.offer()
+    until(lambda: sum(c["state"] == "blocked" for c in api(broker, "connections?columns=state")) == CROWD,
+          "not all publishers are blocked")
+    check_with_sockets(broker)
+    check(broker.status("RssAnon") < 30 << 10, "the broker keeps too much of what blocked publishers have sent")
+
+
+def deaf_consumers(broker: Broker) -> None:
+    watcher = start_with_backlog(broker, 150_000, 1000)
+    crowd = [deaf_client(broker) for _ in range(CROWD)]
+    consume_at_once(crowd)
+    depths: list[int] = []
+
+    def settled() -> bool:
+        depths.append(watcher.depth(1, "work"))
+        return depths.count(depths[-1]) >= 20 and depths[-1] < 140_000
+
+    until(settled, "the deliveries do not come to rest")
+    check_neighbour(broker)
+    check_with_sockets(broker)
+    check("does not read" not in broker.log(), "a consumer was closed although there was room")
+    receive(crowd[-1], 100)
+
+
+def deaf_consumers_of_large_messages(broker: Broker) -> None:
+    watcher = start_with_backlog(broker, 700, 250_000)
+    crowd = [deaf_client(broker) for _ in range(250)]
+    consume_at_once(crowd)
+    until(lambda: re.search("does not read.*memory_limit_bytes", broker.log()), "no consumer is closed")
+    check_with_sockets(broker)
+    for wire in crowd:
+        wire.close()
+    until(lambda: watcher.depth(1, "work") == 700, "messages were lost")
+    check_neighbour(broker)
+
+
+def simultaneous_gets(broker: Broker) -> None:
+    start_with_backlog(broker, CROWD, 250_000)
+    waiting = [connect(broker) for _ in range(CROWD)]
+    broker.p.send_signal(signal.SIGSTOP)   # so that it finds all requests at once
+    for wire in waiting:
+        wire.method(1, 60, 70, b"\0\0" + short("work") + b"\1")
+    broker.p.send_signal(signal.SIGCONT)
+
+    def all_answered() -> bool:
+        waiting[:] = [wire for wire in waiting if not (wire.readable.poll(0) and wire.poll(0.002))]
+        return not waiting
+
+    until(all_answered, "a basic.get is not answered")
+
+
+def unread_replies(broker: Broker) -> None:
+    server = start_with_backlog(broker)
+    client = deaf_client(broker)
+    client.consume(1, "amq.rabbitmq.reply-to", no_ack=True)
+    client.method(1, 60, 40, b"\0\0" + short("") + short("work") + b"\0")
+    header = struct.pack(">HHQH", 60, 0, 0, 1 << 9) + short("amq.rabbitmq.reply-to")
+    client.out += struct.pack(">BHI", 2, 1, len(header)) + header + b"\xce"
+    until(lambda: client.depth(1, "work"), "the request does not arrive")
+    question = api(broker, "queues/%2F/work/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})[0]
+    for _ in range(8000):
+        server.publish(1, "", question["properties"]["reply_to"], bytes(20_000), flush=True)
+    check_neighbour(broker)
+    check_with_sockets(broker)
+
+
+def refusal(step: Callable[[int], object], most: int) -> str:
+    try:
+        for number in range(most):
+            step(number)
+    except Gone as why:
+        return str(why)
+    raise AssertionError(f"none of {most} was refused")
+
+
+def many_connections(broker: Broker) -> None:
+    broker.start()
+    crowd: list[Wire] = []
+    refusal(lambda _: crowd.append(connect(broker)), 900)
+    check(len(crowd) >= CROWD, f"only {len(crowd)} connections were admitted")
+    until(lambda: "already, connections_max is" in broker.log(), "the log does not name the setting")
+
+
+def many_channels(broker: Broker) -> None:
+    start_with_backlog(broker)
+    first = Wire(broker.port, channel_max=2047)
+    for number in range(1, 2048):
+        first.open(number)
+    second, third = Wire(broker.port, channel_max=2047), connect(broker)
+    why = refusal(lambda number: second.open(number + 1), 2000)
+    check("506" in why and "memory_limit_bytes" in why, why)
+    check_neighbour(broker, 1)
+    second.close()
+    why = refusal(lambda number: third.consume(1, "work", str(number)), 5000)
+    check("506" in why and "memory_limit_bytes" in why, why)
+    first.close()
+    third.close()
+    until(lambda: not api(broker, "connections"), "the connections stay")
+    last = Wire(broker.port)
+    for number in range(1, 100):
+        last.open(number)
+
+
+def on_small_machine(case: Callable[[Broker], None]) -> Callable[[Broker], None]:
+    def run(broker: Broker) -> None:
+        broker.args = ["--workers", "2"]
+        with SmallMachine(broker, MEMORY_MIB):
+            case(broker)
+    return run
+
+
+def main() -> int:
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    return run_script("connection memory", {name: on_small_machine(case) for name, case in (
+        ("TLS publishers in the middle of a frame", simultaneous_publishers),
+        ("blocked publishers", blocked_publishers),
+        ("consumers that do not read are paused", deaf_consumers),
+        ("consumers that use up the share are closed", deaf_consumers_of_large_messages),
+        ("simultaneous gets", simultaneous_gets),
+        ("direct replies that are not read", unread_replies),
+        ("too many connections are refused", many_connections),
+        ("too many channels and consumers are refused", many_channels),
+    )})
+
+
+if __name__ == "__main__":
+    sys.exit(main())
