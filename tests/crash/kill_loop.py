@@ -54,6 +54,7 @@ class Ledger:
         self.deliveries = 0
         self.published_at = {}          # number -> time, of those that expire
         self.moved = set()              # numbers whose transaction was committed for sure
+        self.disk_may_refuse = False    # publishes may then be refused, and rejections need not be counted
 
     def fault(self, text):
         with self.lock:
@@ -100,7 +101,7 @@ def publisher(port, ledger, stop):
                         if what and e.ok:
                             with ledger.lock:
                                 ledger.confirmed.update(what)
-                        elif what:
+                        elif what and not ledger.disk_may_refuse:
                             ledger.fault("publish %s was refused" % what)
                     if e.multiple:
                         low = max(low, e.tag)
@@ -272,6 +273,33 @@ def kill_it(broker, ledger):
         ledger.fault(own_end)
 
 
+def declare_all(broker):
+    w = Wire(broker.port)
+    w.open()
+    w.declare(1, DEAD)
+    w.declare(1, WORK, ARGS)
+    w.declare(1, PRIO, dict(ARGS, **{"x-max-priority": 3}))
+    for q in (EXPIRED, STAGE1, STAGE2):
+        w.declare(1, q)
+    w.declare(1, TTL, {"x-message-ttl": TTL_MS, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": EXPIRED})
+    w.call(1, 40, 10, b"\0\0" + b"\4both\6fanout" + b"\2" + b"\0\0\0\0", (40, 11))
+    for q in (LEFT, RIGHT):
+        w.declare(1, q)
+        w.call(1, 50, 20, b"\0\0" + bytes([len(q)]) + q.encode() + b"\4both\0\0" + b"\0\0\0\0", (50, 21))
+    w.close()
+
+
+def start_clients(broker, ledger, stop):
+    # `dead` has no consumer: its messages pile up for the final count.
+    jobs = [(publisher, (broker.port, ledger, stop))] * 2
+    jobs += [(consumer, (broker.port, ledger, q, stop)) for q in (WORK, WORK, PRIO, LEFT, RIGHT)]
+    jobs += [(mover, (broker.port, ledger, stop))] * 2
+    threads = [threading.Thread(target=f, args=args, daemon=True) for f, args in jobs]
+    for t in threads:
+        t.start()
+    return threads
+
+
 def main():
     a = argparse.ArgumentParser()
     a.add_argument("--broker", required=True)
@@ -285,28 +313,10 @@ def main():
     print("seed %d" % o.seed, flush=True)
     try:
         broker.start()
-        w = Wire(broker.port)
-        w.open()
-        w.declare(1, DEAD)
-        w.declare(1, WORK, ARGS)
-        w.declare(1, PRIO, dict(ARGS, **{"x-max-priority": 3}))
-        for q in (EXPIRED, STAGE1, STAGE2):
-            w.declare(1, q)
-        w.declare(1, TTL, {"x-message-ttl": TTL_MS, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": EXPIRED})
-        w.call(1, 40, 10, b"\0\0" + b"\4both\6fanout" + b"\2" + b"\0\0\0\0", (40, 11))
-        for q in (LEFT, RIGHT):
-            w.declare(1, q)
-            w.call(1, 50, 20, b"\0\0" + bytes([len(q)]) + q.encode() + b"\4both\0\0" + b"\0\0\0\0", (50, 21))
-        w.close()
+        declare_all(broker)
         for kill in range(1, o.kills + 1):
             stop = threading.Event()
-            # `dead` has no consumer: its messages pile up for the final count.
-            jobs = [(publisher, (broker.port, ledger, stop))] * 2
-            jobs += [(consumer, (broker.port, ledger, q, stop)) for q in (WORK, WORK, PRIO, LEFT, RIGHT)]
-            jobs += [(mover, (broker.port, ledger, stop))] * 2
-            threads = [threading.Thread(target=f, args=args, daemon=True) for f, args in jobs]
-            for t in threads:
-                t.start()
+            threads = start_clients(broker, ledger, stop)
             time.sleep(rnd.uniform(0.05, o.seconds_between))
             kill_it(broker, ledger)
             stop.set()
@@ -339,4 +349,5 @@ def main():
     return 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,132 @@
+#!/usr/bin/env python3
+"""Measures what a broker takes on machines of 128, 256 and 512 MiB, and prints the table of docs/sizing.md.
+
+    tests/load/sizing.py --broker build/release/tarrymq [--sizes 128 256 512] [--seconds 2]
+
+Each figure comes from a new broker with default settings on one core. The script fails if a broker is killed or loses
+a message. tarrymqperf must be in the broker's directory.
+"""
+import argparse
+import contextlib
+import json
+import os
+import resource
+import statistics
+import subprocess
+import sys
+from typing import Any, Iterator
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from broker_cases import check, connect, receive  # noqa: E402
+from process import Broker  # noqa: E402
+from small_machine import MIB, SmallMachine  # noqa: E402
+from wire import Gone, Wire, short, table  # noqa: E402
+
+QUEUE_STEP, QUEUES_MAX, CONNECTIONS_MAX = 100, 50_000, 10_000
+PERSISTENT = ("--durable", "--persistent", "--confirm-window", "1000")
+
+
+@contextlib.contextmanager
+def small_broker(binary: str, memory_mib: int) -> Iterator[Broker]:
+    broker = Broker(binary)
+    try:
+        with SmallMachine(broker, memory_mib, one_core=True):
+            yield broker.start()
+    finally:
+        broker.end()
+
+
+def perf(broker: Broker, *args: str) -> Any:
+    """Runs tarrymqperf on the cores that the broker does not use, if there are any."""
+    cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.p.pid) or os.sched_getaffinity(0)
+    return json.loads(subprocess.check_output(
+        ["taskset", "-c", ",".join(map(str, cores)), os.path.join(os.path.dirname(broker.binary), "tarrymqperf"),
+         "--uri", f"amqp://guest:guest@127.0.0.1:{broker.port}/", "--json-only", *args], timeout=120))
+
+
+def rate(broker: Broker, seconds: float, *args: str) -> str:
+    runs = [perf(broker, "--seconds", str(seconds), "--size", "1000", "--prefetch", "1000", "--ack-batch", "100",
+                 *args, "throughput")["received_per_s"] for _ in range(3)]
+    print(f"messages/s: {runs}", file=sys.stderr)
+    return f"{round(statistics.median(runs), -3):,}"
+
+
+def queues(broker: Broker) -> str:
+    """Adds durable queues with one message each until the broker refuses, and reads the messages after a kill."""
+    wire = connect(broker)
+    wire.call(1, 90, 10, b"", (90, 11))
+    count = 0
+    try:
+        while count < QUEUES_MAX:
+            names = [f"q{n}" for n in range(count, count + QUEUE_STEP)]
+            for name in names:   # durable, no-wait
+                wire.method(1, 50, 10, b"\0\0" + short(name) + b"\x12" + table(None), flush=False)
+            for name in names:
+                wire.publish(1, "", name, bytes(1000))
+            wire.call(1, 90, 20, b"", (90, 21))
+            count += QUEUE_STEP
+    except Gone as why:
+        check("memory_limit_bytes" in str(why), why)
+    check(not broker.kill(), "the broker ended by itself")
+    wire = connect(broker.start())
+    for first in range(0, count, QUEUE_STEP):
+        for n in range(first, first + QUEUE_STEP):
+            wire.method(1, 60, 70, b"\0\0" + short(f"q{n}") + b"\1", flush=False)
+        wire.flush()
+        receive(wire, QUEUE_STEP)
+    return f"{count:,}" + (" or more" if count == QUEUES_MAX else "")
+
+
+def connections(broker: Broker) -> str:
+    """Opens connections until the broker refuses. Each then publishes and consumes one message."""
+    crowd: list[Wire] = []
+    with contextlib.suppress(Gone):
+        while len(crowd) < CONNECTIONS_MAX:
+            crowd.append(connect(broker))
+    crowd[0].declare(1, "work")
+    for wire in crowd:
+        wire.qos(1, 1)
+        wire.consume(1, "work")
+    for wire in crowd:
+        wire.publish(1, "", "work", bytes(1000), flush=True)
+    for wire in crowd:
+        receive(wire, 1)
+    check(len(crowd) == CONNECTIONS_MAX or "already, connections_max" in broker.log(), "the broker refused nobody")
+    return f"{len(crowd):,}" + (" or more" if len(crowd) == CONNECTIONS_MAX else "")
+
+
+def largest_message(broker: Broker) -> str:
+    """Starts at the default of max_message_bytes and halves the size until two messages at once get through."""
+    size = 128 * MIB
+    while size >= MIB:
+        with contextlib.suppress(subprocess.CalledProcessError):
+            if perf(broker, "--size", str(size), "--count", "2", "--publishers", "2", *PERSISTENT,
+                    "throughput")["received"] == 2:
+                return f"{size // MIB} MiB"
+        size //= 2
+    raise AssertionError("not even a message of 1 MiB gets through")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--broker", required=True)
+    parser.add_argument("--sizes", type=int, nargs="+", default=[128, 256, 512], help="memory in MiB")
+    parser.add_argument("--seconds", type=float, default=2, help="length of each run that measures a rate")
+    args = parser.parse_args()
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    lines = ["| Machine | Transient messages/s | Persistent messages/s | Queues | Connections | Largest message |",
+             "|---|---:|---:|---:|---:|---:|"]
+    for size in args.sizes:
+        cells = [f"{size} MiB, 1 core"]
+        for measure in (lambda broker: rate(broker, args.seconds, "--confirm-window", "1000"),
+                        lambda broker: rate(broker, args.seconds, *PERSISTENT), queues, connections, largest_message):
+            with small_broker(args.broker, size) as broker:
+                cells.append(measure(broker))
+            print(" | ".join(cells), file=sys.stderr, flush=True)
+        lines.append("| " + " | ".join(cells) + " |")
+    print("\n".join(lines))
+
+
+if __name__ == "__main__":
+    main()
