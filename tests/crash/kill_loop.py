@@ -54,7 +54,7 @@ class Ledger:
         self.deliveries = 0
         self.published_at = {}          # number -> time, of those that expire
         self.moved = set()              # numbers whose transaction was committed for sure
-        self.disk_may_refuse = False    # publishes may then be refused, and rejections need not be counted
+        self.disk_may_refuse = False    # a refused publish is then no fault
 
     def fault(self, text):
         with self.lock:

@@ -18,7 +18,7 @@ import kill_loop  # noqa: E402
 from broker_cases import api, check, connect, receive, request, run_cases, until  # noqa: E402
 from process import Broker  # noqa: E402
 from small_machine import MIB, SmallDisk, SmallMachine  # noqa: E402
-from wire import Confirm, Wire  # noqa: E402
+from wire import Confirm, Wire, short, table  # noqa: E402
 
 DISK, MEMORY = "disk_free_alarm", "mem_alarm"
 
@@ -156,8 +156,10 @@ class Run:
         for wire in crowd:
             if self.alarm(MEMORY):
                 break
-            for number in range(100):
-                wire.consume(1, "idle", str(number).ljust(255))
+            for number in range(100):   # basic.consume with no-wait
+                arguments = b"\0\0" + short("idle") + short(str(number).ljust(255)) + b"\x08" + table(None)
+                wire.method(1, 60, 20, arguments, flush=False)
+            wire.depth(1, "idle")
         until(lambda: self.alarm(MEMORY), "the idle consumers raise no memory alarm")
         for wire in crowd:
             wire.close()
