@@ -1,7 +1,6 @@
 #include "main/daemon.h"
 
 #include <sys/resource.h>
-#include <unistd.h>
 
 #include <fstream>
 #include <future>
@@ -17,28 +16,16 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
 #include "tarrymq/storage/definition_store.h"
+#include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
 #include "tarrymq/storage/store_error.h"
+#include "tarrymq/storage/store_shard.h"
 
 namespace tarry {
 namespace {
 
 constexpr char kInterrupted[] = "the start was interrupted";
 constexpr char kImporting[] = "low on disk: load_definitions is not finished";
-
-uint64_t page_bytes() { return static_cast<uint64_t>(::sysconf(_SC_PAGESIZE)); }
-
-uint64_t resident_bytes() {
-  std::ifstream statm("/proc/self/statm");
-  uint64_t size = 0, resident = 0;
-  statm >> size >> resident;
-  return resident * page_bytes();
-}
-
-uint64_t memory_limit(const Settings& settings) {
-  if (settings.memory_limit_bytes != 0) return settings.memory_limit_bytes;
-  return machine_memory() / 10 * 6;
-}
 
 std::string host_and_port(const std::string& host, uint64_t port) {
   bool ipv6 = host.find(':') != std::string::npos;
@@ -77,14 +64,18 @@ struct Daemon::Worker {
   std::thread thread;
 };
 
-Daemon::Daemon(const Settings& settings) : settings_(settings) {
+Daemon::Daemon(const Settings& settings)
+    : settings_(settings),
+      machine_{machine_memory(), machine_cores()},
+      memory_(split_memory(settings, machine_)) {
+  apply_memory_budget(memory_);
   session_settings_.frame_max = static_cast<uint32_t>(settings_.frame_max);
-  connection_memory.set_limit(memory_limit(settings_));
+  connection_memory.set_limit(memory_.limit_bytes);
   session_settings_.channel_max = static_cast<uint16_t>(settings_.channel_max);
   session_settings_.heartbeat_s = static_cast<uint16_t>(settings_.heartbeat_s);
   session_settings_.max_message_bytes = settings_.max_message_bytes;
   session_settings_.handshake_timeout_ms = static_cast<uint32_t>(settings_.handshake_timeout_ms);
-  session_settings_.outbound_high_bytes = static_cast<uint32_t>(settings_.outbound_high_bytes);
+  session_settings_.outbound_high_bytes = static_cast<uint32_t>(memory_.outbound_high_bytes);
 }
 
 Daemon::~Daemon() {
@@ -104,6 +95,7 @@ Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& setti
             "; check the limits of open files, threads and memory";
   }
   if (!error.empty()) return error;
+  log_memory_budget(daemon->memory_, daemon->machine_);
   log_descriptor_budget(daemon->demand_, daemon->budget_);
   if (daemon->connections_max() < daemon->budget_.amqp_connections) {
     log_for("main")->info("connections_max is {}, which follows from memory_limit_bytes",
@@ -116,7 +108,7 @@ std::string Daemon::plan_descriptors() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return "cannot read the limit of open files";
   demand_ = {.limit = limit.rlim_cur,
-             .cores = std::thread::hardware_concurrency(),
+             .cores = memory_.workers,
              .workers = settings_.workers,
              .connections_max = settings_.connections_max,
              .http = settings_.http_port != 0 || settings_.https_port != 0,
@@ -176,9 +168,10 @@ std::string Daemon::open() {
   options.segment_files_max = budget_.segment_files;
   options.database_files_max = budget_.database_files;
   options.durability = settings_.durability == "os" ? Durability::os : Durability::fsync;
-  options.tail_memory_bytes = settings_.tail_memory_bytes;
+  options.tail_memory_bytes = memory_.tail_memory_bytes;
+  options.parked_listed_max = static_cast<uint32_t>(memory_.parked_listed_max);
   options.disk_free_min_bytes = settings_.disk_free_min_bytes;
-  options.record_memory_bytes = memory_limit(settings_) / 8;
+  options.record_memory_bytes = memory_.limit_bytes / 8;
   options.defer_writing = true;  // until the broker has accepted the start
   std::string why;
   auto store = Store::open(options, posix_file_system(), &why);
@@ -194,9 +187,10 @@ std::string Daemon::open() {
   session_settings_.large_message_bytes =
       settings_.large_message_bytes
           ? settings_.large_message_bytes
-          : std::clamp<uint64_t>(memory_limit(settings_) / 256, 256 << 10, 16 << 20);
+          : std::clamp<uint64_t>(memory_.limit_bytes / 256, 256 << 10, 16 << 20);
   session_settings_.unfinished_memory_bytes =
-      std::max<uint64_t>(memory_limit(settings_) / 16, 2 << 20);
+      std::max<uint64_t>(memory_.limit_bytes / 16, 2 << 20);
+  store_->due().set_memory_budget(memory_.due_entries);
   // Before what takes long: a port in use should be known at once.
   for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
                             {"amqps_port", settings_.amqps_port},
@@ -246,6 +240,7 @@ std::string Daemon::open() {
   for (auto& worker : workers_) worker->start();
   if (auto begun = broker_->start(); !begun) return begun.error();
   started_ = true;
+  watch_memory();
   time_file_->keep(*clock_, true);
   return load_definitions(std::move(definitions));
 }
@@ -305,6 +300,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.binds = {settings_.bind};
     http.port = static_cast<uint16_t>(settings_.http_port);
     http.connections_max = static_cast<uint32_t>(budget_.http_connections);
+    http.body_bytes_max = memory_.http_body_bytes;
     http.process = operations_.get();
     http.plain = settings_.http_port != 0;
     http.tls = https_tls_.get();
@@ -381,7 +377,7 @@ std::string Daemon::listen() {
   NodeFacts facts;
   facts.data_dir = settings_.data_dir;
   facts.log_file = settings_.log_file;
-  facts.memory_limit_bytes = memory_limit(settings_);
+  facts.memory_limit_bytes = memory_.alarm_bytes;
   facts.disk_free_min_bytes = settings_.disk_free_min_bytes;
   broker_->management().set_node_facts(std::move(facts));
   if (listener_) listener_->start();
@@ -402,7 +398,6 @@ std::string Daemon::where() const {
 
 void Daemon::tick() {
   time_file_->keep(*clock_);
-  watch_memory();
   operations_->tick();
   if (import_.valid() && import_.wait_for(std::chrono::seconds(0)) == std::future_status::ready) {
     if (const std::string error = finish_import(); !error.empty())
@@ -451,20 +446,15 @@ Operations::Daemon Daemon::hooks() {
   return daemon;
 }
 
-// A tenth below the limit it is over: no flapping at the edge.
 void Daemon::watch_memory() {
-  uint64_t limit = memory_limit(settings_), used = resident_bytes();
-  bool over = memory_alarm_ ? used > limit / 10 * 9 : used > limit;
-  if (over == memory_alarm_) return;
-  memory_alarm_ = over;
-  if (over) {
-    log_for("main")->warn(
-        "memory alarm: {} bytes in use, memory_limit_bytes is {}; publishers are blocked", used,
-        limit);
-  } else {
-    log_for("main")->info("memory alarm is over: {} bytes in use", used);
-  }
-  broker_->connections().set_blocked(over, "memory");
+  MemoryWatch::Hooks hooks;
+  hooks.set_alarm = [this](bool on) { broker_->connections().set_blocked(on, "memory"); };
+  hooks.shed = [this] {
+    for (size_t i = 0; i < workers_.size(); ++i)
+      workers_[i]->shard.post([this, i] { broker_->queue_shard(i).store().shed_memory(); });
+  };
+  memory_watch_ = std::make_unique<MemoryWatch>(memory_, std::move(hooks));
+  memory_watch_->start();
 }
 
 void Daemon::end_sockets() {
@@ -487,6 +477,7 @@ bool Daemon::stop() {
   if (operations_) operations_->stop();
   if (started_) broker_->close_connections();
   if (listener_) end_sockets();
+  memory_watch_.reset();
   if (started_) flushed_ = broker_->stop();
   for (auto& worker : workers_) worker->stop();
   management_.reset();

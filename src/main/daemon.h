@@ -8,6 +8,8 @@
 
 #include "main/broker_time.h"
 #include "main/descriptor_budget.h"
+#include "main/memory_budget.h"
+#include "main/memory_watch.h"
 #include "main/operations.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/management.h"
@@ -37,8 +39,7 @@ class Daemon {
   std::string where() const;
   /// Certificates and what else of TLS may change while we run; logs what came of it.
   void reload(const Settings& settings);
-  /// To be called about once a second: notices a step of the wall clock and the memory in use, and
-  /// goes on with a drain.
+  /// To be called about once a second: notices a step of the wall clock and goes on with a drain.
   void tick();
   /// Whether all shards took a turn since the last call but one; true at the first.
   bool responsive();
@@ -65,6 +66,8 @@ class Daemon {
   Operations::Daemon hooks();  // what backup and drain need of this
 
   const Settings settings_;
+  const MachineSize machine_;
+  const MemoryBudget memory_;
   SessionSettings session_settings_;  // the listener refers to them
   DescriptorDemand demand_;
   DescriptorBudget budget_;
@@ -74,6 +77,7 @@ class Daemon {
   std::unique_ptr<SystemClock> clock_;
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Broker> broker_;
+  std::unique_ptr<MemoryWatch> memory_watch_;
   std::unique_ptr<TlsContext> amqps_tls_, https_tls_;
   Networks proxy_sources_, http_proxy_sources_;
   std::mutex listeners_mutex_;  // the next two
@@ -85,7 +89,6 @@ class Daemon {
   std::future<Result<ImportReport, PeerError>> import_;  // valid while load_definitions runs
   bool started_ = false;  // the broker was brought up: a stop has something to flush
   bool flushed_ = true;
-  bool memory_alarm_ = false;
   std::shared_ptr<std::atomic<size_t>>
       unanswered_;  // shards that have not taken a turn since the last question
 };

@@ -178,7 +178,8 @@ const SettingRow kRows[] = {
      .may_be_empty = true},
     {.name = "workers",
      .unit = "threads",
-     .text = "Shards. 0: as many as the machine has cores.",
+     .text = "Shards. 0: one for each core that the process may use, but at most one for each 32 "
+             "MiB of memory_limit_bytes.",
      .field = &S::workers,
      .default_text = "0",
      .max = 256},
@@ -241,7 +242,8 @@ const SettingRow kRows[] = {
      .max = kHourMs},
     {.name = "outbound_high_bytes",
      .unit = "bytes",
-     .text = "Unsent bytes of one connection above which its consumers pause.",
+     .text = "Unsent bytes of one connection above which its consumers pause. If it is not set, it "
+             "is at most 1/512 of memory_limit_bytes.",
      .field = &S::outbound_high_bytes,
      .default_text = "1048576",
      .min = 64 * kKiB,
@@ -250,14 +252,16 @@ const SettingRow kRows[] = {
      .unit = "bytes",
      .text =
          "Memory for the newest messages of all queues together; above it they are written early, "
-         "and while more than that waits for the disk, publishers are read no further.",
+         "and while more than that waits for the disk, publishers are read no further. If it is "
+         "not set, it is at most 1/8 of memory_limit_bytes.",
      .field = &S::tail_memory_bytes,
      .default_text = "67108864",
      .min = 4 * kMiB,
      .max = kTiB},
     {.name = "memory_limit_bytes",
      .unit = "bytes",
-     .text = "Resident memory above which publishers are blocked. 0: six tenths of the "
+     .text = "Memory in use above which publishers are blocked. The sizes of buffers and caches "
+             "follow it. 0: six tenths of the "
              "machine's, or of the container's or unit's (cgroup) where that is less.",
      .field = &S::memory_limit_bytes,
      .default_text = "0",

@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <cstdlib>
 #include <vector>
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
 
@@ -52,7 +53,7 @@ class ChunkPool {
   void give_back(std::byte* buffer, uint32_t bytes) {
     if (bytes != kLargest) {
       std::free(buffer);
-    } else if (spare_.size() < kSpareMax) {
+    } else if (spare_.size() < process_memory.sizes.spare_chunk_bytes / kLargest) {
       spare_.push_back(buffer);
     } else {
       ::munmap(buffer, kLargest);
@@ -62,7 +63,6 @@ class ChunkPool {
  private:
   // What a fast publisher has on its way to the disk: to give memory back and take it again costs
   // more than it holds.
-  static constexpr size_t kSpareMax = 128;
   std::vector<std::byte*> spare_;
 };
 

@@ -72,7 +72,7 @@ Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
 
 Chunk& LogState::chunk_for(Segment& segment, uint32_t bytes) {
   Chunk* chunk = shard_.new_chunk(std::max(chunk_bytes_, bytes));
-  chunk_bytes_ = std::min(chunk_bytes_ * 2, ChunkPool::kLargest);
+  chunk_bytes_ = std::min(chunk_bytes_ * 2, shard_.chunk_bytes_max());
   shard_.list_lazy(*this);
   chunk->segment = &segment;
   chunk->start = segment.end;

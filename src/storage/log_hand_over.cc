@@ -174,7 +174,7 @@ bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
         ++i;
       continue;
     }
-    if (written && !tail) {
+    if (written && (!tail || !listed_lazy)) {  // an idle log needs no chunk to append to
       if (!behind) kept += chunk.capacity;
       if (behind || kept > kKeptBytesMax || shard_.memory_short()) {
         free_chunk(segment, i);
@@ -222,6 +222,7 @@ void LogState::sweep() {
     segments.erase(segments.begin() + static_cast<ptrdiff_t>(i));
   }
   if (bodies_) bodies_->sweep();
+  if (kept > 0 && !shard_.memory_short()) shard_.list_spillable(*this);
   if (size_watcher && segments.size() != before_it) size_watcher();
 }
 

@@ -16,9 +16,16 @@ namespace {
 
 constexpr uint32_t kCursorWindowBytes = 256u << 10;
 constexpr uint32_t kOtherWindowBytes = 64u << 10;
-constexpr size_t kOtherWindows = 8;
+constexpr size_t kWindowsWhenPoolIsFull = 32;  // of one log
 constexpr uint32_t kPageBytes = 4096;
 constexpr uint32_t kCopiedOutBytesMin = 256u << 10;
+
+/// Windows shrink as their pool fills, whether many logs are read or one is read in many places.
+uint32_t window_bytes(bool at_cursor) {
+  const uint32_t most = at_cursor ? kCursorWindowBytes : kOtherWindowBytes;
+  return static_cast<uint32_t>(
+      std::clamp<uint64_t>(process_memory.read_windows.left() / 16, most / 64, most));
+}
 
 }  // namespace
 
@@ -110,7 +117,7 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
       needed = head.length;
     }
     ReadWindow fresh;
-    uint32_t bytes = std::max(needed, at_cursor ? kCursorWindowBytes : kOtherWindowBytes);
+    uint32_t bytes = std::max(needed, window_bytes(at_cursor));
     Fetch result = load(segment, offset, bytes, fresh);
     if (result != Fetch::ok) return result;
     if (at_cursor) {
@@ -141,6 +148,11 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWind
   uint64_t end = std::min<uint64_t>(segment.published_offset, reader.end);
   if (end <= offset) return Fetch::none;
   bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
+  // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
+  if (windows_.size() + lent_.size() + reading_.size() >= kWindowsWhenPoolIsFull &&
+      process_memory.read_windows.left() == 0) {
+    return reading_.empty() ? request_window(segment, offset, bytes) : Fetch::pending;
+  }
   if (reader.file) {
     auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
     auto n = reader.file->pread_nowait({data.get(), bytes}, offset);
@@ -160,6 +172,7 @@ Fetch LogState::request_window(Segment& segment, uint32_t offset, uint32_t bytes
   request->segment = segment.number;
   request->start = offset;
   request->bytes = bytes;
+  request->claim.set(bytes);
   reading_.push_back(request);
   start_reading(request);
   return Fetch::pending;
@@ -176,6 +189,7 @@ void LogState::read_done(ReadRequest& request) {
     windows_.insert(windows_.begin(), std::move(window));
   }
   shard_.list_sweep(*this);
+  shard_.list_lazy(*this);
 }
 
 Fetch LogState::find_record(Segment& segment, const Position& position, uint32_t& offset,

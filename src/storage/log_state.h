@@ -23,6 +23,7 @@ class ErrorReading;
 struct ReadWindow {
   std::unique_ptr<std::byte[]> data;
   uint32_t segment = 0, start = 0, bytes = 0;
+  MemoryClaim claim{process_memory.read_windows, bytes};
   bool covers(uint32_t number, uint32_t offset, uint32_t needed) const {
     return data && number == segment && offset >= start && offset - start < bytes &&
            bytes - (offset - start) >= needed;

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "storage/segment_files.h"
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
 
@@ -34,6 +35,7 @@ class ReadRequest final : public LogReading {
 
   std::shared_ptr<SegmentFiles> files;
   uint32_t start = 0, bytes = 0;
+  MemoryClaim claim{process_memory.read_windows};
   std::unique_ptr<std::byte[]> data;
   // resync(): where the damage is, how many ordinals there are, and what was found (count:
   // nothing).

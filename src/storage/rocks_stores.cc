@@ -25,6 +25,7 @@
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/start_thread.h"
 
 namespace tarry {
@@ -149,14 +150,14 @@ rocksdb::ColumnFamilyOptions family_options(const std::shared_ptr<rocksdb::Cache
 
 rocksdb::ColumnFamilyOptions definition_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   auto options = family_options(cache);
-  options.write_buffer_size = 2 * kMiB;
+  options.write_buffer_size = process_memory.sizes.definition_memtable_bytes;
   options.max_write_buffer_number = 2;
   return options;
 }
 
 rocksdb::ColumnFamilyOptions due_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   auto options = family_options(cache);
-  options.write_buffer_size = 16 * kMiB;
+  options.write_buffer_size = process_memory.sizes.due_memtable_bytes;
   // The table keeps to four memtables itself. At this limit RocksDB would refuse the call that
   // repeats a failed flush.
   options.max_write_buffer_number = 64;
@@ -295,8 +296,9 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   if (ec) return cannot_open_for_writing(directory, ec.message());
   const auto files = check_definition_files(directory, options.durability);
   if (!files) return files.error();
-  rocksdb::Options database(database_options(directory),
-                            definition_options(rocksdb::NewLRUCache(8 * kMiB)));
+  rocksdb::Options database(
+      database_options(directory),
+      definition_options(rocksdb::NewLRUCache(process_memory.sizes.definition_cache_bytes)));
   database.create_if_missing = create;
   database.listeners = {std::make_shared<StopOnErrors>()};
   limit_descriptors(database, options.files_max);
@@ -333,12 +335,14 @@ OpenedDb open_due_db(const RocksOptions& options) {
     if (!ec) std::filesystem::create_directories(directory, ec);
   }
   if (ec) return cannot_open_for_writing(directory, ec.message());
-  rocksdb::Options database(database_options(directory),
-                            due_options(rocksdb::NewLRUCache(32 * kMiB)));
+  rocksdb::Options database(
+      database_options(directory),
+      due_options(rocksdb::NewLRUCache(process_memory.sizes.due_cache_bytes)));
   auto result = std::make_shared<RocksDb>();
   database.listeners = {std::make_shared<ContinueOnErrors>(*result)};
   database.error_if_exists = true;
-  database.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(72 * kMiB);
+  database.write_buffer_manager =
+      std::make_shared<rocksdb::WriteBufferManager>(database.write_buffer_size * 9 / 2);
   limit_descriptors(database, options.files_max);
   rocksdb::DB* opened = nullptr;
   const auto status = open_for_writing(database, directory, &opened);

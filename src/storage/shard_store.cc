@@ -1,6 +1,7 @@
 #include "storage/shard_store.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
@@ -137,7 +138,19 @@ void ShardStore::drop_chunk(Chunk* chunk) {
   delete chunk;
 }
 
+uint32_t ShardStore::chunk_bytes_max() const {
+  const uint64_t each = process_memory.sizes.open_chunk_bytes / (lazy_.size() + 1);
+  return static_cast<uint32_t>(
+      std::bit_floor(std::clamp<uint64_t>(each, ChunkPool::kSmallest, ChunkPool::kLargest)));
+}
+
+void ShardStore::shed_memory() {
+  pool_.trim();
+  wake();
+}
+
 bool ShardStore::memory_short() const {
+  if (process_memory.reached(MemoryLevel::shedding)) return true;
   return store_.impl().tail_bytes.load(std::memory_order_relaxed) >
          std::min(store_.options().tail_memory_bytes / 4 * 3,
                   store_.impl().barrier->backlog_bytes_max());
@@ -259,6 +272,7 @@ void ShardStore::relieve_memory() {
   for (LogState* log : logs) {
     log->listed_spillable = false;
     submit_some(*log);
+    list_sweep(*log);
   }
 }
 
@@ -311,6 +325,7 @@ Store& StoreShard::store() { return state_->store(); }
 Ticket StoreShard::ticket() const { return state_->ticket(); }
 bool StoreShard::passed(Ticket ticket) const { return state_->passed(ticket); }
 void StoreShard::when_durable(Task task) { state_->when_durable(std::move(task)); }
+void StoreShard::shed_memory() { state_->shed_memory(); }
 bool StoreShard::disk_is_behind() const { return state_->disk_is_behind(); }
 
 }  // namespace tarry

@@ -54,6 +54,9 @@ class ShardStore : public TurnHook {
   void free_chunk_data(Chunk& chunk);
   /// Frees it, or leaves it until the barrier is done with it.
   void drop_chunk(Chunk* chunk);
+  /// Chunks are smaller while many logs are active, since each of them has one partly filled.
+  uint32_t chunk_bytes_max() const;
+  void shed_memory();
   bool memory_short() const;
   bool disk_is_behind() const;
 

@@ -40,6 +40,8 @@ class StoreShard {
   /// share of tail_memory_bytes that is meant for that. Whoever brings more should pause, but for
   /// long only with a look at the disk's alarm: a failing disk may stay behind.
   bool disk_is_behind() const;
+  /// Frees spare chunks and, if memory is short, writes out and frees the tails of all logs.
+  void shed_memory();
 
  private:
   friend class MessageLog;

@@ -1,0 +1,89 @@
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <utility>
+
+namespace tarry {
+
+/// A number of bytes that many holders share. It only counts: each holder decides what to do when
+/// the pool is full. Any thread may use it.
+class MemoryPool {
+ public:
+  void set_size(uint64_t bytes) { size_ = bytes; }  // before other threads use the pool
+  uint64_t size() const { return size_; }
+  uint64_t left() const;
+
+ private:
+  friend class MemoryClaim;
+  uint64_t size_ = UINT64_MAX;
+  std::atomic<uint64_t> used_{0}, holders_{0};
+};
+
+/// The part of a pool that one holder uses. It returns to the pool when the claim is destroyed.
+class MemoryClaim {
+ public:
+  explicit MemoryClaim(MemoryPool& pool, uint64_t bytes = 0) : pool_(&pool) { set(bytes); }
+  MemoryClaim(MemoryClaim&& other) noexcept
+      : pool_(other.pool_), bytes_(std::exchange(other.bytes_, 0)) {}
+  MemoryClaim& operator=(MemoryClaim&& other) noexcept;
+  ~MemoryClaim() { set(0); }
+
+  void set(uint64_t bytes) {
+    if (bytes != bytes_) change(bytes);
+  }
+  /// Rounds down to 32 KiB, so that a hot path rarely touches the pool and a small holder never.
+  void set_roughly(uint64_t bytes) { set(bytes >> 15 << 15); }
+  /// Reports whether the holder should stop growing: the pool is full, and this claim is more than
+  /// a quarter of an equal part. The second condition keeps early holders from starving late ones.
+  bool excessive() const { return bytes_ != 0 && exceeds_fair_part(); }
+
+ private:
+  void change(uint64_t bytes);
+  bool exceeds_fair_part() const;
+
+  MemoryPool* pool_;
+  uint64_t bytes_ = 0;
+};
+
+/// The sizes of buffers and caches that have no setting of their own. The defaults suit a large
+/// machine; main/memory_budget.h lowers them to fit memory_limit_bytes.
+struct MemorySizes {
+  uint64_t spare_chunk_bytes = 32 << 20;   // of each shard
+  uint64_t open_chunk_bytes = UINT64_MAX;  // the chunks that the logs of a shard are filling
+  uint64_t delivery_bytes = UINT64_MAX;    // one pass over all consumers
+  uint64_t due_memtable_bytes = 16 << 20, due_cache_bytes = 32 << 20;
+  uint64_t definition_memtable_bytes = 2 << 20, definition_cache_bytes = 8 << 20;
+  uint64_t http_bodies_bytes = 256 << 20;        // all request bodies together
+  uint64_t http_uncounted_body_bytes = 1 << 20;  // a body up to this size is always accepted
+  uint64_t http_json_values = UINT64_MAX;        // in one request body
+  uint64_t history_changes = 3'000'000;
+};
+
+/// How close the process is to memory_limit_bytes. Each level includes those before it.
+enum class MemoryLevel : uint8_t {
+  normal,
+  shedding,  // caches are emptied
+  refusing,  // new definitions are refused
+};
+
+/// What all parts of the process know about its memory (docs/memory.md). The daemon sets the sizes
+/// before it starts a thread, and keeps the level up to date.
+struct ProcessMemory {
+  MemorySizes sizes;
+  std::atomic<MemoryLevel> level{MemoryLevel::normal};
+  alignas(64) MemoryPool read_windows;  // pools are written often, the members above are not
+  MemoryPool due_retries, unacknowledged, deduplication, definitions;
+
+  bool reached(MemoryLevel wanted) const { return level.load(std::memory_order_relaxed) >= wanted; }
+};
+inline constinit ProcessMemory process_memory;
+
+struct ResidentMemory {
+  uint64_t total_bytes = 0;
+  uint64_t in_use_bytes = 0;  // without the pages of files, which the kernel can reclaim
+};
+/// Asks the kernel. The first call opens a descriptor that stays open. Any thread may call it.
+ResidentMemory resident_memory();
+
+}  // namespace tarry
