@@ -1,11 +1,13 @@
 #include "tarrymq/amqp/deduplication.h"
 
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
 
 constexpr int64_t kCacheSizeMax = 10'000'000;
+constexpr uint64_t kSeenBytes = 144;  // of an entry without its value
 
 std::string got_instead(const FieldValue& value) {
   return ", got the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) +
@@ -62,28 +64,41 @@ std::optional<std::string> Deduplicator::value_of(ByteSpan headers) const {
 
 void Deduplicator::forget(const std::string& value) {
   const auto found = seen_.find(value);
-  if (found == seen_.end()) return;
-  const auto entry = found->second;
-  seen_.erase(found);  // first: its key borrows from the entry
+  if (found != seen_.end()) erase(found->second);
+}
+
+void Deduplicator::erase(std::list<Seen>::iterator entry) {
+  bytes_ -= kSeenBytes + entry->value.size();
+  seen_.erase(entry->value);  // first: its key borrows from the entry
   by_age_.erase(entry);
+}
+
+/// Blocking publishers would not help here, because only a publish pushes an entry out.
+void Deduplicator::make_room(uint64_t now_ms) {
+  if (by_age_.size() >= settings_.cache_size) erase(by_age_.begin());
+  for (claim_.set_roughly(bytes_); claim_.excessive(); claim_.set_roughly(bytes_)) {
+    if (now_ms < by_age_.front().expires_ms && !std::exchange(warned_, true)) {
+      log_for("broker")->warn(
+          "a deduplication cache with x-cache-size {} forgets its oldest values at {} entries, so "
+          "duplicates of older messages pass; raise memory_limit_bytes to keep more",
+          settings_.cache_size, by_age_.size());
+    }
+    erase(by_age_.begin());
+  }
 }
 
 bool Deduplicator::seen_before(std::string value, ByteSpan headers, uint64_t now_ms) {
   if (auto found = seen_.find(value); found != seen_.end()) {
     if (now_ms < found->second->expires_ms) return true;
-    const auto entry = found->second;
-    seen_.erase(found);
-    by_age_.erase(entry);
+    erase(found->second);
   }
   std::optional<uint64_t> ttl_ms = settings_.cache_ttl_ms;
   if (const auto own = find_field(headers, "x-cache-ttl")) {
     if (const auto number = field_integer(*own); number && *number >= 0)
       ttl_ms = static_cast<uint64_t>(*number);
   }
-  if (by_age_.size() >= settings_.cache_size) {
-    seen_.erase(by_age_.front().value);
-    by_age_.pop_front();
-  }
+  make_room(now_ms);
+  bytes_ += kSeenBytes + value.size();
   const uint64_t expires_ms =
       ttl_ms && *ttl_ms < UINT64_MAX - now_ms ? now_ms + *ttl_ms : UINT64_MAX;
   by_age_.push_back({std::move(value), expires_ms});

@@ -1,5 +1,6 @@
 #include "broker/access.h"
 #include "broker/definition_codec.h"
+#include "broker/definition_memory.h"
 #include "broker/desk.h"
 #include "broker/management_face.h"
 #include "broker/passwords.h"
@@ -220,6 +221,10 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
   std::unique_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(name);
   bool is_new = !vhost;
+  if (is_new && !definitions_may_grow()) {
+    lock.unlock();
+    return answer(no_memory_for("vhost '" + name + "'"));
+  }
   if (is_new) vhost = core_.registry.add_vhost(name);
   info.limits = vhost->about.limits;
   vhost->about = std::move(info);

@@ -18,6 +18,7 @@
 #include "tarrymq/broker/management.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/definition_store.h"
 
 namespace tarry {
@@ -44,6 +45,7 @@ struct QueueEntry {
   std::string policy, operator_policy;
   FieldTable definition;          // of both policies, merged
   std::set<std::string> sources;  // exchanges with a binding to it
+  MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
 
   const QueueIdentity& identity() const { return handle->identity; }
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk

@@ -1,4 +1,5 @@
 #include "broker/definition_codec.h"
+#include "broker/definition_memory.h"
 #include "broker/holding.h"
 #include "broker/kept_actor.h"
 #include "broker/vhost_face.h"
@@ -121,6 +122,7 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     if (auto right = check(actor, Right::write, "exchange", *other->text()); !right)
       return refuse(right.error());
   }
+  if (!definitions_may_grow()) return refuse(no_memory_for(exchange_named(declare.name, name())));
   const auto holding = delays ? core_.next_queue_id(declare.durable) : QueueId{};
   if (!holding) {
     return core_.when_queue_id([self = core_.face(vhost_), kept = KeptActor(actor), declare,
@@ -258,6 +260,8 @@ void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> ans
   Lock lock(core_.registry.mutex);
   DefinitionBatch batch;
   auto allowed = check_binding(actor, spec);
+  if (allowed && !definitions_may_grow() && !is_bound(*vhost_, spec))
+    allowed = no_memory_for("binding of " + exchange_named(spec.source, name()));
   auto bound = allowed ? core_.registry.bind(*vhost_, spec, batch)
                        : Result<bool, PeerError>(allowed.error());
   if (!bound) {
@@ -272,12 +276,13 @@ void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> ans
 bool VhostFace::is_bound(const Vhost& vhost, const BindingSpec& spec) {
   const Exchange* exchange = vhost.find_exchange(spec.source);
   if (!exchange) return false;
-  const std::vector<Binding> all = exchange->bindings();
-  return std::any_of(all.begin(), all.end(), [&](const Binding& b) {
-    return b.destination.is_queue() == spec.destination_is_queue &&
-           b.destination.name == spec.destination && b.key == spec.routing_key &&
-           b.arguments.equivalent(spec.arguments);
-  });
+  Destination destination = Destination::to_exchange(spec.destination);
+  if (spec.destination_is_queue) {
+    const auto queue = vhost.find_queue(spec.destination);
+    if (!queue) return false;
+    destination = Destination::to_queue(queue->handle->id, spec.destination);
+  }
+  return exchange->has_binding(destination, spec.routing_key, spec.arguments);
 }
 
 void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> answer) {

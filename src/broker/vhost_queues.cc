@@ -2,6 +2,7 @@
 
 #include "broker/declare.h"
 #include "broker/definition_codec.h"
+#include "broker/definition_memory.h"
 #include "broker/desk.h"
 #include "broker/foreign_arguments.h"
 #include "broker/holding.h"
@@ -247,6 +248,10 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                                           ": queue limit in vhost '" + name() + "' (" +
                                           std::to_string(limit) + ") is reached"));
     return;
+  }
+  if (!definitions_may_grow()) {
+    lock.unlock();
+    return answer(no_memory_for(queue_named(declare.name, name())));
   }
   auto entry = std::make_shared<QueueEntry>();
   entry->durable = declare.durable;

@@ -30,7 +30,7 @@ struct Core {
   std::list<HttpConnection*> waited_for;
   HandshakeTurns handshakes{io};
   bool stopping = false;
-  uint64_t body_bytes_reserved = 0;  // of large bodies being read (kBodyBudget)
+  uint64_t body_bytes_reserved = 0;  // of large bodies being read
 
   /// Any thread. After close() it drops `work`.
   void post(std::function<void()> work);
@@ -44,9 +44,5 @@ struct Core {
   std::mutex mutex_;
   bool closed_ = false;
 };
-
-/// Most bytes of large bodies that are read at once; more: 503.
-inline constexpr uint64_t kBodyBudget = 256ull << 20;
-inline constexpr uint64_t kSmallBody = 1 << 20;  // not counted
 
 }  // namespace tarry::http

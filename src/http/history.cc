@@ -1,6 +1,7 @@
 #include "http/history.h"
 
 #include <algorithm>
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
 
@@ -22,8 +23,7 @@ namespace {
 
 constexpr int64_t kFineMs = 605'000;
 constexpr int64_t kFineWhenManyMs = 120'000;
-constexpr size_t kManyChanges =
-    3'000'000;  // 48 MB: from there on every round is kept for two minutes only
+constexpr int64_t kKeptWhenFullMs = 2 * HistoryBook::kRoundMs;  // enough for rates
 constexpr uint64_t kThinEvery = 12;     // rounds
 constexpr int64_t kRateBaseMs = 1'000;  // a rate is over this long at least
 
@@ -105,14 +105,18 @@ void HistoryBook::end_round() {
   if (rounds_.size() > 2) rounds_.pop_front();
   std::erase_if(things_,
                 [this](const auto& entry) { return entry.second->seen_in_round < round_number_; });
-  if (round_number_ % kThinEvery == 0) thin();
+  if (round_number_ % kThinEvery == 0 || changes_ > 2 * process_memory.sizes.history_changes)
+    thin();
 }
 
 void HistoryBook::thin() {
-  const int64_t fine = changes_ > kManyChanges ? kFineWhenManyMs : kFineMs;
+  const uint64_t many = process_memory.sizes.history_changes;
+  const bool full = changes_ > 2 * many;
+  const int64_t fine = changes_ > many ? kFineWhenManyMs : kFineMs;
   changes_ = 0;
   for (auto& [name, thing] : things_) {
-    const int64_t oldest = round_ms_ - kept_ms(thing->keep);
+    const bool cut = full && thing->keep != Keep::day;
+    const int64_t oldest = round_ms_ - (cut ? kKeptWhenFullMs : kept_ms(thing->keep));
     for (HistorySeries& series : thing->series) {
       size_t kept = 0;
       for (size_t i = 0; i < series.size(); ++i) {
@@ -127,6 +131,7 @@ void HistoryBook::thin() {
         series[kept++] = series[i];
       }
       series.resize(kept);
+      if (cut) series.shrink_to_fit();
       if (series.size() == 1 && series[0].at_ms <= oldest) HistorySeries().swap(series);
       changes_ += series.size();
     }

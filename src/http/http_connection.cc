@@ -6,6 +6,7 @@
 
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/proxy_header.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -217,9 +218,12 @@ void HttpConnection::refuse_malformed(error_code ec) {
   }
   if (ec == bhttp::error::body_limit) {
     count_limit_hit(Limit::http_body);
+    const bool lowered = body_bytes_max() == core_->settings.body_bytes_max &&
+                         body_bytes_max() < HttpSettings().body_bytes_max;
     return respond(Response::error(
         413, "body_too_large",
-        "the request's body is larger than " + std::to_string(body_bytes_max()) + " bytes"));
+        "the request's body is larger than " + std::to_string(body_bytes_max()) +
+            (lowered ? " bytes, the most that memory_limit_bytes allows" : " bytes")));
   }
   if (ec == beast::error::timeout) {
     return abort();  // the stream is closed already
@@ -307,7 +311,8 @@ void HttpConnection::on_admitted(std::optional<Response> refusal, Caller caller)
   if (!reserve_body()) {
     count_limit_hit(Limit::http_body);
     keep_alive_ = false;
-    return respond(Response::error(503, "busy", "too many large bodies are being read, try again"));
+    return respond(Response::error(
+        503, "busy", "too many large bodies are being read for memory_limit_bytes, try again"));
   }
   if (beast::iequals(std::string_view(parser_->get()[bhttp::field::expect]), "100-continue"))
     return send_continue();
@@ -325,8 +330,10 @@ bool HttpConnection::reserve_body() {
   if (parser_->is_done()) return true;
   const auto length = parser_->content_length();
   const uint64_t bytes = length ? *length : body_bytes_max();
-  if (bytes <= kSmallBody) return true;
-  if (core_->body_bytes_reserved + bytes > std::max(kBodyBudget, core_->settings.body_bytes_max))
+  const MemorySizes& sizes = process_memory.sizes;
+  if (bytes <= sizes.http_uncounted_body_bytes) return true;
+  if (core_->body_bytes_reserved + bytes >
+      std::max(sizes.http_bodies_bytes, core_->settings.body_bytes_max))
     return false;
   reserved_ = bytes;
   core_->body_bytes_reserved += bytes;
@@ -368,6 +375,7 @@ void HttpConnection::on_body(error_code ec) {
 }
 
 void HttpConnection::respond(Response response) {
+  request_.reset();
   release_body();
   keeps_us_waiting();
   keep_alive_ = keep_alive_ && !core_->stopping;
@@ -389,6 +397,7 @@ void HttpConnection::respond(Response response) {
 
 void HttpConnection::on_written(error_code ec) {
   if (ec) return abort();
+  std::string().swap(answer_.body());  // an idle connection must not keep its last response
   if (!keep_alive_) return close_gently();
   wait_for_request();
 }

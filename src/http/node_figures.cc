@@ -5,19 +5,13 @@
 #include <unistd.h>
 
 #include <filesystem>
-#include <fstream>
+
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
 namespace {
 
 uint64_t page_bytes() { return static_cast<uint64_t>(sysconf(_SC_PAGESIZE)); }
-
-uint64_t resident_bytes() {
-  std::ifstream statm("/proc/self/statm");
-  uint64_t size = 0, resident = 0;
-  statm >> size >> resident;
-  return resident * page_bytes();
-}
 
 uint64_t open_descriptors() {
   std::error_code ec;
@@ -38,7 +32,9 @@ uint64_t ms_of(const timeval& time) {
 NodeFigures node_figures(Context& context) {
   const OverviewInfo info = context.broker.overview({});
   NodeFigures out;
-  out.memory_bytes = resident_bytes();
+  const ResidentMemory resident = resident_memory();
+  out.memory_bytes = resident.in_use_bytes;
+  out.resident_bytes = resident.total_bytes;
   out.machine_memory = static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * page_bytes();
   out.memory_limit =
       info.facts.memory_limit_bytes != 0 ? info.facts.memory_limit_bytes : out.machine_memory;

@@ -19,7 +19,7 @@ MemorySizes sizes_for(const MemoryBudget& budget) {
   };
   lower(sizes.spare_chunk_bytes, 16 * budget.workers);
   lower(sizes.open_chunk_bytes, 16 * budget.workers);
-  lower(sizes.delivery_bytes, 32);
+  lower(sizes.due_retry_bytes, 8 * budget.workers);
   lower(sizes.due_memtable_bytes, 32);
   lower(sizes.due_cache_bytes, 32);
   lower(sizes.definition_memtable_bytes, 64);
@@ -62,7 +62,6 @@ void apply_memory_budget(const MemoryBudget& budget) {
   const uint64_t limit = budget.limit_bytes;
   process_memory.sizes = budget.sizes;
   process_memory.read_windows.set_size(limit / 16);
-  process_memory.due_retries.set_size(limit / 16);
   process_memory.unacknowledged.set_size(limit / 4);
   process_memory.deduplication.set_size(limit / 8);
   process_memory.definitions.set_size(limit);

@@ -4,6 +4,7 @@
 
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
 namespace {
@@ -16,6 +17,7 @@ constexpr uint64_t kDeliveryOverheadBytes = 64;
 // bursts, or the runs that are settled together would shatter (design-notes 5).
 constexpr uint64_t kLargeBacklog = 1000;
 constexpr uint32_t kBurst = 16;
+constexpr uint64_t kGatedWhenShort = 1024;
 
 uint64_t cost_of(const RecordView& record) {
   // A body in a file takes little memory. It only has to end the consumer's pass.
@@ -58,6 +60,15 @@ void QueueActor::deliver() {
 }
 
 bool QueueActor::deliver_to(Consumer& consumer) {
+  // Rejections stay in memory until they are durable, and consumers can be faster than the disk.
+  if (companion_ && companion_->gated_count() >= kGatedWhenShort &&
+      process_memory.reached(MemoryLevel::shedding) && !disk_refuses() &&
+      !store_.passed(store_.ticket())) {
+    ask_gate();
+    watch_disk();
+    blocked_ = true;
+    return false;
+  }
   uint32_t most = consumer.capacity();
   if (!consumers_.alone(consumer)) most = std::min(most, ready() > kLargeBacklog ? kBurst : 1);
   if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());

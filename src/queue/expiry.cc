@@ -56,9 +56,7 @@ void QueueActor::note_own_ttl(Lane& lane, const Position& position, const Publis
 
 void QueueActor::check_expiry_later(Lane& lane, const Run& run, Kind kind, uint64_t due_ms) {
   if (!may_expire(lane)) return;
-  for (uint32_t i = 0; i < run.count; ++i) {
-    expiry_checks_.push_back({lane.number, nth_of(run, i), kind, due_ms});
-  }
+  expiry_checks_.push_back({lane.number, run, kind, due_ms});
 }
 
 void QueueActor::check_all_that_came_back() {
@@ -148,19 +146,20 @@ bool QueueActor::retime_ended(Lane& lane, DueEntry& entry) {
 }
 
 void QueueActor::run_expiry_checks() {
-  for (size_t n = expiry_checks_.size(); n > 0; --n) {
+  while (!expiry_checks_.empty()) {
     const ExpiryCheck check = expiry_checks_.front();
     Lane& lane = *find_lane(check.lane);
     Fetched fetched;
-    const Fetch fetch = lane.log->read(check.position, fetched);
+    const Fetch fetch = lane.log->read(check.run.first, fetched);
     if (fetch == Fetch::pending) return;
-    expiry_checks_.pop_front();
+    expiry_checks_.front().run = {nth_of(check.run, 1), check.run.count - 1};
+    if (check.run.count == 1) expiry_checks_.pop_front();
     if (fetch == Fetch::none) continue;
     const uint64_t expires_ms = fetched.record.expires_ms(queue_ttl_ms_);
     if (expires_ms == UINT64_MAX) continue;
     DueEntry entry;
     entry.due_ms = expires_ms;
-    entry.position = check.position;
+    entry.position = check.run.first;
     entry.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
     entry.lane = check.lane;
     entry.kind = check.kind;

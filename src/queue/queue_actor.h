@@ -166,7 +166,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   /// A record that came back and whose expiry is not known yet.
   struct ExpiryCheck {
     uint8_t lane;
-    Position position;
+    Run run;
     Kind kind;
     uint64_t due_ms;  // of a return
   };

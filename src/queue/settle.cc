@@ -40,6 +40,9 @@ void QueueActor::forget_returns_out(Lane& lane, const SettleRun& settled) {
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     lane.returns_out.erase(position_key(nth_of(settled.run, i)));
   }
+  constexpr size_t kBucketsKept = 1024;
+  if (lane.returns_out.empty() && lane.returns_out.bucket_count() > kBucketsKept)
+    lane.returns_out.rehash(0);
 }
 
 void QueueActor::settle_run(Outcome outcome, const SettleRun& settled) {

@@ -13,6 +13,9 @@ namespace {
 constexpr uint64_t kAskAheadMs = 10;
 constexpr uint8_t kParked = 0;  // DueIndex's purpose
 constexpr size_t kLookEvery = 4096;
+// Entries at the gate are outside the index's budget. If so many wait, a timer moves them on.
+constexpr size_t kGatedIdleMax = 64;
+constexpr uint64_t kGateLookMs = 100;
 
 uint64_t ask_at(uint64_t due_ms) { return due_ms > kAskAheadMs ? due_ms - kAskAheadMs : 0; }
 
@@ -46,7 +49,7 @@ void Companion::park(const DueEntry& entry, Ticket ticket) {
   gated_.push_back({entry, ticket});
   // What has become durable meanwhile belongs into the index, which bounds its memory; with a long
   // delay nobody else would look for as long as that.
-  if (gated_.size() % kLookEvery == 0) {
+  if (gated_.size() % kLookEvery == 0 || gated_.size() == kGatedIdleMax) {
     open_gate();
     arm();
   }
@@ -133,6 +136,7 @@ void Companion::arm() {
     if (auto next = index_->next_due_ms()) arm_at(*next);
   }
   if (!asked_ && !gated_.empty()) arm_at(ask_at(unasked_due_min_));
+  if (gated_.size() >= kGatedIdleMax) arm_at(shard_.now().floor_ms() + kGateLookMs);
 }
 
 void Companion::arm_at(uint64_t due_ms) {

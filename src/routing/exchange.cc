@@ -70,6 +70,8 @@ void sort_unique_from(std::vector<Value>& values, size_t first) {
   values.erase(std::unique(begin, values.end()), values.end());
 }
 
+uint64_t claim_with(size_t bindings) { return kExchangeClaimBytes + bindings * kBindingClaimBytes; }
+
 }  // namespace
 
 std::string_view exchange_type_name(ExchangeType type) {
@@ -135,7 +137,16 @@ Result<bool, PeerError> Exchange::bind(const Destination& destination, std::stri
   bound->bindings.emplace(std::string(key), arguments);
   index_->add(&bound->to, key, arguments);
   ++binding_count_;
+  claim_.set(claim_with(binding_count_));
   return outcome(true);
+}
+
+bool Exchange::has_binding(const Destination& destination, std::string_view key,
+                           const FieldTable& arguments) const {
+  std::shared_lock lock(mutex_);
+  const auto found = bound_.find(identity_of(destination));
+  return found != bound_.end() &&
+         found->second->find(key, arguments) != found->second->bindings.end();
 }
 
 bool Exchange::unbind(const Destination& destination, std::string_view key,
@@ -149,6 +160,7 @@ bool Exchange::unbind(const Destination& destination, std::string_view key,
   index_->remove(&bound.to, key, binding->second);
   bound.bindings.erase(binding);
   --binding_count_;
+  claim_.set(claim_with(binding_count_));
   if (bound.bindings.empty()) bound_.erase(found);
   return true;
 }
@@ -164,6 +176,7 @@ std::vector<Binding> Exchange::unbind_all(const Destination& destination) {
     removed.push_back({bound.to, key, arguments});
   }
   binding_count_ -= removed.size();
+  claim_.set(claim_with(binding_count_));
   bound_.erase(found);
   return removed;
 }

@@ -45,6 +45,8 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     }
   }
   (consumer.no_ack ? delivered_no_ack_ : delivered_) += batch.size();
+  if (!consumer.no_ack && consumer.queue.handle->identity.retry_enabled)
+    unacked_.count_retriable(batch.size());
   if (!consumer.no_ack) limited_out_ += batch.size();
   if (consumer.granted > 0) {
     const uint32_t used = static_cast<uint32_t>(std::min<size_t>(consumer.granted, batch.size()));
@@ -59,7 +61,8 @@ void Channel::send_file(BodyFile& file, uint64_t tag) {
 }
 
 void Channel::pause_consumers() {
-  const bool pause = connection_.outbound_full() || !flow_active_;
+  const bool pause =
+      unacked_.takes_too_much_memory() || connection_.outbound_full() || !flow_active_;
   if (pause == paused_) return;  // there may be many of them, and this is asked in each turn
   paused_ = pause;
   for (auto& [tag, consumer] : consumers_) pause_consumer(*consumer);

@@ -7,6 +7,7 @@
 #include "session/queue_refs.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
 
@@ -46,6 +47,17 @@ class Unacked {
   static constexpr int64_t kSameTimeNs = 1'000'000'000;
 
   uint64_t count() const { return count_; }
+
+  /// Notes deliveries of a queue with retries. Each costs memory when it is rejected.
+  void count_retriable(uint64_t count) { retriable_ += count; }
+  /// Updates the channel's claim and reports whether it should get no more deliveries for now.
+  bool takes_too_much_memory() {
+    // A run costs most when it is requeued.
+    constexpr uint64_t kRunBytes = 256, kRetryBytes = 256;
+    claim_.set_roughly((runs_.size() - head_ - dead_) * kRunBytes +
+                       std::min(retriable_, count_) * kRetryBytes);
+    return claim_.excessive();
+  }
 
   /// `one`: a run of a single delivery, its tag above all others. True if it became a run of its
   /// own.
@@ -167,6 +179,8 @@ class Unacked {
   }
 
  private:
+  static constexpr size_t kRunsKept = 1024;
+
   /// The last entry that begins at or before `tag`; size() if there is none. Dead entries keep
   /// their first tag (and a run that was put back lies behind a dead one of the same tag).
   size_t find(uint64_t tag) const {
@@ -187,6 +201,9 @@ class Unacked {
     }
     if (head_ == runs_.size()) {
       runs_.clear();
+      if (runs_.capacity() > kRunsKept) runs_.shrink_to_fit();
+      retriable_ = 0;
+      claim_.set(0);
       head_ = 0;
       return;
     }
@@ -206,6 +223,8 @@ class Unacked {
   size_t head_ = 0;
   size_t dead_ = 0;  // from head_ on
   uint64_t count_ = 0;
+  uint64_t retriable_ = 0;  // since it was last empty
+  MemoryClaim claim_{process_memory.unacknowledged};
 };
 
 }  // namespace tarry

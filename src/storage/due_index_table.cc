@@ -12,9 +12,14 @@ namespace {
 
 constexpr uint64_t kReadAheadMs = 1000;   // a page is read this long before it falls due
 constexpr uint64_t kPageMs = 2000;        // and reaches this far from now
-constexpr size_t kPageLowCount = 1024;    // the next one is read when so few are left
 constexpr uint64_t kPutsWellMs = 10'000;  // so long after a pause, a refusal counts as the first
 constexpr uint32_t kPagesPerErase = 16;   // each range deletion slows reads a little
+
+/// Pages are small while the budget is used up, since each of many indexes may hold one.
+size_t page_count(const DueStoreCore& core) {
+  const auto plenty = static_cast<int64_t>(std::max(core.budget(), 4 * kDuePageCount));
+  return core.in_memory() > plenty ? kDuePageCount / 32 : kDuePageCount;
+}
 
 void sort_by_key(std::vector<DueItem>& items) {
   std::sort(items.begin(), items.end(),
@@ -117,7 +122,7 @@ void DueIndexImpl::read_or_arm(uint64_t now_ms) {
     arm(table_min_ms_ - kReadAheadMs);
   } else if (this->now_ms() < read_pause_.until_ms) {
     arm(read_pause_.until_ms);
-  } else if (page_.size() <= kPageLowCount) {
+  } else if (page_.size() <= page_count(*core_) / 4) {
     read_page(now_ms);
   }
 }
@@ -131,7 +136,7 @@ void DueIndexImpl::read_page(uint64_t now_ms) {
   core_->run([core = core_, self = self_, shard = &shard_, generation = generation_, from = cursor_,
               until_ms = reading_until_ms_] {
     DuePage page;
-    const bool good = core->table().read(generation, from, until_ms, kDuePageCount, page);
+    const bool good = core->table().read(generation, from, until_ms, page_count(*core), page);
     core->count(static_cast<int64_t>(page.items.size()));
     shard->post([core, self, generation, good, read = std::move(page)]() mutable {
       if (*self) {
@@ -175,7 +180,8 @@ void DueIndexImpl::page_read(uint64_t generation, bool good, DuePage& page) {
     cursor_ = page.items.back().key();
     ++cursor_.sequence;
   }
-  const bool full = count == kDuePageCount;
+  const bool full =
+      count == kDuePageCount || (page.next_due_ms && *page.next_due_ms <= reading_until_ms_);
   read_until_ms_ = std::max(read_until_ms_, full ? page.items.back().due_ms : reading_until_ms_);
   if (table_count_ == 0) {
     end_generation();

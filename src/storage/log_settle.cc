@@ -119,7 +119,11 @@ void LogState::park(const Position& position, const ParkEvent& event) {
 /// The event that holds `error` at its end was put last. No text: the one before holds on.
 void LogState::keep_error(Segment& segment, uint32_t ordinal, std::string_view error) {
   if (error.empty()) return;
-  if (!writes_events()) return segment.errors.keep(ordinal, std::string(error));
+  if (!writes_events()) {
+    // No file can take the text, and no alarm stops the consumers that send these.
+    if (process_memory.reached(MemoryLevel::shedding)) return segment.errors.erase({ordinal, 1});
+    return segment.errors.keep(ordinal, std::string(error));
+  }
   segment.errors.set(
       ordinal, static_cast<uint32_t>(segment.events_offset + segment.events.size() - error.size()));
 }

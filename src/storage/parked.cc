@@ -2,6 +2,7 @@
 #include "storage/parked.h"
 
 #include <algorithm>
+#include <array>
 
 #include "storage/log_state.h"
 #include "storage/read_request.h"
@@ -36,50 +37,66 @@ void ParkPlaces::erase(OrdinalRun run) {
 std::string ParkedReading::run() {
   read = {};  // an earlier attempt may have failed halfway
   unreadable = 0;
-  all_.clear();
   StreamReader ack_log(files_, kept_.base, true, kept_.ack_parts);
   StreamReader records(files_, kept_.base, false, kept_.record_parts);
-  std::vector<std::byte> acks(kept_.ack_end);
-  if (!ack_log.read(acks, 0)) return ack_log.failure();
-  find_places(acks);
+  std::vector<Wanted> wanted;
   if (kept_.live) {
-    gather_live(acks, records);
+    wanted = list_live(find_places(ack_log));
   } else if (kept_.index) {
-    gather(*kept_.index, acks, records);
+    wanted = list_indexed(*kept_.index, find_places(ack_log));
   } else {
     std::vector<std::byte> footer(kHeadBytes + kept_.index_bytes + kTrailerBytes);
     if (!records.read(footer, kept_.records_end)) return records.failure();
     if (!check_record(footer, kept_.seed))
       return "the index in " + records.path() + " is damaged; a restart rebuilds it";
-    gather(ByteSpan(footer).subspan(kHeadBytes, kept_.index_bytes), acks, records);
+    wanted =
+        list_indexed(ByteSpan(footer).subspan(kHeadBytes, kept_.index_bytes), find_places(ack_log));
   }
-  return records.failure();
+  if (!ack_log.error()) take_earliest(std::move(wanted), ack_log, records);
+  return ack_log.error() ? ack_log.failure() : records.failure();
 }
 
 /// The last park event of each record that is asked for. What ended a record's wait is no matter:
 /// recovery has looked.
-void ParkedReading::find_places(ByteSpan acks) {
+ParkPlaces ParkedReading::find_places(StreamReader& ack_log) const {
+  // The ack log grows with every retry, so it is read in pieces. An event that is longer than their
+  // overlap is no park event, and may be skipped like damage.
+  constexpr size_t kPieceBytes = 512 << 10, kOverlapBytes = 64 << 10;
+  ParkPlaces places;
+  std::vector<std::byte> piece;
   for (size_t i = 0; i < kept_.ack_parts.size(); ++i) {
     const bool last = i + 1 == kept_.ack_parts.size();
-    const size_t end = std::min(acks.size(), last ? SIZE_MAX : kept_.ack_parts[i + 1].start);
+    const size_t end =
+        std::min<size_t>(kept_.ack_end, last ? SIZE_MAX : kept_.ack_parts[i + 1].start);
+    size_t piece_end = 0;
     for (size_t at = kept_.ack_parts[i].start; at < end;) {
-      const auto event = decode_event(acks.subspan(at, end - at), kept_.seed);
+      if (piece_end < std::min(end, at + kOverlapBytes)) {
+        piece_end = std::min(end, at + kPieceBytes);
+        piece.resize(piece_end - at);
+        if (!ack_log.read(piece, at)) return {};
+      }
+      const auto event = decode_event(ByteSpan(piece).last(piece_end - at), kept_.seed);
       if (!event) {
         ++at;  // damage: recovery has reported it
         continue;
       }
       if (event->kind == AckKind::park && kept_.ordinals.test(event->first))
-        places_.set(event->first, static_cast<uint32_t>(at));
+        places.set(event->first, static_cast<uint32_t>(at));
       at += event->bytes;
     }
   }
+  return places;
 }
 
-RecoveredPark ParkedReading::describe(uint32_t ordinal, uint32_t offset, const IndexRun& run,
-                                      ByteSpan acks, StreamReader& records) {
+RecoveredPark ParkedReading::describe(const Wanted& wanted, StreamReader& ack_log,
+                                      StreamReader& records) {
+  const auto [place, ordinal, offset, body_bytes] = wanted;
+  IndexRun run{};
+  run.body_bytes = body_bytes;
   AckPark park;
-  if (const uint32_t place = places_.get(ordinal)) {
-    park = load_park(acks.data() + place);
+  std::array<std::byte, kParkFixedBytes> event{};
+  if (place != 0 && ack_log.read_buffered(event, place, kept_.ack_end)) {
+    park = load_park(event.data());
     if (kept_.live) {
       RecoveredPark out = park_of(park, {segment, ordinal, park.offset}, run, UINT64_MAX,
                                   [](uint32_t, std::span<std::byte>) { return false; });
@@ -98,8 +115,10 @@ RecoveredPark ParkedReading::describe(uint32_t ordinal, uint32_t offset, const I
                  });
 }
 
-void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks, StreamReader& records) {
-  all_.reserve(kept_.count);
+std::vector<ParkedReading::Wanted> ParkedReading::list_indexed(ByteSpan index_bytes,
+                                                               const ParkPlaces& places) const {
+  std::vector<Wanted> wanted;
+  wanted.reserve(kept_.count);
   IndexReader index(index_bytes);
   uint32_t ordinal = 0, offset = kFileHeaderBytes;
   while (auto run = index.next()) {
@@ -107,39 +126,53 @@ void ParkedReading::gather(ByteSpan index_bytes, ByteSpan acks, StreamReader& re
     if (!run->skipped) {
       for (uint32_t i = kept_.ordinals.find(ordinal, end, true); i < end;
            i = kept_.ordinals.find(i + 1, end, true)) {
-        const RecoveredPark park =
-            describe(i, offset + (i - ordinal) * run->bytes, *run, acks, records);
-        all_.push_back({park.ends_ms(kept_.queue_ttl_ms), park});
+        wanted.push_back({places.get(i), i, offset + (i - ordinal) * run->bytes, run->body_bytes});
       }
     }
     offset += run->skipped ? run->bytes : run->count * run->bytes;
     ordinal = end;
   }
-  take_first();
+  return wanted;
 }
 
 /// The segment may be open, so that there is no index: offsets are looked up when records are read.
-void ParkedReading::gather_live(ByteSpan acks, StreamReader& records) {
-  all_.reserve(kept_.count);
+std::vector<ParkedReading::Wanted> ParkedReading::list_live(const ParkPlaces& places) const {
+  std::vector<Wanted> wanted;
+  wanted.reserve(kept_.count);
   for (uint32_t i = kept_.ordinals.find(0, kOrdinalsMax, true); i < kOrdinalsMax;
        i = kept_.ordinals.find(i + 1, kOrdinalsMax, true)) {
-    const RecoveredPark park = describe(i, 0, {}, acks, records);
-    all_.push_back({park.due_ms, park});
+    wanted.push_back({places.get(i), i, 0, 0});
   }
-  take_first();
+  return wanted;
 }
 
-void ParkedReading::take_first() {
-  const size_t taken = std::min(at_most_, all_.size());
-  const auto middle = all_.begin() + static_cast<ptrdiff_t>(taken);
-  if (middle != all_.end()) {
-    std::nth_element(all_.begin(), middle, all_.end());
-    read.next_ms = middle->ends_ms;
+void ParkedReading::take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log,
+                                  StreamReader& records) {
+  if (!std::ranges::is_sorted(wanted, {}, &Wanted::place))
+    std::ranges::sort(wanted, {}, &Wanted::place);
+  const size_t taken = std::min(at_most_, wanted.size());
+  std::vector<Found> earliest;
+  const size_t held_max = taken + taken / 2 + 1;
+  earliest.reserve(held_max);
+  std::optional<Found> next;  // the earliest of those that are left for a later read
+  const auto drop_latest = [&] {
+    const auto cut = earliest.begin() + static_cast<ptrdiff_t>(taken);
+    std::nth_element(earliest.begin(), cut, earliest.end());
+    next = *cut;
+    earliest.erase(cut, earliest.end());
+  };
+  for (const Wanted& one : wanted) {
+    const RecoveredPark park = describe(one, ack_log, records);
+    const Found found{kept_.live ? park.due_ms : park.ends_ms(kept_.queue_ttl_ms), park};
+    if (!next || found < *next) earliest.push_back(found);
+    if (earliest.size() == held_max) drop_latest();
   }
-  std::sort(all_.begin(), middle);
+  if (earliest.size() > taken) drop_latest();
+  std::sort(earliest.begin(), earliest.end());
   read.records.reserve(taken);
-  for (auto one = all_.begin(); one != middle; ++one) read.records.push_back(one->park);
-  read.left = all_.size() - taken;
+  for (const Found& found : earliest) read.records.push_back(found.park);
+  if (next) read.next_ms = next->ends_ms;
+  read.left = wanted.size() - taken;
 }
 
 // -- Shard

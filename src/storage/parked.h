@@ -61,17 +61,19 @@ class ParkedReading final : public LogReading {
   std::function<void(ParkedRead)> done;
 
  private:
-  void find_places(ByteSpan acks);
-  void gather(ByteSpan index, ByteSpan acks, StreamReader& records);
-  void gather_live(ByteSpan acks, StreamReader& records);
-  void take_first();
-  RecoveredPark describe(uint32_t ordinal, uint32_t offset, const IndexRun& run, ByteSpan acks,
-                         StreamReader& records);
+  /// A record to describe. `place` is that of its park event, or 0 if the event is damaged.
+  struct Wanted {
+    uint32_t place, ordinal, offset, body_bytes;
+  };
+  ParkPlaces find_places(StreamReader& ack_log) const;
+  std::vector<Wanted> list_indexed(ByteSpan index_bytes, const ParkPlaces& places) const;
+  std::vector<Wanted> list_live(const ParkPlaces& places) const;
+  void take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log, StreamReader& records);
+  RecoveredPark describe(const Wanted& wanted, StreamReader& ack_log, StreamReader& records);
 
   FileSystem& files_;
   const ParkedKept kept_;
   const size_t at_most_;
-  ParkPlaces places_;
   struct Found {
     uint64_t ends_ms;
     RecoveredPark park;
@@ -80,7 +82,6 @@ class ParkedReading final : public LogReading {
                                       : park.position.ordinal < other.park.position.ordinal;
     }
   };
-  std::vector<Found> all_;
 };
 
 /// What a park event says of the record at `offset`, of which the index says `run`. `read_head`

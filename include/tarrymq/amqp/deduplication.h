@@ -10,6 +10,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -42,7 +43,8 @@ class Deduplicator {
 
   /// True if a message with this value was seen and has not expired. Else it is noted: for the
   /// message's own x-cache-ttl (an integer, ms) if it has one, else for the settings'. The oldest
-  /// leaves when the cache is full. `headers`: a checked header table, may be empty.
+  /// leaves when the cache or the memory pool of all caches is full. `headers`: a checked header
+  /// table, may be empty.
   bool seen_before(ByteSpan headers, uint64_t now_ms) {
     auto value = value_of(headers);
     return value && seen_before(std::move(*value), headers, now_ms);
@@ -60,7 +62,13 @@ class Deduplicator {
     std::string value;
     uint64_t expires_ms;
   };
+  void erase(std::list<Seen>::iterator entry);
+  void make_room(uint64_t now_ms);
+
   const Deduplication settings_;
+  uint64_t bytes_ = 0;
+  MemoryClaim claim_{process_memory.deduplication};
+  bool warned_ = false;
   std::list<Seen> by_age_;  // oldest first
   std::unordered_map<std::string_view, std::list<Seen>::iterator>
       seen_;  // keys borrow from by_age_

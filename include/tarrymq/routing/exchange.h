@@ -18,6 +18,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/ids.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -129,6 +130,8 @@ class Exchange {
   /// of a headers exchange).
   Result<bool, PeerError> bind(const Destination& destination, std::string_view key,
                                const FieldTable& arguments);
+  bool has_binding(const Destination& destination, std::string_view key,
+                   const FieldTable& arguments) const;
   /// True: there was one, it is gone.
   bool unbind(const Destination& destination, std::string_view key, const FieldTable& arguments);
   /// All bindings to it, for a destination that is deleted. Costs O(those). Returns what was
@@ -184,6 +187,7 @@ class Exchange {
   std::unique_ptr<BindingIndex> index_;
   std::optional<std::string> policy_alternate_;
   size_t binding_count_ = 0;
+  MemoryClaim claim_{process_memory.definitions, kExchangeClaimBytes};
 };
 
 }  // namespace tarry

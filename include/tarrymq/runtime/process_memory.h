@@ -51,7 +51,7 @@ class MemoryClaim {
 struct MemorySizes {
   uint64_t spare_chunk_bytes = 32 << 20;   // of each shard
   uint64_t open_chunk_bytes = UINT64_MAX;  // the chunks that the logs of a shard are filling
-  uint64_t delivery_bytes = UINT64_MAX;    // one pass over all consumers
+  uint64_t due_retry_bytes = 64 << 20;     // of each shard: retries that wait for a consumer
   uint64_t due_memtable_bytes = 16 << 20, due_cache_bytes = 32 << 20;
   uint64_t definition_memtable_bytes = 2 << 20, definition_cache_bytes = 8 << 20;
   uint64_t http_bodies_bytes = 256 << 20;        // all request bodies together
@@ -73,11 +73,15 @@ struct ProcessMemory {
   MemorySizes sizes;
   std::atomic<MemoryLevel> level{MemoryLevel::normal};
   alignas(64) MemoryPool read_windows;  // pools are written often, the members above are not
-  MemoryPool due_retries, unacknowledged, deduplication, definitions;
+  MemoryPool unacknowledged, deduplication, definitions;
 
   bool reached(MemoryLevel wanted) const { return level.load(std::memory_order_relaxed) >= wanted; }
 };
 inline constinit ProcessMemory process_memory;
+
+/// What a definition claims. This covers using it and listing it over HTTP.
+inline constexpr uint64_t kQueueClaimBytes = 16 << 10, kExchangeClaimBytes = 4 << 10,
+                          kBindingClaimBytes = 2 << 10;
 
 struct ResidentMemory {
   uint64_t total_bytes = 0;

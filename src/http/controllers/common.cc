@@ -2,16 +2,17 @@
 
 #include <charconv>
 #include <ctime>
+#include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
 namespace {
 
 constexpr size_t kJsonDepthMax = 64;
 
-/// Brackets outside of strings, so that no parser or destructor has to recurse deeply over what a
-/// client sent.
-bool too_deep(std::string_view text) {
-  size_t depth = 0;
+/// Counts brackets and commas outside of strings, so that the parser gets nothing that is too deep
+/// for the stack or too large for the memory.
+std::optional<Response> refuse_shape(std::string_view text) {
+  size_t depth = 0, values = 0;
   bool in_string = false;
   for (size_t i = 0; i < text.size(); ++i) {
     const char c = text[i];
@@ -21,12 +22,23 @@ bool too_deep(std::string_view text) {
     } else if (c == '"') {
       in_string = true;
     } else if (c == '{' || c == '[') {
-      if (++depth > kJsonDepthMax) return true;
+      ++values;
+      if (++depth > kJsonDepthMax) {
+        return Response::bad_request("the body is nested more than " +
+                                     std::to_string(kJsonDepthMax) + " deep");
+      }
+    } else if (c == ',') {
+      ++values;
     } else if ((c == '}' || c == ']') && depth > 0) {
       --depth;
     }
   }
-  return false;
+  // A parsed value takes up to fifty times the memory of its text.
+  const uint64_t values_max = process_memory.sizes.http_json_values;
+  if (values <= values_max) return std::nullopt;
+  return Response::error(413, "body_too_large",
+                         "the body has more than " + std::to_string(values_max) +
+                             " JSON values, the most that memory_limit_bytes allows");
 }
 
 }  // namespace
@@ -117,10 +129,7 @@ Result<Json, Response> body_object(const Request& request) {
     return Result<Json, Response>(boost::system::in_place_value, std::move(body));
   };
   if (request.body.empty()) return value(Json::object());
-  if (too_deep(request.body)) {
-    return Response::bad_request("the body is nested more than " + std::to_string(kJsonDepthMax) +
-                                 " deep");
-  }
+  if (auto refusal = refuse_shape(request.body)) return std::move(*refusal);
   Json body = Json::parse(request.body, nullptr, false);
   if (body.is_discarded()) return Response::bad_request("the body is not JSON");
   if (!body.is_object()) return Response::bad_request("the body must be a JSON object");

@@ -79,10 +79,11 @@ Json node_json(Context& context, const StatsRange& range) {
 /// What is known of where the memory goes: messages in queues' tails, and the rest. RabbitMQ's
 /// other parts are there with 0: its tools take an answer without them for none.
 Json memory_json(Context& context) {
-  const uint64_t total = node_figures(context).memory_bytes;
+  const NodeFigures figures = node_figures(context);
+  const uint64_t total = figures.memory_bytes;
   const uint64_t queues = std::min(total, context.broker.overview({}).totals.memory_bytes);
   Json parts{{"strategy", "rss"},
-             {"total", {{"rss", total}, {"allocated", total}, {"erlang", 0}}},
+             {"total", {{"rss", figures.resident_bytes}, {"allocated", total}, {"erlang", 0}}},
              {"queue_procs", queues},
              {"other_system", total - queues}};
   for (const char* part : {"allocated_unused",

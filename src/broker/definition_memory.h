@@ -1,0 +1,22 @@
+#pragma once
+
+#include <string>
+
+#include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/runtime/process_memory.h"
+
+namespace tarry {
+
+/// Definitions stay until somebody deletes them, so they must stop growing well below the alarm.
+/// Their claims bound their number. The level catches those with large arguments.
+inline bool definitions_may_grow() {
+  return process_memory.definitions.left() > 0 && !process_memory.reached(MemoryLevel::refusing);
+}
+
+/// The setting comes first, because a long name cuts off the end of a reply text.
+inline PeerError no_memory_for(const std::string& what) {
+  return PeerError::precondition_failed("memory_limit_bytes leaves no room for a new " + what +
+                                        ": delete unused definitions or raise the limit");
+}
+
+}  // namespace tarry
