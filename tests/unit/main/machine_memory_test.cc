@@ -77,6 +77,26 @@ TEST_F(MachineMemory, NoBoundIsTheMachines) {
   EXPECT_EQ(machine_memory(root_), all());
 }
 
+TEST_F(MachineMemory, TheThrottlingBoundCounts) {
+  write("/proc/self/cgroup", "0::/");
+  write("/sys/fs/cgroup/memory.max", "67108864");
+  write("/sys/fs/cgroup/memory.high", "33554432");
+  EXPECT_EQ(machine_memory(root_), 32 * kMiB);
+}
+
+TEST_F(MachineMemory, CpuQuotasOfBothVersionsLimitTheCores) {
+  const size_t cores = machine_cores(root_);
+  write("/proc/self/cgroup", "5:cpu,cpuacct:/box\n0::/");
+  write("/sys/fs/cgroup/cpu.max", "max 100000");
+  write("/sys/fs/cgroup/cpu/box/cpu.cfs_period_us", "100000");
+  write("/sys/fs/cgroup/cpu/box/cpu.cfs_quota_us", "50000");
+  EXPECT_EQ(machine_cores(root_), 1U);
+  write("/sys/fs/cgroup/cpu/box/cpu.cfs_quota_us", "-1");
+  EXPECT_EQ(machine_cores(root_), cores);
+  write("/sys/fs/cgroup/cpu.max", "100000 100000");
+  EXPECT_EQ(machine_cores(root_), 1U);
+}
+
 TEST_F(MachineMemory, LinesThatAreNoGroupsAreNoTrouble) {
   write("/proc/self/cgroup", "\n:\n::\n0:\n0::relative\n4:memory\nwords");
   EXPECT_EQ(machine_memory(root_), all());
