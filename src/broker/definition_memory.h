@@ -8,7 +8,7 @@
 namespace tarry {
 
 /// Definitions stay until somebody deletes them, so they must stop growing well below the alarm.
-/// Their claims bound their number. The level catches those with large arguments.
+/// Their claims are estimates, so the measured level counts too.
 inline bool definitions_may_grow() {
   return process_memory.definitions.left() > 0 && !process_memory.reached(MemoryLevel::refusing);
 }

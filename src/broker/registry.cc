@@ -7,6 +7,7 @@
 #include "broker/management_face.h"
 #include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/table_memory.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -71,6 +72,7 @@ std::shared_ptr<Vhost> Registry::add_vhost(const std::string& name) {
 }
 
 void Registry::add_queue(Vhost& vhost, std::shared_ptr<QueueEntry> entry) {
+  entry->claim.set(kQueueClaimBytes + claim_of_arguments(entry->arguments));
   vhost.by_id[entry->handle->id] = entry->handle;
   if (entry->exclusive_owner != ConnectionId{})
     vhost.exclusive[entry->exclusive_owner].push_back(entry->handle);

@@ -7,6 +7,7 @@
 
 #include "routing/binding_index.h"
 #include "routing/hash_index.h"
+#include "tarrymq/amqp/table_memory.h"
 
 namespace tarry {
 
@@ -70,7 +71,9 @@ void sort_unique_from(std::vector<Value>& values, size_t first) {
   values.erase(std::unique(begin, values.end()), values.end());
 }
 
-uint64_t claim_with(size_t bindings) { return kExchangeClaimBytes + bindings * kBindingClaimBytes; }
+uint64_t claim_of_binding(std::string_view key, const FieldTable& arguments) {
+  return kBindingClaimBytes + 8 * key.size() + claim_of_arguments(arguments);
+}
 
 }  // namespace
 
@@ -89,6 +92,8 @@ std::optional<ExchangeType> exchange_type_of(std::string_view name) {
 }
 
 struct Exchange::Bound {
+  uint64_t claimed_bytes = 0;
+  MemoryClaim claim{process_memory.definitions};
   Destination to;
   std::unordered_multimap<std::string, FieldTable> bindings;  // by binding key
 
@@ -116,7 +121,9 @@ Exchange::~Exchange() = default;
 Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec) {
   auto arguments = check_exchange_arguments(spec);
   if (!arguments) return arguments.error();
-  return std::unique_ptr<Exchange>(new Exchange(std::move(spec), std::move(*arguments)));
+  std::unique_ptr<Exchange> exchange(new Exchange(std::move(spec), std::move(*arguments)));
+  exchange->claim_.set(kExchangeClaimBytes + claim_of_arguments(exchange->spec_.arguments));
+  return exchange;
 }
 
 Result<bool, PeerError> Exchange::bind(const Destination& destination, std::string_view key,
@@ -137,7 +144,7 @@ Result<bool, PeerError> Exchange::bind(const Destination& destination, std::stri
   bound->bindings.emplace(std::string(key), arguments);
   index_->add(&bound->to, key, arguments);
   ++binding_count_;
-  claim_.set(claim_with(binding_count_));
+  bound->claim.set(bound->claimed_bytes += claim_of_binding(key, arguments));
   return outcome(true);
 }
 
@@ -158,9 +165,9 @@ bool Exchange::unbind(const Destination& destination, std::string_view key,
   const auto binding = bound.find(key, arguments);
   if (binding == bound.bindings.end()) return false;
   index_->remove(&bound.to, key, binding->second);
+  bound.claim.set(bound.claimed_bytes -= claim_of_binding(key, binding->second));
   bound.bindings.erase(binding);
   --binding_count_;
-  claim_.set(claim_with(binding_count_));
   if (bound.bindings.empty()) bound_.erase(found);
   return true;
 }
@@ -176,7 +183,6 @@ std::vector<Binding> Exchange::unbind_all(const Destination& destination) {
     removed.push_back({bound.to, key, arguments});
   }
   binding_count_ -= removed.size();
-  claim_.set(claim_with(binding_count_));
   bound_.erase(found);
   return removed;
 }

@@ -31,11 +31,14 @@ Fetch LogState::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
   start_from(place.ordinal, place.offset);
   if (&segment == cursor_.segment) start_from(cursor_.ordinal, cursor_.offset);
   bool on_disk = false;
+  uint32_t marked = at_offset;
   while (at_ordinal < ordinal) {
     Located at;
     const bool written = on_disk && at_offset < segment.published_offset;
+    walking_from_start_ = on_disk;
     Fetch result = written ? locate_on_disk(segment, at_ordinal, at_offset, false, at)
                            : locate(segment, at_ordinal, at_offset, false, at);
+    walking_from_start_ = false;
     // A chunk still has what on disk is the beginning of one long skip record: a walk that comes
     // out of it ends up inside of that. As it was written, the segment can be walked from its
     // start.
@@ -52,6 +55,10 @@ Fetch LogState::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
     // The next try goes on from here.
     if (result == Fetch::pending) segment.look_ups.keep(place, {at_ordinal, at_offset});
     if (result != Fetch::ok) return result;
+    if (!on_disk && at_offset - marked >= LookUps::kMarkBytes && !segment.find_chunk(at_offset)) {
+      segment.look_ups.mark({at_ordinal, at_offset});
+      marked = at_offset;
+    }
     if (at.head.kind == RecordKind::skip) {
       at_ordinal += at.head.ttl_ms;
       at_offset += at.head.header_bytes;

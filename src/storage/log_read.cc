@@ -117,7 +117,8 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
       needed = head.length;
     }
     ReadWindow fresh;
-    uint32_t bytes = std::max(needed, window_bytes(at_cursor));
+    uint32_t bytes =
+        std::max(needed, walking_from_start_ ? kOtherWindowBytes : window_bytes(at_cursor));
     Fetch result = load(segment, offset, bytes, fresh);
     if (result != Fetch::ok) return result;
     if (at_cursor) {
@@ -150,7 +151,7 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWind
   bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
   // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
   if (windows_.size() + lent_.size() + reading_.size() >= kWindowsWhenPoolIsFull &&
-      process_memory.read_windows.left() == 0) {
+      process_memory.read_windows.left() == 0 && !walking_from_start_) {
     return reading_.empty() ? request_window(segment, offset, bytes) : Fetch::pending;
   }
   if (reader.file) {

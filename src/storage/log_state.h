@@ -219,6 +219,7 @@ class LogState {
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest last
   std::vector<ReadWindow> lent_;     // replaced, but lent out until the turn's end
+  bool walking_from_start_ = false;  // such a walk cannot be resumed, so it ignores the pool
   std::vector<Position> doubted_;    // not found at the first look
   std::vector<std::shared_ptr<ReadRequest>> reading_;
   std::vector<std::shared_ptr<ParkedReading>> parked_readings_;

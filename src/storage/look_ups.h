@@ -1,7 +1,9 @@
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
+#include <vector>
 
 namespace tarry {
 
@@ -16,7 +18,8 @@ class LookUps {
 
   /// The nearest known place at or before a record.
   Place before(uint32_t ordinal) const {
-    Place nearest;
+    const auto behind = std::ranges::upper_bound(marks_, ordinal, {}, &Place::ordinal);
+    Place nearest = behind == marks_.begin() ? Place{} : *(behind - 1);
     for (const Place& place : places_) {
       if (place.offset != 0 && place.ordinal <= ordinal && place.ordinal >= nearest.ordinal)
         nearest = place;
@@ -39,12 +42,19 @@ class LookUps {
     next_ = (next_ + 1) % places_.size();
   }
 
+  /// A long walk leaves marks this far apart, so that look-ups in random order read little.
+  static constexpr uint32_t kMarkBytes = 16 << 10;
+  void mark(Place place) {
+    marks_.insert(std::ranges::upper_bound(marks_, place.ordinal, {}, &Place::ordinal), place);
+  }
+
   void clear() { *this = {}; }
 
  private:
   static constexpr uint32_t kNear = 1024;  // records
 
   std::array<Place, 8> places_;
+  std::vector<Place> marks_;  // ascending
   uint32_t next_ = 0;
 };
 
