@@ -98,15 +98,14 @@ def declare_exchange(wire: Wire, name: str, kind: str = "direct", arguments: Any
 
 def retries(broker: Broker, million: int, queues: int = 1, durable: bool = True, kill: bool = False) -> None:
     wire, count = connect(broker), 2 * million
-    names = declare_many(wire, queues, {"x-delayed-retry-min": 4000 if kill else million // 250}, durable)
+    names = declare_many(wire, queues, {"x-delayed-retry-min": HOUR_MS}, durable)
     send(wire, (message(names[i % queues]) for i in range(1000)), count // 1000)
     wait_for_total(broker, "messages_ready", count)
     consume(wire, names)
-    skim(wire, count)
-    for name in names:
-        wire.method(1, 60, 30, short(name) + b"\1", False)
+    skim(wire, count, lambda: wire.nack(1, 0, multiple=True))
     wire.nack(1, 0, multiple=True)
     until(lambda: api(broker, "overview")["message_stats"]["retry_scheduled"] == count, "not all were rejected")
+    wire.close()
     wire = connect(broker)
     if kill:
         wire.call(1, 90, 10, b"", (90, 11))
@@ -210,9 +209,8 @@ def declarations(broker: Broker, million: int, declare: Callable[[Wire, str], ob
     except Gone as refusal:
         check("406" in str(refusal) and "memory_limit_bytes" in str(refusal), refusal)
     declare(connect(broker), "n0")
-    if i > 1000:   # few but huge definitions cannot be listed
-        for path in "queues", "exchanges", "bindings", "definitions":
-            check(request(broker.http, "GET", "/api/" + path)[0] == 200, path)
+    for path in "queues", "exchanges", "bindings", "definitions":
+        check(request(broker.http, "GET", "/api/" + path)[0] == 200, path)
     for path in "queues/%2F/q", "exchanges/%2F/n0":
         request(broker.http, "DELETE", "/api/" + path)
     until(lambda: request(broker.http, "PUT", "/api/queues/%2F/new", {})[0] == 201, "deleting made no room")
