@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tarrymq/runtime/process_memory.h"
+
 namespace tarry::http {
 namespace {
 
@@ -36,6 +38,14 @@ class History : public ::testing::Test {
   HistoryBook book;
   int64_t value = 0;
 };
+
+TEST_F(History, AFullBookKeepsWhatRatesNeed) {
+  process_memory.sizes.history_changes = 10;
+  rounds(100, 5, Keep::hour);
+  process_memory.sizes = {};
+  EXPECT_LE(book.kept_changes(), 20U);
+  EXPECT_EQ(look(value).rate(0), 1);
+}
 
 TEST_F(History, ANewThingHasNoRateUntilASecondHasPassed) {
   EXPECT_EQ(look(1000).rate(0), 0);
