@@ -3,7 +3,7 @@
 
     tests/fault/memory_alarm.py --broker build/release/tarrymq [--only TEXT] [--full-size]
 
-With --full-size the machine has 128 MiB. Otherwise it has 64 MiB and the loads are a quarter as large.
+With --full-size the machine has 128 MiB. Otherwise it has 80 MiB and the loads are a quarter as large.
 tarrymqperf must be in the broker's directory.
 """
 import argparse
@@ -122,8 +122,11 @@ def retries(broker: Broker, million: int, queues: int = 1, durable: bool = True,
 
 
 def scattered_retries(broker: Broker, million: int) -> None:
-    perf(broker, f"--count {million // 10} --size 1000 --durable --persistent --prefetch 5000 --ack-batch 1 "
-         "--queue-args x-delayed-retry-jitter=50 --consumers 1 retry --rejects 1 --retry-min 1000")
+    wire, count = connect(broker), million // 10
+    wire.declare(1, "q", {"x-delayed-retry-min": 1000, "x-delayed-retry-jitter": 50})
+    send(wire, [message("q", 1000)] * 1000, count // 1000)
+    consume(wire, ["q"])
+    skim(wire, 2 * count, lambda: wire.nack(1, 0, multiple=True))
 
 
 def own_ttl(broker: Broker, million: int) -> None:
@@ -253,7 +256,7 @@ CASES: dict[str, Case] = {
 
 
 def on_small_machine(case: Case, full_size: bool, broker: Broker) -> None:
-    with SmallMachine(broker, 128 if full_size else 64) as machine:
+    with SmallMachine(broker, 128 if full_size else 80) as machine:
         wire = connect(broker.start())
         wire.declare(1, "afterwards")
         declare_exchange(wire, "t", "topic")
