@@ -26,11 +26,10 @@ std::string route_bytes(std::string_view exchange, std::string_view routing_key)
 }
 
 /// Of a message that was held for its x-delay; a dead letter has no expiration any more.
-uint32_t own_ttl_ms(std::string_view header) {
-  const auto properties = PropertiesView::parse(as_bytes(header));
-  if (!properties || !properties->expiration) return kNoTtl;
+uint32_t own_ttl_ms(const PropertiesView& properties) {
+  if (!properties.expiration) return kNoTtl;
   uint32_t ttl_ms = 0;
-  const std::string_view text = *properties->expiration;
+  const std::string_view text = *properties.expiration;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), ttl_ms);
   return error == std::errc{} && end == text.data() + text.size() ? ttl_ms : kNoTtl;
 }
@@ -105,6 +104,7 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
   TARRY_INVARIANT(pending.left > 0);
   pending.stored = pending.stored || !range.refused;
   pending.no_room = pending.no_room || range.no_room;
+  if (pending.sliced_bytes > 0) fan_out_.confirmed(pending.sliced_bytes);
   if (--pending.left > 0) return;
   Pending done = std::move(pending);
   while (!pending_.empty() && pending_.front().left == 0) {
@@ -119,6 +119,7 @@ void ShardDesk::finish(Pending& pending) {
     pending.answer(pending.stored && !pending.no_room);
     return;
   }
+  home_.end_letter(pending.weight);
   // Those that have it already know it by its origin when it comes again.
   const DeadLetterResult result = pending.no_room  ? DeadLetterResult::no_room
                                   : pending.stored ? DeadLetterResult::stored
@@ -149,6 +150,7 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   if (properties) {
     query.headers = properties->headers;
     query.properties = &*properties;
+    out.ttl_ms = own_ttl_ms(*properties);
   }
   walk_route(lookup, query, walked_);
   out.exchange_missing = walked_.exchange_missing;
@@ -206,7 +208,7 @@ void ShardDesk::route(const DeadLetter& letter) {
   PublishRequest request;
   request.route = letter.shown_route.empty() ? as_bytes(route) : letter.shown_route;
   request.counter = letter.counter;
-  request.ttl_ms = own_ttl_ms(letter.header);
+  request.ttl_ms = targets.ttl_ms;
   request.header = as_bytes(letter.header);
   request.body = letter.body;
   request.persistent = letter.persistent;
@@ -214,8 +216,13 @@ void ShardDesk::route(const DeadLetter& letter) {
   request.hops = letter.hops;
   request.has_delivery_count = letter.has_delivery_count;
   request.origin = has_source_record ? &letter.origin : nullptr;
+  const uint64_t bytes = LetterFanOut::bytes_of(request);
+  const bool sliced = fan_out_.must_slice(bytes, pending.left);
+  pending.sliced_bytes = sliced ? bytes : 0;
+  pending.weight = home_.begin_letter(letter.source->id, bytes, pending.left);
   request.publish_number = add_pending(std::move(pending));
   request.from = me();
+  if (sliced) return fan_out_.add(request, std::move(targets.to_publish));
   for (const auto& target : targets.to_publish) target->publish(request);
 }
 

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "broker/letter_fan_out.h"
 #include "tarrymq/queue/dead_letter_sink.h"
 #include "tarrymq/queue/delivery_sink.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -59,6 +60,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
     bool stored = false, no_room = false;
     std::shared_ptr<QueueHandle> source;  // a dead letter's
     uint64_t token = 0;
+    uint64_t weight = 0;               // from QueueShard::begin_letter
+    uint64_t sliced_bytes = 0;         // of one copy, if the letter goes through fan_out_
     std::function<void(bool)> answer;  // a publish over HTTP
   };
   /// A dead letter that its targets hold: they are told when the source has dropped its copy.
@@ -75,6 +78,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
     std::shared_ptr<QueueHandle> source;
     std::vector<std::shared_ptr<QueueHandle>> to_publish, all;
     bool exchange_missing = false, cycle = false;
+    uint32_t ttl_ms = kNoTtl;
   };
   using MoveKey = std::pair<uint64_t, uint64_t>;  // source queue, token
   struct MoveKeyHash {
@@ -95,6 +99,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   std::unordered_map<MoveKey, Move, MoveKeyHash> moves_;
   std::list<Delayed> delayed_;
   RouteResult walked_;
+  LetterFanOut fan_out_{home_};
 };
 
 }  // namespace tarry

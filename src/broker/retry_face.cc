@@ -7,6 +7,7 @@
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 namespace {

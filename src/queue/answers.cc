@@ -133,6 +133,7 @@ bool QueueActor::run_get(const Op& op) {
     if (fetch == Fetch::none) break;
     if (expired(head.fetched.record, head.redelivered)) {
       if (!death_room()) return refuse_get(op);
+      if (!may_step()) return false;
       kill_head(*lane, head);
       continue;
     }

@@ -5,45 +5,69 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
 namespace {
 
 constexpr std::string_view kDeath = "x-death";
 
-std::string_view text_of(const FieldTable& entry, std::string_view name) {
-  const FieldValue* value = entry.find(name);
-  const std::string* text = value ? value->text() : nullptr;
-  return text ? std::string_view(*text) : std::string_view{};
+/// One element of x-death, read in place. To decode the whole history at every hop would take most
+/// of the time that a chain of queues needs.
+struct PastDeath {
+  std::string_view queue, reason;
+  FieldView element;
+};
+
+/// Returns the entries that look as a broker writes them. Others pass through and are not counted.
+std::vector<PastDeath> well_formed(ByteSpan history) {
+  constexpr size_t kUsualEntryBytes = 100;
+  std::vector<PastDeath> deaths;
+  deaths.reserve(history.size() / kUsualEntryBytes);
+  ArrayReader elements(history);
+  for (FieldView element; elements.next(element);) {
+    if (element.type != 'F') continue;
+    std::optional<FieldView> count, queue, reason;
+    TableReader fields(element.value);
+    for (FieldView field; !(count && queue && reason) && fields.next(field);) {
+      if (!count && field.name == "count") count = field;
+      if (!queue && field.name == "queue") queue = field;
+      if (!reason && field.name == "reason") reason = field;
+    }
+    if (!count || field_integer(*count).value_or(-1) < 0) continue;
+    if (!queue || queue->type != 'S' || !reason || reason->type != 'S') continue;
+    deaths.push_back({as_text(queue->value), as_text(reason->value), element});
+  }
+  return deaths;
 }
 
-/// An entry as a broker writes it, or null: malformed ones pass through and count for nothing.
-const FieldTable* well_formed(const FieldValue& value) {
-  const FieldTable* entry = value.table();
-  if (!entry) return nullptr;
-  const FieldValue* count = entry->find("count");
-  if (!count || !count->integer() || *count->integer() < 0) return nullptr;
-  const FieldValue* queue = entry->find("queue");
-  const FieldValue* reason = entry->find("reason");
-  if (!queue || !queue->text() || !reason || !reason->text()) return nullptr;
-  return entry;
+/// Decodes a checked table but for the value of x-death, whose encoded elements go to `history`.
+FieldTable decode_around_history(ByteSpan table, ByteSpan& history) {
+  constexpr size_t kUsualHeaderCount = 10;
+  FieldTable headers;
+  headers.entries.reserve(kUsualHeaderCount);
+  bool found = false;
+  TableReader fields(table);
+  for (FieldView field; fields.next(field);) {
+    const bool is_history = !found && field.name == kDeath;
+    found |= is_history;
+    if (is_history && field.type == 'A') history = field.value;  // any other type is replaced
+    headers.entries.emplace_back(field.name, is_history ? FieldValue{} : field_value(field));
+  }
+  return headers;
 }
 
 /// The queues between this death and the last one that a consumer caused, newest first, of those
 /// since the last publish by a client. Within an automatic stretch no {queue, reason} repeats (it
 /// would have been cut off), so the n-th newest entry is the n-th newest death.
-std::vector<std::string> cycle_queues(const Death& death, const FieldArray& history) {
+std::vector<std::string> cycle_queues(const Death& death, const std::vector<PastDeath>& past) {
   std::vector<std::string> queues;
   if (is_consumers_doing(death_reason_name(death.reason))) return queues;
+  queues.reserve(past.size() + 1);
   queues.emplace_back(death.queue);
-  uint32_t deaths = 0;
-  for (const FieldValue& value : history) {
-    if (deaths == death.hops) break;
-    const FieldTable* entry = well_formed(value);
-    if (!entry) continue;
-    ++deaths;
-    if (is_consumers_doing(text_of(*entry, "reason"))) break;
-    queues.emplace_back(text_of(*entry, "queue"));
+  for (const PastDeath& entry : past) {
+    if (queues.size() > death.hops || is_consumers_doing(entry.reason)) break;
+    queues.emplace_back(entry.queue);
   }
   return queues;
 }
@@ -56,18 +80,20 @@ FieldArray keys_of(const std::vector<std::string>& keys) {
 
 /// Takes the entry of this queue and reason out of `history`, or makes one, and puts it in front
 /// with one more count.
-void add_death(FieldArray& history, const Death& death, std::string_view exchange,
-               const std::vector<std::string>& keys,
-               const std::optional<std::string_view>& expiration) {
+FieldValue add_death(ByteSpan history, const std::vector<PastDeath>& past, const Death& death,
+                     std::string_view exchange, const std::vector<std::string>& keys,
+                     const std::optional<std::string_view>& expiration) {
   const std::string reason = death_reason_name(death.reason);
-  auto it = std::find_if(history.begin(), history.end(), [&](const FieldValue& value) {
-    const FieldTable* entry = well_formed(value);
-    return entry && text_of(*entry, "queue") == death.queue && text_of(*entry, "reason") == reason;
+  auto it = std::find_if(past.begin(), past.end(), [&](const PastDeath& entry) {
+    return entry.queue == death.queue && entry.reason == reason;
   });
   FieldTable entry;
-  if (it != history.end()) {
-    entry = *it->table();
-    history.erase(it);
+  ByteSpan before = history, behind;
+  if (it != past.end()) {
+    entry = std::get<FieldTable>(field_value(it->element).value);
+    const auto at = static_cast<size_t>(it->element.value.data() - history.data());
+    before = history.first(at - 1);  // without the entry's type letter
+    behind = history.subspan(at + it->element.value.size());
     int64_t count = *entry.find("count")->integer();
     if (count < std::numeric_limits<int64_t>::max()) ++count;
     entry.set("count", FieldValue::int64(count));
@@ -81,7 +107,10 @@ void add_death(FieldArray& history, const Death& death, std::string_view exchang
     entry.set("routing-keys", FieldValue::array(keys_of(keys)));
   }
   if (expiration) entry.set("original-expiration", FieldValue::text(std::string(*expiration)));
-  history.insert(history.begin(), FieldValue::table(std::move(entry)));
+  std::string elements = "F";
+  entry.encode(elements);
+  elements.append(as_text(before)).append(as_text(behind));
+  return {'A', std::move(elements)};  // an array is encoded like a string: its size, then its bytes
 }
 
 void set_first_and_last(FieldTable& headers, const Death& death, std::string_view exchange) {
@@ -120,10 +149,8 @@ Rewritten rewrite_dead_letter(const Death& death) {
   // Both were checked when the message came in; if its bytes are damaged all the same, it goes on
   // as it is.
   auto view = PropertiesView::parse(death.header);
-  FieldTable headers;
-  if (view && !view->headers.empty()) {
-    if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
-  }
+  ByteSpan history;
+  FieldTable headers = decode_around_history(view ? view->headers : ByteSpan(), history);
   if (view) out.priority = view->priority;
 
   std::vector<std::string> keys{std::string(routing_key)};
@@ -133,14 +160,10 @@ Rewritten rewrite_dead_letter(const Death& death) {
     }
   }
 
-  FieldArray history;
-  if (const FieldValue* old = headers.find(kDeath)) {
-    // One that is no array never was a history.
-    if (old->type == 'A' && old->array()) history = *old->array();
-  }
-  out.cycle_queues = cycle_queues(death, history);
-  add_death(history, death, exchange, keys, view ? view->expiration : std::nullopt);
-  headers.set(kDeath, FieldValue::array(std::move(history)));
+  const std::vector<PastDeath> past = well_formed(history);
+  out.cycle_queues = cycle_queues(death, past);
+  headers.set(kDeath, add_death(history, past, death, exchange, keys,
+                                view ? view->expiration : std::nullopt));
   set_first_and_last(headers, death, exchange);
   if (death.delivery_count > 0) {
     headers.set("x-delivery-count", FieldValue::int64(static_cast<int64_t>(death.delivery_count)));

@@ -38,8 +38,8 @@ uint64_t QueueActor::plan_pass() {
 void QueueActor::deliver() {
   const uint64_t allowed = plan_pass();
   uint64_t dealt = 0;
-  blocked_ = false;
-  for (;;) {
+  blocked_ = !dying_.empty() && rejections_pile_up();
+  while (!blocked_) {
     Consumer* consumer = consumers_.next();
     if (!consumer || !highest_ready()) break;
     if (dealt >= allowed) break;
@@ -106,10 +106,11 @@ uint32_t QueueActor::deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most
       break;
     }
     if (check_expiry && expired(fetched.record)) {
-      if (!death_room()) {
+      if (!death_room() || !may_step()) {
         blocked_ = true;
         break;
       }
+      count_step(fetched.record);
       log.take();
       kill(lane, {fetched.position, 1}, DeathReason::expired, last_shown(fetched.counter));
       continue;
@@ -145,7 +146,7 @@ bool QueueActor::deliver_one(Lane& lane, Consumer& consumer) {
     return false;
   }
   if (expired(head.fetched.record, head.redelivered)) {
-    if (!death_room()) {
+    if (!death_room() || !may_step()) {
       blocked_ = true;
       return false;
     }
@@ -165,6 +166,7 @@ bool QueueActor::deliver_one(Lane& lane, Consumer& consumer) {
 }
 
 void QueueActor::kill_head(Lane& lane, Head& head) {
+  count_step(head.fetched.record);
   take_head(lane, head);
   if (head.from == Head::From::returned) {
     lane.returns_out.erase(position_key(head.fetched.position));

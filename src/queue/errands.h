@@ -33,11 +33,12 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
   virtual bool holds_scan() const { return false; }
 
  protected:
+  void note_progress() { idle_since_.reset(); }
   void again() {
-    idle_since_.reset();
+    note_progress();
     queue_.schedule();
   }
-  /// Returns the disk's error once the errand has not called again() for two seconds. An errand
+  /// Returns the disk's error once the errand has made no progress for two seconds. An errand
   /// whose caller waits for an answer asks this whenever it cannot proceed.
   std::optional<PeerError> stalled_by_disk();
   /// step() is called again once all until now is durable; durable_ says so then.

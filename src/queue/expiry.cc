@@ -15,7 +15,8 @@ namespace tarry {
 namespace {
 
 constexpr uint8_t kExpiryPurpose = 2;  // among a queue's due indexes
-constexpr size_t kExpireSlice = 4096;
+// These need no budget, so that the checks keep pace with the returns that cause them.
+constexpr size_t kFreeExpiryChecks = 8192;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kFarMs = 9'000'000'000'000;  // beyond it a time in ns does not fit
 
@@ -146,7 +147,8 @@ bool QueueActor::retime_ended(Lane& lane, DueEntry& entry) {
 }
 
 void QueueActor::run_expiry_checks() {
-  while (!expiry_checks_.empty()) {
+  for (size_t n = 0; !expiry_checks_.empty(); ++n) {
+    if (n >= kFreeExpiryChecks && !may_step()) return;
     const ExpiryCheck check = expiry_checks_.front();
     Lane& lane = *find_lane(check.lane);
     Fetched fetched;
@@ -155,6 +157,7 @@ void QueueActor::run_expiry_checks() {
     expiry_checks_.front().run = {nth_of(check.run, 1), check.run.count - 1};
     if (check.run.count == 1) expiry_checks_.pop_front();
     if (fetch == Fetch::none) continue;
+    if (n >= kFreeExpiryChecks) count_step(fetched.record);
     const uint64_t expires_ms = fetched.record.expires_ms(queue_ttl_ms_);
     if (expires_ms == UINT64_MAX) continue;
     DueEntry entry;
@@ -185,37 +188,33 @@ DueIndex& QueueActor::expiry_index() {
 void QueueActor::expire() {
   run_expiry_checks();
   if (expiries_ && expiries_->size() > 0) {
-    std::array<DueEntry, 256> due;
-    for (size_t taken = 0; taken < kExpireSlice && death_room();) {
+    std::array<DueEntry, 128> due;
+    while (death_room() && may_step()) {
       const size_t count = expiries_->take_due(now_floor_ms_, due);
       for (size_t i = 0; i < count; ++i) expire_entry(due[i]);
-      taken += count;
+      count_steps(count);
       if (count < due.size()) break;
-      if (taken >= kExpireSlice) schedule();
     }
   }
   const bool all_looked_at =
       !consumers_.next();  // a TTL of 0 still has a chance while somebody can take it
   for (auto& lane : lanes_) {
-    if (lane && may_expire(*lane) && !expire_heads(*lane, expire_ttl_zero_ && all_looked_at)) {
-      schedule();
-    }
+    if (lane && may_expire(*lane)) expire_heads(*lane, expire_ttl_zero_ && all_looked_at);
   }
   if (all_looked_at) expire_ttl_zero_ = false;
 }
 
-bool QueueActor::expire_heads(Lane& lane, bool ttl_zero_too) {
+void QueueActor::expire_heads(Lane& lane, bool ttl_zero_too) {
   Fetched fetched;
-  for (size_t n = 0; n < kExpireSlice; ++n) {
-    if (lane.log->fresh_count() == 0 || !death_room()) return true;
-    if (lane.log->peek(fetched) != Fetch::ok) return true;
+  while (lane.log->fresh_count() > 0 && death_room() && may_step()) {
+    if (lane.log->peek(fetched) != Fetch::ok) return;
     const bool now_or_never =
         ttl_zero_too && fetched.record.expires_ms(queue_ttl_ms_) == fetched.record.published_ms;
-    if (!now_or_never && now_floor_ms_ < fetched.record.expires_ms(queue_ttl_ms_)) return true;
+    if (!now_or_never && now_floor_ms_ < fetched.record.expires_ms(queue_ttl_ms_)) return;
+    count_step(fetched.record);
     lane.log->take();
     kill(lane, {fetched.position, 1}, DeathReason::expired, last_shown(fetched.counter));
   }
-  return false;
 }
 
 void QueueActor::expire_entry(const DueEntry& entry) {
@@ -251,7 +250,7 @@ void QueueActor::arm(Timer& timer, uint64_t due_ms) {
 
 void QueueActor::arm_expiry_timer() {
   uint64_t next = UINT64_MAX;
-  if (death_room()) {  // else what makes room wakes us
+  if (death_room() && !in_line_[BackgroundWork::kSteps]) {  // else what makes room wakes us
     if (expiries_) next = expiries_->next_due_ms().value_or(UINT64_MAX);
     // expire() could not take it yet. The index wakes the queue when it has read the entry.
     if (next <= now_floor_ms_) next = now_floor_ms_ + kDiskCheckMs;

@@ -100,10 +100,11 @@ void QueueActor::try_held() {
   const uint64_t next_ms = std::max(held_hurry_ ? 0 : held_->next_due_ms().value_or(0),
                                     held_hurry_ ? 0 : held_tried_ms_ + kHeldStepMs);
   if (next_ms > now_floor_ms_) return arm(made(held_timer_, &QueueActor::schedule), next_ms);
-  if (!death_room()) return;  // likewise
+  if (!death_room() || !may_step()) return;  // likewise
   held_tried_ms_ = now_floor_ms_;
   std::array<DueEntry, kHeldBatch> due;
   const size_t count = held_->take_due(held_hurry_ ? UINT64_MAX : now_floor_ms_, due);
+  count_steps(count);
   held_hurrying_ = held_hurry_;
   held_hurry_ = false;
   for (size_t i = 0; i < count; ++i) {

@@ -111,6 +111,7 @@ void QueueActor::end_of_life() {
   late_rejects_.clear();
   next_durable_.replies.insert(next_durable_.replies.end(), late_syncs_.begin(), late_syncs_.end());
   late_syncs_.clear();
+  report_returns(0);
   dying_.clear();
   dying_count_ = purge_delayed_left_ = 0;
   unacked_ = unacked_bytes_ = 0;

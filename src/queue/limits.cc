@@ -1,12 +1,11 @@
 // max-length and max-length-bytes (retry-spec 25).
+#include <algorithm>
+#include <utility>
+
 #include "queue/queue_actor.h"
+#include "queue/queue_shard_impl.h"
 
 namespace tarry {
-namespace {
-
-constexpr size_t kDropSlice = 4096;
-
-}  // namespace
 
 uint64_t QueueActor::unpaced() const {
   uint64_t sum = 0;
@@ -51,9 +50,15 @@ bool QueueActor::refuse_if_full(const PublishRequest& request, bool& passes_on) 
 
 void QueueActor::enforce_limits() {
   if (!limited_ || rejecting_ || consumers_.next()) return;
-  for (size_t n = 0; over_limit(); ++n) {
-    if (n == kDropSlice) return schedule();
-    if (!death_room() || drop_victim() != Fetch::ok) return;  // what makes room or reads wakes us
+  while (over_limit()) {  // what makes room or reads wakes us
+    const uint64_t bytes_before = unpaced_bytes();
+    if (!death_room()) {
+      const uint64_t count = std::exchange(arrivals_, 0);
+      return home_.impl().gate.slow_down(count,
+                                         count * bytes_before / std::max<uint64_t>(unpaced(), 1));
+    }
+    if (!may_step() || drop_victim() != Fetch::ok) return;
+    count_steps(1, bytes_before - unpaced_bytes());
   }
 }
 

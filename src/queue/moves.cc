@@ -11,12 +11,6 @@
 namespace tarry {
 namespace {
 
-// In flight per source queue (design-notes 3).
-constexpr size_t kMovesMax = 64 * 1024;
-constexpr uint64_t kMovingBytesMax = 16ull << 20;
-// Of one turn: the log keeps what it lent until the turn's end.
-constexpr size_t kMovesPerTurn = 1024;
-constexpr uint64_t kMoveBytesPerTurn = 1 << 20;
 constexpr uint64_t kDropLogMs = 1000;  // a line a queue at most
 
 }  // namespace
@@ -91,19 +85,16 @@ bool QueueActor::has_come_before(const PublishRequest& request) {
   return true;
 }
 
-bool QueueActor::death_room() const {
-  return dying_count_ + moves_.size() < kMovesMax && moving_bytes_ < kMovingBytesMax;
-}
-
 void QueueActor::pump_moves() {
-  uint64_t bytes = 0;
-  for (size_t n = 0; !dying_.empty() && moves_.size() < kMovesMax; ++n) {
-    if (moving_bytes_ >= kMovingBytesMax) return;  // an answer wakes us
-    if (n == kMovesPerTurn || bytes >= kMoveBytesPerTurn) return schedule();
-    const uint64_t before = moving_bytes_;
-    if (!start_move()) return;
-    bytes += moving_bytes_ > before ? moving_bytes_ - before : 1024;
+  if (dying_.empty()) return;
+  const bool was_full = !death_room();
+  while (!dying_.empty()) {
+    if (moves_.size() >= kMovesMax || moving_bytes_ >= kMovingBytesMax)
+      return;  // an answer wakes us
+    if (!may_send() || !start_move()) return;
   }
+  // More messages are probably about to die, so the queue stays among the busy ones.
+  if (was_full) home_.impl().background.join_line(BackgroundWork::kLetters, *this);
 }
 
 bool QueueActor::start_move() {
@@ -118,6 +109,7 @@ bool QueueActor::start_move() {
   Fetched fetched;
   const Fetch fetch = lane.log->read(position, fetched);
   if (fetch == Fetch::pending) return false;
+  home_.impl().background.spend(BackgroundWork::kLetters, 1, fetched.record.body.size());
   if (dying.guessed && fetch == Fetch::ok && !is_holding()) guess_death(dying, fetched);
   const DeathReason reason = dying.reason;
   const uint32_t delivery_count = dying.delivery_count;
@@ -207,6 +199,8 @@ void QueueActor::dead_letter_refused(const PublishRequest& request) {
   if (!settings_.dead_letter_exchange || !sink_of_letters()) {
     return count_drop(DeathReason::maxlen, 1, "no dead-letter exchange is set");
   }
+  // This letter is in no log and cannot wait for room, so the publishers wait instead.
+  if (home_.letters_held_up()) home_.impl().gate.slow_down(1, request.body.size());
   RecordView record;
   record.persistent = request.persistent;
   record.hops = request.hops;

@@ -1,6 +1,7 @@
 #include "queue/queue_actor.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "queue/errands.h"
 #include "queue/queue_shard_impl.h"
@@ -157,8 +158,10 @@ void QueueActor::publish(const PublishRequest& request) {
     if (confirm) add_confirm(confirms_, request, true, true);
     return schedule();
   }
-  if (request.origin) [[unlikely]]
+  if (request.origin) [[unlikely]] {
     note_arrival(*lane, *position, request);
+    ++published_before_;
+  }
   ++counts_.published;
   ++(request.persistent ? persistent_seen_ : transient_seen_);
   if (parts.ttl_ms == kNoTtl) [[likely]] {
@@ -207,6 +210,9 @@ void QueueActor::on_turn_end() {
   scheduled_ = false;
   if (gone_) return answer_gone();
   refresh_time();
+  // Limits and TTLs have to keep pace with publishers, however busy the shard is.
+  arrivals_ = counts_.published - std::exchange(published_before_, counts_.published);
+  free_steps_ = 2 * arrivals_;
   if (!found_dying_.empty()) adopt_found_dying();
   if (is_holding()) park_delayed();
   run_late_rejects();
@@ -234,7 +240,8 @@ void QueueActor::on_turn_end() {
     confirms.clear();
     if (confirms_.empty()) confirms_.swap(confirms);  // its room is used again
   }
-  resume_draining();
+  free_steps_ = 0;
+  if (companion_) resume_draining();
   arm_expiry_timer();
   forget_if_empty();
   publish_figures();

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -93,6 +94,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void on_turn_end() override;
 
  private:
+  friend class BackgroundWork;
   friend class QueueErrand;
   friend class WaitingListing;
   friend class WaitingActing;
@@ -209,6 +211,16 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t ready_bytes() const;
   uint64_t delayed() const;
 
+  // pacing.cc
+  bool may_step();
+  void count_steps(uint64_t count, uint64_t bytes = 0);
+  void count_step(const RecordView& record);
+  bool may_send();
+  bool death_room() const;
+  bool rejections_pile_up();
+  size_t returns_max() const;
+  void report_returns(size_t count);
+
   // lanes.cc
   Lane* lane_for(uint8_t priority);  // null: the log could not be opened (logged)
   Lane* find_lane(uint8_t number) {
@@ -319,7 +331,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
                     bool alone);
   void check_expiry_later(Lane& lane, const Run& run, Kind kind, uint64_t due_ms);
   void expire();
-  bool expire_heads(Lane& lane, bool ttl_zero_too);
+  void expire_heads(Lane& lane, bool ttl_zero_too);
   void check_all_that_came_back();  // a policy has changed the queue's TTL
   void retime_companion();          // likewise
   static uint64_t due_of(const DueEntry& entry);
@@ -352,8 +364,10 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void count_released(DeadLetterResult result);
 
   // moves.cc
+  // One queue may have this much in flight.
+  static constexpr size_t kMovesMax = 64 * 1024;
+  static constexpr uint64_t kMovingBytesMax = 16ull << 20;
   void kill(Lane& lane, const Run& run, DeathReason reason, uint32_t delivery_count);
-  bool death_room() const;
   void note_arrival(Lane& lane, const Position& position, const PublishRequest& request) const;
   Ticket arrival_of(Lane& lane, const Run& run) const;
   void add_dying(DyingRun dying);
@@ -412,6 +426,12 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   WallTime time_{-1};      // the shard's, when these were computed:
   uint64_t now_floor_ms_ = 0, now_ceil_ms_ = 0;
 
+  std::array<bool, 2> in_line_{};  // by BackgroundWork::Kind
+  uint64_t published_before_ = 0;  // counts_.published at the last turn's end, plus moves since
+  uint64_t arrivals_ = 0;          // clients' publishes in this turn
+  uint64_t free_steps_ = 0;        // what those allow beyond the shard's budget
+  size_t returns_reported_ = 0;
+
   std::vector<std::unique_ptr<Lane>> lanes_;  // by priority; made at the first message
   Consumers consumers_;
   uint64_t unacked_ = 0, unacked_bytes_ = 0;
@@ -442,6 +462,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
       0;  // the operator emptied the companion of what was rejected before; 0: no
   uint64_t purge_delayed_left_ = 0;
   std::unique_ptr<Timer> purge_timer_;  // made when it is needed, as the others are
+  bool drain_in_line_ = false, purge_in_line_ = false;  // these wait for the shard's budget
   bool drain_paused_ = false;
   bool returns_full_ = false;   // that is why: consumers have to make room
   uint64_t room_since_ms_ = 0;  // they did the last time

@@ -81,8 +81,17 @@ QueueShard* QueueShard::current() {
   return seen;
 }
 
-bool QueueShard::publishes_held_up() const { return impl_->batches.held_up(); }
-void QueueShard::tell_of_room(ConnectionId id) { impl_->batches.tell_of_room(id); }
+bool QueueShard::publishes_held_up() const { return impl_->gate.held_up(); }
+bool QueueShard::publisher_must_wait(PublishShare& share, uint64_t bytes) {
+  return impl_->gate.must_wait(share, bytes);
+}
+void QueueShard::tell_of_room(ConnectionId id) { impl_->gate.tell_of_room(id); }
+
+uint64_t QueueShard::begin_letter(QueueId source, uint64_t bytes, uint64_t copies) {
+  return impl_->background.begin_letter(source, bytes, copies);
+}
+void QueueShard::end_letter(uint64_t weight) { impl_->background.end_letter(weight); }
+bool QueueShard::letters_held_up() const { return impl_->background.window_full(); }
 
 Shard& QueueShard::shard() { return impl_->shard; }
 StoreShard& QueueShard::store() { return impl_->store_shard; }

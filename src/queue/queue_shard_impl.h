@@ -7,6 +7,8 @@
 #include <unordered_set>
 #include <vector>
 
+#include "queue/background_work.h"
+#include "queue/publish_gate.h"
 #include "queue/remote_batch.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/log.h"
@@ -19,13 +21,18 @@ struct QueueShard::Impl {
       : shard(s),
         store(st),
         store_shard(st, s),
-        batches(s, self, store_shard),
+        batches(s, self),
+        gate(s, self, store_shard),
+        background(s, st, gate),
         log(log_for("queue")) {}
 
   Shard& shard;
   Store& store;
   StoreShard store_shard;
   RemoteBatches batches;
+  PublishGate gate;
+  BackgroundWork background;
+  uint64_t returns_count = 0;  // due retries that the queues of this shard hold in memory
   DeadLetterSink* dead_letters = nullptr;
   std::unordered_map<ConnectionId, DeliverySink*> sinks;
   const std::shared_ptr<spdlog::logger> log;

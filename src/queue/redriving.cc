@@ -12,10 +12,8 @@
 namespace tarry {
 namespace {
 
-// Of one turn.
-constexpr size_t kFoundPerTurn = 1024;
-constexpr size_t kMovedPerTurn = 256;
-constexpr uint64_t kBytesPerTurn = 1 << 20;
+// To decode and match the headers of a message takes about as long as this many steps.
+constexpr uint64_t kStepsPerMatch = 4;
 // On their way.
 constexpr size_t kFlightsMax = 1024;
 constexpr uint64_t kFlyingBytesMax = 4 << 20;
@@ -263,21 +261,25 @@ std::optional<Redriving::Death> Redriving::match(const Candidate& candidate) con
   return death;
 }
 
+void Redriving::count_match(const Candidate& candidate) {
+  const RecordView& record = candidate.fetched.record;
+  const uint64_t bytes = record.header.size() + record.body.size();
+  note_progress();
+  if (state_ == State::find) return queue_.count_steps(kStepsPerMatch, bytes);
+  queue_.home_.impl().background.spend(BackgroundWork::kLetters, 1, bytes);
+}
+
 // -- Finding
 
 bool Redriving::find_some() {
-  uint64_t bytes = 0;
-  for (size_t n = 0;; ++n) {
-    if (n == kFoundPerTurn || bytes >= kBytesPerTurn) {
-      again();
-      return false;
-    }
+  for (;;) {
+    if (!queue_.may_step()) return false;
     Candidate candidate;
     const bool full = !resumed_ && order_.limit && plan_.matched >= *order_.limit;
     const Fetch fetch = full ? Fetch::none : next(candidate);
     if (fetch == Fetch::pending) return false;
     if (fetch == Fetch::none) break;
-    bytes += candidate.fetched.record.header.size() + candidate.fetched.record.body.size();
+    count_match(candidate);
     const auto death = match(candidate);
     if (!death) {
       progress_->skipped.fetch_add(1, std::memory_order_relaxed);
@@ -345,25 +347,19 @@ bool Redriving::rate_allows() {
 }
 
 bool Redriving::move_some() {
-  uint64_t bytes = 0;
-  for (size_t n = 0, sent = 0; state_ == State::move; ++n) {
+  while (state_ == State::move) {
     if (flights_.size() >= kFlightsMax || flying_bytes_ >= kFlyingBytesMax)
       return false;  // an answer wakes us
-    if (sent == kMovedPerTurn || n == kFoundPerTurn || bytes >= kBytesPerTurn) {
-      again();
-      return false;
-    }
     if (moved_ + flights_.size() >= plan_.matched) break;
-    if (!rate_allows()) return false;
+    if (!rate_allows() || !queue_.may_send()) return false;
     Candidate candidate;
     const Fetch fetch = next(candidate);
     if (fetch == Fetch::pending) return false;
     if (fetch == Fetch::none) break;
-    bytes += candidate.fetched.record.header.size() + candidate.fetched.record.body.size();
+    count_match(candidate);
     auto death = match(candidate);
     Flight flight;
     if (!death || !take_out(candidate, flight)) continue;
-    ++sent;
     ++launched_;
     send(candidate, *death, std::move(flight));
   }

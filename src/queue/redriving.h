@@ -60,6 +60,7 @@ class Redriving final : public QueueErrand {
   bool arrivals_closed() const;
   /// None: the filter does not match, or nothing says where it should go.
   std::optional<Death> match(const Candidate& candidate) const;
+  void count_match(const Candidate& candidate);
   bool find_some();
   bool give_up_dry_run();
   void count_target(const std::string& queue);

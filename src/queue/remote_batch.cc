@@ -11,13 +11,7 @@ namespace {
 
 constexpr size_t kBlockBytesMin = 4096, kBlockBytesMax = 256 * 1024;
 constexpr size_t kBlocksKept = 2, kSpareMax = 4;
-// What a shard may have on its way to others. With one more read it is as much as a queue gives a
-// consumer in a pass, so that a consumer keeps pace with a publisher that knows no pause.
-constexpr uint64_t kUntakenBytesMax = 128 * 1024;
 constexpr uint64_t kPublishOverheadBytes = 64;
-// How often a disk that is behind is looked at again, and how long a publisher waits for it: if it
-// fails, the alarms decide, not this.
-constexpr int64_t kDiskLookMs = 1, kDiskPatienceMs = 100;
 
 }  // namespace
 
@@ -131,6 +125,7 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
     entries_.emplace_back(
         Publishes{keep(actor), request.from, reinterpret_cast<std::byte*>(packed), at + bytes});
   }
+  if (request.origin) return 0;  // BackgroundWork limits moves
   const uint64_t weight = kPublishOverheadBytes + payload;
   published_bytes_ += weight;
   return weight;
@@ -170,7 +165,7 @@ void RemoteBatch::run() {
   for (auto& entry : entries_) {
     std::visit([this](auto& e) { run(e); }, entry);
   }
-  if (from_ && published_bytes_ > 0) target_->impl().batches.to(*from_).taken(published_bytes_);
+  if (from_ && published_bytes_ > 0) target_->impl().gate.report_taken(*from_, published_bytes_);
   entries_.clear();
   kept_.clear();
   arena_.reset();
@@ -257,7 +252,7 @@ void RemoteBatch::run(Told& entry) {
   }
 }
 
-void RemoteBatch::run(Taken& entry) { target_->impl().batches.taken(entry.bytes); }
+void RemoteBatch::run(Taken& entry) { target_->impl().gate.taken(entry.bytes); }
 
 RemoteBatch& RemoteBatches::to(QueueShard& target) {
   for (auto& batch : open_) {
@@ -281,48 +276,11 @@ void RemoteBatches::on_turn_end() {
 
 void RemoteBatches::publish(QueueShard& target, const std::shared_ptr<QueueActor>& actor,
                             const PublishRequest& request) {
-  untaken_bytes_ += to(target).publish(actor, request);
+  home_.impl().gate.sent(to(target).publish(actor, request));
 }
 
 void RemoteBatches::give_back(std::unique_ptr<RemoteBatch> batch) {
   if (spare_.size() < kSpareMax) spare_.push_back(std::move(batch));
-}
-
-RemoteBatches::RemoteBatches(Shard& shard, QueueShard& home, StoreShard& store)
-    : shard_(shard), home_(home), store_(store), disk_timer_([this] { look_at_disk(); }) {}
-
-bool RemoteBatches::held_up() const {
-  return untaken_bytes_ > kUntakenBytesMax || store_.disk_is_behind();
-}
-
-void RemoteBatches::tell_of_room(ConnectionId id) {
-  waiting_.push_back(id);
-  // Other shards are waited for by what they take; the disk may meanwhile have caught up.
-  if (untaken_bytes_ > kUntakenBytesMax || disk_timer_.scheduled()) return;
-  disk_patience_ = shard_.steady_now().plus_ms(kDiskPatienceMs);
-  shard_.timers().schedule(disk_timer_, shard_.steady_now().plus_ms(kDiskLookMs));
-}
-
-void RemoteBatches::look_at_disk() {
-  if (store_.disk_is_behind() && shard_.steady_now() < disk_patience_) {
-    shard_.timers().schedule(disk_timer_, shard_.steady_now().plus_ms(kDiskLookMs));
-    return;
-  }
-  if (untaken_bytes_ <= kUntakenBytesMax / 2) let_go();
-}
-
-void RemoteBatches::taken(uint64_t bytes) {
-  untaken_bytes_ -= bytes;
-  if (waiting_.empty() || untaken_bytes_ > kUntakenBytesMax / 2 || disk_timer_.scheduled()) return;
-  let_go();
-}
-
-void RemoteBatches::let_go() {
-  std::vector<ConnectionId> waiting;
-  waiting.swap(waiting_);
-  for (ConnectionId id : waiting) {
-    if (DeliverySink* sink = home_.find_sink(id)) sink->on_room();
-  }
 }
 
 void send_batch(std::unique_ptr<RemoteBatch> batch) {

@@ -11,9 +11,8 @@
 namespace tarry {
 namespace {
 
-// Due returns held in memory; what is due beyond them stays in the companion (10 million due at
-// once cost no memory).
-constexpr size_t kReturnsMax = 64 * 1024;
+// This many due messages need no budget, so a queue with few retries is on time on a busy shard.
+constexpr size_t kFreeDrainCount = 16;
 constexpr int64_t kPurgeStepMs = 10;
 
 void add_life(ParkEvent& event, const RecordView& record) {
@@ -149,19 +148,25 @@ Companion& QueueActor::companion() {
 void QueueActor::drain_companion() {
   refresh_time();
   if (purge_delayed_left_ > 0) run_purge_delayed();
-  std::array<DueEntry, 512> due;
-  for (size_t taken = 0; taken < kDrainCountMax;) {
-    if (returns_count() >= kReturnsMax || !death_room()) {
+  std::array<DueEntry, 128> due;
+  for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
+    if (const bool full = returns_count() >= returns_max(); full || !death_room()) {
       companion_->pause();
       drain_paused_ = true;
-      returns_full_ = returns_count() >= kReturnsMax;
+      returns_full_ = full;
       break;
     }
-    const size_t count = companion_->drain(now_floor_ms_, due);
+    if (purge_in_line_ || (wanted > kFreeDrainCount && !may_step())) {
+      companion_->pause();
+      drain_in_line_ = true;
+      break;
+    }
+    const size_t count = companion_->drain(now_floor_ms_, std::span(due).first(wanted));
     for (size_t i = 0; i < count; ++i) drain_entry(due[i]);
-    taken += count;
-    if (count < due.size()) break;
+    if (wanted > kFreeDrainCount) count_steps(count);
+    if (count < wanted) break;
   }
+  report_returns(returns_count());
   schedule();
 }
 
@@ -172,7 +177,15 @@ size_t QueueActor::returns_count() const {
 }
 
 void QueueActor::resume_draining() {
-  if (!drain_paused_ || returns_count() >= kReturnsMax / 2 || !death_room()) return;
+  report_returns(returns_count());
+  if (home_.impl().background.serves(*this)) {
+    if (purge_in_line_) go_on_purging();
+    if (!purge_in_line_ && std::exchange(drain_in_line_, false)) {
+      companion_->resume();
+      drain_companion();
+    }
+  }
+  if (!drain_paused_ || returns_count() >= returns_max() / 2 || !death_room()) return;
   drain_paused_ = false;
   // Whoever is late, it is not the broker while consumers leave no room for what is due.
   if (std::exchange(returns_full_, false)) room_since_ms_ = now_floor_ms_;
@@ -247,7 +260,12 @@ void QueueActor::purge_delayed() {
 void QueueActor::run_purge_delayed() {
   std::array<DueEntry, 512> taken;
   std::vector<DueEntry> younger;
-  while (purge_delayed_left_ > 0) {
+  // An entry that ends by expiry does not say when it was parked. A pause would purge later ones.
+  const bool may_pause = std::none_of(
+      lanes_.begin(), lanes_.end(), [this](const auto& lane) { return lane && may_expire(*lane); });
+  purge_in_line_ = false;
+  while (purge_delayed_left_ > 0 && !purge_in_line_) {
+    const size_t younger_before = younger.size();
     const size_t count = companion_->drain(UINT64_MAX, taken);
     for (size_t i = 0; i < count; ++i) {
       const DueEntry& entry = taken[i];
@@ -261,13 +279,18 @@ void QueueActor::run_purge_delayed() {
         lane->log->settle({entry.position, 1});
       }
     }
-    purge_delayed_left_ -= std::min<uint64_t>(purge_delayed_left_, count);
+    const size_t purged = count - (younger.size() - younger_before);
+    // Younger entries count when nothing else is at hand, so that the purge ends in any case.
+    purge_delayed_left_ -=
+        std::min<uint64_t>(purge_delayed_left_, count > 0 ? purged : younger.size());
     if (count == 0) break;
+    count_steps(purged);
+    purge_in_line_ = may_pause && purged > 0 && !may_step();
   }
   for (const DueEntry& entry : younger) add_parked(entry);
   if (companion_->count() == younger.size()) purge_delayed_left_ = 0;
   // The rest is being read from disk or waits for its barrier.
-  if (purge_delayed_left_ > 0) {
+  if (purge_delayed_left_ > 0 && !purge_in_line_) {
     shard_.timers().schedule(
         made(purge_timer_, &QueueActor::go_on_purging),
         shard_.steady_now().plus_ms(read_failure().empty() ? kPurgeStepMs : kDiskCheckMs));

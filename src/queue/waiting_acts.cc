@@ -195,6 +195,8 @@ bool WaitingActing::match_some() {
     state_ = State::moves;
     return true;
   }
+  if (!(order_.act == WaitingAct::dead_letter ? q.may_send() : q.may_step())) return false;
+  const size_t first = next_;
   std::vector<DueFound> group;
   std::vector<Fetched> fetched;
   uint64_t read_bytes = 0;
@@ -245,6 +247,7 @@ bool WaitingActing::match_some() {
     }
   }
   treat(group, fetched);
+  q.count_steps(next_ - first, read_bytes);
   if (waits) return false;
   state_ = State::scan;
   if (!order_.ids.empty()) {

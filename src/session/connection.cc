@@ -1,6 +1,7 @@
 #include "tarrymq/session/connection.h"
 
 #include <atomic>
+#include <utility>
 
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/limit_hits.h"
@@ -86,14 +87,26 @@ void ConnectionImpl::on_room() {
   affine_.check();
   held_up_ = false;
   if (committer_) touch(*committer_);
+  resumed_ = true;
   update_reading();
 }
 
-void ConnectionImpl::wait_if_held_up() {
-  if (publisher_ && !held_up_ && home_.publishes_held_up()) {
-    held_up_ = true;
-    home_.tell_of_room(id_);
+void ConnectionImpl::wait_for_room() {
+  if (!std::exchange(held_up_, true)) home_.tell_of_room(id_);
+}
+
+void ConnectionImpl::note_copies(uint64_t bytes) {
+  if (copied_bytes_ == 0) {
+    const bool room = resumed_ || !home_.publishes_held_up();
+    copied_bytes_max_ = room ? PublishShare::kTurnBytes : PublishShare::kLightBytes;
   }
+  copied_bytes_ += bytes;
+  if (copied_bytes_ >= copied_bytes_max_) wait_for_room();
+}
+
+void ConnectionImpl::wait_if_held_up(uint64_t bytes) {
+  resumed_ = published_in_read_ = false;
+  if (home_.publisher_must_wait(share_, bytes + std::exchange(copied_bytes_, 0))) wait_for_room();
 }
 
 size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
@@ -106,7 +119,7 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   if (state_ != State::header && state_ != State::ended) used += take_frames(bytes.subspan(used));
   in_on_bytes_ = false;
   queues_.flush();
-  wait_if_held_up();
+  if (published_in_read_) wait_if_held_up(used);
   bytes_in_ += used;
   ++receives_;
   if (figures_) {

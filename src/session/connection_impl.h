@@ -109,8 +109,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// False while the queues, the disk or the client are behind. The committer is touched when that
   /// may have changed.
   bool may_commit_more() const;
-  /// Call it after publishing. If the queues or the disk are behind, it waits for on_room().
-  void wait_if_held_up();
+  /// Call it after publishing `bytes`. It waits for on_room() if the connection has used its share.
+  void wait_if_held_up(uint64_t bytes);
   /// True if the connection only waits for its commit to end.
   bool ending() const { return peer_lost_ || postponed_close_; }
 
@@ -152,6 +152,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void check_outbound();
   bool outbound_full() const { return outbound_full_; }
   void note_publisher();
+  void note_published() { published_in_read_ = true; }
+  /// Counts the extra copies of a message with several targets. It may stop the input in mid-read.
+  void note_copies(uint64_t bytes);
   bool takes_input() const {
     if (state_ == State::closing) return true;
     return state_ != State::ended && waits_ == 0 && !held_up_ && !stopped_ && !held_by_owed_ &&
@@ -204,6 +207,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void on_connection_method(const Method& m);
   void on_channel_method(uint16_t number, const DecodedFrame& frame, Channel* channel);
   void update_reading();
+  void wait_for_room();
   Channel* channel(uint16_t number) { return channels_.find(number); }
 
   // closing.cc
@@ -321,7 +325,11 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // from no longer, so that one who only consumes, or has done with publishing, is not held up.
   std::optional<std::string> alarm_;
   bool publisher_ = false, told_blocked_ = false, stopped_ = false;
-  bool held_up_ = false;  // its publishes are waiting for another shard
+  bool held_up_ = false;  // it waits for on_room() (docs/flow-control.md)
+  bool resumed_ = false;  // it has waited, and has not published since
+  bool published_in_read_ = false;
+  uint64_t copied_bytes_ = 0, copied_bytes_max_ = 0;  // in this read
+  PublishShare share_;
   bool outbound_full_ = false;
   bool unread_ = false;           // so many answers are unsent that no more input is taken
   uint64_t delivered_up_to_ = 0;  // of what was appended to outbound()

@@ -255,7 +255,7 @@ void ConnectionImpl::tell_blocked() {
 }
 
 void ConnectionImpl::note_publisher() {
-  publisher_ = true;
+  publisher_ = published_in_read_ = true;
   if (!alarm_ || stopped_) [[likely]]
     return;
   set_stopped(true);

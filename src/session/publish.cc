@@ -11,6 +11,7 @@ namespace tarry {
 namespace {
 
 constexpr std::string_view kRetryPrefix = "amq.retry-";
+constexpr size_t kCopyOverheadBytes = 32;
 
 /// Digits only, up to 2^32-1 ms.
 bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
@@ -267,6 +268,11 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
       noted_in_.emplace(request.publish_number, std::move(*noted_));
   }
   noted_.reset();
+  connection_.note_published();
+  if (targets.size() > 1) {
+    const size_t bytes = request.route.size() + request.header.size() + request.body.bytes().size();
+    connection_.note_copies((targets.size() - 1) * (kCopyOverheadBytes + bytes));
+  }
   if (!routed_.held) [[likely]] {
     for (const auto& queue : targets) queue->publish(request);
     return;

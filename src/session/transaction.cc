@@ -152,7 +152,8 @@ void Channel::continue_commit() {
   if (tx_ && tx_->publishing && !tx_->resting && !waits_for_writes_ &&
       connection_.may_commit_more()) {
     commit_slice();
-    connection_.wait_if_held_up();
+    // A commit of several slices is never a light publisher.
+    connection_.wait_if_held_up(tx_ && tx_->publishing ? PublishShare::kLightBytes : 0);
   }
   if (!tx_ || !tx_->committing || tx_->publishing || tx_->syncing || tx_->stores_left > 0) return;
   if (tx_->refused > 0) {

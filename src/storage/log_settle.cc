@@ -40,9 +40,10 @@ void LogState::settle(const Run& run) {
       segment->put_gone_event({first, std::min(end, segment->handed_ordinal) - first});
       touch(*segment, true);
     }
-    for (uint32_t origin : segment->unhanded_origins) {
-      if (origin < first || origin >= end) continue;
-      segment->put_gone_event({origin, 1});
+    const auto& origins = segment->unhanded_origins;  // in ascending order
+    for (auto it = std::lower_bound(origins.begin(), origins.end(), first);
+         it != origins.end() && *it < end; ++it) {
+      segment->put_gone_event({*it, 1});
       touch(*segment, true);
     }
   }

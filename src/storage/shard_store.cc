@@ -178,6 +178,9 @@ void ShardStore::send(std::unique_ptr<Submission> submission) {
       handed_events_.push_back({call.files.get(), call.events_offset, call.events});
     }
   }
+  // Publishers stop at twice this amount, and should not wait for the lazy sync then.
+  submission->sync |= submission->durable && impl().unsynced_bytes.load(std::memory_order_relaxed) >
+                                                 store_.options().tail_memory_bytes / 2;
   impl().barrier->submit(link_, std::move(submission));
 }
 
@@ -285,6 +288,7 @@ void ShardStore::on_turn_end() {
     if (log->urgent) submit_some(*log);
   }
   if (!spillable_.empty() && memory_short()) relieve_memory();
+  age_due_ |= memory_short();  // disk_is_behind() counts only what was handed over
   bool waited_for = !waiters_.empty() && !sync_outstanding_;
   if (waited_for || (age_due_ && (!dirty_.empty() || !calls_.empty()))) submit(waited_for);
   age_due_ = false;

@@ -16,6 +16,16 @@ class Shard;
 class Store;
 class StoreShard;
 
+/// Counts what one connection has published while its shard had no room.
+struct PublishShare {
+  /// A connection may publish less than this without waiting for room.
+  static constexpr uint64_t kLightBytes = uint64_t{16} << 10;
+  /// A shard has no room for the rest of a turn in which it took this much.
+  static constexpr uint64_t kTurnBytes = uint64_t{1} << 20;
+
+  uint64_t opening = 0, bytes = 0;
+};
+
 /// The queue room's side of one shard: its actors' home, the sinks of its connections, and what
 /// batches publishes, settlements and deliveries to other shards (one Task a target and turn). Own
 /// shard only, but for create().
@@ -37,11 +47,19 @@ class QueueShard {
   void remove_sink(ConnectionId id);
   DeliverySink* find_sink(ConnectionId id);
 
-  /// Publishes from here to other shards wait there with more bytes than they should (a mark per
-  /// shard), or the disk is behind: whoever publishes more should ask to be told of room, and stop
-  /// reading until DeliverySink::on_room (for the disk 100 ms at most).
+  /// Returns true if this shard has no room for more publishes (docs/flow-control.md).
   bool publishes_held_up() const;
+  /// Counts `bytes` that a connection has published. Returns true if it must now wait for room.
+  bool publisher_must_wait(PublishShare& share, uint64_t bytes);
+  /// Calls DeliverySink::on_room once when there is room, and never from within this call.
   void tell_of_room(ConnectionId id);
+
+  /// The dead-letter router reports a letter of `bytes` that goes to `copies` queues. It passes the
+  /// result to end_letter() when all of them have answered.
+  uint64_t begin_letter(QueueId source, uint64_t bytes, uint64_t copies);
+  void end_letter(uint64_t weight);
+  /// Returns true if the letters in flight have reached this shard's limit.
+  bool letters_held_up() const;
 
   /// A new queue that lives on this shard. Any thread. Files are opened with the first message.
   std::shared_ptr<QueueHandle> create(QueueId id, QueueIdentity identity, QueueSettings settings);

@@ -91,6 +91,22 @@ TEST_F(Remote, APublisherIsHeldUpUntilTheOtherShardHasTakenWhatCame) {
   EXPECT_EQ(queue_->figures().published.load(), 4u);
 }
 
+TEST_F(Remote, DeadLettersDoNotHoldPublishersUp) {
+  declare();
+  const std::string body(256 << 10, 'x');
+  const std::string header = PropertiesBuilder{}.build(body.size());
+  const Origin origin{QueueId(99), 0, 1, 0};
+  on_far([&] {
+    PublishRequest request;
+    request.route = as_bytes(std::string_view("\1e\1k"));
+    request.header = as_bytes(header);
+    request.body = as_bytes(body);
+    request.origin = &origin;
+    queue_->publish(request);
+    EXPECT_FALSE(far_->publishes_held_up());
+  });
+}
+
 TEST_F(Remote, CommandsKeepTheirOrderAndAnswersComeBack) {
   declare();
   on_far([&] {

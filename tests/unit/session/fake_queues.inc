@@ -18,6 +18,7 @@ Shard& QueueShard::shard() { return impl_->shard; }
 void QueueShard::add_sink(ConnectionId id, DeliverySink& sink) { impl_->sinks[id] = &sink; }
 void QueueShard::remove_sink(ConnectionId id) { impl_->sinks.erase(id); }
 bool QueueShard::publishes_held_up() const { return impl_->held_up; }
+bool QueueShard::publisher_must_wait(PublishShare&, uint64_t) { return impl_->held_up; }
 void QueueShard::tell_of_room(ConnectionId id) { impl_->told_of_room.push_back(id); }
 DeliverySink* QueueShard::find_sink(ConnectionId id) {
   auto it = impl_->sinks.find(id);

@@ -72,6 +72,22 @@ TEST_P(Publish, NothingMoreIsReadWhilePublishesWaitForAnotherShard) {
   EXPECT_EQ(queue().published[1].body, "second");
 }
 
+TEST_P(Publish, AWideFanOutStopsInTheMiddleOfARead) {
+  open();
+  access.vhost->exchanges["f"] = {"q"};
+  for (int n = 0; n < 100; ++n) {
+    access.vhost->add(std::to_string(n));
+    access.vhost->exchanges["f"].push_back(std::to_string(n));
+  }
+  on_shard([&] { hold_publishes_up(home, true); });
+  for (int n = 0; n < 10; ++n) publish(1, "f", "", std::string(200, 'x'));
+  expect_nothing();
+  EXPECT_LE(queue().published.size(), 1u);
+  on_shard([&] { hold_publishes_up(home, false); });
+  expect_nothing();
+  EXPECT_EQ(queue().published.size(), 10u);
+}
+
 TEST_P(Publish, RoutesAreAskedOnceUntilTheTopologyChanges) {
   open();
   for (int i = 0; i < 10; ++i) publish(1, "", "q", "x");

@@ -1,0 +1,75 @@
+#include "broker/letter_fan_out.h"
+
+#include <utility>
+
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/store.h"
+#include "tarrymq/storage/store_shard.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint64_t kFanOutSliceBytes = uint64_t{2} << 20;
+
+}  // namespace
+
+LetterFanOut::LetterFanOut(QueueShard& home)
+    : home_(home), disk_timer_([this] { publish_slice(); }) {}
+
+uint64_t LetterFanOut::bytes_of(const PublishRequest& request) {
+  return request.route.size() + request.header.size() + request.body.bytes().size();
+}
+
+bool LetterFanOut::must_slice(uint64_t bytes, size_t copies) const {
+  return !letters_.empty() ||
+         (copies > 1 && (bytes * copies > kFanOutSliceBytes || home_.letters_held_up()));
+}
+
+void LetterFanOut::add(const PublishRequest& request,
+                       std::vector<std::shared_ptr<QueueHandle>> targets) {
+  Letter& letter = letters_.emplace_back();
+  letter.route = as_text(request.route);
+  letter.header = as_text(request.header);
+  letter.body = as_text(request.body.bytes());
+  letter.targets = std::move(targets);
+  letter.request = request;
+  letter.request.route = as_bytes(letter.route);
+  letter.request.header = as_bytes(letter.header);
+  if (request.body.in_file()) {
+    letter.body_file = request.body.file().shared_from_this();
+  } else {
+    letter.request.body = as_bytes(letter.body);
+  }
+  if (request.origin != nullptr) {
+    letter.origin = *request.origin;
+    letter.request.origin = &letter.origin;
+  }
+  publish_slice();
+}
+
+void LetterFanOut::confirmed(uint64_t bytes) {
+  unconfirmed_bytes_ -= bytes;
+  publish_slice();
+}
+
+void LetterFanOut::publish_slice() {
+  if (letters_.empty()) return;
+  if (home_.store().disk_is_behind() && !home_.store().store().refuses_appends()) {
+    Shard& shard = home_.shard();
+    if (!disk_timer_.scheduled())
+      shard.timers().schedule(disk_timer_, shard.steady_now().plus_ms(1));
+    return;
+  }
+  // A full target may dead-letter what it refuses, which calls add() from within publish().
+  if (std::exchange(publishing_, true)) return;
+  while (!letters_.empty() && unconfirmed_bytes_ < kFanOutSliceBytes) {
+    Letter& letter = letters_.front();
+    unconfirmed_bytes_ += bytes_of(letter.request);
+    letter.targets.back()->publish(letter.request);
+    letter.targets.pop_back();
+    if (letter.targets.empty()) letters_.pop_front();
+  }
+  publishing_ = false;
+}
+
+}  // namespace tarry

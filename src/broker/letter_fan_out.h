@@ -1,0 +1,44 @@
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/runtime/timer_wheel.h"
+
+namespace tarry {
+
+/// Publishes dead letters to their targets in slices, when all copies at once would take too much
+/// memory. Letters keep their order. Only its own shard may use it.
+class LetterFanOut {
+ public:
+  explicit LetterFanOut(QueueShard& home);
+
+  static uint64_t bytes_of(const PublishRequest& request);
+  /// Returns true if the letter has to go through add(), and false if it can be published at once.
+  bool must_slice(uint64_t bytes, size_t copies) const;
+  /// Copies the request. The caller reports each target's answer with confirmed().
+  void add(const PublishRequest& request, std::vector<std::shared_ptr<QueueHandle>> targets);
+  void confirmed(uint64_t bytes);
+
+ private:
+  struct Letter {
+    PublishRequest request;  // points into the members below
+    std::string route, header, body;
+    std::shared_ptr<BodyFile> body_file;
+    Origin origin;
+    std::vector<std::shared_ptr<QueueHandle>> targets;  // that have no copy yet
+  };
+  void publish_slice();
+
+  QueueShard& home_;
+  std::deque<Letter> letters_;
+  uint64_t unconfirmed_bytes_ = 0;
+  bool publishing_ = false;
+  Timer disk_timer_;
+};
+
+}  // namespace tarry
