@@ -286,7 +286,7 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   // A rename can need a new block. Without it, a crash at this point only causes a false report.
   if (means_out_of_room(error)) error = {};
   if (!error && may_recycle) files->in_pool = files->records().give_to_pool();
-  if (!error) error = files->records().unlink_all();
+  if (!error) error = unlink(files->records());
   if (!marked && error) {
     failed(link, files->directory(), "unlink a segment in", error);
     link.removed.push_back(files);  // run_round() tries again; nothing is synced before
@@ -301,6 +301,12 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   link.directories.insert(files->directory());
   if (!link.anything_unsynced) link.unsynced_since = steady_clock::now();
   link.anything_unsynced = true;
+}
+
+/// Confirms wait for the round, so it leaves a mass removal, such as a purge, to another thread.
+FileError Barrier::unlink(LogStream& stream) {
+  constexpr uint32_t kUnlinksPerRound = 2;
+  return stream.unlink_all(++unlinks_in_round_ > kUnlinksPerRound ? options_.pool.get() : nullptr);
 }
 
 void Barrier::give_up(const std::string& directory) {
@@ -475,7 +481,7 @@ void Barrier::sync_names(BarrierLink& link) {
     it = link.directories.erase(it);
   }
   for (auto& files : link.removed) {
-    if (FileError error = files->acks().unlink_all()) {
+    if (FileError error = unlink(files->acks())) {
       log_for("storage")->warn("could not unlink an ack log in {}: {}", files->directory(),
                                error.message());
     }
@@ -507,6 +513,7 @@ bool Barrier::run_round(bool lazily_too) {
     if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
   }
   bool any = !batch.empty();
+  unlinks_in_round_ = 0;
   for (Incoming& item : batch) {
     if (item.link) {
       apply(*item.link, *item.submission);

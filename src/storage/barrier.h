@@ -148,6 +148,7 @@ class Barrier {
   void apply(BarrierLink& link, Submission& submission);
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
   void prepare_retry(BarrierLink& link);
+  [[nodiscard]] FileError unlink(LogStream& stream);
   void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
   void list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files);
   [[nodiscard]] FileError write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream);
@@ -181,6 +182,7 @@ class Barrier {
   bool low_space_ = false, no_space_ = false, any_failing_ = false;
   std::string failure_, definitions_failure_, repairs_failure_;
   uint64_t space_checks_ = 0, last_rank_ = 0;
+  uint32_t unlinks_in_round_ = 0;
   uint32_t failed_rounds_ = 0;  // in a row
   std::chrono::steady_clock::time_point next_space_check_{}, next_retry_{};
   std::thread thread_;

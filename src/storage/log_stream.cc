@@ -185,12 +185,13 @@ FileError LogStream::retire() {
   return {};
 }
 
-FileError LogStream::unlink_all() {
+FileError LogStream::unlink_all(SegmentPool* discard_to) {
   cached_.clear();
   FileError first_error;
   if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
   // All numbers up to the last: a part that failed or was superseded may lie there too.
   const auto unlink = [&](const std::string& path) {
+    if (discard_to && discard_to->discard(path)) return;
     FileError error = files_.unlink(path);
     if (error && error != boost::system::errc::no_such_file_or_directory && !first_error)
       first_error = error;

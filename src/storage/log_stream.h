@@ -66,8 +66,9 @@ class LogStream {
   /// Of an ack log: renames one of its parts to `.gone`, which says that the segment is being
   /// removed.
   [[nodiscard]] FileError retire();
-  /// Unlinks all parts, last what retire() renamed. Missing ones are fine.
-  [[nodiscard]] FileError unlink_all();
+  /// Unlinks all parts, last what retire() renamed. Missing ones are fine. `discard_to` may
+  /// take the files and unlink them later.
+  [[nodiscard]] FileError unlink_all(SegmentPool* discard_to = nullptr);
   bool on_disk() const { return on_disk_; }
   /// Any thread, as reading.
   std::vector<Part> parts() {

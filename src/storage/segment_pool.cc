@@ -1,6 +1,7 @@
 #include "storage/segment_pool.h"
 
 #include <array>
+#include <utility>
 
 #include "storage/record_codec.h"
 #include "tarrymq/runtime/log.h"
@@ -21,19 +22,50 @@ std::optional<std::string> SegmentPool::put(const std::string& path) {
     if (off_ || count_ >= kFilesMax) return {};
     ++count_;
   }
-  const std::string name = std::to_string(next_name_++);
-  FileError error = files_.rename(path, path_of(name));
-  if (error == boost::system::errc::no_such_file_or_directory) {
-    error = files_.make_directory(directory_);
-    if (!error) error = files_.rename(path, path_of(name));
-  }
-  if (!error) {
+  if (auto name = move_in(path)) {
     forget_end(path);
     return name;
   }
   std::lock_guard lock(mutex_);
   --count_;
   return {};
+}
+
+std::optional<std::string> SegmentPool::move_in(const std::string& path) {
+  const std::string name = std::to_string(next_name_++);
+  FileError error = files_.rename(path, path_of(name));
+  if (error == boost::system::errc::no_such_file_or_directory) {
+    error = files_.make_directory(directory_);
+    if (!error) error = files_.rename(path, path_of(name));
+  }
+  return error ? std::nullopt : std::optional(name);
+}
+
+bool SegmentPool::discard(const std::string& path) {
+  constexpr size_t kDiscardedMax = 4096;
+  std::unique_lock lock(mutex_);
+  if (off_ || discarded_.size() >= kDiscardedMax) return false;
+  lock.unlock();
+  const auto name = move_in(path);
+  if (!name) return false;
+  lock.lock();
+  discarded_.push_back(*name);
+  if (std::exchange(unlinking_, true)) return true;
+  lock.unlock();
+  aside_([this] { unlink_next_discarded(); });
+  return true;
+}
+
+/// Each task unlinks one file, so that reads on the same thread do not wait for all of them.
+void SegmentPool::unlink_next_discarded() {
+  std::unique_lock lock(mutex_);
+  unlinking_ = !discarded_.empty();
+  if (!unlinking_) return;
+  const std::string name = std::move(discarded_.back());
+  discarded_.pop_back();
+  lock.unlock();
+  unlink_file(name);
+  aside_([this] { unlink_next_discarded(); });
 }
 
 void SegmentPool::prepare(const std::string& name) {
@@ -145,18 +177,24 @@ FileError SegmentPool::trim_all() {
 }
 
 void SegmentPool::set_off(bool off) {
-  std::vector<std::string> names;
+  std::vector<std::string> names, discarded;
   {
     std::lock_guard lock(mutex_);
     off_ = off;
     if (off) names.swap(ready_);
+    if (off) discarded.swap(discarded_);
   }
   for (const std::string& name : names) unlink(name);
+  for (const std::string& name : discarded) unlink_file(name);
+}
+
+void SegmentPool::unlink_file(const std::string& name) {
+  if (FileError error = files_.unlink(path_of(name)))
+    log_for("storage")->warn("could not unlink {}: {}", path_of(name), error.message());
 }
 
 void SegmentPool::unlink(const std::string& name) {
-  if (FileError error = files_.unlink(path_of(name)))
-    log_for("storage")->warn("could not unlink {}: {}", path_of(name), error.message());
+  unlink_file(name);
   std::lock_guard lock(mutex_);
   --count_;
 }

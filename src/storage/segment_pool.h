@@ -32,6 +32,9 @@ class SegmentPool {
 
   /// Moves a segment's file into the pool. The name it has there; none: unlink it.
   std::optional<std::string> put(const std::string& path);
+  /// Moves a file into the pool's directory and unlinks it on the other thread, because freeing its
+  /// blocks can take many milliseconds. Returns false if the caller has to unlink it.
+  bool discard(const std::string& path);
   /// No start will find the file under its old name.
   void prepare(const std::string& name);
   /// Gives a file the name `path`; false: there is none.
@@ -73,7 +76,10 @@ class SegmentPool {
   [[nodiscard]] FileError cut(const std::string& path, uint64_t bytes);
   [[nodiscard]] FileError sync(const std::string& path);
   std::string path_of(const std::string& name) const { return directory_ + "/" + name; }
+  std::optional<std::string> move_in(const std::string& path);
   void unlink(const std::string& name);
+  void unlink_file(const std::string& name);
+  void unlink_next_discarded();
 
   FileSystem& files_;
   const std::function<void(Task)> aside_;
@@ -83,7 +89,8 @@ class SegmentPool {
   std::atomic<uint64_t> taken_{0};
 
   std::mutex mutex_;  // the rest
-  std::vector<std::string> ready_;
+  std::vector<std::string> ready_, discarded_;
+  bool unlinking_ = false;  // a task for discarded_ is queued or running
   size_t count_ = 0;  // ready or on the way
   bool off_ = false;
   std::map<std::string, End> ends_;

@@ -62,6 +62,25 @@ TEST(SegmentRecycle, AFileThatIsWrittenOverServesNothingOfItsFormerLife) {
                    {.segment_bytes = kSmallSegment});
 }
 
+TEST(SegmentRecycle, AMassRemovalLeavesUnlinkingToAnotherThread) {
+  FaultyFileSystem fs;
+  ASSERT_EQ(fs.make_directory("/d"), FileError{});
+  StorageWorld w(fs);
+  w.segment_bytes = kSmallSegment;
+  w.body_bytes = 900;
+  ASSERT_TRUE(w.start());
+  uint32_t next = 1;
+  ASSERT_TRUE(fill(w, next, 240, 0));
+  const auto spare_files = [&] { return fs.list(w.store().options().data_dir + "/spare")->size(); };
+  w.log(0).purge();
+  w.log(0).hand_over_all();
+  w.store().impl().barrier->run_round(true);
+  EXPECT_GT(spare_files(), 16u);
+  while (w.store().impl().store_thread.run_queued()) {
+  }
+  EXPECT_LE(spare_files(), 8u);
+}
+
 // One queue's file becomes another's, which has other numbers, and another directory to sync.
 TEST(SegmentRecycle, AFileGoesFromOneQueueToAnother) {
   const auto scenario = [](StorageWorld& w) {
