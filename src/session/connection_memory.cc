@@ -19,7 +19,7 @@ void ConnectionImpl::charge_channels() {
 bool ConnectionImpl::admit_another(const char* what, size_t present) {
   constexpr size_t kAlwaysAllowed = 2;  // a client that leaks channels must not lock out the others
   if (present < kAlwaysAllowed || !connection_memory.channels.full()) return true;
-  count_limit_hit(Limit::connection_memory);
+  count_limit_hit(Limit::connection_share);
   fail(nullptr, PeerError::connection(
                     reply::resource_error,
                     std::string("there is no memory for another ") + what +
@@ -38,7 +38,7 @@ size_t ConnectionImpl::take_incomplete_frame(ByteSpan bytes) {
     return kFrameHeadBytes + take_split_body(bytes.subspan(kFrameHeadBytes));
   }
   if (bytes.size() <= kOtherBytesKept || !connection_memory.input.full()) return 0;
-  count_limit_hit(Limit::connection_memory);
+  count_limit_hit(Limit::connection_share);
   close_now(reply::resource_error,
             "incomplete frames have used up their share of memory_limit_bytes");
   return bytes.size();
@@ -107,7 +107,7 @@ bool ConnectionImpl::admit_reply() {
   constexpr size_t kTightBytes = 4 << 20;
   const size_t most = connection_memory.output.full() ? unsent_bytes_max() : kTightBytes;
   if (!connection_memory.output.tight() || out.unsent_bytes() <= most) return true;
-  count_limit_hit(Limit::connection_memory);
+  count_limit_hit(Limit::connection_share);
   return false;
 }
 
@@ -129,7 +129,7 @@ void ConnectionImpl::check_reader() {
     resume_if_read();  // the limit rises when others give memory back
     return watch_reader();
   }
-  count_limit_hit(Limit::connection_memory);
+  count_limit_hit(Limit::connection_share);
   close_now(reply::resource_error,
             "the client does not read, and unsent data has used up its share of "
             "memory_limit_bytes; use a smaller prefetch count");
