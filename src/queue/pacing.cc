@@ -4,6 +4,7 @@
 
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -50,8 +51,7 @@ bool QueueActor::rejections_pile_up() {
 }
 
 size_t QueueActor::returns_max() const {
-  const uint64_t shard_max =
-      std::max<uint64_t>(store_.store().options().tail_memory_bytes / kReturnBytes, kReturnsMax);
+  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / kReturnBytes;
   const uint64_t others = home_.impl().returns_count - returns_reported_;
   return std::clamp<size_t>(shard_max - std::min(shard_max, others), kReturnsMin, kReturnsMax);
 }
