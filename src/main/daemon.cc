@@ -74,6 +74,8 @@ Daemon::Daemon(const Settings& settings)
   session_settings_.channel_max = static_cast<uint16_t>(settings_.channel_max);
   session_settings_.heartbeat_s = static_cast<uint16_t>(settings_.heartbeat_s);
   session_settings_.max_message_bytes = settings_.max_message_bytes;
+  session_settings_.large_message_bytes = memory_.large_message_bytes;
+  session_settings_.unfinished_memory_bytes = memory_.unfinished_bytes;
   session_settings_.handshake_timeout_ms = static_cast<uint32_t>(settings_.handshake_timeout_ms);
   session_settings_.outbound_high_bytes = static_cast<uint32_t>(memory_.outbound_high_bytes);
 }
@@ -171,7 +173,7 @@ std::string Daemon::open() {
   options.tail_memory_bytes = memory_.tail_memory_bytes;
   options.parked_listed_max = static_cast<uint32_t>(memory_.parked_listed_max);
   options.disk_free_min_bytes = settings_.disk_free_min_bytes;
-  options.record_memory_bytes = memory_.limit_bytes / 8;
+  options.record_memory_bytes = memory_.record_bytes;
   options.defer_writing = true;  // until the broker has accepted the start
   std::string why;
   auto store = Store::open(options, posix_file_system(), &why);
@@ -184,12 +186,6 @@ std::string Daemon::open() {
   }
   store_ = std::move(*store);
   session_settings_.body_files = &store_->bodies();
-  session_settings_.large_message_bytes =
-      settings_.large_message_bytes
-          ? settings_.large_message_bytes
-          : std::clamp<uint64_t>(memory_.limit_bytes / 256, 256 << 10, 16 << 20);
-  session_settings_.unfinished_memory_bytes =
-      std::max<uint64_t>(memory_.limit_bytes / 16, 2 << 20);
   store_->due().set_memory_budget(memory_.due_entries);
   // Before what takes long: a port in use should be known at once.
   for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
@@ -232,7 +228,7 @@ std::string Daemon::open() {
   broker_options.max_message_bytes = session_settings_.max_message_bytes;
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);
   broker_options.stop_timeout_ms = static_cast<uint32_t>(settings_.shutdown_timeout_ms);
-  broker_options.got_bytes_max = session_settings_.unfinished_memory_bytes;
+  broker_options.got_bytes_max = memory_.unfinished_bytes;
   broker_options.interrupted = stop_requested;
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();
@@ -439,6 +435,7 @@ Operations::Daemon Daemon::hooks() {
                                      "broker forced connection closure with reason 'shutdown'");
     return there;
   };
+  daemon.committing = [this] { return broker_->connections().commits > 0; };
   daemon.end_links = [this] {
     if (listener_) end_sockets();
   };

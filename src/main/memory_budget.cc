@@ -52,6 +52,11 @@ MemoryBudget split_memory(const Settings& settings, const MachineSize& machine) 
           ? settings.outbound_high_bytes
           : std::clamp(limit / 512, 64 * kKiB, settings.outbound_high_bytes);
   budget.http_body_bytes = std::min(limit / 32, 64 * kMiB);
+  budget.large_message_bytes = settings.large_message_bytes != 0
+                                   ? settings.large_message_bytes
+                                   : std::clamp(limit / 256, 256 * kKiB, 16 * kMiB);
+  budget.unfinished_bytes = std::max(limit / 16, 2 * kMiB);
+  budget.record_bytes = limit / 8;
   budget.due_entries = std::min(limit / kKiB, 512 * kKiB);
   budget.parked_listed_max = std::min(limit / kMiB, kKiB);
   budget.sizes = sizes_for(budget);

@@ -97,7 +97,7 @@ void Operations::tick() {
   } else if (over && phase == Phase::waiting) {
     closed = daemon_.say_goodbye();
     next = Phase::closing;
-  } else if (over) {
+  } else if (over && !daemon_.committing()) {
     daemon_.end_links();
     next = Phase::drained;
   }

@@ -22,6 +22,7 @@ class Operations final : public ProcessOperations {
   struct Daemon {
     std::function<void()> stop_listening;   // any thread
     std::function<uint64_t()> open_links;   // any thread: AMQP sockets
+    std::function<bool()> committing;       // any thread: to end a link now could split a commit
     std::function<uint64_t()> say_goodbye;  // main thread: 320 to all; how many there were
     std::function<void()> end_links;        // main thread: ends what is left
     uint64_t goodbye_timeout_ms = 1'000;    // between these two

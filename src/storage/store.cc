@@ -109,8 +109,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
           .disk_free_min_bytes = options.disk_free_min_bytes,
           .on_writer = std::bind_front(&StoreThread::run, manual ? &store_thread : &body_thread),
           .on_reader = std::bind_front(&StoreThread::run, &store_thread),
-          .on_space_changed =
-              [this] { (void)barrier->run([this] { barrier->check_free_space(); }); },
+          .on_space_changed = [this] { barrier->check_free_space_soon(); },
           .disk_alarm = [this] { return barrier->disk_alarm(); },
       });
   Barrier::Options barrier_options;

@@ -247,6 +247,33 @@ def no_room(broker: Broker) -> None:
         check(connect(broker).depth(1, "q") == 1, "a refused message was stored")
 
 
+def full_disk(broker: Broker) -> None:
+    broker.args += ["--disk-free-min-bytes", str(10 * MB)]
+    with SmallDisk(broker, 100) as disk:
+        bodies = [body_of(15 * MB, seed) for seed in range(3)]
+        connect(broker.start()).declare(1, "q")
+        for body in bodies:
+            store(broker, "", "q", body)
+        broker.kill()
+        disk.fill()
+        broker.start()
+        disk.fill()
+        expect(broker, "q", bodies[:1])
+        until(lambda: len(body_files(broker)) == 2, "the consumer has made no room")
+        if not disk.real:
+            disk.make_room()
+        until(lambda: not api(broker, "overview").get("disk_alarm_reason"), "the alarm does not end")
+        check(broker.stop() == 0, "the stop failed")
+        expect(broker.start(), "q", bodies[1:])
+
+
+def commit_on_a_small_disk(broker: Broker) -> None:
+    with SmallDisk(broker, 200):
+        wire = begin_transaction(broker.start(), 110_000, 1000)
+        wire.call(1, 90, 20, b"", (90, 21))
+        check(wire.depth(1, "q") == 110_000, "the commit is incomplete")
+
+
 def written_by_a_larger_machine(broker: Broker) -> None:
     bodies = [body_of(100 * MB), b"small"]
     larger = Broker(broker.binary, ["--large-message-bytes", str(200 * MB), "--memory-limit-bytes", str(4000 * MB)])
@@ -346,6 +373,8 @@ def main() -> int:
         "an unreadable body costs no attempt": unreadable_body,
         "a body whose sync fails is not confirmed": failed_sync,
         "what the disk cannot take is refused": no_room,
+        "consuming a large message makes room on a full disk": full_disk,
+        "a commit needs no room for a second copy": commit_on_a_small_disk,
         "a large record from a larger machine is delivered": written_by_a_larger_machine,
         "a million publishes are committed": functools.partial(long_commit, count=MB, size=100),
         "an interrupted transaction leaves all or nothing": interrupted_transactions,
