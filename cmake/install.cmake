@@ -8,8 +8,6 @@ include(GNUInstallDirs)
 # The file of every setting, with the data where a service has it.
 file(READ ${PROJECT_SOURCE_DIR}/config/tarrymq.toml settings)
 string(REPLACE "data_dir = \"./data\"" "data_dir = \"/var/lib/tarrymq\"" settings "${settings}")
-# These two follow the memory limit only while they are not set.
-string(REGEX REPLACE "\n(tail_memory_bytes|outbound_high_bytes) =" "\n# \\1 =" settings "${settings}")
 file(CONFIGURE OUTPUT packaging/tarrymq.toml CONTENT "${settings}" @ONLY)
 configure_file(${PROJECT_SOURCE_DIR}/packaging/systemd/tarrymq.service packaging/tarrymq.service @ONLY)
 

@@ -70,12 +70,10 @@ Daemon::Daemon(const Settings& settings)
       memory_(split_memory(settings, machine_)) {
   apply_memory_budget(memory_);
   session_settings_.frame_max = static_cast<uint32_t>(settings_.frame_max);
-  connection_memory.set_limit(memory_.limit_bytes);
   session_settings_.channel_max = static_cast<uint16_t>(settings_.channel_max);
   session_settings_.heartbeat_s = static_cast<uint16_t>(settings_.heartbeat_s);
   session_settings_.max_message_bytes = settings_.max_message_bytes;
   session_settings_.large_message_bytes = memory_.large_message_bytes;
-  session_settings_.unfinished_memory_bytes = memory_.unfinished_bytes;
   session_settings_.handshake_timeout_ms = static_cast<uint32_t>(settings_.handshake_timeout_ms);
   session_settings_.outbound_high_bytes = static_cast<uint32_t>(memory_.outbound_high_bytes);
 }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/connection_memory.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -44,11 +45,13 @@ MemoryBudget split_memory(const Settings& settings, const MachineSize& machine) 
   budget.workers = settings.workers != 0
                        ? settings.workers
                        : std::clamp<size_t>(limit / kBytesPerWorker, 1, machine.cores);
-  budget.tail_memory_bytes = settings.was_given("tail_memory_bytes")
+  // Most configuration files began as a copy of all defaults, so a default is not a choice.
+  const Settings defaults = *resolve_settings({});
+  budget.tail_memory_bytes = settings.tail_memory_bytes != defaults.tail_memory_bytes
                                  ? settings.tail_memory_bytes
                                  : std::clamp(limit / 8, 4 * kMiB, settings.tail_memory_bytes);
   budget.outbound_high_bytes =
-      settings.was_given("outbound_high_bytes")
+      settings.outbound_high_bytes != defaults.outbound_high_bytes
           ? settings.outbound_high_bytes
           : std::clamp(limit / 512, 64 * kKiB, settings.outbound_high_bytes);
   budget.http_body_bytes = std::min(limit / 32, 64 * kMiB);
@@ -69,6 +72,8 @@ void apply_memory_budget(const MemoryBudget& budget) {
   process_memory.read_windows.set_size(limit / 16);
   process_memory.unacknowledged.set_size(limit / 4);
   process_memory.deduplication.set_size(limit / 8);
+  process_memory.unfinished.set_size(budget.unfinished_bytes);
+  connection_memory.set_limit(limit);
   process_memory.definitions.set_size(limit);
 #ifdef __GLIBC__
   // By default glibc raises these thresholds until each thread keeps up to 64 MiB at the top of its

@@ -27,7 +27,7 @@ struct MemoryBudget {
   MemorySizes sizes;
 };
 
-/// Derives the budget. A setting that the operator gave keeps its value.
+/// Derives the budget. A setting that the operator changed keeps its value.
 MemoryBudget split_memory(const Settings& settings, const MachineSize& machine);
 
 /// Sizes process_memory and tunes the allocator. Call it before the store and the shards start.

@@ -114,7 +114,7 @@ bool TcpLink::receive() {
     pending_.clear();
     take(at, kept + static_cast<size_t>(n));
   }
-  input_charge_.set(std::max(pending_.capacity(), static_cast<size_t>(n)));
+  input_charge_.set_whole_kib(std::max(pending_.capacity(), static_cast<size_t>(n)));
   return static_cast<size_t>(n) == wanted;
 }
 
@@ -139,7 +139,7 @@ void TcpLink::offer_pending() {
 void TcpLink::trim_pending() {
   if (pending_.capacity() > pending_.size() && !connection_memory.input.ample())
     pending_.shrink_to_fit();
-  input_charge_.set(pending_.capacity());
+  input_charge_.set_whole_kib(pending_.capacity());
 }
 
 void TcpLink::request_flush() {

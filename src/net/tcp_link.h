@@ -71,7 +71,7 @@ class TcpLink final : public OutboundPort,
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
   std::vector<std::byte> pending_;  // received, not consumed yet
-  ShareClaim input_charge_{
+  MemoryClaim input_charge_{
       connection_memory.input};  // pending_, and what was received in this turn
   Timer close_timer_;
   State state_ = State::open;

@@ -30,8 +30,10 @@ struct Consumer {
   std::vector<Delivery> batch;
   uint64_t batch_bytes = 0;
 
-  ShareClaim charge{connection_memory.output};
-  void update_charge() { charge.set(travelling_bytes + batch.capacity() * sizeof(Delivery)); }
+  MemoryClaim charge{connection_memory.output};
+  void update_charge() {
+    charge.set_whole_kib(travelling_bytes + batch.capacity() * sizeof(Delivery));
+  }
 
   ConsumerId id() const { return request.consumer; }
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;

@@ -148,10 +148,6 @@ std::string wrong_together(const Settings& s) {
 
 }  // namespace
 
-bool Settings::was_given(std::string_view name) const {
-  return std::ranges::find(given, name) != given.end();
-}
-
 std::string setting_flag(const SettingRow& row) {
   std::string flag(row.name);
   std::replace(flag.begin(), flag.end(), '_', '-');
@@ -191,7 +187,6 @@ Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> la
       const SettingRow* row = find_row(name);
       if (!row) return SettingError{unknown_name(name, layer.source)};
       if (!apply(*row, value, settings)) return SettingError{bad_value(*row, value, layer.source)};
-      settings.given.push_back(row->name);
     }
   }
   if (auto line = wrong_together(settings); !line.empty()) return SettingError{line};

@@ -242,8 +242,8 @@ const SettingRow kRows[] = {
      .max = kHourMs},
     {.name = "outbound_high_bytes",
      .unit = "bytes",
-     .text = "Unsent bytes of one connection above which its consumers pause. If it is not set, it "
-             "is at most 1/512 of memory_limit_bytes.",
+     .text = "Unsent bytes of one connection above which its consumers pause. The default is "
+             "lowered to 1/512 of memory_limit_bytes if that is less.",
      .field = &S::outbound_high_bytes,
      .default_text = "1048576",
      .min = 64 * kKiB,
@@ -252,8 +252,8 @@ const SettingRow kRows[] = {
      .unit = "bytes",
      .text =
          "Memory for the newest messages of all queues together; above it they are written early, "
-         "and while more than that waits for the disk, publishers are read no further. If it is "
-         "not set, it is at most 1/8 of memory_limit_bytes.",
+         "and while more than that waits for the disk, publishers are read no further. The "
+         "default is lowered to 1/8 of memory_limit_bytes if that is less.",
      .field = &S::tail_memory_bytes,
      .default_text = "67108864",
      .min = 4 * kMiB,

@@ -51,7 +51,7 @@ void BodySender::read_piece() {
   const Stream& stream = streams_.front();
   const size_t whole_frames =
       std::max<size_t>(piece_bytes() / stream.frame_bytes, 1) * stream.frame_bytes;
-  charge_.set(whole_frames);
+  charge_.set_whole_kib(whole_frames);
   stream.file->read(
       connection_.shard(), stream.offset, whole_frames,
       [home = &connection_.home(), id = connection_.id()](const BodyFile::Read& read) {

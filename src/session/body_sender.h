@@ -40,7 +40,7 @@ class BodySender {
   void give_up(const std::string& failure);
 
   ConnectionImpl& connection_;
-  ShareClaim charge_{connection_memory.output};  // the piece that is being read
+  MemoryClaim charge_{connection_memory.output};  // the piece that is being read
   std::deque<Stream> streams_;
   bool reading_ = false;
   uint32_t failures_ = 0;  // in a row

@@ -99,7 +99,7 @@ class Channel {
     bool mandatory = false;
     uint64_t body_size = 0, received = 0;
     std::shared_ptr<BodyFile> file;  // takes the body if it is set
-    MemoryCharge charge;
+    MemoryClaim charge{process_memory.unfinished};
   };
 
   /// Wraps a callback so that it runs only while this channel is open (connection_impl.h).

@@ -336,7 +336,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool released_ = false;
   bool gone_ = false;  // on_closed was called
 
-  ShareClaim channels_charge_{connection_memory.channels}, get_charge_{connection_memory.gets};
+  MemoryClaim channels_charge_{connection_memory.channels}, get_charge_{connection_memory.gets};
   size_t split_bytes_left_ = 0;  // of the payload of a body frame that is taken in pieces
   uint16_t split_channel_ = 0;
   bool get_postponed_ = false;
@@ -371,7 +371,7 @@ inline bool Channel::too_large_to_copy(uint64_t body_bytes, size_t targets) cons
   const SessionSettings& settings = connection_.settings();
   return body_bytes > settings.large_message_bytes ||
          (targets > 1 && body_bytes >= kSharedBytesMin &&
-          body_bytes * targets > settings.unfinished_memory_bytes);
+          body_bytes * targets > process_memory.unfinished.size());
 }
 
 }  // namespace tarry

@@ -13,7 +13,8 @@ namespace tarry {
 void ConnectionImpl::charge_channels() {
   // These are measured sizes. A channel has its route cache, and a consumer its entry in the queue.
   constexpr size_t kChannelBytes = 8 << 10, kConsumerBytes = 2 << 10;
-  channels_charge_.set(channels_.size() * kChannelBytes + consumers_.size() * kConsumerBytes);
+  channels_charge_.set_whole_kib(channels_.size() * kChannelBytes +
+                                 consumers_.size() * kConsumerBytes);
 }
 
 bool ConnectionImpl::admit_another(const char* what, size_t present) {
@@ -80,7 +81,7 @@ void ConnectionImpl::reserve_for_get() {
   constexpr uint64_t kAnswerBytesMax = 1 << 20;
   constexpr int64_t kReservedMs = 500;  // a queue that does not answer must not hold up the others
   if (!connection_memory.limited()) return;
-  get_charge_.set(std::min(settings_.large_message_bytes, kAnswerBytesMax));
+  get_charge_.set_whole_kib(std::min(settings_.large_message_bytes, kAnswerBytesMax));
   shard().timers().schedule(get_timer_, shard().steady_now().plus_ms(kReservedMs));
 }
 

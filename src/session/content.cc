@@ -24,12 +24,11 @@ void Channel::on_header(ByteSpan payload) {
   // A header cannot go to a file. A usual one costs about as much as its channel does anyway.
   constexpr size_t kUsualHeaderBytes = 4096;
   const SessionSettings& settings = connection_.settings();
-  const uint64_t budget = settings.unfinished_memory_bytes;
-  if (payload.size() > kUsualHeaderBytes && MemoryCharge::exhausted(budget))
+  if (payload.size() > kUsualHeaderBytes && unfinished_memory_exhausted())
     return refuse_for_memory();
   const bool large = view.body_size > settings.large_message_bytes;
   if (!large) content_.charge.set(payload.size() + view.body_size);
-  if (large || (view.body_size > 0 && MemoryCharge::should_spill(view.body_size, budget))) {
+  if (large || (view.body_size > 0 && should_spill(view.body_size))) {
     content_.charge.set(payload.size());
     content_.file = settings.body_files->create(
         static_cast<uint32_t>(view.body_size),

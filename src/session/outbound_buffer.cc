@@ -120,7 +120,7 @@ void OutboundBuffer::grow(size_t size) {
     std::free(data_);
     data_ = bigger;
     capacity_ = wanted;
-    charge_.set(capacity_);
+    charge_.set_whole_kib(capacity_);
   }
   dropped_ += begin_;
   begin_ = 0;

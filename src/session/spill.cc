@@ -45,7 +45,7 @@ void Channel::watch_for_stall() {
 
 void Channel::refuse_for_memory() {
   refuse_unfinished("unfinished messages and transactions hold " +
-                    std::to_string(MemoryCharge::total()) +
+                    std::to_string(process_memory.unfinished.used()) +
                     " bytes of memory, which is more than memory_limit_bytes leaves for them");
 }
 

@@ -38,9 +38,7 @@ void Channel::hold_publish(const HeldPublishes::Publish& message) {
   progressed_ = true;
   const SessionSettings& settings = connection_.settings();
   const size_t bytes = held.newest_bytes();
-  if (bytes < settings.large_message_bytes / 2 &&
-      !MemoryCharge::should_spill(bytes, settings.unfinished_memory_bytes))
-    return;
+  if (bytes < settings.large_message_bytes / 2 && !should_spill(bytes)) return;
   // The bytes stay charged until they are written.
   held.spill(*settings.body_files,
              [this](BodyFile& file, std::string part) { spill(file, std::move(part), true); });
@@ -61,9 +59,9 @@ void Channel::hold_settlement(Transaction::Settlement settlement) {
 /// Refuses a transaction that holds much of what cannot go to the disk while memory is short.
 void Channel::check_transaction_memory() {
   if (!tx_ || tx_->committing) return;
-  const uint64_t budget = connection_.settings().unfinished_memory_bytes;
+  const uint64_t budget = process_memory.unfinished.size();
   const uint64_t fixed = tx_->settlement_bytes() + tx_->publishes.handle_bytes();
-  if (fixed > budget / 32 && MemoryCharge::exhausted(budget)) refuse_for_memory();
+  if (fixed > budget / 32 && unfinished_memory_exhausted()) refuse_for_memory();
 }
 
 /// Publishes first; once they are stored (durably, where that is owed) the settlements; once those

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "session/held_publishes.h"
-#include "session/memory_charge.h"
 #include "session/unacked.h"
+#include "session/unfinished_memory.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
@@ -22,7 +22,7 @@ struct Transaction {
   HeldPublishes publishes;
   std::vector<Settlement> settlements;
   uint64_t word_bytes = 0;  // of the settlements' words
-  MemoryCharge charge;
+  MemoryClaim charge{process_memory.unfinished};
 
   uint64_t settlement_bytes() const {
     return settlements.capacity() * sizeof(Settlement) + word_bytes;

@@ -2,49 +2,10 @@
 
 #include <atomic>
 #include <cstdint>
-#include <utility>
+
+#include "tarrymq/runtime/memory_pool.h"
 
 namespace tarry {
-
-/// A number of bytes that many holders share. It only counts: each holder decides what to do when
-/// the pool is full. Any thread may use it.
-class MemoryPool {
- public:
-  void set_size(uint64_t bytes) { size_ = bytes; }  // before other threads use the pool
-  uint64_t size() const { return size_; }
-  uint64_t left() const;
-
- private:
-  friend class MemoryClaim;
-  uint64_t size_ = UINT64_MAX;
-  std::atomic<uint64_t> used_{0}, holders_{0};
-};
-
-/// The part of a pool that one holder uses. It returns to the pool when the claim is destroyed.
-class MemoryClaim {
- public:
-  explicit MemoryClaim(MemoryPool& pool, uint64_t bytes = 0) : pool_(&pool) { set(bytes); }
-  MemoryClaim(MemoryClaim&& other) noexcept
-      : pool_(other.pool_), bytes_(std::exchange(other.bytes_, 0)) {}
-  MemoryClaim& operator=(MemoryClaim&& other) noexcept;
-  ~MemoryClaim() { set(0); }
-
-  void set(uint64_t bytes) {
-    if (bytes != bytes_) change(bytes);
-  }
-  /// Rounds down to 32 KiB, so that a hot path rarely touches the pool and a small holder never.
-  void set_roughly(uint64_t bytes) { set(bytes >> 15 << 15); }
-  /// Reports whether the holder should stop growing: the pool is full, and this claim is more than
-  /// a quarter of an equal part. The second condition keeps early holders from starving late ones.
-  bool excessive() const { return bytes_ != 0 && exceeds_fair_part(); }
-
- private:
-  void change(uint64_t bytes);
-  bool exceeds_fair_part() const;
-
-  MemoryPool* pool_;
-  uint64_t bytes_ = 0;
-};
 
 /// The sizes of buffers and caches that have no setting of their own. The defaults suit a large
 /// machine; main/memory_budget.h lowers them to fit memory_limit_bytes.
@@ -72,8 +33,8 @@ enum class MemoryLevel : uint8_t {
 struct ProcessMemory {
   MemorySizes sizes;
   std::atomic<MemoryLevel> level{MemoryLevel::normal};
-  alignas(64) MemoryPool read_windows;  // pools are written often, the members above are not
-  MemoryPool unacknowledged, deduplication, definitions;
+  MemoryPool read_windows, unacknowledged, deduplication, definitions;
+  MemoryPool unfinished;  // messages and transactions
 
   bool reached(MemoryLevel wanted) const { return level.load(std::memory_order_relaxed) >= wanted; }
 };

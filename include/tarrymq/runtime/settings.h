@@ -29,10 +29,6 @@ struct Settings {
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes;
   bool default_user_loopback_only;
-
-  /// Reports whether a file, the environment or a flag named the setting.
-  bool was_given(std::string_view name) const;
-  std::vector<std::string_view> given;
 };
 
 /// The declaration of one setting; all else (flags, TOML keys, environment names, `--help`, the

@@ -26,11 +26,9 @@ struct SessionSettings {
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
   uint32_t channels_per_connection_default = 0;
-  /// Takes large bodies and long transactions. It may be null while both limits below are off.
+  /// Takes large bodies and long transactions. It may be null while nothing limits their memory.
   BodyFiles* body_files = nullptr;
   uint64_t large_message_bytes = UINT64_MAX;  // a larger body goes to a file
-  /// What the unfinished messages and transactions of all connections may keep in memory.
-  uint64_t unfinished_memory_bytes = UINT64_MAX;
 };
 
 /// One AMQP connection: the protocol's state machine from header to close, its channels, and the

@@ -58,7 +58,7 @@ class OutboundBuffer {
   ByteSpan unsent_with_gaps() const;
   void consume_gap(size_t size);
   std::byte* data_ = nullptr;
-  ShareClaim charge_{connection_memory.output};  // the capacity
+  MemoryClaim charge_{connection_memory.output};  // the capacity
   size_t begin_ = 0, end_ = 0, capacity_ = 0;
   uint64_t dropped_ = 0;
   uint64_t gap_bytes_ = 0, sent_gap_bytes_ = 0;  // of all gaps so far

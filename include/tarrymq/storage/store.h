@@ -80,8 +80,9 @@ class Store {
   /// refused then, or the queue would seem empty. Any thread.
   std::string unopened_log();
   /// Removes a queue's directory, of whichever kind. Requires that its logs are closed and that the
-  /// removal of its definition is durable. `removed` runs on the store thread once the directory is
-  /// durably gone, and never if the process ends first. Any thread.
+  /// removal of its definition is durable or waits for room on a full disk. `removed` runs on the
+  /// store thread once the directory is durably gone, and never if the process ends first. Any
+  /// thread.
   void remove_queue_directory(QueueId id, Task removed = {});
 
   /// Runs `work` on the store thread; it may block. Any thread.

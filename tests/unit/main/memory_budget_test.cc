@@ -34,12 +34,13 @@ TEST(MemoryBudget, TheSettingAloneGivesWhatAContainerGets) {
   }
 }
 
-TEST(MemoryBudget, GivenSettingsStayEvenIfTheyEqualTheDefault) {
+TEST(MemoryBudget, OnlyChangedSettingsStay) {
+  EXPECT_LT(memory_for(128, {{"tail_memory_bytes", "67108864"}}).tail_memory_bytes, mebibytes(10));
   const MemoryBudget budget = memory_for(
       128,
-      {{"tail_memory_bytes", "67108864"}, {"outbound_high_bytes", "1048576"}, {"workers", "9"}});
-  EXPECT_EQ(budget.tail_memory_bytes, mebibytes(64));
-  EXPECT_EQ(budget.outbound_high_bytes, mebibytes(1));
+      {{"tail_memory_bytes", "33554432"}, {"outbound_high_bytes", "2097152"}, {"workers", "9"}});
+  EXPECT_EQ(budget.tail_memory_bytes, mebibytes(32));
+  EXPECT_EQ(budget.outbound_high_bytes, mebibytes(2));
   EXPECT_EQ(budget.workers, 9U);
 }
 

@@ -10,9 +10,9 @@ struct ShortOfMemory : SessionTest {
   ~ShortOfMemory() override { memory.set_limit(SIZE_MAX); }
 
   ConnectionMemory& memory = connection_memory;
-  std::optional<ShareClaim> others;
+  std::optional<MemoryClaim> others;
 
-  void open_with_full(MemoryShare& share) {
+  void open_with_full(MemoryPool& share) {
     access.vhost->add("q");
     open_connection();
     open_channel();

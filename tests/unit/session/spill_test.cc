@@ -2,7 +2,7 @@
 #include <deque>
 #include <random>
 
-#include "session/memory_charge.h"
+#include "session/unfinished_memory.h"
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -49,15 +49,16 @@ class Spill : public SessionTest {
   void SetUp() override {
     settings.body_files = &disk_;
     settings.large_message_bytes = 50'000;
-    settings.unfinished_memory_bytes = 100'000;
+    process_memory.unfinished.set_size(100'000);
     access.vhost->add("q");
     open_connection(8192);
     open_channel(1);
   }
   void TearDown() override {
     on_shard([&] { connection.reset(); });
+    process_memory.unfinished.set_size(UINT64_MAX);
     EXPECT_EQ(disk_.files, 0u);
-    EXPECT_EQ(MemoryCharge::total(), 0u);
+    EXPECT_EQ(process_memory.unfinished.used(), 0u);
   }
   void begin_message(uint16_t channel, std::string_view key, size_t size) {
     say(channel, method::BasicPublish{"", key, true, false});
@@ -112,7 +113,7 @@ TEST_F(Spill, ManyUnfinishedMessagesShareOneBudget) {
   }
   pump();
   EXPECT_EQ(disk_.files, 8u);
-  EXPECT_LE(MemoryCharge::total(), settings.unfinished_memory_bytes);
+  EXPECT_LE(process_memory.unfinished.used(), process_memory.unfinished.size());
 }
 
 TEST_F(Spill, AFailedWriteClosesOnlyTheChannel) {
@@ -153,7 +154,7 @@ TEST_F(Spill, ATransactionFinishesDuringAnAlarmAndTheNextOneWaits) {
   take();
   for (size_t n = 100; n < 300; ++n) publish(1, "", "q", numbered(n));
   pump();
-  EXPECT_LT(MemoryCharge::total(), settings.large_message_bytes);
+  EXPECT_LT(process_memory.unfinished.used(), settings.large_message_bytes);
   say(1, method::TxCommit{});
   expect(1, method_id::tx_commit_ok);
   expect_published(300);
@@ -168,7 +169,7 @@ TEST_F(Spill, ARollbackRemovesTheFiles) {
   say(1, method::TxRollback{});
   expect(1, method_id::tx_rollback_ok);
   EXPECT_EQ(disk_.files, 0u);
-  EXPECT_LT(MemoryCharge::total(), 100u);
+  EXPECT_LT(process_memory.unfinished.used(), 100u);
 }
 
 TEST_F(Spill, ACommitOutlivesItsPeer) {
@@ -209,7 +210,7 @@ TEST_F(Spill, AcknowledgementsInARowTakeOneEntryAndSurviveARollback) {
     for (uint64_t tag = 2; tag < 5000; tag += round == 0 ? 1000 : 1)
       say(1, method::BasicAck{tag, false});
     expect_nothing();
-    EXPECT_LT(MemoryCharge::total(), 2000u);
+    EXPECT_LT(process_memory.unfinished.used(), 2000u);
     say(1, method::TxRollback{});
     expect(1, method_id::tx_rollback_ok);
   }
