@@ -70,7 +70,7 @@ struct Bench {
     Fetched fetched;
     Run run;
     while (run.count < static_cast<uint32_t>(count) && log->peek(fetched) == Fetch::ok) {
-      hash = hash * 31 + static_cast<uint64_t>(fetched.record.body[0]) + fetched.position.ordinal;
+      hash = hash * 31 + static_cast<uint64_t>(fetched.record.body.bytes()[0]) + fetched.position.ordinal;
       log->take();
       if (run.count == 0) run.first = fetched.position;
       if (fetched.position.segment != run.first.segment) {

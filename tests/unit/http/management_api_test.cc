@@ -337,8 +337,8 @@ TEST_F(ManagementApi, GetShowsTextAsTextAndBytesAsBase64) {
   PropertiesBuilder properties;
   properties.delivery_mode = 2;
   properties.headers = FieldTable{{{"x", FieldValue::text("y")}}};
-  broker.messages = {{"ex", "key", properties.build(5), "hello", true, 3},
-                     {"ex", "key", properties.build(2), "\xFF\xFE", false, 2}};
+  broker.messages = {{"ex", "key", properties.build(5), "hello", 0, true, 3},
+                     {"ex", "key", properties.build(2), "\xFF\xFE", 0, false, 2}};
   const Json got =
       client
           ->call("POST", "/api/queues/%2F/q/get",
