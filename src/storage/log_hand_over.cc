@@ -1,4 +1,5 @@
 #include <algorithm>
+#include <utility>
 
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
@@ -174,7 +175,8 @@ bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
         ++i;
       continue;
     }
-    if (written && (!tail || !listed_lazy)) {  // an idle log needs no chunk to append to
+    // Nothing is appended to a full chunk, and an idle log needs none.
+    if (written && (!tail || !listed_lazy || chunk.used == chunk.capacity)) {
       if (!behind) kept += chunk.capacity;
       if (behind || kept > kKeptBytesMax || shard_.memory_short()) {
         free_chunk(segment, i);
@@ -194,6 +196,7 @@ bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
 
 void LogState::sweep() {
   lent_.clear();
+  drop_long_windows(std::exchange(ticked_, false));
   if (read_errors_.size() > kErrorTextsKept) read_errors_.clear();
   if (windows_.size() > kOtherWindowsKept) windows_.resize(kOtherWindowsKept);
   uint64_t kept = 0;
@@ -229,6 +232,7 @@ void LogState::sweep() {
 bool LogState::lazy_tick() {
   bool idle = activity_ == activity_at_tick_;
   activity_at_tick_ = activity_;
+  ticked_ = true;
   bool more = !idle || (bodies_ && bodies_->releasing());
   for (auto& segment : segments) {
     if (writes_events() && segment->has_files && segment->marked < delivered_in(*segment) &&

@@ -112,14 +112,16 @@ Fetch LogState::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offs
         }
         if (!check_record({p, head.length}, segment.files->seed())) return Fetch::none;
         out = {p, head};
+        window->served = true;
+        if (window->is_long) shard_.list_sweep(*this);
         return Fetch::ok;
       }
       needed = head.length;
     }
     ReadWindow fresh;
-    uint32_t bytes =
-        std::max(needed, walking_from_start_ ? kOtherWindowBytes : window_bytes(at_cursor));
-    Fetch result = load(segment, offset, bytes, fresh);
+    const uint32_t usual = walking_from_start_ ? kOtherWindowBytes : window_bytes(at_cursor);
+    const bool is_long = needed > std::max(usual, kPageBytes) && !walking_from_start_;
+    Fetch result = load(segment, offset, std::max(needed, usual), is_long, fresh);
     if (result != Fetch::ok) return result;
     if (at_cursor) {
       if (window_.data) lent_.push_back(std::move(window_));
@@ -143,44 +145,49 @@ bool LogState::is_being_read(const Segment& segment, uint32_t offset) const {
 }
 
 /// Reads a window without blocking, or has the store's thread do it.
-Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWindow& into) {
+Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long,
+                     ReadWindow& into) {
   if (is_being_read(segment, offset)) return Fetch::pending;
   LogStream::Reader reader = segment.files->records().reader(offset);
   uint64_t end = std::min<uint64_t>(segment.published_offset, reader.end);
   if (end <= offset) return Fetch::none;
   bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
+  if (is_long && !shard_.long_reads().admit(*this, bytes)) return Fetch::pending;
   // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
   if (windows_.size() + lent_.size() + reading_.size() >= kWindowsWhenPoolIsFull &&
       process_memory.read_windows.left() == 0 && !walking_from_start_) {
-    return reading_.empty() ? request_window(segment, offset, bytes) : Fetch::pending;
+    return reading_.empty() ? request_window(segment, offset, bytes, is_long) : Fetch::pending;
   }
   if (reader.file) {
     auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
     auto n = reader.file->pread_nowait({data.get(), bytes}, offset);
     // A part of it will do if that holds the head and is no mere scrap.
     if (n && (*n == bytes || *n >= kPageBytes)) {
-      into = {std::move(data), segment.number, offset, static_cast<uint32_t>(*n)};
+      into = {std::move(data), segment.number, offset, static_cast<uint32_t>(*n), is_long};
       RecordHead head = load_head(into.data.get());
       if (*n == bytes || head.length <= *n) return Fetch::ok;
     }
   }
-  return request_window(segment, offset, bytes);
+  return request_window(segment, offset, bytes, is_long);
 }
 
-Fetch LogState::request_window(Segment& segment, uint32_t offset, uint32_t bytes) {
+Fetch LogState::request_window(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long) {
   auto request = std::make_shared<ReadRequest>();
   request->files = segment.files;
   request->segment = segment.number;
   request->start = offset;
   request->bytes = bytes;
-  request->claim.set(bytes);
+  request->is_long = is_long;
+  request->claim = MemoryClaim(is_long ? LongReads::pool : process_memory.read_windows, bytes);
   reading_.push_back(request);
   start_reading(request);
   return Fetch::pending;
 }
 
 void LogState::read_done(ReadRequest& request) {
-  ReadWindow window{std::move(request.data), request.segment, request.start, request.bytes};
+  ReadWindow window{std::move(request.data), request.segment, request.start, request.bytes,
+                    request.is_long};
+  request.claim.set(0);
   bool at_cursor = cursor_.segment && cursor_.segment->number == window.segment &&
                    window.covers(window.segment, cursor_.offset, 1);
   if (at_cursor) {
@@ -201,6 +208,15 @@ Fetch LogState::find_record(Segment& segment, const Position& position, uint32_t
   const Fetch found = locate(segment, position.ordinal, offset, false, at);
   // The record was settled and its space given back, but the ack log does not say so.
   return found == Fetch::ok && at.head.kind == RecordKind::skip ? Fetch::none : found;
+}
+
+/// Frees long windows for other logs: all of them, or those that have done their job.
+void LogState::drop_long_windows(bool all) {
+  if (!LongReads::scarce()) return;
+  const bool at_cursor =
+      cursor_.segment && window_.covers(cursor_.segment->number, cursor_.offset, 1);
+  if (window_.is_long && (all || !at_cursor)) window_ = {};
+  std::erase_if(windows_, [all](const ReadWindow& w) { return w.is_long && (all || w.served); });
 }
 
 /// What was read of the segment is no longer to be relied on.

@@ -45,6 +45,7 @@ void LogState::reading_failed(const std::shared_ptr<LogReading>& reading,
     shard.timers().schedule(failed_->timer,
                             shard.steady_now().plus_ms(retry_pause_ms(++failed_->attempts)));
   }
+  reading->release_memory();
   read_failure = failure;
   shard_.impl().read_alarm.raise(this, options.label + ": " + failure);
   if (waker) waker();

@@ -23,7 +23,9 @@ class ErrorReading;
 struct ReadWindow {
   std::unique_ptr<std::byte[]> data;
   uint32_t segment = 0, start = 0, bytes = 0;
-  MemoryClaim claim{process_memory.read_windows, bytes};
+  bool is_long = false;  // it holds one long record (long_reads.h)
+  bool served = false;
+  MemoryClaim claim{is_long ? LongReads::pool : process_memory.read_windows, bytes};
   bool covers(uint32_t number, uint32_t offset, uint32_t needed) const {
     return data && number == segment && offset >= start && offset - start < bytes &&
            bytes - (offset - start) >= needed;
@@ -93,6 +95,7 @@ class LogState {
   bool listed_dirty = false, listed_spillable = false, listed_sweep = false, listed_lazy = false;
   bool urgent = false;  // so much is unhanded that it goes at this turn's end
   bool destroyed = false;
+  bool waits_for_long_read = false;
   uint64_t damaged = 0;
   std::string read_failure;
   std::function<void()> waker, size_watcher;
@@ -156,12 +159,13 @@ class LogState {
 
   // log_read.cc
   bool is_being_read(const Segment& segment, uint32_t offset) const;
-  Fetch request_window(Segment& segment, uint32_t offset, uint32_t bytes);
+  Fetch request_window(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long = false);
   void read_done(ReadRequest& request);
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, bool at_cursor, Located& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, bool at_cursor,
                        Located& out);
-  Fetch load(Segment& segment, uint32_t offset, uint32_t bytes, ReadWindow& into);
+  Fetch load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long, ReadWindow& into);
+  void drop_long_windows(bool all);
   ReadWindow* window_for(Segment& segment, uint32_t offset, uint32_t needed, bool at_cursor);
   Fetch find_record(Segment& segment, const Position& position, uint32_t& offset, Located& at);
   void forget_windows(Segment& segment);
@@ -219,6 +223,7 @@ class LogState {
   ReadWindow window_;                // at the cursor
   std::vector<ReadWindow> windows_;  // elsewhere, newest last
   std::vector<ReadWindow> lent_;     // replaced, but lent out until the turn's end
+  bool ticked_ = false;              // since the last sweep
   bool walking_from_start_ = false;  // such a walk cannot be resumed, so it ignores the pool
   std::vector<Position> doubted_;    // not found at the first look
   std::vector<std::shared_ptr<ReadRequest>> reading_;

@@ -20,6 +20,8 @@ class LogReading {
   virtual std::string run() = 0;
   /// Gives the result to the log, on its shard.
   virtual void finish() = 0;
+  /// Called after a failure, so that an unreadable file does not keep other logs waiting.
+  virtual void release_memory() {}
 
   LogState* log = nullptr;  // null once the log is gone
   uint32_t segment = 0;
@@ -32,10 +34,12 @@ class ReadRequest final : public LogReading {
  public:
   std::string run() override { return resyncs ? resync() : read_window(); }
   void finish() override;
+  void release_memory() override { claim.set(0); }
 
   std::shared_ptr<SegmentFiles> files;
   uint32_t start = 0, bytes = 0;
   MemoryClaim claim{process_memory.read_windows};
+  bool is_long = false;
   std::unique_ptr<std::byte[]> data;
   // resync(): where the damage is, how many ordinals there are, and what was found (count:
   // nothing).

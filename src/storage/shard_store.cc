@@ -98,6 +98,7 @@ void ShardStore::wake_resting() {
 
 void ShardStore::forget(LogState& log) {
   resting_.erase(&log);
+  long_reads_.forget(log);
   if (log.listed_dirty) std::erase(dirty_, &log);
   if (log.listed_spillable) std::erase(spillable_, &log);
   if (log.listed_sweep) std::erase(sweep_, &log);

@@ -9,6 +9,7 @@
 
 #include "storage/barrier.h"
 #include "storage/chunk.h"
+#include "storage/long_reads.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
@@ -60,6 +61,7 @@ class ShardStore : public TurnHook {
   bool memory_short() const;
   bool disk_is_behind() const;
 
+  LongReads& long_reads() { return long_reads_; }
   Shard& shard() { return shard_; }
   Store& store() { return store_; }
   Store::Impl& impl() { return store_.impl(); }
@@ -84,6 +86,7 @@ class ShardStore : public TurnHook {
   BarrierLink link_;
   std::shared_ptr<ShardStore*> alive_;  // null pointee: destroyed
   ChunkPool pool_;
+  LongReads long_reads_{shard_};
   std::vector<Chunk*> orphans_;
   struct HandedEvents {
     const SegmentFiles* files;

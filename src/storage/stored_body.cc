@@ -47,9 +47,9 @@ class StoredBody::Writing {
     if (!free) return {};  // the write will tell
     if (*free < options_.disk_free_min_bytes + left()) options_.on_space_changed();
     if (*free >= free_bytes_min_ + left()) return {};
-    return "the disk has no room for " + std::to_string(left()) + " more bytes (" +
-           std::to_string(*free) + " are free, disk_free_min_bytes is " +
-           std::to_string(options_.disk_free_min_bytes) + ")";
+    return "the disk has no room for " + std::to_string(body_.size) +
+           " bytes: " + std::to_string(*free + written()) +
+           " are free, and disk_free_min_bytes reserves " + std::to_string(free_bytes_min_);
   }
 
   FileError write_and_sync(ByteSpan bytes) {

@@ -180,6 +180,16 @@ def many_queues(broker: Broker, million: int) -> None:
     skim(wire, 600 * len(names))
 
 
+def many_queues_with_long_records(broker: Broker, million: int) -> None:
+    wire = connect(broker)
+    names = declare_many(wire, 800)
+    for name in names:
+        send(wire, [message(name, 131_000)], 2)
+    wait_for_total(broker, "messages_ready", 2 * len(names))
+    consume(wire, names, no_ack=True)
+    skim(wire, 2 * len(names))
+
+
 def http_bodies(broker: Broker, million: int) -> None:
     connect(broker).declare(1, "q")
     largest = api(broker, "nodes")[0]["mem_limit"] // 32
@@ -246,6 +256,7 @@ CASES: dict[str, Case] = {
     "a backlog from fast publishers": backlog,
     "unacknowledged deliveries": unacknowledged,
     "many queues are consumed at once": many_queues,
+    "many queues with long records are consumed at once": many_queues_with_long_records,
     "HTTP publishes and imports": http_bodies,
     "endless queues": functools.partial(declarations, declare=lambda wire, name: wire.declare(1, name, None, False)),
     "endless exchanges": functools.partial(declarations, declare=declare_exchange),
