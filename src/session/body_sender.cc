@@ -24,9 +24,7 @@ BodySender& ConnectionImpl::body_sender() {
 }
 
 BodySender::BodySender(ConnectionImpl& connection)
-    : connection_(connection),
-
-      retry_([this] { read_piece(); }) {}
+    : connection_(connection), retry_([this] { read_piece(); }) {}
 
 uint32_t BodySender::piece_bytes() {
   return connection_memory.output.tight() ? kTightPieceBytes : kSentPieceBytes;
@@ -38,6 +36,44 @@ void BodySender::add(const Recipient& recipient, BodyFile& file) {
   const uint64_t frames = (uint64_t{file.size()} + frame_bytes - 1) / frame_bytes;
   connection_.outbound().append_gap(file.size() + frames * kFrameOverheadBytes);
   streams_.push_back({recipient, file.shared_from_this(), frame_bytes});
+  pump();
+}
+
+bool BodySender::spill_tail(size_t kept) {
+  if (spilling_) return true;
+  OutboundBuffer& out = connection_.outbound();
+  out.cut_tail(0);
+  if (out.tail().size() < kept + kTightPieceBytes) return true;
+  const ByteSpan bytes = out.tail().subspan(kept);
+  uint64_t spilled = bytes.size();
+  for (const Stream& stream : streams_) spilled += stream.framed ? stream.file->size() : 0;
+  BodyFiles* disk = connection_.settings().body_files;
+  if (!disk || spilled > connection_memory.output.size()) return false;
+
+  spilling_ = true;
+  const auto file = disk->create(static_cast<uint32_t>(bytes.size()), {.uncommitted = true});
+  const auto done = [home = &connection_.home(), id = connection_.id(), file,
+                     end = out.appended()](const std::string& failure) {
+    if (ConnectionImpl* connection = ConnectionImpl::find(*home, id))
+      connection->body_sender().tail_spilled(file, end, failure.empty());
+  };
+  spilled_at_ = out.sent();
+  file->write(connection_.shard(), std::string(as_text(bytes)), done);
+  return !spill_failed_;
+}
+
+void BodySender::tail_spilled(const std::shared_ptr<BodyFile>& file, uint64_t end, bool written) {
+  OutboundBuffer& out = connection_.outbound();
+  spilling_ = false;
+  spill_failed_ = !written;
+  if (!written || out.sent() != spilled_at_) return;  // the client may be reading again
+  const std::string newer(
+      as_text(out.tail().last(std::min<size_t>(out.tail().size(), out.appended() - end))));
+  if (out.tail().size() < file->size() + newer.size()) return;  // a gap was added meanwhile
+  out.cut_tail(file->size() + newer.size());
+  out.append_gap(file->size());
+  out.append(as_bytes(newer));
+  streams_.push_back({{}, file, kTightPieceBytes, true});
   pump();
 }
 
@@ -71,8 +107,11 @@ void BodySender::take_piece(const BodyFile::Read& read) {
   charge_.set(0);
   Stream& stream = streams_.front();
   GapSink sink{connection_.outbound()};
-  append_body(sink, stream.recipient.channel, as_bytes(read.bytes),
-              stream.frame_bytes + uint32_t{kFrameOverheadBytes});
+  if (stream.framed)
+    std::memcpy(sink.append(read.bytes.size()), read.bytes.data(), read.bytes.size());
+  else
+    append_body(sink, stream.recipient.channel, as_bytes(read.bytes),
+                stream.frame_bytes + uint32_t{kFrameOverheadBytes});
   stream.offset += read.bytes.size();
   if (stream.offset == stream.file->size()) streams_.pop_front();
   connection_.flush_later();

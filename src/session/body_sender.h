@@ -26,15 +26,20 @@ class BodySender {
   void add(const Recipient& recipient, BodyFile& file);
   /// Reads the next piece if the last one has been sent.
   void pump();
+  /// Moves the tail of the outbound buffer to a file, except for its first `kept` bytes, because
+  /// the client does not read. Returns false if the last attempt has failed or too much is there.
+  bool spill_tail(size_t kept);
 
  private:
   struct Stream {
     Recipient recipient;
     std::shared_ptr<BodyFile> file;
     uint32_t frame_bytes;  // the payload of a full body frame
+    bool framed = false;   // the file holds frames, not a body
     size_t offset = 0;
   };
   static uint32_t piece_bytes();
+  void tail_spilled(const std::shared_ptr<BodyFile>& file, uint64_t end, bool written);
   void read_piece();
   void take_piece(const BodyFile::Read& read);
   void give_up(const std::string& failure);
@@ -42,7 +47,8 @@ class BodySender {
   ConnectionImpl& connection_;
   MemoryClaim charge_{connection_memory.output};  // the piece that is being read
   std::deque<Stream> streams_;
-  bool reading_ = false;
+  bool reading_ = false, spilling_ = false, spill_failed_ = false;
+  uint64_t spilled_at_ = 0;  // what the socket had taken when the last spill began
   uint32_t failures_ = 0;  // in a row
   Timer retry_;
 };

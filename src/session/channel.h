@@ -110,9 +110,8 @@ class Channel {
   void publish_content();
   /// True if copies of the body for all targets would need too much memory.
   bool too_large_to_copy(uint64_t body_bytes, size_t targets) const;
-  /// Writes the body of a routed publish to a file, and then publishes it to `targets`.
-  void publish_through_file(const RouteTargets& targets, const HeldPublishes::Publish& message,
-                            bool persistent);
+  /// Writes the body of a whole message to a file, and then publishes it.
+  void publish_through_file(const HeldPublishes::Publish& message, bool persistent);
 
   // spill.cc
   /// Writes to a file. If `wait` is set, the connection takes no input until all writes are done.

@@ -259,7 +259,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void on_get_timer();
   size_t unsent_bytes_max() const;
   /// Direct replies have no queue to wait in. False means that this one must be dropped.
-  bool admit_reply();
+  bool admit_reply(Body body);
   void watch_reader();
   void check_reader();
 
@@ -316,7 +316,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   std::unique_ptr<BodySender> body_sender_;  // null until a body is sent from a file
   Channel* committer_ = nullptr;
   std::unique_ptr<PeerError> postponed_close_;
-  bool peer_lost_ = false;
+  bool peer_lost_ = false, dropped_a_reply_ = false;
 
   int waits_ = 0;
   bool in_on_bytes_ = false;
@@ -340,7 +340,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   size_t split_bytes_left_ = 0;  // of the payload of a body frame that is taken in pieces
   uint16_t split_channel_ = 0;
   bool get_postponed_ = false;
-  uint32_t idle_checks_ = 0;  // how often in a row check_reader() found that nothing was read
+  uint32_t idle_checks_ = 0,
+           full_checks_ = 0;  // how often in a row check_reader() found that nothing was read
   uint64_t sent_at_last_check_ = 0;
   SteadyTime next_probe_;
   Timer get_timer_{[this] { on_get_timer(); }};

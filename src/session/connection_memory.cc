@@ -5,6 +5,7 @@
 
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
@@ -103,11 +104,18 @@ uint64_t ConnectionImpl::unread_bytes_max() const {
   return connection_memory.output.full() ? kFullBytes : kTightBytes;
 }
 
-bool ConnectionImpl::admit_reply() {
+bool ConnectionImpl::admit_reply(Body body) {
   OutboundBuffer& out = port_.outbound();
   constexpr size_t kTightBytes = 4 << 20;
-  const size_t most = connection_memory.output.full() ? unsent_bytes_max() : kTightBytes;
+  const size_t most =
+      connection_memory.output.full() && !body.in_file() ? unsent_bytes_max() : kTightBytes;
   if (!connection_memory.output.tight() || out.unsent_bytes() <= most) return true;
+  if (!std::exchange(dropped_a_reply_, true)) {
+    log_for("session")->warn(
+        "{}: direct replies are dropped, because the client does not read and memory_limit_bytes "
+        "leaves no room for them",
+        name_);
+  }
   count_limit_hit(Limit::connection_share);
   return false;
 }
@@ -119,21 +127,28 @@ void ConnectionImpl::watch_reader() {
   shard().timers().schedule(reader_timer_, shard().steady_now().plus_ms(kCheckMs));
 }
 
-/// All deliveries wait while the share is full, so clients that do not read cannot keep it.
+/// All deliveries wait while the share is full, so clients that do not read cannot keep it. Their
+/// data goes to the disk, and they are closed only if that fails or does not help.
 void ConnectionImpl::check_reader() {
-  constexpr uint32_t kIdleChecksMax = 5;
+  constexpr uint32_t kIdleChecksMax = 5, kIdleChecksWhenSpilled = 60;
+  constexpr size_t kTlsRecordBytes = 16 << 10;  // an unfinished TLS write needs its bytes again
   OutboundBuffer& out = port_.outbound();
   const bool waiting = !out.unsent().empty();
   idle_checks_ = waiting && out.sent() == sent_at_last_check_ ? idle_checks_ + 1 : 0;
   if (state_ != State::running || out.unsent_bytes() == 0) return;
-  if (idle_checks_ < kIdleChecksMax || !connection_memory.output.nearly_full()) {
+  const MemoryPool& output = connection_memory.output;
+  const bool spills = idle_checks_ > 0 && output.tight() &&
+                      body_sender().spill_tail(peer_.tls ? kTlsRecordBytes : 1);
+  full_checks_ = idle_checks_ > 0 && output.full() ? full_checks_ + 1 : 0;
+  if (spills ? full_checks_ < kIdleChecksWhenSpilled
+             : idle_checks_ < kIdleChecksMax || !output.nearly_full()) {
     resume_if_read();  // the limit rises when others give memory back
     return watch_reader();
   }
   count_limit_hit(Limit::connection_share);
   close_now(reply::resource_error,
             "the client does not read, and unsent data has used up its share of "
-            "memory_limit_bytes; use a smaller prefetch count");
+            "memory_limit_bytes");
   out.drop_claim();  // it is freed in this turn, which may be enough for the others
 }
 

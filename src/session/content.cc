@@ -90,10 +90,7 @@ void Channel::publish_content() {
   }
 }
 
-void Channel::publish_through_file(const RouteTargets& targets,
-                                   const HeldPublishes::Publish& message, bool persistent) {
-  asked_targets_ = targets;
-  already_routed_ = true;
+void Channel::publish_through_file(const HeldPublishes::Publish& message, bool persistent) {
   content_.state = Content::State::body;
   content_.route.assign(as_text(message.route));
   content_.header.assign(as_text(message.header));

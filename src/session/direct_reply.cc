@@ -151,7 +151,7 @@ bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
 bool ConnectionImpl::take_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header,
                                 Body body) {
   Channel* c = open_channel(address.channel, address.serial);
-  return c && admit_reply() && c->deliver_reply(address, route, header, body);
+  return c && admit_reply(body) && c->deliver_reply(address, route, header, body);
 }
 
 /// For queue.declare of a reply name, by which clients ask whether the other side is still there.

@@ -72,6 +72,24 @@ std::byte* OutboundBuffer::fill_gap(size_t size) { return gaps_->filling.append(
 
 bool OutboundBuffer::gap_needs_bytes() const { return gaps_ && gaps_->filling.unsent_bytes() == 0; }
 
+ByteSpan OutboundBuffer::tail() const {
+  const size_t size = gaps_ ? appended() - gaps_->ranges.back().end : end_ - begin_;
+  return {data_ + (end_ - size), size};
+}
+
+void OutboundBuffer::cut_tail(size_t size) {
+  end_ -= size;
+  if (capacity_ <= std::max(kFirstCapacity, end_ - begin_)) return;
+  std::memmove(data_, data_ + begin_, end_ - begin_);
+  end_ -= begin_;
+  dropped_ += std::exchange(begin_, 0);
+  capacity_ = std::max(kFirstCapacity, end_);
+  auto* smaller = static_cast<std::byte*>(std::realloc(data_, capacity_));
+  TARRY_INVARIANT(smaller != nullptr);
+  data_ = smaller;
+  charge_.set_whole_kib(capacity_);
+}
+
 ByteSpan OutboundBuffer::unsent_with_gaps() const {
   const uint64_t start = gaps_->ranges.front().start;
   return sent() < start ? ByteSpan(data_ + begin_, start - sent()) : gaps_->filling.unsent();

@@ -224,12 +224,19 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     return nullptr;
   }
   if (to_reply) {
+    // A reply has no queue to wait in, so it waits in a file while the sockets are behind.
+    constexpr size_t kWorthAFileBytes = 16u << 10;
+    if (request.body.bytes().size() >= kWorthAFileBytes && connection_memory.output.nearly_full()) {
+      publish_through_file({route, header, request.body, mandatory}, false);
+      return nullptr;
+    }
     publish_reply(route, mandatory, request.header, request.body);
     return nullptr;
   }
   if (too_large_to_copy(request.body.bytes().size(), targets->size())) [[unlikely]] {
-    publish_through_file(*targets, {route, header, request.body, mandatory},
-                         view.delivery_mode == 2);
+    asked_targets_ = *targets;
+    already_routed_ = true;
+    publish_through_file({route, header, request.body, mandatory}, view.delivery_mode == 2);
     return nullptr;
   }
   ++published_;

@@ -6,6 +6,7 @@
 Only cgroup v2 counts the kernel's socket buffers, so the cases add them to the broker's memory themselves.
 """
 import os
+import random
 import re
 import resource
 import signal
@@ -13,6 +14,7 @@ import socket
 import struct
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from typing import Callable
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
@@ -114,8 +116,25 @@ def deaf_consumers(broker: Broker) -> None:
     receive(crowd[-1], 100)
 
 
-def deaf_consumers_of_large_messages(broker: Broker) -> None:
-    watcher = start_with_backlog(broker, 700, 250_000)
+def busy_workers(broker: Broker) -> None:
+    watcher, body = start_with_backlog(broker), random.Random(1).randbytes(250_000)
+    crowd = [deaf_client(broker) for _ in range(200)]
+    for wire in crowd:
+        wire.qos(1, 1)
+        watcher.publish(1, "", "work", body, flush=True)
+    until(lambda: watcher.depth(1, "work") == len(crowd), "the backlog is incomplete")
+    consume_at_once(crowd)
+    until(lambda: watcher.depth(1, "work") == 0, "the first workers keep the others waiting")
+    check_neighbour(broker)
+    with ThreadPoolExecutor(len(crowd)) as pool:
+        check(all(pool.map(lambda wire: receive(wire, 1)[0].body == body, crowd)), "a body differs")
+
+
+def deaf_consumers_on_a_full_disk(broker: Broker) -> None:
+    start_with_backlog(broker, 700, 250_000).close()
+    broker.stop()
+    broker.args += ["--disk-free-min-bytes", str(1 << 40)]
+    watcher = connect(broker.start())
     crowd = [deaf_client(broker) for _ in range(250)]
     consume_at_once(crowd)
     until(lambda: re.search("does not read.*memory_limit_bytes", broker.log()), "no consumer is closed")
@@ -123,7 +142,6 @@ def deaf_consumers_of_large_messages(broker: Broker) -> None:
     for wire in crowd:
         wire.close()
     until(lambda: watcher.depth(1, "work") == 700, "messages were lost")
-    check_neighbour(broker)
 
 
 def simultaneous_gets(broker: Broker) -> None:
@@ -208,7 +226,8 @@ def main() -> int:
         ("TLS publishers in the middle of a frame", simultaneous_publishers),
         ("blocked publishers", blocked_publishers),
         ("consumers that do not read are paused", deaf_consumers),
-        ("consumers that use up the share are closed", deaf_consumers_of_large_messages),
+        ("busy workers keep their connections", busy_workers),
+        ("consumers that use up the share on a full disk are closed", deaf_consumers_on_a_full_disk),
         ("simultaneous gets", simultaneous_gets),
         ("direct replies that are not read", unread_replies),
         ("too many connections are refused", many_connections),

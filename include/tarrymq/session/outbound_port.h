@@ -33,6 +33,11 @@ class OutboundBuffer {
   /// True if there is a gap and all bytes that were given for it have been sent.
   bool gap_needs_bytes() const;
 
+  /// The unsent bytes behind the last gap.
+  ByteSpan tail() const;
+  /// Forgets the last `size` bytes of tail(), and frees all memory that holds nothing.
+  void cut_tail(size_t size);
+
   /// What can be sent now. Because of gaps it may be less than unsent_bytes().
   ByteSpan unsent() const {
     return gaps_ ? unsent_with_gaps() : ByteSpan(data_ + begin_, end_ - begin_);
