@@ -43,6 +43,7 @@ void MemoryWatch::start() {
   thread_ = std::jthread([this, first_pause](const std::stop_token& stop) {
     std::mutex mutex;
     std::condition_variable_any wake;
+    // cppcheck-suppress localMutex  // it guards nothing, but the interruptible wait needs one
     std::unique_lock lock(mutex);
     auto pause = first_pause;
     while (!wake.wait_for(lock, stop, pause, [&] { return stop.stop_requested(); }))

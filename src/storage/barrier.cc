@@ -447,6 +447,11 @@ Result<bool> Barrier::sync_at_once(const std::vector<BarrierLink*>& links) {
 
 void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
   const Result<bool> at_once = sync_at_once(links);
+  // Files whose writes overlap take less time than one after the other.
+  for (const BarrierLink* link : links) {
+    if (!at_once || *at_once || link->unsynced.size() < 2) continue;
+    for (const auto& files : link->unsynced) files->start_sync();
+  }
   for (BarrierLink* link : links) {
     for (auto& files : link->unsynced) {
       files->listed_unsynced = false;

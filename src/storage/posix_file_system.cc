@@ -79,6 +79,8 @@ class PosixFile final : public File {
     return {};
   }
 
+  void start_sync() override { (void)::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE); }
+
   FileError sync_data() override { return result_of(::fdatasync(fd_)); }
   FileError sync_file_system() override { return result_of(::syncfs(fd_)); }
   FileError truncate(uint64_t size_bytes) override {

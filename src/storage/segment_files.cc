@@ -103,6 +103,12 @@ void SegmentFiles::seal(uint32_t end_offset) {
   index_ = {};
 }
 
+void SegmentFiles::start_sync() {
+  for (const LogStream* stream : {&records_, &acks_}) {
+    if (stream->unsynced_file()) stream->unsynced_file()->start_sync();
+  }
+}
+
 void SegmentFiles::drop() {
   dropped_ = true;
   records_.drop_pieces();

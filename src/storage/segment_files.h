@@ -40,6 +40,8 @@ class SegmentFiles {
   void add_events(std::span<std::byte> events);
   /// No more records: writes the footer.
   void seal(uint32_t end_offset);
+  /// Calls File::start_sync() for the streams that wait for a sync.
+  void start_sync();
   /// Nothing of it is written from now on.
   void drop();
 

@@ -24,6 +24,7 @@ from small_machine import MIB, SmallMachine  # noqa: E402
 from wire import Gone, Wire, short  # noqa: E402
 
 MEMORY_MIB, CROWD = 128, 500
+QUEUE = "work"
 
 
 def check_with_sockets(broker: Broker, port: int = 0) -> None:
@@ -36,10 +37,10 @@ def check_with_sockets(broker: Broker, port: int = 0) -> None:
 
 def start_with_backlog(broker: Broker, count: int = 0, size: int = 0) -> Wire:
     wire = connect(broker.start())
-    wire.declare(1, "work")
-    wire.publish(1, "", "work", bytes(size))
+    wire.declare(1, QUEUE)
+    wire.publish(1, "", QUEUE, bytes(size))
     wire.out *= count
-    until(lambda: wire.depth(1, "work") == count, "the backlog is incomplete")
+    until(lambda: wire.depth(1, QUEUE) == count, "the backlog is incomplete")
     return wire
 
 
@@ -52,7 +53,7 @@ def deaf_client(broker: Broker) -> Wire:
 def consume_at_once(crowd: list[Wire]) -> None:
     for wire in crowd:
         wire.call(1, 20, 20, b"\0", (20, 21))   # channel.flow
-        wire.consume(1, "work")
+        wire.consume(1, QUEUE)
     for wire in crowd:
         wire.method(1, 20, 20, b"\1")
 
@@ -74,13 +75,13 @@ def simultaneous_publishers(broker: Broker) -> None:
     for wire in crowd:
         wire.open()
     for wire in crowd:
-        wire.publish(1, "", "work", body)
+        wire.publish(1, "", QUEUE, body)
         wire.s.sendall(wire.out[:-10])
         del wire.out[:-10]
     check_with_sockets(broker, port)
     for wire in crowd:
         wire.flush()
-    watcher.consume(1, "work", no_ack=True)
+    watcher.consume(1, QUEUE, no_ack=True)
     check(all(message.body == body for message in receive(watcher, CROWD)), "a body was changed")
 
 
@@ -106,7 +107,7 @@ def deaf_consumers(broker: Broker) -> None:
     depths: list[int] = []
 
     def settled() -> bool:
-        depths.append(watcher.depth(1, "work"))
+        depths.append(watcher.depth(1, QUEUE))
         return depths.count(depths[-1]) >= 20 and depths[-1] < 140_000
 
     until(settled, "the deliveries do not come to rest")
@@ -121,10 +122,10 @@ def busy_workers(broker: Broker) -> None:
     crowd = [deaf_client(broker) for _ in range(200)]
     for wire in crowd:
         wire.qos(1, 1)
-        watcher.publish(1, "", "work", body, flush=True)
-    until(lambda: watcher.depth(1, "work") == len(crowd), "the backlog is incomplete")
+        watcher.publish(1, "", QUEUE, body, flush=True)
+    until(lambda: watcher.depth(1, QUEUE) == len(crowd), "the backlog is incomplete")
     consume_at_once(crowd)
-    until(lambda: watcher.depth(1, "work") == 0, "the first workers keep the others waiting")
+    until(lambda: watcher.depth(1, QUEUE) == 0, "the first workers keep the others waiting")
     check_neighbour(broker)
     with ThreadPoolExecutor(len(crowd)) as pool:
         check(all(pool.map(lambda wire: receive(wire, 1)[0].body == body, crowd)), "a body differs")
@@ -141,7 +142,7 @@ def deaf_consumers_on_a_full_disk(broker: Broker) -> None:
     check_with_sockets(broker)
     for wire in crowd:
         wire.close()
-    until(lambda: watcher.depth(1, "work") == 700, "messages were lost")
+    until(lambda: watcher.depth(1, QUEUE) == 700, "messages were lost")
 
 
 def simultaneous_gets(broker: Broker) -> None:
@@ -149,7 +150,7 @@ def simultaneous_gets(broker: Broker) -> None:
     waiting = [connect(broker) for _ in range(CROWD)]
     broker.p.send_signal(signal.SIGSTOP)   # so that it finds all requests at once
     for wire in waiting:
-        wire.method(1, 60, 70, b"\0\0" + short("work") + b"\1")
+        wire.method(1, 60, 70, b"\0\0" + short(QUEUE) + b"\1")
     broker.p.send_signal(signal.SIGCONT)
 
     def all_answered() -> bool:
@@ -163,11 +164,11 @@ def unread_replies(broker: Broker) -> None:
     server = start_with_backlog(broker)
     client = deaf_client(broker)
     client.consume(1, "amq.rabbitmq.reply-to", no_ack=True)
-    client.method(1, 60, 40, b"\0\0" + short("") + short("work") + b"\0")
+    client.method(1, 60, 40, b"\0\0" + short("") + short(QUEUE) + b"\0")
     header = struct.pack(">HHQH", 60, 0, 0, 1 << 9) + short("amq.rabbitmq.reply-to")
     client.out += struct.pack(">BHI", 2, 1, len(header)) + header + b"\xce"
-    until(lambda: client.depth(1, "work"), "the request does not arrive")
-    question = api(broker, "queues/%2F/work/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})[0]
+    until(lambda: client.depth(1, QUEUE), "the request does not arrive")
+    question = api(broker, f"queues/%2F/{QUEUE}/get", {"ackmode": "ack_requeue_false"})[0]
     for _ in range(8000):
         server.publish(1, "", question["properties"]["reply_to"], bytes(20_000), flush=True)
     check_neighbour(broker)
@@ -201,7 +202,7 @@ def many_channels(broker: Broker) -> None:
     check("506" in why and "memory_limit_bytes" in why, why)
     check_neighbour(broker, 1)
     second.close()
-    why = refusal(lambda number: third.consume(1, "work", str(number)), 5000)
+    why = refusal(lambda number: third.consume(1, QUEUE, str(number)), 5000)
     check("506" in why and "memory_limit_bytes" in why, why)
     first.close()
     third.close()

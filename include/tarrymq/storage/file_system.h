@@ -27,6 +27,8 @@ class File {
   /// Writes all pieces one behind the other at `offset`. After an error any part of them may have
   /// been written.
   [[nodiscard]] virtual FileError pwritev(std::span<const ByteSpan> pieces, uint64_t offset) = 0;
+  /// Asks the kernel to begin writing, without waiting. A later sync_data() reports any error.
+  virtual void start_sync() {}
   /// fdatasync. After an error nothing is known about what was written since the last good one:
   /// never ask again.
   [[nodiscard]] virtual FileError sync_data() = 0;
