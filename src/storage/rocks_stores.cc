@@ -110,16 +110,13 @@ bool takes_direct_io(const std::string& directory) {
   return fd >= 0;
 }
 
-// Values: design-notes 6. Background work stays below the shards, and memory is bounded whatever is
-// stored.
+// Memory is bounded whatever is stored. Compactions keep the normal CPU priority: writes wait for
+// them on the store thread, so starving them on a busy machine would stop every read from disk.
 rocksdb::DBOptions database_options(const std::string& directory) {
   rocksdb::DBOptions options;
   if (rocks_env) options.env = rocks_env;
   options.create_if_missing = true;
   options.max_background_jobs = 2;
-  // Compaction below the shards. Flushes not: starved of processor time, they would keep writes and
-  // memory waiting.
-  options.env->LowerThreadPoolCPUPriority(rocksdb::Env::Priority::LOW, rocksdb::CpuPriority::kLow);
   options.rate_limiter.reset(rocksdb::NewGenericRateLimiter(64 * kMiB));
   options.max_total_wal_size = 16 * kMiB;
   options.bytes_per_sync = kMiB;

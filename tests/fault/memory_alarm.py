@@ -145,6 +145,8 @@ def delayed(broker: Broker, million: int) -> None:
     send(wire, (message("", 16, "later", {"x-delay": HOUR_MS - i if i % 10 else 1000 - i}) for i in range(1000)),
          2 * million // 1000)
     until(lambda: wire.depth(1, "q") == million // 5, "the short delays did not end")
+    priorities = {os.getpriority(os.PRIO_PROCESS, int(thread)) for thread in os.listdir(f"/proc/{broker.p.pid}/task")}
+    check(len(priorities) == 1, f"a busy machine would starve a thread that deliveries wait for: {priorities}")
 
 
 def deduplication(broker: Broker, million: int) -> None:
