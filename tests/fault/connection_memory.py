@@ -11,6 +11,7 @@ import re
 import resource
 import signal
 import socket
+import ssl
 import struct
 import subprocess
 import sys
@@ -44,8 +45,9 @@ def start_with_backlog(broker: Broker, count: int = 0, size: int = 0) -> Wire:
     return wire
 
 
-def deaf_client(broker: Broker) -> Wire:
-    wire = connect(broker)
+def deaf_client(broker: Broker, port: int = 0, tls: ssl.SSLContext | None = None) -> Wire:
+    wire = Wire(port or broker.port, tls=tls)
+    wire.open()
     wire.s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
     return wire
 
@@ -118,8 +120,9 @@ def deaf_consumers(broker: Broker) -> None:
 
 
 def busy_workers(broker: Broker) -> None:
+    secure = enable_tls(broker)
     watcher, body = start_with_backlog(broker), random.Random(1).randbytes(250_000)
-    crowd = [deaf_client(broker) for _ in range(200)]
+    crowd = [deaf_client(broker, *secure) if number % 2 else deaf_client(broker) for number in range(200)]
     for wire in crowd:
         wire.qos(1, 1)
         watcher.publish(1, "", QUEUE, body, flush=True)
@@ -227,7 +230,7 @@ def main() -> int:
         ("TLS publishers in the middle of a frame", simultaneous_publishers),
         ("blocked publishers", blocked_publishers),
         ("consumers that do not read are paused", deaf_consumers),
-        ("busy workers keep their connections", busy_workers),
+        ("busy workers keep their connections, with and without TLS", busy_workers),
         ("consumers that use up the share on a full disk are closed", deaf_consumers_on_a_full_disk),
         ("simultaneous gets", simultaneous_gets),
         ("direct replies that are not read", unread_replies),
