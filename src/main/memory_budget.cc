@@ -63,6 +63,7 @@ MemoryBudget split_memory(const Settings& settings, const MachineSize& machine) 
   budget.due_entries = std::min(limit / kKiB, 512 * kKiB);
   budget.parked_listed_max = std::min(limit / kMiB, kKiB);
   budget.sizes = sizes_for(budget);
+  budget.sizes.keeps_synced_pages = machine.memory_bytes >= 192 * kMiB;
   return budget;
 }
 

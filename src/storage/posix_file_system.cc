@@ -8,9 +8,11 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <cstdlib>
 
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -76,12 +78,17 @@ class PosixFile final : public File {
       }
       within += left;
     }
+    written_end_.store(offset, std::memory_order_relaxed);
     return {};
   }
 
   void start_sync() override { (void)::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE); }
 
-  FileError sync_data() override { return result_of(::fdatasync(fd_)); }
+  FileError sync_data() override {
+    if (::fdatasync(fd_) != 0) return last_error();
+    if (!process_memory.sizes.keeps_synced_pages) drop_synced_pages();
+    return {};
+  }
   FileError sync_file_system() override { return result_of(::syncfs(fd_)); }
   FileError truncate(uint64_t size_bytes) override {
     return result_of(::ftruncate(fd_, static_cast<off_t>(size_bytes)));
@@ -97,7 +104,19 @@ class PosixFile final : public File {
   }
 
  private:
+  /// When the page cache fills a small container, the kernel pauses reads and writes for 100 ms at
+  /// a time to reclaim it. The last pages stay because the next append would have to read them.
+  void drop_synced_pages() {
+    constexpr uint64_t kStepBytes = 512 << 10;
+    const uint64_t end = written_end_.load(std::memory_order_relaxed) / kStepBytes * kStepBytes;
+    const uint64_t start = dropped_end_.exchange(end, std::memory_order_relaxed);
+    if (start >= end) return;
+    (void)::posix_fadvise(fd_, static_cast<off_t>(start), static_cast<off_t>(end - start),
+                          POSIX_FADV_DONTNEED);
+  }
+
   const int fd_;
+  std::atomic<uint64_t> written_end_{0}, dropped_end_{0};
 };
 
 class PosixLock final : public FileLock {

@@ -34,6 +34,12 @@ TEST(MemoryBudget, TheSettingAloneGivesWhatAContainerGets) {
   }
 }
 
+TEST(MemoryBudget, OnlyASmallContainerGivesUpThePageCache) {
+  EXPECT_FALSE(memory_for(128).sizes.keeps_synced_pages);
+  EXPECT_TRUE(memory_for(256).sizes.keeps_synced_pages);
+  EXPECT_TRUE(memory_for(65'536, {{"memory_limit_bytes", "67108864"}}).sizes.keeps_synced_pages);
+}
+
 TEST(MemoryBudget, OnlyChangedSettingsStay) {
   EXPECT_LT(memory_for(128, {{"tail_memory_bytes", "67108864"}}).tail_memory_bytes, mebibytes(10));
   const MemoryBudget budget = memory_for(
