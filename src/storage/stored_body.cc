@@ -2,6 +2,7 @@
 
 #include "storage/body_store.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -52,6 +53,15 @@ class StoredBody::Writing {
            " are free, and disk_free_min_bytes reserves " + std::to_string(free_bytes_min_);
   }
 
+  /// A file that need not be durable is still synced as it grows in a small container, because its
+  /// dirty pages would fill the container and make the kernel pause the writes of the queues.
+  bool sync_is_due() const {
+    const size_t unsynced = encoder_.written() - synced_;
+    if (syncs_) return left() == 0 || unsynced >= kUnsyncedBytesMax;
+    return options_.syncs && !process_memory.sizes.keeps_synced_pages &&
+           unsynced >= (left() == 0 ? kUnsyncedBytesMax / 2 : kUnsyncedBytesMax);
+  }
+
   FileError write_and_sync(ByteSpan bytes) {
     const bool first = encoder_.written() == 0;
     if (first) {
@@ -65,10 +75,10 @@ class StoredBody::Writing {
       file_ = std::move(*opened);
     }
     if (FileError error = encoder_.append(*file_, bytes)) return error;
-    if (!syncs_ || (left() > 0 && encoder_.written() - synced_ < kUnsyncedBytesMax)) return {};
+    if (!sync_is_due()) return {};
     if (FileError error = file_->sync_data()) return error;
     synced_ = encoder_.written();
-    if (left() > 0) return {};
+    if (left() > 0 || !syncs_) return {};
     return store_.files().sync_directory(options_.data_dir + kBodiesDirectory);
   }
 
