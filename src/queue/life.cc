@@ -1,5 +1,6 @@
 // Consumers come and go; the queue's own end (auto-delete, x-expires, delete).
 #include <algorithm>
+#include <utility>
 
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
@@ -7,6 +8,26 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+namespace {
+
+/// Replies to a commit or a purge of a queue that has ended. The reply waits until the deletion is
+/// stored, because a crash before that would bring the queue back with its messages.
+void reply_after_removal(QueueShard& home, bool durable, Requester to, uint64_t token,
+                         QueueReply reply) {
+  if (!to.home) return;
+  auto send = [&home, to, token, reply = std::move(reply)] {
+    if (to.home != &home) {
+      home.impl().batches.to(*to.home).reply(nullptr, to.connection, token, reply);
+    } else if (DeliverySink* sink = home.find_sink(to.connection)) {
+      sink->on_reply(token, reply);
+    }
+  };
+  DeadLetterSink* broker = home.impl().dead_letters;
+  if (!durable || !broker) return send();
+  broker->when_definitions_stored(std::move(send));
+}
+
+}  // namespace
 
 void QueueActor::consume(ConsumeRequest request, uint64_t token) {
   const Requester from = request.from;
@@ -88,12 +109,15 @@ void QueueActor::end_of_life() {
   }
   served_.clear();
 
-  // What was promised for after a barrier will never be more durable than now.
-  for (DurableBatch& batch : durable_) finish_durable(batch, true);
+  // Confirms that wait for the disk are refused. Commits and purges succeed, further down.
+  std::vector<PendingReply> applied;
+  durable_.push_back(std::exchange(next_durable_, {}));
+  for (DurableBatch& batch : durable_) {
+    applied.insert(applied.end(), batch.replies.begin(), batch.replies.end());
+    batch.replies.clear();
+    finish_durable(batch, true);
+  }
   durable_.clear();
-  DurableBatch next = std::move(next_durable_);
-  next_durable_ = {};
-  finish_durable(next, true);
 
   end_errands();
   if (companion_) companion_->clear();
@@ -135,6 +159,11 @@ void QueueActor::end_of_life() {
     std::erase(impl->ended, kept);
   });
   if (DeadLetterSink* sink = sink_of_letters()) sink->queue_removed(*handle_);
+  for (const PendingReply& pending : applied) {
+    QueueReply reply;
+    reply.message_count = pending.message_count;
+    reply_after_removal(home_, identity_.durable, pending.from, pending.token, reply);
+  }
   answer_gone();
 }
 
@@ -162,10 +191,9 @@ void QueueActor::answer_gone() {
       answer(op.from, op.token, op.kind == Op::Kind::answer ? *op.reply : reply);
     }
   }
-  for (const PendingReply& pending : next_durable_.replies) {
-    answer(pending.from, pending.token, reply);
+  for (const PendingReply& pending : std::exchange(next_durable_.replies, {})) {
+    reply_after_removal(home_, identity_.durable, pending.from, pending.token, reply);
   }
-  next_durable_ = {};
   std::vector<PendingConfirm> confirms;
   confirms.swap(confirms_);
   send_confirms(confirms);

@@ -33,6 +33,8 @@ QueueActor::QueueActor(QueueShard& home, QueueId id, QueueIdentity identity, Que
 
 QueueActor::~QueueActor() {
   if (!home_open_->load(std::memory_order_acquire)) return;
+  // The last holder of a deleted queue may send a request and let go before the turn ends.
+  if (gone_ && scheduled_) answer_gone();
   std::lock_guard lock(home_.impl().actors_mutex);
   home_.impl().actors.erase(this);
 }

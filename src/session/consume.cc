@@ -160,12 +160,15 @@ void Channel::on(const method::BasicGet& m) {
       [queue = *queue, no_ack = m.no_ack, connection = &connection_](Channel* channel,
                                                                      const QueueReply& reply) {
         if (channel) return channel->get_answered(queue, reply, no_ack);
-        if (!reply.got || no_ack) return;
+        if (!reply.got) return;
         // The channel is gone: the message never reached anyone.
         QueueRef& ref = connection->queues().hold(queue);
-        connection->queues().settle(
-            ref, Outcome::not_delivered,
-            {Run{reply.got->position, 1}, reply.got->lane, reply.got->counter, {}, 0});
+        connection->queues().settle(ref, Outcome::not_delivered,
+                                    {Run{reply.got->position, 1},
+                                     reply.got->lane,
+                                     reply.got->counter,
+                                     {},
+                                     reply.got->record.body.size()});
         connection->queues().release(ref);
         connection->flush_later();
       });
