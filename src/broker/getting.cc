@@ -69,6 +69,7 @@ class Getting : public std::enable_shared_from_this<Getting> {
     }
     uint64_t token =
         desk_.expect([self = shared_from_this()](const QueueReply& reply) { self->take(reply); });
+    if (order_.mode == GetMode::ack_requeue_true) return queue_->peek(desk_.me(), token);
     queue_->get(false, desk_.me(), token);
   }
 

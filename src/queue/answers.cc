@@ -48,13 +48,14 @@ void QueueActor::note(Requester to, RemoteBatch::Note what, ConsumerId consumer,
   }
 }
 
-void QueueActor::get(bool no_ack, Requester from, uint64_t token) {
+void QueueActor::get(bool no_ack, Requester from, uint64_t token, bool peek) {
   use();
   Op op;
   op.kind = Op::Kind::get;
   op.from = from;
   op.token = token;
   op.no_ack = no_ack;
+  op.peek = peek;
   gets_.push_back(std::move(op));
   schedule();
 }
@@ -137,7 +138,7 @@ bool QueueActor::run_get(const Op& op) {
       kill_head(*lane, head);
       continue;
     }
-    take_head(*lane, head);
+    hand_out(*lane, head, op.peek);
     ++unacked_;
     unacked_bytes_ += head.fetched.record.body.size();
     ++(op.no_ack ? counts_.got_no_ack : counts_.got);

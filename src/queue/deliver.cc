@@ -112,7 +112,8 @@ uint32_t QueueActor::deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most
       }
       count_step(fetched.record);
       log.take();
-      kill(lane, {fetched.position, 1}, DeathReason::expired, last_shown(fetched.counter));
+      kill(lane, {fetched.position, 1}, DeathReason::expired,
+           last_shown(lane, fetched.position, fetched.counter));
       continue;
     }
     log.take();
@@ -129,6 +130,10 @@ uint32_t QueueActor::deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most
     bytes += fetched.record.body.size();
     redelivered += fetched.redelivered;
     ++count;
+  }
+  const auto taken = std::span(consumer.batch).last(count);
+  if (redelivered > 0 || (count > 0 && log.wants_notes_from(taken[0].position))) [[unlikely]] {
+    for (const Delivery& one : taken) note_delivery(lane, one.position, one.counter);
   }
   unacked_ += count;
   unacked_bytes_ += bytes;
@@ -153,7 +158,7 @@ bool QueueActor::deliver_one(Lane& lane, Consumer& consumer) {
     kill_head(lane, head);
     return false;
   }
-  take_head(lane, head);
+  hand_out(lane, head, false);
   const RecordView& record = head.fetched.record;
   consumer.batch.push_back({record, head.fetched.position, lane.number, head.counter,
                             head.redelivered, counting_, error_of(lane, head.fetched)});
@@ -172,7 +177,8 @@ void QueueActor::kill_head(Lane& lane, Head& head) {
     lane.returns_out.erase(position_key(head.fetched.position));
   }
   if (head.from == Head::From::paced) lane.paced->forget({head.fetched.position, 1});
-  kill(lane, {head.fetched.position, 1}, DeathReason::expired, last_shown(head.counter));
+  kill(lane, {head.fetched.position, 1}, DeathReason::expired,
+       last_shown(lane, head.fetched.position, head.counter));
 }
 
 void QueueActor::flush_batches() {

@@ -17,6 +17,8 @@ namespace {
 constexpr uint8_t kExpiryPurpose = 2;  // among a queue's due indexes
 // These need no budget, so that the checks keep pace with the returns that cause them.
 constexpr size_t kFreeExpiryChecks = 8192;
+// One turn's search leaves half of the shard's budget for the messages that expire meanwhile.
+constexpr uint64_t kSearchRecords = 1024, kSearchBytes = uint64_t{128} << 10;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kFarMs = 9'000'000'000'000;  // beyond it a time in ns does not fit
 
@@ -46,6 +48,7 @@ void QueueActor::note_own_ttl(Lane& lane, const Position& position, const Publis
     DueEntry entry;
     entry.due_ms = expires_ms;
     entry.position = position;
+    entry.counter = request.counter;
     entry.body_bytes = static_cast<uint32_t>(request.body.size());
     entry.lane = lane.number;
     entry.kind = kExpiresFresh;
@@ -61,6 +64,7 @@ void QueueActor::check_expiry_later(Lane& lane, const Run& run, Kind kind, uint6
 }
 
 void QueueActor::check_all_that_came_back() {
+  ++ttl_generation_;
   for (auto& lane : lanes_) {
     if (!lane || !may_expire(*lane)) continue;
     lane->for_each_requeued([&](const RequeuedRuns::Entry& entry) {
@@ -158,23 +162,51 @@ void QueueActor::run_expiry_checks() {
     if (check.run.count == 1) expiry_checks_.pop_front();
     if (fetch == Fetch::none) continue;
     if (n >= kFreeExpiryChecks) count_step(fetched.record);
-    const uint64_t expires_ms = fetched.record.expires_ms(queue_ttl_ms_);
-    if (expires_ms == UINT64_MAX) continue;
-    DueEntry entry;
-    entry.due_ms = expires_ms;
-    entry.position = check.run.first;
-    entry.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
-    entry.lane = check.lane;
-    entry.kind = check.kind;
-    if (check.kind == kExpiresReturned) {
-      // A return that is long overdue when a TTL is set can have expired before it was due: then
-      // its head shows it.
-      const uint64_t behind = expires_ms - std::min(expires_ms, check.due_ms);
-      if (expires_ms < check.due_ms || behind > UINT32_MAX) continue;
-      entry.delay_ms = static_cast<uint32_t>(behind);
+    if (check.kind != kExpiresParked) {
+      index_expiry(check, fetched);
+    } else if (fetched.record.expires_ms(queue_ttl_ms_) <= check.due_ms) {
+      retime_companion();
     }
-    expiry_index().add(entry);
   }
+}
+
+void QueueActor::index_expiry(const ExpiryCheck& check, const Fetched& fetched) {
+  const bool fresh = check.kind == kExpiresFresh;
+  DueEntry entry;
+  entry.due_ms = fetched.record.expires_ms(fresh ? UINT64_MAX : queue_ttl_ms_);
+  if (entry.due_ms == UINT64_MAX) return;
+  entry.position = fetched.position;
+  entry.counter = fresh ? fetched.counter : ttl_generation_;
+  entry.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
+  entry.lane = check.lane;
+  entry.kind = check.kind;
+  if (check.kind == kExpiresReturned) {
+    // A lowered TTL can end before the return was due. Both times have passed then.
+    entry.due_ms = std::max(entry.due_ms, check.due_ms);
+    const uint64_t behind_ms = entry.due_ms - check.due_ms;
+    entry.delay_ms = static_cast<uint32_t>(behind_ms);
+    entry.body_bytes = static_cast<uint32_t>(behind_ms >> 32);
+  }
+  expiry_index().add(entry);
+}
+
+/// Rebuilds the entries that note_own_ttl() made before a restart, a slice in each turn.
+/// Returns true if it has used up the slice.
+bool QueueActor::search_expirations(Lane& lane) {
+  if (!lane.ttl_search || !may_step()) return false;
+  uint64_t records = 0, bytes = 0;
+  Fetch fetch = Fetch::ok;
+  for (Fetched fetched; records < kSearchRecords && bytes < kSearchBytes; ++records) {
+    fetch = lane.log->next_recovered(*lane.ttl_search, fetched);
+    if (fetch != Fetch::ok) break;
+    bytes += fetched.record.header.size() + fetched.record.body.bytes().size();
+    if (fetched.record.expires_ms(UINT64_MAX) < lane.ttl_search->greatest_expiry_ms)
+      index_expiry({lane.number, {fetched.position, 1}, kExpiresFresh, 0}, fetched);
+  }
+  count_steps(records, std::min(bytes, kSearchBytes));
+  if (fetch == Fetch::none) lane.ttl_search.reset();
+  if (fetch == Fetch::ok) home_.impl().background.join_line(BackgroundWork::kSteps, *this);
+  return fetch == Fetch::ok;
 }
 
 DueIndex& QueueActor::expiry_index() {
@@ -186,6 +218,9 @@ DueIndex& QueueActor::expiry_index() {
 }
 
 void QueueActor::expire() {
+  for (auto& lane : lanes_) {
+    if (lane && search_expirations(*lane)) break;
+  }
   run_expiry_checks();
   if (expiries_ && expiries_->size() > 0) {
     std::array<DueEntry, 128> due;
@@ -213,29 +248,36 @@ void QueueActor::expire_heads(Lane& lane, bool ttl_zero_too) {
     if (!now_or_never && now_floor_ms_ < fetched.record.expires_ms(queue_ttl_ms_)) return;
     count_step(fetched.record);
     lane.log->take();
-    kill(lane, {fetched.position, 1}, DeathReason::expired, last_shown(fetched.counter));
+    kill(lane, {fetched.position, 1}, DeathReason::expired,
+         last_shown(lane, fetched.position, fetched.counter));
   }
 }
 
 void QueueActor::expire_entry(const DueEntry& entry) {
   Lane* lane = find_lane(entry.lane);
   if (!lane || !lane->log->live(entry.position)) return;
+  // check_all_that_came_back() has replaced the entries that were made under another TTL.
+  if (entry.kind != kExpiresFresh && entry.counter != ttl_generation_) return;
   const Run one{entry.position, 1};
   switch (entry.kind) {
     case kExpiresFresh:
       if (!lane->log->take_fresh(entry.position, entry.body_bytes)) return;
-      return kill(*lane, one, DeathReason::expired, 0);
+      return kill(*lane, one, DeathReason::expired,
+                  last_shown(*lane, entry.position, entry.counter));
     case kExpiresRequeued: {
       auto taken = lane->take_requeued(entry.position);
       if (!taken) return;
       lane->log->take_back(entry.position);
-      return kill(*lane, one, DeathReason::expired, last_shown(taken->counter));
+      return kill(*lane, one, DeathReason::expired,
+                  last_shown(*lane, entry.position, taken->counter));
     }
     case kExpiresReturned: {
-      auto taken = lane->returns.take(entry.due_ms - entry.delay_ms, entry.position);
+      const uint64_t behind_ms = uint64_t{entry.body_bytes} << 32 | entry.delay_ms;
+      auto taken = lane->returns.take(entry.due_ms - behind_ms, entry.position);
       if (!taken) return;
       lane->log->take_back(entry.position);
-      return kill(*lane, one, DeathReason::expired, last_shown(taken->counter));
+      return kill(*lane, one, DeathReason::expired,
+                  last_shown(*lane, entry.position, taken->counter));
     }
     default:
       TARRY_INVARIANT(false && "an entry of another index");

@@ -161,11 +161,13 @@ struct Lane {
   /// Due times of returns that are out, so that one that is put back finds its place (by
   /// position_key).
   std::unordered_map<uint64_t, uint64_t> returns_out;
+  bool uncounted_returns_out = false;  // one of them may have counter 0 (it was parked over HTTP)
 
   // Messages with their own expiration (design-notes 7, "TTL").
   bool own_ttl_seen = false;  // since it was last empty
   uint64_t greatest_own_expiry =
       0;  // of all that was appended since then; UINT64_MAX: one without an end
+  std::optional<TtlSearch> ttl_search;  // set until the recovered messages have been searched
 
   // Moves into this lane: the first whose arrival may not be durable yet (position_key), and the
   // ticket of the last.
@@ -181,6 +183,10 @@ struct Lane {
   uint64_t ready() const { return unpaced() + (paced ? paced->runs().count() : 0); }
   uint64_t ready_bytes() const {
     return unpaced_bytes() + (paced ? paced->runs().body_bytes() : 0);
+  }
+  /// Returns whether a message that is out with this counter can be in `returns_out`.
+  bool may_be_return(uint32_t counter) const {
+    return !returns_out.empty() && (counter > 0 || uncounted_returns_out);
   }
   bool paced_deliverable() const { return paced && paced->deliverable(); }
 

@@ -118,6 +118,7 @@ void QueueActor::take_head(Lane& lane, Head& head) {
   switch (head.from) {
     case Head::From::returned:
       lane.returns_out[position_key(head.fetched.position)] = lane.returns.front_due_ms();
+      lane.uncounted_returns_out |= head.counter == 0;
       lane.returns.take_front();
       lane.log->take_back(head.fetched.position);
       return;
@@ -133,6 +134,32 @@ void QueueActor::take_head(Lane& lane, Head& head) {
       lane.log->take();
       return;
   }
+}
+
+/// Takes the head for a client, and tells the log whether that is a delivery.
+void QueueActor::hand_out(Lane& lane, Head& head, bool peek) {
+  take_head(lane, head);
+  if (head.from == Head::From::paced) return;  // it has been delivered with this counter before
+  const Position& position = head.fetched.position;
+  if (peek) {
+    lane.log->note_no_delivery({position, 1}, head.counter);
+  } else if (head.from != Head::From::fresh || head.counter > 0 ||
+             lane.log->wants_notes_from(position)) {
+    note_delivery(lane, position, head.counter);
+  }
+}
+
+void QueueActor::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {
+  if (counter > 0 && !counting_) return;
+  // Only a dead letter reveals which count was shown, so other queues save the extra write.
+  lane.log->note_delivery(position, counter,
+                          counter == 0 || settings_.dead_letter_exchange.has_value());
+}
+
+uint32_t QueueActor::last_shown(const Lane& lane, const Position& position,
+                                uint32_t counter) const {
+  if (!counting_ || counter == 0) return 0;
+  return lane.log->counter_was_shown(position) ? counter : counter - 1;
 }
 
 void QueueActor::ask_gate() {

@@ -72,7 +72,7 @@ Fetch QueueActor::drop_victim() {
       (void)lane->requeued.take_front(std::nullopt);  // sums are estimates within a run
       lane->log->take_back(entry.run.first);
       kill(*lane, {entry.run.first, 1}, DeathReason::maxlen,
-           entry.redelivered ? last_shown(entry.counter) : 0);
+           last_shown(*lane, entry.run.first, entry.counter));
       return Fetch::ok;
     }
     if (lane->log->fresh_count() == 0) continue;
@@ -80,7 +80,8 @@ Fetch QueueActor::drop_victim() {
     const Fetch fetch = lane->log->peek(fetched);
     if (fetch != Fetch::ok) return fetch;
     lane->log->take();
-    kill(*lane, {fetched.position, 1}, DeathReason::maxlen, last_shown(fetched.counter));
+    kill(*lane, {fetched.position, 1}, DeathReason::maxlen,
+         last_shown(*lane, fetched.position, fetched.counter));
     return Fetch::ok;
   }
   for (auto& lane : lanes_) {
@@ -88,7 +89,8 @@ Fetch QueueActor::drop_victim() {
     const DueReturns::Entry entry = lane->returns.front();
     lane->returns.take_front();
     lane->log->take_back(entry.position);
-    kill(*lane, {entry.position, 1}, DeathReason::maxlen, last_shown(entry.counter));
+    kill(*lane, {entry.position, 1}, DeathReason::maxlen,
+         last_shown(*lane, entry.position, entry.counter));
     return Fetch::ok;
   }
   return Fetch::none;

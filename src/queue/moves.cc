@@ -266,7 +266,10 @@ void QueueActor::guess_death(DyingRun& dying, const Fetched& fetched) const {
   // The reason is not on disk; the source says as much as it can.
   if (now_floor_ms_ >= fetched.record.expires_ms(queue_ttl_ms_)) {
     dying.reason = DeathReason::expired;
-  } else if (settings_.delivery_limit && fetched.counter >= *settings_.delivery_limit) {
+    dying.delivery_count = last_shown(*lanes_[dying.lane], fetched.position, fetched.counter);
+    return;
+  }
+  if (settings_.delivery_limit && fetched.counter >= *settings_.delivery_limit) {
     dying.reason = DeathReason::delivery_limit;
   }
   dying.delivery_count = counting_ ? fetched.counter : 0;

@@ -67,7 +67,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void settle_by_word(OwnWord word);
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
-  void get(bool no_ack, Requester from, uint64_t token);
+  void get(bool no_ack, Requester from, uint64_t token, bool peek = false);
   void stat(bool is_use, Requester from, uint64_t token);
   void purge(Requester from, uint64_t token);
   void sync(Requester from, uint64_t token);
@@ -102,11 +102,11 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   // What the due and expiry indexes' entries mean (DueEntry::kind).
   enum Kind : uint8_t {
-    kDue,            // companion: the delay ends
-    kExpiresParked,  // companion: it expires before that; its due time is due_ms + delay_ms
-    kExpiresFresh,   // expiry index: behind others that expire later or never
-    kExpiresRequeued,
-    kExpiresReturned,  // its due time is due_ms - delay_ms
+    kDue,              // companion: the delay ends
+    kExpiresParked,    // companion: it expires before that; its due time is due_ms + delay_ms
+    kExpiresFresh,     // expiry index: behind others that expire later or never
+    kExpiresRequeued,  // in this kind and the next, `counter` is the ttl_generation_
+    kExpiresReturned,  // its due time is due_ms - (body_bytes << 32 | delay_ms)
   };
   /// A command that is answered at the turn's end: `answer` before deliveries, the others after
   /// them (what came before them is for the consumers first, and under the limits). Nobody has two
@@ -116,7 +116,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
     Requester from;
     uint64_t token = 0;
     ConsumerId consumer;  // of a cancel
-    bool no_ack = false, if_unused = false, if_empty = false;
+    bool no_ack = false, peek = false, if_unused = false, if_empty = false;
     std::unique_ptr<QueueReply> reply;  // of an answer
   };
   struct PendingConfirm {
@@ -170,7 +170,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
     uint8_t lane;
     Run run;
     Kind kind;
-    uint64_t due_ms;  // of a return
+    uint64_t due_ms;  // of a return, or of a postponed message
   };
   /// The next message of a lane.
   struct Head {
@@ -231,6 +231,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   Lane* highest_ready();
   Fetch head_of(Lane& lane, Head& out);
   void take_head(Lane& lane, Head& head);
+  void hand_out(Lane& lane, Head& head, bool peek);
+  void note_delivery(Lane& lane, const Position& position, uint32_t counter) const;
   void ask_gate();
   bool may_expire(const Lane& lane) const {
     return queue_ttl_ms_ != UINT64_MAX || lane.own_ttl_seen;
@@ -238,7 +240,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   bool expired(const RecordView& record, bool came_back = false) const;
   /// What x-delivery-count the delivery before carried, for a record whose counter is now
   /// `counter`.
-  uint32_t last_shown(uint32_t counter) const { return counting_ && counter > 0 ? counter - 1 : 0; }
+  uint32_t last_shown(const Lane& lane, const Position& position, uint32_t counter) const;
 
   // deliver.cc
   void deliver();
@@ -330,6 +332,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void note_own_ttl(Lane& lane, const Position& position, const PublishRequest& request,
                     bool alone);
   void check_expiry_later(Lane& lane, const Run& run, Kind kind, uint64_t due_ms);
+  bool search_expirations(Lane& lane);
+  void index_expiry(const ExpiryCheck& check, const Fetched& fetched);
   void expire();
   void expire_heads(Lane& lane, bool ttl_zero_too);
   void check_all_that_came_back();  // a policy has changed the queue's TTL
@@ -469,6 +473,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   std::unique_ptr<DueIndex> expiries_;
   Fifo<ExpiryCheck> expiry_checks_;
+  uint32_t ttl_generation_ = 0;   // how often the queue's TTL has changed
   bool expire_ttl_zero_ = false;  // something with a TTL of 0 came in: it goes now or never
 
   Fifo<DyingRun> dying_;

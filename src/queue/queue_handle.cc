@@ -85,6 +85,10 @@ void QueueHandle::get(bool no_ack, Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.get(no_ack, from, token); });
 }
 
+void QueueHandle::peek(Requester from, uint64_t token) {
+  tell(home_, actor_, [=](QueueActor& actor) { actor.get(false, from, token, true); });
+}
+
 void QueueHandle::stat(bool is_use, Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.stat(is_use, from, token); });
 }

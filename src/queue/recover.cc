@@ -39,6 +39,7 @@ void QueueActor::recover_lane(uint8_t number, std::unique_ptr<MessageLog> opened
   // Nothing says whether some of these have an expiration: look at each, until it is empty.
   lanes_[number]->own_ttl_seen = true;
   lanes_[number]->greatest_own_expiry = UINT64_MAX;
+  lanes_[number]->ttl_search.emplace();
   persistent_seen_ = 1;
   for (const ParkedBatch& batch : batches) park_batch(number, batch);
 }

@@ -379,7 +379,12 @@ bool Redriving::take_out(Candidate& candidate, Flight& flight) {
   flight.counter = candidate.fetched.counter;
   flight.redelivered = candidate.fetched.redelivered;
   flight.due_ms = candidate.due_ms;
-  if (candidate.fresh) return lane.log->take_fresh(position, flight.body_bytes);
+  flight.fresh = candidate.fresh;
+  if (candidate.fresh) {
+    if (!lane.log->take_fresh(position, flight.body_bytes)) return false;
+    lane.log->note_no_delivery({position, 1}, flight.counter);
+    return true;
+  }
   if (candidate.due_ms > 0) {
     auto taken = lane.returns.take(candidate.due_ms, position);
     if (!taken) return false;
@@ -457,6 +462,8 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
 void Redriving::put_back(const Flight& flight) {
   Lane& lane = *queue_.find_lane(flight.lane);
   const Run one{flight.position, 1};
+  if (flight.fresh && lane.log->restore_fresh(flight.position, flight.body_bytes))
+    return queue_.check_expiry_later(lane, one, QueueActor::kExpiresFresh, 0);
   lane.log->requeue(one, flight.counter, false);
   if (flight.due_ms > 0) {
     lane.returns.add(flight.due_ms, {flight.position, flight.counter, flight.body_bytes});

@@ -39,6 +39,7 @@ class Redriving final : public QueueErrand {
   };
   /// What is on its way.
   struct Flight {
+    bool fresh = false;
     uint8_t lane;
     Position position;
     uint32_t counter;

@@ -204,7 +204,8 @@ void QueueActor::drain_entry(DueEntry entry) {
     return;
   if (entry.kind == kExpiresParked) {
     lane->log->take_back(entry.position);
-    kill(*lane, {entry.position, 1}, DeathReason::expired, last_shown(entry.counter));
+    kill(*lane, {entry.position, 1}, DeathReason::expired,
+         last_shown(*lane, entry.position, entry.counter));
     return;
   }
   if (rejecting_ && unpaced() > 0 && would_overflow(entry.body_bytes))
@@ -236,11 +237,11 @@ void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
   again.stored = false;  // not durable yet
   if (may_expire(lane) && lane.log->read_failure().empty()) {
     Fetched fetched;
-    // A record that must be read from disk first is looked at when it is due: it is not delivered
-    // late in any case.
     if (lane.log->read(entry.position, fetched) == Fetch::ok) {
       add_life(event, fetched.record);
       end_by_expiry(again, fetched.record.expires_ms(queue_ttl_ms_));
+    } else {
+      check_expiry_later(lane, {entry.position, 1}, kExpiresParked, due_ms);
     }
   }
   // Events would pile up, one per period. Without one, a restart only postpones the message again.

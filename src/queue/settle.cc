@@ -36,10 +36,11 @@ Lane& QueueActor::take_settled(const SettleRun& settled) {
 void QueueActor::forget_returns_out(Lane& lane, const SettleRun& settled) {
   if (lane.paced) [[unlikely]]
     lane.paced->forget(settled.run);
-  if (lane.returns_out.empty() || settled.counter == 0) return;
+  if (!lane.may_be_return(settled.counter)) return;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     lane.returns_out.erase(position_key(nth_of(settled.run, i)));
   }
+  if (lane.returns_out.empty()) lane.uncounted_returns_out = false;
   constexpr size_t kBucketsKept = 1024;
   if (lane.returns_out.empty() && lane.returns_out.bucket_count() > kBucketsKept)
     lane.returns_out.rehash(0);
@@ -111,7 +112,8 @@ void QueueActor::requeue_counted(Lane& lane, const SettleRun& settled) {
 void QueueActor::put_back(Lane& lane, const SettleRun& settled) {
   lane.log->requeue(settled.run, settled.counter, false);
   const bool maybe_paced = lane.paced && lane.paced->in_use();
-  if (!maybe_paced && (settled.counter == 0 || lane.returns_out.empty())) {
+  if (!maybe_paced && !lane.may_be_return(settled.counter)) {
+    lane.log->note_no_delivery(settled.run, settled.counter);
     return add_requeued(
         lane, {settled.run, settled.counter, settled.counter > 0, settled.body_bytes, 0}, false);
   }
@@ -122,6 +124,7 @@ void QueueActor::put_back(Lane& lane, const SettleRun& settled) {
       check_expiry_later(lane, {position, 1}, kExpiresRequeued, 0);
       continue;
     }
+    lane.log->note_no_delivery({position, 1}, settled.counter);
     auto out = lane.returns_out.find(position_key(position));
     if (out == lane.returns_out.end()) {
       add_requeued(lane, {{position, 1}, settled.counter, settled.counter > 0, each, 0}, false);

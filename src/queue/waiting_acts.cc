@@ -317,7 +317,8 @@ void WaitingActing::dead_letter(Lane& lane, const DueFound& found, const Fetched
   const std::string error =
       fetched.has_error ? lane.log->park_error(found.entry.position) : std::string();
   Rewritten rewritten =
-      q.rewrite(fetched.record, DeathReason::rejected, q.last_shown(found.entry.counter), error);
+      q.rewrite(fetched.record, DeathReason::rejected,
+                q.last_shown(lane, found.entry.position, found.entry.counter), error);
   const uint64_t token = new_move(found.entry.lane, found.entry.position);
   moving_[token] = found.entry;
   moving_bytes_ += found.entry.body_bytes;
@@ -341,7 +342,8 @@ void WaitingActing::move_done(uint64_t token, DeadLetterResult result) {
   if (result == DeadLetterResult::no_room) {
     // Some targets may have their copy already, so the message must not be retried here as well.
     QueueActor::Move move{entry.lane, entry.position, DeathReason::rejected, 0, true};
-    move.delivery_count = queue_.last_shown(entry.counter);
+    move.delivery_count =
+        queue_.last_shown(*queue_.find_lane(entry.lane), entry.position, entry.counter);
     move.body_bytes = entry.body_bytes;
     queue_.hold_after(move, result);
     ++outcome_.affected;

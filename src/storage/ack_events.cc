@@ -8,6 +8,7 @@ namespace {
 constexpr uint32_t kEventBytesMax = 64u << 20;
 constexpr uint32_t kParkFlags = 7;
 constexpr uint32_t kDyingReasonMax = 5;
+constexpr uint32_t kNoteKinds = 4;  // a note stores its records * kNoteKinds + its kind
 
 std::byte* start(std::vector<std::byte>& out, AckKind kind, size_t payload_bytes) {
   size_t at = out.size();
@@ -41,6 +42,19 @@ void put_raise(std::vector<std::byte>& out, OrdinalRun run, uint32_t counter) {
 
 void put_delivered(std::vector<std::byte>& out, uint32_t up_to) {
   store_le<uint32_t>(start(out, AckKind::delivered, 4) + 12, up_to);
+}
+
+void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note) {
+  put_raise(out, {ordinal, 0}, kNoteKinds + static_cast<uint32_t>(note));
+}
+
+bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note) {
+  std::byte* payload = out.data() + out.size() - 12;
+  const auto first = load_le<uint32_t>(payload), value = load_le<uint32_t>(payload + 8);
+  if (value % kNoteKinds != static_cast<uint32_t>(note) || first + value / kNoteKinds != ordinal)
+    return false;
+  store_le<uint32_t>(payload + 8, value + kNoteKinds);
+  return true;
 }
 
 void put_move_closed(std::vector<std::byte>& out, uint32_t ordinal) {
@@ -150,6 +164,17 @@ bool decode_dying(const std::byte* p, AckEvent& event) {
   return load_le<uint32_t>(p + 28) <= kDyingReasonMax;
 }
 
+void decode_raise(const std::byte* p, AckEvent& event) {
+  event.count = load_le<uint32_t>(p + 16);
+  const auto value = load_le<uint32_t>(p + 20);
+  if (event.count > 0) {
+    event.counter = value;
+  } else {
+    event.note = static_cast<DeliveryNote>(value % kNoteKinds);
+    event.count = value / kNoteKinds;
+  }
+}
+
 bool decode_all_gone(const std::byte* p, uint32_t bytes, AckEvent& out) {
   if (bytes < kEventHeadBytes + 8) return false;
   uint32_t runs = load_le<uint32_t>(p + 16);
@@ -182,8 +207,7 @@ std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
       break;
     case AckKind::raise:
       good = event.bytes == kEventHeadBytes + 12;
-      if (good) event.count = load_le<uint32_t>(p + 16);
-      if (good) event.counter = load_le<uint32_t>(p + 20);
+      if (good) decode_raise(p, event);
       break;
     case AckKind::delivered:
     case AckKind::move_closed:

@@ -23,6 +23,9 @@ enum class AckKind : uint8_t {
   error = 8,        // the last error text of the record `first`
 };
 
+/// A delivery note is stored as a raise of no records, which older releases ignore.
+enum class DeliveryNote : uint8_t { undelivered, delivered, shown, not_shown };
+
 struct AckPark {
   uint32_t ordinal = 0, offset = 0;
   uint64_t due_ms = 0, rejected_ms = 0;
@@ -49,6 +52,7 @@ struct AckEvent {
   AckKind kind{};
   uint32_t bytes = 0;  // of the whole event
   uint32_t first = 0, count = 0, counter = 0;
+  std::optional<DeliveryNote> note;  // kind raise: it is a note about `first` and `count`
   AckPark park;    // kind park
   AckDying dying;  // kind dying
   uint32_t error_at = 0,
@@ -67,6 +71,9 @@ inline constexpr size_t kErrorTextBytesMax = 4096;
 void put_gone(std::vector<std::byte>& out, OrdinalRun run);
 void put_raise(std::vector<std::byte>& out, OrdinalRun run, uint32_t counter);
 void put_delivered(std::vector<std::byte>& out, uint32_t up_to);
+void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note);
+/// `out` must end with a note. Adds the record to it if it is the next one and the notes are equal.
+bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note);
 void put_move_closed(std::vector<std::byte>& out, uint32_t ordinal);
 void put_all_gone(std::vector<std::byte>& out, uint32_t up_to,
                   const std::vector<OrdinalRun>& spared);

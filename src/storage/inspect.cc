@@ -5,6 +5,7 @@
 #include <cstring>
 #include <optional>
 
+#include "storage/delivery_notes.h"
 #include "storage/log_stream.h"
 #include "storage/segment_files.h"
 #include "storage/segment_index.h"
@@ -207,6 +208,7 @@ class SegmentInspector {
       ++out_.ack_events;
       at = look += event->bytes;
     }
+    for (InspectedRecord& r : out_.records) r.delivered &= !notes_.undelivered.test(r.ordinal);
     if (at < bytes.size()) {
       out_.damage.push_back(at_byte(stream.path, at) +
                             "no whole event from here to the end (cut off, or damaged)");
@@ -240,6 +242,10 @@ class SegmentInspector {
           r.counter = event.park.counter;
         });
       case AckKind::raise:
+        if (event.note) {
+          return each(event.first, event.count,
+                      [&](const InspectedRecord& r) { notes_.apply(*event.note, r.ordinal); });
+        }
         return each(event.first, event.count,
                     [&](InspectedRecord& r) { r.counter = event.counter; });
       case AckKind::delivered:
@@ -267,6 +273,7 @@ class SegmentInspector {
   std::string base_;
   uint32_t seed_ = 0;
   std::map<uint32_t, size_t> by_ordinal_;
+  DeliveryNotes notes_;
   InspectedSegment out_;
 };
 

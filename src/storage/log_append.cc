@@ -151,7 +151,7 @@ void LogState::fill(const Segment& segment, uint32_t ordinal, uint32_t offset, c
     out.record.body = bodies().body_of(out.position, at.bytes, at.head);
   out.counter = out.record.counter;
   if (!segment.counters.empty()) out.counter = std::max(out.counter, segment.counters.get(ordinal));
-  out.redelivered = out.counter > 0 || ordinal < segment.redelivered_below;
+  out.redelivered = out.counter > 0 || segment.found_delivered(ordinal);
   out.has_error = !segment.errors.empty() && segment.errors.has(ordinal);
 }
 
@@ -239,7 +239,8 @@ Fetch LogState::peek_slow(Fetched& out) {
       cursor_.offset += at.head.length;
       continue;
     }
-    if (segment.not_fresh.empty()) cursor_.chunk = segment.find_chunk(cursor_.offset);
+    if (segment.not_fresh.empty() && listed_lazy)
+      cursor_.chunk = segment.find_chunk(cursor_.offset);
     fill(segment, cursor_.ordinal, cursor_.offset, at, out);
     peeked_bytes_ = at.head.length;
     return peeked(segment, out);

@@ -71,6 +71,7 @@ void LogState::put_mark(Segment& segment) {
 
 bool LogState::hand_over_segment(Segment& segment, Submission& submission) {
   segment.dirty = false;
+  segment.last_note_end = 0;
   hand_over_records(segment, submission);
   if (segment.done_with()) {
     shard_.list_sweep(*this);  // its files go; there is nothing to add to them
@@ -243,6 +244,7 @@ bool LogState::lazy_tick() {
     more |= compact(*segment);
   }
   if (idle) {
+    cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark
     window_ = {};
     windows_.clear();
     read_errors_.clear();

@@ -116,24 +116,70 @@ bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
   return true;
 }
 
-Fetch LogState::next_fresh(const Position& from, Fetched& out) {
-  for (auto& owned : segments) {
-    Segment& segment = *owned;
-    if (segment.number < from.segment || segment.all_gone()) continue;
-    uint32_t ordinal = delivered_in(segment);
-    if (segment.number == from.segment) ordinal = std::max(ordinal, from.ordinal);
-    for (; ordinal < segment.count; ++ordinal) {
-      if (segment.is_gone(ordinal) || segment.not_fresh.test(ordinal)) continue;
-      uint32_t offset = 0;
-      Fetch result = resolve(segment, ordinal, offset);
-      Located at;
-      if (result == Fetch::ok) result = locate(segment, ordinal, offset, false, at);
-      if (result == Fetch::none) continue;  // the cursor will report it
-      if (result == Fetch::ok) fill(segment, ordinal, offset, at, out);
-      return result;
-    }
+bool LogState::restore_fresh(const Position& position, uint32_t body_bytes) {
+  Segment* segment = find(position.segment);
+  const uint32_t ordinal = position.ordinal;
+  if (!segment || ordinal < delivered_in(*segment) || segment->is_gone(ordinal)) return false;
+  if (!segment->not_fresh.reset(ordinal)) return false;
+  ++fresh_count_;
+  fresh_bytes_ += body_bytes;
+  // The cursor has not passed it, so the delivered mark is right again.
+  if (!segment->found_notes.undelivered.test(ordinal))
+    put_note(*segment, ordinal, DeliveryNote::delivered);
+  return true;
+}
+
+Fetch LogState::next_fresh_in(Segment& segment, const Position& from, Fetched& out) {
+  if (segment.number < from.segment || segment.all_gone()) return Fetch::none;
+  uint32_t ordinal = delivered_in(segment);
+  if (segment.number == from.segment) ordinal = std::max(ordinal, from.ordinal);
+  for (; ordinal < segment.count; ++ordinal) {
+    if (segment.is_gone(ordinal) || segment.not_fresh.test(ordinal)) continue;
+    uint32_t offset = 0;
+    Located at;
+    const Fetch result = find_record(segment, {segment.number, ordinal, 0}, offset, at);
+    if (result == Fetch::none) continue;  // the cursor will report it
+    if (result == Fetch::ok) fill(segment, ordinal, offset, at, out);
+    return result;
   }
   return Fetch::none;
+}
+
+Fetch LogState::next_fresh(const Position& from, Fetched& out) {
+  for (auto& segment : segments) {
+    if (const Fetch result = next_fresh_in(*segment, from, out); result != Fetch::none)
+      return result;
+  }
+  return Fetch::none;
+}
+
+Fetch LogState::next_recovered(TtlSearch& search, Fetched& out) {
+  auto it = std::lower_bound(segments.begin(), segments.end(), search.from.segment,
+                             [](const auto& s, uint32_t n) { return s->number < n; });
+  for (; it != segments.end(); ++it) {
+    Segment& segment = **it;
+    if (!segment.found_ttl) {
+      if (delivered_in(segment) < segment.count) search.greatest_expiry_ms = UINT64_MAX;
+      continue;
+    }
+    const Fetch result = next_fresh_in(segment, search.from, out);
+    if (result == Fetch::none) continue;
+    if (result == Fetch::ok) {
+      search.from = {segment.number, out.position.ordinal + 1, 0};
+      search.greatest_expiry_ms =
+          std::max(search.greatest_expiry_ms, out.record.expires_ms(UINT64_MAX));
+    }
+    return result;
+  }
+  return Fetch::none;
+}
+
+Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
+  return state_->next_recovered(search, out);
+}
+
+bool MessageLog::restore_fresh(const Position& position, uint32_t body_bytes) {
+  return state_->restore_fresh(position, body_bytes);
 }
 
 Fetch MessageLog::next_fresh(const Position& from, Fetched& out) {

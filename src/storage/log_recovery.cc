@@ -91,6 +91,8 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.files->records().restore(opening.records.parts, segment.end, false);
   if (FileError error = read_acks(opening, found)) return error;
   if (FileError error = take_stock(opening)) return error;
+  segment.found_notes = segment.notes;
+  segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
   return {};
 }
@@ -106,6 +108,10 @@ FileError LogRecovery::read_trailer(Opening& opening) {
   uint64_t end =
       uint64_t{summary->footer_offset} + kHeadBytes + summary->index_bytes + kTrailerBytes;
   if (end != stream.size || summary->footer_offset < stream.parts.back().start) return {};
+  std::byte head[kHeadBytes];
+  if (!stream.read(head, summary->footer_offset)) return error_of(stream);
+  const RecordHead footer = load_head(head);
+  summary->may_have_ttl = footer.kind != RecordKind::footer || footer.ttl_ms != kNoTtl;
   opening.summary = *summary;
   opening.sealed = true;
   return {};

@@ -102,6 +102,7 @@ void LogRecovery::apply(Opening& opening, const AckEvent& event, uint32_t offset
     case AckKind::park:
       if (!lives) break;
       opening.parks.set(event.first, offset);
+      segment.counter_raised({event.first, 1});
       if (!opening.dying.empty()) opening.dying.erase(event.first);
       if (!segment.counters.empty()) segment.counters.erase({event.first, 1});
       break;
@@ -115,6 +116,11 @@ void LogRecovery::apply(Opening& opening, const AckEvent& event, uint32_t offset
     case AckKind::raise: {
       if (event.first >= segment.count) break;
       OrdinalRun run{event.first, std::min(event.count, segment.count - event.first)};
+      if (event.note) {
+        for (uint32_t i = 0; i < run.count; ++i) segment.notes.apply(*event.note, run.first + i);
+        break;
+      }
+      segment.counter_raised(run);
       segment.counters.set(run, event.counter);
       break;
     }
@@ -252,6 +258,8 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
       park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
               [&](uint32_t at, std::span<std::byte> head) { return read_at(opening, at, head); });
   out.counter = std::max(out.counter, segment.counters.get(ordinal));
+  // It was out, so it may be in an interrupted move, which gets its counter from the log.
+  if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);
   if (!opening.in_batch) {
     log_.recovered_parked.push_back(out);

@@ -67,6 +67,7 @@ void LogState::requeue(const Run& run, uint32_t counter, bool counter_raised) {
     if (!segment->is_gone(run.first.ordinal + i)) segment->held.set(run.first.ordinal + i);
   }
   if (!counter_raised) return;
+  segment->counter_raised({run.first.ordinal, run.count});
   segment->counters.set({run.first.ordinal, run.count}, counter);
   if (!writes_events()) return;
   segment->last_gone = SIZE_MAX;
@@ -77,7 +78,8 @@ void LogState::requeue(const Run& run, uint32_t counter, bool counter_raised) {
 void LogState::park(const Position& position, const ParkEvent& event) {
   Segment* segment = find(position.segment);
   if (!segment || segment->is_gone(position.ordinal)) return;
-  segment->held.set(position.ordinal);
+  const bool was_out = segment->held.set(position.ordinal);
+  if (was_out) segment->counter_raised({position.ordinal, 1});
   // From now on the companion's entry carries the counter, or a million parked records would cost
   // memory here.
   if (!segment->counters.empty()) segment->counters.erase({position.ordinal, 1});
@@ -114,6 +116,9 @@ void LogState::park(const Position& position, const ParkEvent& event) {
   segment->last_gone = SIZE_MAX;
   put_park(segment->events, park);
   keep_error(*segment, position.ordinal, error);
+  // A park event cancels the note, but a postponed record keeps its counter.
+  if (segment->notes.shown.reset(position.ordinal))
+    put_note(*segment, position.ordinal, DeliveryNote::shown);
   touch(*segment, true);
 }
 

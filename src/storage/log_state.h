@@ -49,6 +49,13 @@ class LogState {
   // -- log_lookup.cc
   bool take_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_fresh(const Position& from, Fetched& out);
+  bool restore_fresh(const Position& position, uint32_t body_bytes);
+  Fetch next_recovered(TtlSearch& search, Fetched& out);
+
+  // -- log_deliveries.cc
+  void note_delivery(const Position& position, uint32_t counter, bool promptly);
+  void note_no_delivery(const Run& run, uint32_t counter);
+  bool counter_was_shown(const Position& position) const;
 
   // -- log_read.cc
   Fetch read(const Position& position, Fetched& out);
@@ -93,7 +100,7 @@ class LogState {
   const MessageLog::Options options;
   uint64_t unhanded_bytes = 0;
   bool listed_dirty = false, listed_spillable = false, listed_sweep = false, listed_lazy = false;
-  bool urgent = false;  // so much is unhanded that it goes at this turn's end
+  bool urgent = false;  // what is unhanded goes at this turn's end
   bool destroyed = false;
   bool waits_for_long_read = false;
   uint64_t damaged = 0;
@@ -146,7 +153,12 @@ class LogState {
   // log_bodies.cc
   LogBodies& bodies();
 
+  // log_deliveries.cc
+  bool put_note(Segment& segment, uint32_t ordinal, DeliveryNote note);
+  void write_at_turn_end();
+
   // log_lookup.cc
+  Fetch next_fresh_in(Segment& segment, const Position& from, Fetched& out);
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
   void found_gap(ReadRequest& request);

@@ -53,6 +53,9 @@ Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options 
     }
     return error;
   }
+  for (const auto& segment : log->state_->segments) {
+    if (!segment->found_notes.undelivered.empty()) log->last_noted_segment_ = segment->number;
+  }
   return log;
 }
 

@@ -151,7 +151,7 @@ Chunk* Segment::find_chunk(uint32_t offset) const {
 size_t Segment::memory_bytes() const {
   size_t bytes = sizeof *this + gone.memory_bytes() + held.memory_bytes() +
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
-                 errors.memory_bytes();
+                 errors.memory_bytes() + notes.memory_bytes() + found_notes.memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);
   return bytes;

@@ -9,6 +9,7 @@
 
 #include "storage/bitmap.h"
 #include "storage/chunk.h"
+#include "storage/delivery_notes.h"
 #include "storage/look_ups.h"
 #include "storage/segment_files.h"
 
@@ -100,6 +101,9 @@ struct Segment {
   Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
   uint32_t marked = 0;  // the delivered-up-to mark on disk
   uint32_t redelivered_below = 0;  // that mark as it was found at recovery
+  DeliveryNotes notes;
+  DeliveryNotes found_notes;  // as they were at recovery
+  bool found_ttl = false;     // it was recovered, and some record may have its own time to live
   CounterMap counters;
   ErrorPlaces errors;
 
@@ -116,8 +120,16 @@ struct Segment {
   std::vector<std::byte> events;
   uint32_t events_offset = kFileHeaderBytes;
   size_t last_gone = SIZE_MAX;  // the last event in `events`, if it is a gone range
+  size_t last_note_end = 0;     // where the last delivery note in `events` ends
 
   bool is_gone(uint32_t ordinal) const { return ordinal < gone_prefix || gone.test(ordinal); }
+  bool found_delivered(uint32_t ordinal) const {
+    return ordinal < redelivered_below && !found_notes.undelivered.test(ordinal);
+  }
+  void counter_raised(OrdinalRun run) {
+    notes.counter_raised(run);
+    found_notes.counter_raised(run);
+  }
   bool all_gone() const { return gone_count == count; }
   /// Its files may go: nobody asks for anything in it any more.
   bool done_with() const { return sealed && all_gone() && open_moves == 0 && !parked; }

@@ -190,6 +190,8 @@ class QueueHandle {
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries = false);
   /// Behind the consumers: what they would take is theirs.
   void get(bool no_ack, Requester from, uint64_t token);
+  /// Like get(), but it is no delivery. The caller must settle it with Outcome::put_back.
+  void peek(Requester from, uint64_t token);
   /// Counts as use of the queue (x-expires) when `is_use`.
   void stat(bool is_use, Requester from, uint64_t token);
   void purge(Requester from, uint64_t token);  // answered when durable

@@ -108,6 +108,12 @@ struct RecoveredOrigin {
   Position position;
 };
 
+/// The progress of a search for recovered records that have their own time to live.
+struct TtlSearch {
+  Position from;
+  uint64_t greatest_expiry_ms = 0;  // of the fresh records before `from`; UINT64_MAX means never
+};
+
 /// One ordered, durable log of records: a queue's, or one priority's of it ("lane"). Owned and
 /// called by one shard. A record is in exactly one state:
 ///   fresh    at or behind the cursor; served in order by peek/take
@@ -174,6 +180,25 @@ class MessageLog {
   /// call after the other in ascending order costs one step each. None: there is no other one.
   /// Damaged ones are passed over.
   Fetch next_fresh(const Position& from, Fetched& out);
+  /// Like next_fresh(), but reads only the recovered segments in which a record may have its own
+  /// time to live. Advances `search` past the record.
+  Fetch next_recovered(TtlSearch& search, Fetched& out);
+  /// Undoes take_fresh(). Returns false and does nothing if the cursor has passed the record.
+  bool restore_fresh(const Position& position, uint32_t body_bytes);
+
+  // -- Deliveries. The log assumes that each record the cursor has passed was delivered, and that
+  // no raised counter was. These calls store the exceptions. They owe no durability.
+
+  /// The record is delivered with `counter`. With `promptly`, the write starts in this turn. A
+  /// fresh record with counter 0 needs this call only if wants_notes_from() is true.
+  void note_delivery(const Position& position, uint32_t counter, bool promptly);
+  bool wants_notes_from(const Position& position) const {
+    return position.segment <= last_noted_segment_;
+  }
+  /// The records were taken out with `counter`, but no client receives them.
+  void note_no_delivery(const Run& run, uint32_t counter);
+  /// Returns whether the record was delivered since its counter was last raised.
+  bool counter_was_shown(const Position& position) const;
 
   // -- State changes of records that are not fresh
 
@@ -247,6 +272,7 @@ class MessageLog {
   std::unique_ptr<State> state_;
   uint64_t fresh_count_ = 0;
   uint64_t fresh_bytes_ = 0;
+  uint32_t last_noted_segment_ = 0;  // the last one in which recovery found undelivered records
 };
 
 }  // namespace tarry

@@ -1,0 +1,37 @@
+#pragma once
+
+#include <cstdint>
+
+#include "storage/ack_events.h"
+#include "storage/bitmap.h"
+
+namespace tarry {
+
+/// What the delivery notes in one segment's ack log say (FORMAT.md).
+struct DeliveryNotes {
+  /// These records were never delivered, even if they are below the delivered mark.
+  Bitmap undelivered;
+  /// These records were delivered with their present counter, which is above 0.
+  Bitmap shown;
+
+  /// Returns false if the note changes nothing.
+  bool apply(DeliveryNote note, uint32_t ordinal) {
+    switch (note) {
+      case DeliveryNote::undelivered:
+        return undelivered.set(ordinal);
+      case DeliveryNote::delivered:
+        return undelivered.reset(ordinal);
+      case DeliveryNote::shown:
+        return shown.set(ordinal);
+      case DeliveryNote::not_shown:
+        return shown.reset(ordinal);
+    }
+    return false;
+  }
+  void counter_raised(OrdinalRun run) {
+    for (uint32_t i = 0; i < run.count && !shown.empty(); ++i) shown.reset(run.first + i);
+  }
+  size_t memory_bytes() const { return undelivered.memory_bytes() + shown.memory_bytes(); }
+};
+
+}  // namespace tarry
