@@ -238,6 +238,8 @@ void TcpLink::drain() {
 
 void TcpLink::end_connection() {
   if (!connection_) return;
+  // The peer may have left after the clock was read, and retry delays and x-expires start here.
+  links_.shard().refresh_now();
   // Moved out first: what the connection does on its way out finds no way back in.
   auto connection = std::move(connection_);
   connection->on_closed();

@@ -370,6 +370,33 @@ TEST_F(Net, AReaderThatStallsGetsEverythingOnceItReads) {
   }));
 }
 
+TEST_F(Net, Rule23_TheClockIsReadAfterAConnectionIsFoundCut) {
+  start(1);
+  Client client;
+  ASSERT_TRUE(client.connect(port));
+  client.open();
+  client.say(1, method::BasicConsume{"q", "t"});
+  EXPECT_EQ(client.next().id(), method_id::basic_consume_ok);
+  on_shard([&] { queue().deliver(0, {"unread, so that closing resets the connection"}); });
+  ASSERT_FALSE(client.quiet_for(kDeadlineMs));
+  SteadyTime cut_at;
+  std::optional<SteadyTime> returned_at;
+  EachTurn each_turn(*shards[0], [&] {
+    if (!returned_at && !queue().settled.empty()) returned_at = shards[0]->steady_now();
+  });
+  on_shard([&] {
+    cut_at = clock.steady_now();
+    client.close();
+    queue().deliver(0, {"this write fails in the same turn"});
+    shards[0]->at_turn_end(TurnStage::storage, each_turn);
+  });
+  EXPECT_TRUE(eventually([&] { return returned_at.has_value(); }));
+  on_shard([&] { each_turn.ended = true; });
+  on_shard([] {});
+  on_shard([] {});
+  EXPECT_GE(returned_at.value_or(SteadyTime{}).ns, cut_at.ns);
+}
+
 TEST_F(Net, APortInUseIsKnownAtOnceAndNamed) {
   start(1);
   std::string failed;
