@@ -346,12 +346,17 @@ void VhostFace::connection_closed(ConnectionId connection) {
       auto entry = vhost_->find_queue(handle->identity.name);
       if (!entry || entry->handle != handle) continue;
       core_.registry.remove_queue(*vhost_, entry, batch);
+      vhost_->by_id[handle->id] = handle;  // The router needs it for the last dead letters.
       core_.queues_deleted.fetch_add(1, std::memory_order_relaxed);
     }
     core_.commit(lock, std::move(batch));
   }
   for (const auto& handle : owned) {
-    handle->remove(false, false, desk->me(), desk->expect([handle](const QueueReply&) {}));
+    const uint64_t token = desk->expect([core = &core_, vhost = vhost_, handle](const QueueReply&) {
+      const Lock lock(core->registry.mutex);
+      vhost->by_id.erase(handle->id);
+    });
+    handle->remove(false, false, desk->me(), token);
   }
 }
 

@@ -174,7 +174,7 @@ bool QueueActor::refuse_get(const Op& op) {
 }
 
 void QueueActor::run_late_ops() {
-  while (!late_ops_.empty() && !gone_) {
+  while (!late_ops_.empty() && !gone_ && !ending()) {
     Op op = std::move(late_ops_.front());
     late_ops_.pop_front();
     QueueReply reply;
@@ -186,7 +186,10 @@ void QueueActor::run_late_ops() {
         break;
       case Op::Kind::cancel:
         leave(op.consumer);
-        answer(op.from, op.token, reply);
+        if (auto_delete_must_wait())
+          answer_later(op.from, op.token, reply);
+        else
+          answer(op.from, op.token, reply);
         break;
       default:
         run_remove(op);
@@ -204,7 +207,8 @@ void QueueActor::run_remove(const Op& op) {
     reply.error = PeerError::precondition_failed(text_of(" not empty"));
   } else {
     reply.message_count = ready() + delayed();
-    end_of_life();
+    begin_ending();
+    if (!gone_) return answer_later(op.from, op.token, std::move(reply));
   }
   answer(op.from, op.token, reply);
 }

@@ -20,6 +20,7 @@ class Fifo {
   T& front() { return list_->front(); }  // these two: not when it is empty
   void pop_front() { list_->pop_front(); }
   void push_back(T value) { made().push_back(std::move(value)); }
+  void push_front(T value) { made().push_front(std::move(value)); }
   template <class... Arguments>
   T& emplace_back(Arguments&&... arguments) {
     return made().emplace_back(std::forward<Arguments>(arguments)...);

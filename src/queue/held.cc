@@ -31,6 +31,7 @@ bool QueueActor::must_hold(DeadLetterResult result) const {
 
 /// True if deleting the queue now would lose dead letters that a healthy disk would have let go.
 bool QueueActor::letters_wait_for_disk() const {
+  if (dying_count_ > 0 && disk_refuses()) return true;
   return held_for_disk_ || (settings_.dead_letter_exchange && !read_failure().empty());
 }
 

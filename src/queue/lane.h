@@ -44,6 +44,10 @@ class OpenArrivals {
     if (keys_.empty()) return std::nullopt;
     return *keys_.begin();
   }
+  std::optional<uint64_t> last() const {
+    if (keys_.empty()) return std::nullopt;
+    return *keys_.rbegin();
+  }
 
  private:
   std::set<uint64_t> keys_;  // position_key

@@ -37,7 +37,7 @@ void QueueActor::consume(ConsumeRequest request, uint64_t token) {
   const bool taken = consumers_.count() > 0 || identity_.single_active_consumer;
   if (consumers_.exclusive() || (request.exclusive && taken)) {
     reply.error = PeerError::access_refused(text_of(" in exclusive use"));
-  } else if (gone_) {
+  } else if (gone_ || ending()) {
     reply.error = gone_error();
   } else {
     use();
@@ -97,6 +97,7 @@ void QueueActor::check_unused() {
 PeerError QueueActor::gone_error() const { return PeerError::not_found("no " + text_of("")); }
 
 void QueueActor::end_of_life() {
+  while (!delayed_replies_.empty()) release_delayed_replies();
   gone_ = true;
   handle_->gone_.store(true, std::memory_order_release);
   std::vector<std::pair<Requester, ConsumerId>> cancelled;

@@ -36,14 +36,16 @@ bool QueueActor::refuse_if_full(const PublishRequest& request, bool& passes_on) 
   if (Consumer* consumer = consumers_.next(); consumer && consumer->capacity() > unpaced()) {
     return false;
   }
+  bool owes_barrier = false;
   if (settings_.overflow == Overflow::reject_publish_dlx) {
     // Were a dead letter refused, its source might send it once more, after a crash or because it
     // holds it (retry-spec 41), and what it dies to here would have it twice.
     passes_on = request.origin && settings_.dead_letter_exchange && sink_of_letters();
     if (passes_on) return false;
-    dead_letter_refused(request);
+    owes_barrier = dead_letter_refused(request) && request.persistent && identity_.durable;
   }
-  if (request.publish_number != 0) add_confirm(confirms_, request, true);
+  if (request.publish_number != 0)
+    add_confirm(owes_barrier ? next_durable_.confirms : confirms_, request, true);
   schedule();
   return true;
 }

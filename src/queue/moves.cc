@@ -1,6 +1,7 @@
 // The dead-letter stage's traffic: what dies, what is on its way, what is dropped (retry-spec 30 to
 // 32).
 #include <algorithm>
+#include <utility>
 
 #include "queue/dead_letter.h"
 #include "queue/errands.h"
@@ -46,6 +47,7 @@ void QueueActor::kill(Lane& lane, const Run& run, DeathReason reason, uint32_t d
 
 void QueueActor::add_dying(DyingRun dying) {
   dying.ticket = arrival_of(*find_lane(dying.lane), dying.run);
+  if (stores_reasons_) store_reason(dying);
   dying_count_ += dying.run.count;
   dying_.push_back(std::move(dying));
 }
@@ -105,7 +107,8 @@ bool QueueActor::start_move() {
     ask_gate();
     return false;
   }
-  if (lane.open_arrivals.contains(position_key(position))) return false;  // close_move() wakes us
+  if (lane.open_arrivals.contains(position_key(position)) && waits_for_sources())
+    return false;  // close_move() wakes us
   Fetched fetched;
   const Fetch fetch = lane.log->read(position, fetched);
   if (fetch == Fetch::pending) return false;
@@ -157,6 +160,8 @@ bool QueueActor::start_move() {
 
   DeadLetter letter;
   letter.origin = {id_, lane.number, position.segment, position.ordinal};
+  letter.one_target_only =
+      !stores_reasons_ && identity_.durable && record.persistent && holders.empty();
   letter.already_in = std::move(holders);
   send_letter(letter, token, reason, record, rewritten);
   return true;
@@ -195,23 +200,28 @@ void QueueActor::send_letter(DeadLetter& letter, uint64_t token, DeathReason rea
   sink_of_letters()->route(letter);  // may answer within the call
 }
 
-void QueueActor::dead_letter_refused(const PublishRequest& request) {
-  if (!settings_.dead_letter_exchange || !sink_of_letters()) {
-    return count_drop(DeathReason::maxlen, 1, "no dead-letter exchange is set");
+/// A crash can leave a letter in only some of its targets, and the others must get the same reason
+/// and count afterwards. From its first letter with several targets on, a queue therefore stores
+/// both before it sends a letter. Other queues save that sync.
+void QueueActor::begin_storing_reasons(const Move& move) {
+  DyingRun again{move.lane, {move.position, 1}, move.reason, move.delivery_count};
+  again.marked = move.marked;
+  again.held_ms = move.held_ms;
+  dying_.push_front(std::move(again));
+  ++dying_count_;
+  stores_reasons_ = true;
+  for (DyingRun& dying : dying_) store_reason(dying);
+}
+
+void QueueActor::store_reason(DyingRun& dying) {
+  if (dying.guessed || disk_refuses() || persistent_seen_ == 0) return;
+  if (!std::exchange(dying.marked, true)) {
+    MessageLog& log = *find_lane(dying.lane)->log;
+    const DyingEvent event{
+        static_cast<uint8_t>(dying.reason), dying.delivery_count, now_floor_ms_, {}};
+    for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
   }
-  // This letter is in no log and cannot wait for room, so the publishers wait instead.
-  if (home_.letters_held_up()) home_.impl().gate.slow_down(1, request.body.size());
-  RecordView record;
-  record.persistent = request.persistent;
-  record.hops = request.hops;
-  record.route = request.route;
-  record.header = request.header;
-  record.body = request.body;
-  Rewritten rewritten = rewrite(record, DeathReason::maxlen, 0, {});
-  const uint64_t token = next_token_++;
-  moves_[token] = {0, {}, DeathReason::maxlen, 0, false};
-  DeadLetter letter;  // without an origin: there is no source record
-  send_letter(letter, token, DeathReason::maxlen, record, rewritten);
+  dying.ticket = store_.ticket();
 }
 
 void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
@@ -221,6 +231,7 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
   const Move move = it->second;
   moves_.erase(it);
   moving_bytes_ -= move.bytes;
+  if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
   note_held_try(move, result == DeadLetterResult::stored);
   if (move.has_source && !gone_ && must_hold(result)) {
     hold_after(move, result);

@@ -123,11 +123,14 @@ void QueueActor::publish(const PublishRequest& request) {
     refresh_time();
     if (request.origin && has_come_before(request)) [[unlikely]]
       return;
+  }
+  const bool accepts = !gone_ && !ending();
+  if (accepts) {
     if (rejecting_ && refuse_if_full(request, passes_on)) return;
     lane = lane_for(request.priority);
   }
   if (!lane) {
-    if (confirm) add_confirm(confirms_, request, true, !gone_);
+    if (confirm) add_confirm(confirms_, request, true, accepts);
     return schedule();
   }
   if (deduplicator_ && is_duplicate(request)) [[unlikely]] {
@@ -146,13 +149,8 @@ void QueueActor::publish(const PublishRequest& request) {
   parts.route = request.route;
   parts.header = request.header;
   parts.body = request.body;
-  if (request.has_delivery_count && counting_) [[unlikely]] {
-    scratch_.clear();
-    if (auto view = PropertiesView::parse(request.header)) {
-      append_without_header(scratch_, request.header, *view, "x-delivery-count");
-      parts.header = as_bytes(scratch_);
-    }
-  }
+  if (request.has_delivery_count) [[unlikely]]
+    parts.header = without_delivery_count(request);
   const bool alone = lane->log->fresh_count() == 0;
   const auto position = lane->log->append(parts);
   if (!position) [[unlikely]] {
@@ -178,9 +176,20 @@ void QueueActor::publish(const PublishRequest& request) {
   }
   if (passes_on) [[unlikely]] {
     (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
-    kill(*lane, {*position, 1}, DeathReason::maxlen, 0);
+    mark_dying(*lane, *position, DeathReason::maxlen, 0, {});
   }
   schedule();
+}
+
+/// A queue that counts deliveries removes a client's x-delivery-count (retry-spec 15). The result
+/// is valid until the next call.
+ByteSpan QueueActor::without_delivery_count(const PublishRequest& request) {
+  if (!request.has_delivery_count || !counting_) return request.header;
+  const auto view = PropertiesView::parse(request.header);
+  if (!view) return request.header;
+  scratch_.clear();
+  append_without_header(scratch_, request.header, *view, "x-delivery-count");
+  return as_bytes(scratch_);
 }
 
 bool QueueActor::is_duplicate(const PublishRequest& request) {
@@ -198,7 +207,7 @@ void QueueActor::close_move(const Origin& origin) {
   for (auto& lane : lanes_) {
     if (!lane) continue;
     lane->log->close_move(origin);
-    if (lane->open_arrivals.close(origin)) schedule();
+    if (lane->open_arrivals.close(origin) || ending()) schedule();
   }
 }
 
@@ -212,13 +221,14 @@ void QueueActor::on_turn_end() {
   scheduled_ = false;
   if (gone_) return answer_gone();
   refresh_time();
+  if (ending()) return continue_ending();
   // Limits and TTLs have to keep pace with publishers, however busy the shard is.
   arrivals_ = counts_.published - std::exchange(published_before_, counts_.published);
   free_steps_ = 2 * arrivals_;
   if (!found_dying_.empty()) adopt_found_dying();
   if (is_holding()) park_delayed();
   run_late_rejects();
-  run_ops();
+  if (!removing_ || !auto_delete_must_wait()) run_ops();
   if (!gets_.empty()) run_gets();
   deliver();
   tend_credit();  // before the limits: what somebody is about to take is not in the way
@@ -228,12 +238,13 @@ void QueueActor::on_turn_end() {
   pump_moves();
   if (!errands_.empty()) run_errands();
   run_late_ops();
-  if (!gone_ && removing_) {
+  if (!gone_ && !ending() && removing_) {
     // A consumer that came in the same turn keeps it.
     removing_ = false;
-    if (consumers_.count() == 0) end_of_life();
+    if (consumers_.count() == 0) begin_ending();
   }
   if (gone_) return publish_figures();
+  if (!identity_.durable) delay_replies_for_sources();
   ask_barrier();
   if (!confirms_.empty()) {
     std::vector<PendingConfirm> confirms;

@@ -135,6 +135,11 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
     std::vector<uint64_t> dropped_moves;
     bool empty() const { return confirms.empty() && replies.empty() && dropped_moves.empty(); }
   };
+  struct DelayedReplies {
+    std::vector<PendingReply> replies;
+    std::vector<std::pair<uint8_t, uint64_t>> last_arrivals;  // lane and position_key
+    uint64_t until_ms;
+  };
   /// Records that are out and go through the dead-letter stage when it has room.
   struct DyingRun {
     uint8_t lane;
@@ -204,6 +209,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void publish_consumer_use();
   void publish_sizes();
   void forget_if_empty();
+  ByteSpan without_delivery_count(const PublishRequest& request);
   bool is_duplicate(const PublishRequest& request);
   void forget_seen(const PublishRequest& request);
   std::string text_of(std::string_view rest) const;  // "queue 'q' in vhost '/' <rest>"
@@ -360,6 +366,21 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void enforce_limits();
   Fetch drop_victim();
 
+  // refused.cc
+  bool dead_letter_refused(const PublishRequest& request);
+  bool store_refused(const PublishRequest& request);
+  void recover_refused(uint8_t lane, MessageLog& log);
+
+  // open_moves.cc
+  bool ending() const { return ending_since_ms_ != 0; }
+  bool waits_for_sources() const;
+  bool moves_unfinished();
+  bool auto_delete_must_wait();
+  void begin_ending();
+  void continue_ending();
+  void delay_replies_for_sources();
+  void release_delayed_replies();
+
   // delayed.cc
   bool is_holding() const { return !identity_.holds_for.empty(); }
   void park_delayed();
@@ -383,7 +404,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
                     std::string_view last_error) const;
   void send_letter(DeadLetter& letter, uint64_t token, DeathReason reason, const RecordView& record,
                    Rewritten& rewritten);
-  void dead_letter_refused(const PublishRequest& request);
+  void store_reason(DyingRun& dying);
+  void begin_storing_reasons(const Move& move);
   void count_drop(DeathReason reason, uint64_t count, const char* why);
   DeadLetterSink* sink_of_letters() const;
 
@@ -465,7 +487,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t purge_delayed_before_ms_ =
       0;  // the operator emptied the companion of what was rejected before; 0: no
   uint64_t purge_delayed_left_ = 0;
-  std::unique_ptr<Timer> purge_timer_;  // made when it is needed, as the others are
+  std::unique_ptr<Timer> purge_timer_;                  // made when it is needed, as the others are
   bool drain_in_line_ = false, purge_in_line_ = false;  // these wait for the shard's budget
   bool drain_paused_ = false;
   bool returns_full_ = false;   // that is why: consumers have to make room
@@ -480,6 +502,9 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t dying_count_ = 0;
   std::unordered_map<uint64_t, Move> moves_;
   uint64_t moving_bytes_ = 0;
+  bool stores_reasons_ = false;   // see begin_storing_reasons()
+  uint64_t ending_since_ms_ = 0;  // see begin_ending()
+  Fifo<DelayedReplies> delayed_replies_;
   uint64_t next_token_ = 1;
   uint64_t last_drop_log_ms_ = 0, drops_since_log_ = 0;
   uint64_t last_paced_log_ms_ = 0, paced_since_log_ = 0;

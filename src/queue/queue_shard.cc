@@ -133,9 +133,17 @@ std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identi
 std::shared_ptr<QueueHandle> QueueShard::recover(QueueId id, QueueIdentity identity,
                                                  QueueSettings settings,
                                                  std::vector<std::pair<Origin, QueueId>>& origins) {
+  const bool expires = settings.expires_ms.has_value();
   auto handle = make(id, std::move(identity), std::move(settings));
   handle->actor_->recover(origins);
   handle->actor_->start();
+  // Nobody can use the queue until all queues are recovered, so x-expires starts again then.
+  if (expires) {
+    impl_->shard.post([shard = &impl_->shard, weak = std::weak_ptr(handle->actor_)] {
+      shard->refresh_now();
+      if (auto actor = weak.lock()) actor->start();
+    });
+  }
   return handle;
 }
 
@@ -153,7 +161,10 @@ void QueueShard::flush(std::function<void()> done) {
     std::lock_guard lock(impl_->actors_mutex);
     for (QueueActor* actor : impl_->actors) actor->hand_over_all();
   }
-  impl_->store_shard.when_durable([done = std::move(done)] { done(); });
+  impl_->store_shard.when_durable([this, done = std::move(done)] {
+    if (impl_->ending_count == 0) return done();
+    impl_->after_endings = [this, done] { flush(done); };
+  });
 }
 
 }  // namespace tarry

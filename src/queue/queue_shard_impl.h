@@ -33,6 +33,8 @@ struct QueueShard::Impl {
   PublishGate gate;
   BackgroundWork background;
   uint64_t returns_count = 0;  // due retries that the queues of this shard hold in memory
+  size_t ending_count = 0;     // deleted queues that still finish their moves
+  Task after_endings;          // continues a clean stop
   DeadLetterSink* dead_letters = nullptr;
   std::unordered_map<ConnectionId, DeliverySink*> sinks;
   const std::shared_ptr<spdlog::logger> log;

@@ -29,6 +29,7 @@ void QueueActor::recover_lane(uint8_t number, std::unique_ptr<MessageLog> opened
     log.take_back(dying.position);
     found_dying_.emplace(std::pair(number, position_key(dying.position)), dying);
   }
+  recover_refused(number, log);
   const bool used = log.fresh_count() > 0 || !log.recovered_parked().empty() ||
                     !log.recovered_dying().empty() || !log.recovered_origins().empty() ||
                     log.segment_count() > 0;

@@ -213,7 +213,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         Origin origin = decode_origin(head);
         origin.sole = load_head(head).hops == 0;
         Position position{segment.number, i, offset};
-        log_.recovered_origins.push_back({origin, position});
+        log_.recovered_origins.push_back({origin, position, run.body_bytes});
         log_.open_moves_[origin] = position;
         ++segment.open_moves;
       }

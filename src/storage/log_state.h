@@ -71,6 +71,7 @@ class LogState {
   bool live(const Position& position) const;
   void purge();
   void close_move(const Origin& origin);
+  bool has_open_moves() const { return !open_moves_.empty(); }
   bool holds_move(const Origin& origin) const { return open_moves_.contains(origin); }
   void destroy();
 

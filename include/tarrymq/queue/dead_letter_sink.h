@@ -26,8 +26,9 @@ struct DeadLetter {
   uint8_t priority = 0;
   uint8_t hops = 0;  // raised by this one
   bool has_delivery_count = false;
-  ByteSpan shown_route;  // exchange and routing key that consumers see; empty: as routed
-  uint32_t counter = 0;  // of a redrive: deliveries before
+  bool one_target_only = false;  // see DeadLetterResult::several_targets
+  ByteSpan shown_route;          // exchange and routing key that consumers see; empty: as routed
+  uint32_t counter = 0;          // of a redrive: deliveries before
   Origin origin;  // origin.queue 0: no source record (a publish that was refused); publish without
   std::vector<std::string>
       cycle_queues;  // must not be entered: the cycle would be automatic (retry-spec 31)
@@ -41,6 +42,8 @@ enum class DeadLetterResult : uint8_t {
   cycle,    // all targets were cut off by the cycle rule
   refused,  // no target took it (full)
   no_room,  // a target's disk takes nothing at present: to be tried again, whoever else has it
+  /// The letter has one_target_only set and was sent nowhere. This answer comes within route().
+  several_targets,
 };
 
 /// Port: the dead-letter stage's way out, implemented by broker (route, post, count the answers).

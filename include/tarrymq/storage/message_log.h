@@ -106,6 +106,7 @@ struct ParkedRead {
 struct RecoveredOrigin {
   Origin origin;
   Position position;
+  uint32_t body_bytes = 0;
 };
 
 /// The progress of a search for recovered records that have their own time to live.
@@ -232,6 +233,7 @@ class MessageLog {
   void close_move(const Origin& origin);
   /// Whether a record came from `origin` whose move is not closed yet, settled here or not.
   bool holds_move(const Origin& origin) const;
+  bool has_open_moves() const;
 
   // -- Recovery (valid until the first append or state change)
 

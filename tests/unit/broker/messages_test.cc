@@ -167,6 +167,25 @@ TEST_F(Messages, ADeadLetterReachesEveryBoundQueueOnBothShards) {
   }
 }
 
+TEST_F(Messages, AnExclusiveQueueSendsItsLastDeadLetter) {
+  ASSERT_TRUE(declare(queue("dead")));
+  QueueDeclare mine = queue("mine", to_default("dead"));
+  mine.exclusive = true;
+  mine.arguments.set("x-max-length", FieldValue::int64(0));
+  ASSERT_TRUE(declare(mine, 7));
+  const std::string header = PropertiesBuilder{}.build(1), body = "m";
+  on_shard<bool>([&](const auto& answer) {
+    PublishRequest request;
+    request.header = as_bytes(header);
+    request.body = as_bytes(body);
+    request.route = as_bytes(std::string_view("\1e\1k"));
+    vhost().find_queue("mine")->publish(request);
+    vhost().connection_closed(ConnectionId{7});
+    answer(true);
+  });
+  EXPECT_EQ(need("dead").body, "m");
+}
+
 TEST_F(Messages, Rule32_AMissingDeadLetterExchangeDropsAndIsCounted) {
   ASSERT_TRUE(
       declare(queue("q", arguments({{"x-dead-letter-exchange", FieldValue::text("nowhere")}}))));
