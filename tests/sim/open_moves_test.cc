@@ -23,6 +23,7 @@ void crash_at_each_call(const Step& prepare, const Step& act, const Step& check)
     MachineDisk disk{std::make_unique<FaultyFileSystem>(), {}};
     if (Machine machine(disk, kShards); machine.start()) {
       prepare(machine);
+      machine.slow_down_syncs();
       disk.files->crash_at(call);
       act(machine);
     }

@@ -73,7 +73,7 @@ class Machine {
   /// Until nothing happens, or it crashes. `meanwhile` is called before each round.
   void run(const std::function<void()>& meanwhile = nullptr) {
     for (int round = 0; round < 12; ++round) {
-      for (int i = 0, quiet = 0; i < 1000 && quiet < 4; ++i) {
+      for (int i = 0, quiet = 0; i < 1000 && quiet < 3 + sync_rounds_; ++i) {
         if (meanwhile) meanwhile();
         bool any = false;
         for (size_t n = 0; n < shards_.size(); ++n) {
@@ -81,7 +81,7 @@ class Machine {
           any = shards_[at]->run_turn_for_test() || any;
         }
         any = store_->impl().store_thread.run_queued() || any;
-        any = store_->impl().barrier->run_round(true) || any;
+        if ((i + 1) % sync_rounds_ == 0) any = store_->impl().barrier->run_round(true) || any;
         if (disk_.files->crashed()) return;
         quiet = any ? 0 : quiet + 1;
       }
@@ -89,6 +89,9 @@ class Machine {
       clock_.advance_ms(50);
     }
   }
+
+  /// From now on, messages reach the disk much later than definitions do.
+  void slow_down_syncs() { sync_rounds_ = 40; }
 
   Management& management() { return broker_->management(); }
   const Login& login() const { return login_; }
@@ -128,6 +131,7 @@ class Machine {
  private:
   MachineDisk& disk_;
   const Shards order_;
+  int sync_rounds_ = 1;
   Random random_{1};
   const Login login_{"guest"};
   ManualClock clock_;

@@ -382,7 +382,9 @@ TEST_F(Net, Rule23_TheClockIsReadAfterAConnectionIsFoundCut) {
   SteadyTime cut_at;
   std::optional<SteadyTime> returned_at;
   EachTurn each_turn(*shards[0], [&] {
-    if (!returned_at && !queue().settled.empty()) returned_at = shards[0]->steady_now();
+    // The write happens in a later round of this turn's stages, so the hook looks in each round.
+    if (queue().settled.empty()) return shards[0]->at_turn_end(TurnStage::storage, each_turn);
+    if (!returned_at) returned_at = shards[0]->steady_now();
   });
   on_shard([&] {
     cut_at = clock.steady_now();

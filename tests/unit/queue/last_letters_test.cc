@@ -43,7 +43,17 @@ TEST_F(RefusedLetters, Rule41_ThePublisherGetsANackAndTheLetterIsHeld) {
   EXPECT_EQ(letters_->removed.size(), 1u);
 }
 
-using LastLetters = QueueWorld;
+class LastLetters : public QueueWorld {
+ protected:
+  void move_in(const Origin& origin) {
+    PublishRequest request;
+    request.route = request.header = as_bytes(std::string_view("never read"));
+    request.body = request.header;
+    request.persistent = true;
+    request.origin = &origin;
+    on_shard([&] { queue_->publish(request); });
+  }
+};
 
 TEST_F(LastLetters, AutoDeleteSendsLettersThatExceedOneTurnsBudget) {
   constexpr size_t kCount = 40;
@@ -84,16 +94,24 @@ TEST_F(LastLetters, RequestsAndACleanStopWaitForTheEnd) {
 
 TEST_F(LastLetters, ASourceThatNeverClosesItsMoveDelaysTheEndByTenSeconds) {
   declare();
-  const Origin origin{QueueId(99)};
-  PublishRequest request;
-  request.route = request.header = as_bytes(std::string_view("never read"));
-  request.body = request.header;
-  request.origin = &origin;
-  on_shard([&] { queue_->publish(request); });
+  move_in({QueueId(99)});
   remove();
   EXPECT_TRUE(letters_->removed.empty());
   advance(10'000);
   EXPECT_EQ(letters_->removed.size(), 1u);
+}
+
+TEST_F(LastLetters, ATransientTargetAnswersPurgeAndCommitAfterTheSourcesDrop) {
+  identity_.durable = false;
+  declare();
+  const Origin earlier{QueueId(98)}, later{QueueId(99)};
+  move_in(earlier);
+  purge();
+  on_shard([&] { queue_->sync(here(), ++token_); });
+  move_in(later);
+  EXPECT_TRUE(sink_.replies.empty());
+  on_shard([&] { queue_->close_move(earlier); });
+  EXPECT_EQ(sink_.replies.size(), 2u);
 }
 
 using SlowStart = QueueWorld;
