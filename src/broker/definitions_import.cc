@@ -4,6 +4,7 @@
 #include "broker/desk.h"
 #include "broker/foreign_arguments.h"
 #include "broker/holding.h"
+#include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/passwords.h"
 #include "broker/retry_overrides.h"
@@ -225,7 +226,11 @@ class Import : public std::enable_shared_from_this<Import> {
   /// A queue may have had to wait for its id: what is bound comes when all are there.
   void step_done() {
     if (--open_steps_ > 0) return;
-    if (bindings_begun_) return answer_(std::move(report_));
+    if (bindings_begun_) {
+      // An object that was skipped because it exists may still be on its way to the disk.
+      return core_.when_durable(
+          [self = shared_from_this()] { self->answer_(std::move(self->report_)); });
+    }
     bindings_begun_ = true;
     open_steps_ = 1;
     each("bindings", [self = shared_from_this()](const json& e) { self->binding(e); });
@@ -510,7 +515,8 @@ void ManagementFace::import_definitions(const std::string& vhost, std::string te
     answer(PeerError::soft(400, std::move(complaint)));
     return;
   }
-  auto import = std::make_shared<Import>(core_, *this, vhost, std::move(dump), std::move(answer));
+  auto import = std::make_shared<Import>(core_, *this, vhost, std::move(dump),
+                                         once_in_force(core_, std::move(answer)));
   on_first_shard([import] { import->start(); });
 }
 

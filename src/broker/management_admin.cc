@@ -2,6 +2,7 @@
 #include "broker/definition_codec.h"
 #include "broker/definition_memory.h"
 #include "broker/desk.h"
+#include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/passwords.h"
 #include "broker/success.h"
@@ -22,30 +23,8 @@ void ManagementFace::on_first_shard(std::function<void()> work) {
   core_.shards[0]->post(std::move(work));
 }
 
-namespace {
-
-/// The first mail may run in a turn whose sockets were looked at before it was sent, and the one
-/// that it posts to its own shard in that same turn; the next turn reads the sockets, and at its
-/// end what they brought leaves for other shards; so in the turn after that all is done.
-constexpr int kOwnPosts = 3;
-
-void wait_turns(Shard& shard, int posts_left, std::function<void()> work) {
-  shard.post([&shard, posts_left, work = std::move(work)]() mutable {
-    if (posts_left == 0)
-      work();
-    else
-      wait_turns(shard, posts_left - 1, std::move(work));
-  });
-}
-
-}  // namespace
-
-void ManagementFace::after_what_was_sent(std::function<void()> work) {
-  auto left = std::make_shared<std::atomic<size_t>>(core_.shards.size());
-  auto one_done = [this, left, work = std::move(work)] {
-    if (left->fetch_sub(1) == 1) on_first_shard(work);
-  };
-  for (Shard* shard : core_.shards) wait_turns(*shard, kOwnPosts, one_done);
+void ManagementFace::when_shards_caught_up(std::function<void()> then) {
+  after_effects(core_, std::move(then));
 }
 
 // -- Users and rights
@@ -128,7 +107,8 @@ void ManagementFace::delete_user(std::string name, Answer<void> answer) {
   std::unique_lock lock(core_.registry.mutex);
   if (core_.registry.users.erase(name) == 0) {
     lock.unlock();
-    return answer(PeerError::not_found("no user '" + name + "'"));
+    return answer_already_deleted(core_, definition::user_key(name), answer,
+                                  PeerError::not_found("no user '" + name + "'"));
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::user_key(name));
@@ -143,11 +123,12 @@ void ManagementFace::delete_user(std::string name, Answer<void> answer) {
     vhost->topic_rights.erase(topics);
   }
   core_.bump_all_versions();
-  core_.commit(lock, std::move(batch), [answer] { answer({}); });
+  core_.commit(lock, std::move(batch));
   for (const auto& connection : core_.connections.all()) {
     if (connection->info.user == name)
       core_.connections.close(connection->info.id, 320, "user '" + name + "' was deleted");
   }
+  core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
 }
 
 std::vector<PermissionInfo> ManagementFace::permissions() {
@@ -198,8 +179,10 @@ void ManagementFace::delete_permission(std::string user, std::string vhost_name,
   auto vhost = core_.registry.find_vhost(vhost_name);
   if (!vhost || vhost->rights.erase(user) == 0) {
     lock.unlock();
-    return answer(PeerError::not_found("user '" + user + "' has no permissions in vhost '" +
-                                       vhost_name + "'"));
+    return answer_already_deleted(
+        core_, definition::permission_key(vhost_name, user), answer,
+        PeerError::not_found("user '" + user + "' has no permissions in vhost '" + vhost_name +
+                             "'"));
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::permission_key(vhost_name, user));
@@ -234,12 +217,12 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
 }
 
 void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
-  on_first_shard([this, name, answer] {
+  on_first_shard([this, name, answer = once_in_force(core_, std::move(answer))] {
     std::unique_lock lock(core_.registry.mutex);
     auto vhost = core_.registry.find_vhost(name);
     if (!vhost) {
       lock.unlock();
-      return answer(no_vhost(name));
+      return answer_already_deleted(core_, definition::vhost_key(name), answer, no_vhost(name));
     }
     if (vhost->about.protected_from_deletion) {
       lock.unlock();
@@ -319,8 +302,10 @@ void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bo
   auto& set = operator_policy ? vhost->operator_policies : vhost->policies;
   bool is_new = set.insert_or_assign(name, std::move(*policy)).second;
   auto changed = core_.registry.refresh_policies(*vhost);
-  core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+  core_.commit(lock, std::move(batch));
   for (auto& [handle, settings] : changed) handle->apply(std::move(settings));
+  core_.when_durable(
+      [done = once_in_force(core_, std::move(answer)), is_new] { done(success(is_new)); });
 }
 
 void ManagementFace::delete_policy(std::string vhost_name, std::string name, bool operator_policy,
@@ -330,13 +315,16 @@ void ManagementFace::delete_policy(std::string vhost_name, std::string name, boo
   auto vhost = core_.registry.find_vhost(vhost_name);
   if (!vhost || (operator_policy ? vhost->operator_policies : vhost->policies).erase(name) == 0) {
     lock.unlock();
-    return answer(PeerError::not_found("no policy '" + name + "' in vhost '" + vhost_name + "'"));
+    return answer_already_deleted(
+        core_, definition::policy_key(vhost_name, name, operator_policy), answer,
+        PeerError::not_found("no policy '" + name + "' in vhost '" + vhost_name + "'"));
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::policy_key(vhost_name, name, operator_policy));
   auto changed = core_.registry.refresh_policies(*vhost);
-  core_.commit(lock, std::move(batch), [answer] { answer({}); });
+  core_.commit(lock, std::move(batch));
   for (auto& [handle, settings] : changed) handle->apply(std::move(settings));
+  core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
 }
 
 std::vector<ParameterInfo> ManagementFace::parameters() {

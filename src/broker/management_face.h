@@ -16,12 +16,10 @@ namespace tarry {
 /// come, too.
 class ManagementFace final : public Management {
  public:
-  explicit ManagementFace(Core& core)
-      : core_(core), retry_face_(core, [this](std::function<void()> work) {
-          after_what_was_sent(std::move(work));
-        }) {}
+  explicit ManagementFace(Core& core) : core_(core), retry_face_(core) {}
 
   RetryOperations* retry_operations() override { return &retry_face_; }
+  void when_shards_caught_up(std::function<void()> then) override;
 
   void log_in(std::string user, std::string password, LoginOrigin from,
               std::function<void(std::optional<UserInfo>)> answer) override;
@@ -113,10 +111,6 @@ class ManagementFace final : public Management {
   void in_vhost(const Login& login, const std::string& vhost, Answer<T> answer,
                 std::function<void(VhostFace& face, const Actor& actor, Answer<T> answer)> work);
   void on_first_shard(std::function<void()> work);
-  /// The same, once every shard has read what its sockets held when this was called, and what came
-  /// of it is where it belongs: a purge takes what a client had sent before it was asked for, on
-  /// whatever shard that client is.
-  void after_what_was_sent(std::function<void()> work);
   std::vector<std::shared_ptr<Vhost>> in_scope(const Scope& scope) const;  // under the lock
   void hide_companion(const std::string& vhost, const std::string& name);
   void drop_companion(const Login& login, std::string vhost, std::string name,

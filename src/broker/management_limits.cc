@@ -1,6 +1,7 @@
 // Limits of users and vhosts, topic permissions, parameters: what HTTP may set besides users,
 // rights and policies.
 #include "broker/definition_codec.h"
+#include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/success.h"
 #include "broker/wording.h"
@@ -166,7 +167,8 @@ void ManagementFace::delete_parameter(std::string component, std::string vhost, 
   std::unique_lock lock(core_.registry.mutex);
   if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0) {
     lock.unlock();
-    return answer(PeerError::not_found("no parameter '" + name + "'"));
+    return answer_already_deleted(core_, definition::parameter_key(component, vhost, name), answer,
+                                  PeerError::not_found("no parameter '" + name + "'"));
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::parameter_key(component, vhost, name));

@@ -133,6 +133,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
 
 bool has_companion(const QueueEntry& entry) {
   if (!entry.identity().retry_enabled) return false;
+  if (entry.handle->figures().delayed.load(std::memory_order_relaxed) > 0) return true;
   return !entry.companion_gone_at || entry.handle->figures().retries_scheduled.load(
                                          std::memory_order_relaxed) != *entry.companion_gone_at;
 }

@@ -1,6 +1,8 @@
+#include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/getting.h"
 #include "broker/holding.h"
+#include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
@@ -58,6 +60,25 @@ Result<std::shared_ptr<QueueHandle>, PeerError> held_in(VhostFace& face, const s
   return handle;
 }
 
+/// Calls `then`, and clears it, as soon as the disk refuses writes. Stops once it is cleared.
+void call_if_disk_refuses(Core& core, const std::shared_ptr<Task>& then) {
+  constexpr uint32_t kCheckMs = 500;
+  if (!*then) return;
+  if (core.store.refuses_appends()) return std::exchange(*then, {})();
+  core.desks[0]->run_later(kCheckMs, [&core, then] { call_if_disk_refuses(core, then); });
+}
+
+/// Runs `then` once the settlements that the first shard has sent to `queue` are durable. It does
+/// not wait for a failing disk, because the caller may hold the only copy of the messages.
+void when_settled(Core& core, QueueHandle& queue, Task then) {
+  const auto once = std::make_shared<Task>(std::move(then));
+  ShardDesk& desk = *core.desks[0];
+  queue.sync(desk.me(), desk.expect([once](const QueueReply&) {
+    if (*once) std::exchange(*once, {})();
+  }));
+  call_if_disk_refuses(core, once);
+}
+
 /// An answer that only says whether it went well, as one that says that the thing is (not) new.
 Answer<void> told_whether_new(Answer<bool> answer, bool is_new) {
   return [answer, is_new](Result<void, PeerError> result) {
@@ -73,7 +94,8 @@ Answer<void> told_whether_new(Answer<bool> answer, bool is_new) {
 template <class T>
 void ManagementFace::in_vhost(const Login& login, const std::string& vhost, Answer<T> answer,
                               std::function<void(VhostFace&, const Actor&, Answer<T>)> work) {
-  after_what_was_sent([this, login, vhost, answer = std::move(answer), work = std::move(work)] {
+  after_what_was_sent(core_, [this, login, vhost, answer = once_in_force(core_, std::move(answer)),
+                              work = std::move(work)] {
     std::shared_ptr<Vhost> found;
     {
       std::shared_lock lock(core_.registry.mutex);
@@ -98,7 +120,9 @@ void ManagementFace::declare_exchange(const Login& login, std::string vhost,
 
 void ManagementFace::delete_exchange(const Login& login, std::string vhost, std::string name,
                                      bool if_unused, Answer<void> answer) {
-  if (!exchange(vhost, name)) return answer(no_exchange(name, vhost));
+  if (!exchange(vhost, name))
+    return answer_already_deleted(core_, definition::exchange_key(vhost, name), answer,
+                                  no_exchange(name, vhost));
   in_vhost<void>(login, vhost, std::move(answer),
                  [=](VhostFace& face, const Actor& actor, Answer<void> done) {
                    face.delete_exchange(actor, name, if_unused, std::move(done));
@@ -127,18 +151,21 @@ void ManagementFace::declare_queue(const Login& login, std::string vhost, QueueD
 /// comes back by itself.
 void ManagementFace::drop_companion(const Login& login, std::string vhost, std::string name,
                                     Answer<uint64_t> answer) {
-  auto info = queue(vhost, name);
-  if (!info) return answer(no_queue(name, vhost));
-  std::string owner = info->owner;
-  uint64_t waiting = info->numbers.ready;
-  in_vhost<uint64_t>(login, vhost, std::move(answer),
-                     [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
-                       auto handle = is_holding_name(name) ? held_in(face, name)
-                                                           : face.open_queue(actor, owner);
-                       if (!handle) return done(handle.error());
-                       (*handle)->purge_delayed();
-                       done(success(waiting));
-                     });
+  in_vhost<uint64_t>(
+      login, vhost, std::move(answer),
+      [this, vhost, name](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
+        const auto info = queue(vhost, name);
+        if (!info) return done(no_queue(name, vhost));
+        auto handle =
+            is_holding_name(name) ? held_in(face, name) : face.open_queue(actor, info->owner);
+        if (!handle) return done(handle.error());
+        (*handle)->act_on_waiting({.act = WaitingAct::drop}, [done](WaitingOutcome outcome) {
+          if (outcome.error) return done(*outcome.error);
+          // A drop gives a reason only if it had to leave messages behind.
+          if (!outcome.reason.empty()) return done(PeerError::soft(506, outcome.reason));
+          done(success(outcome.affected));
+        });
+      });
 }
 
 /// The one to come shows itself with the next rejection.
@@ -146,9 +173,11 @@ void ManagementFace::hide_companion(const std::string& vhost, const std::string&
   std::unique_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
   auto owner = found ? found->find_queue(name.substr(kCompanionPrefix.size())) : nullptr;
-  if (owner)
-    owner->companion_gone_at =
-        owner->handle->figures().retries_scheduled.load(std::memory_order_relaxed);
+  if (!owner) return;
+  const QueueFigures& figures = owner->handle->figures();
+  const uint64_t scheduled = figures.retries_scheduled;
+  // A rejection during the deletion has already recreated the companion.
+  if (figures.delayed == 0) owner->companion_gone_at = scheduled;
 }
 
 void ManagementFace::delete_queue(const Login& login, std::string vhost, std::string name,
@@ -162,7 +191,9 @@ void ManagementFace::delete_queue(const Login& login, std::string vhost, std::st
   }
   if (is_holding_name(name))
     return answer(bad_request(internal_queue(name, vhost).text + "; it goes with its exchange"));
-  if (!queue(vhost, name)) return answer(no_queue(name, vhost));
+  if (!queue(vhost, name))
+    return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
+                                  no_queue(name, vhost));
   in_vhost<uint64_t>(login, vhost, std::move(answer),
                      [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
                        face.delete_queue(actor, name, if_unused, if_empty, std::move(done));
@@ -280,7 +311,13 @@ void ManagementFace::get_messages(const Login& login, std::string vhost, std::st
       [this, queue_name, order](VhostFace& face, const Actor& actor, Answer<Messages> done) {
         auto handle = face.open_queue(actor, queue_name);
         if (!handle) return done(handle.error());
-        get_for_operator(*core_.desks[0], *handle, order, std::move(done));
+        const bool looks = order.mode == GetMode::ack_requeue_true;
+        auto settled = [this, source = *handle, looks, done](Result<Messages, PeerError> got) {
+          if (looks || !got || got->empty()) return done(std::move(got));
+          when_settled(core_, *source,
+                       [done, got = std::move(got)]() mutable { done(std::move(got)); });
+        };
+        get_for_operator(*core_.desks[0], *handle, order, std::move(settled));
       });
 }
 

@@ -198,8 +198,8 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   }
   const uint64_t id = entry.info.id;
   store(entry, [this, id, queue, answer = std::move(answer)] {
-    answer(RedriveStarted{id, 0});
     run(id, queue);
+    answer(RedriveStarted{id, 0});
   });
 }
 
@@ -235,6 +235,7 @@ void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
 void Redrives::run(uint64_t id, std::shared_ptr<QueueHandle> queue) {
   RedriveOrder order;
   std::shared_ptr<RedriveProgress> progress;
+  bool cancelled = false;
   {
     std::lock_guard lock(mutex_);
     Entry& entry = entries_.at(id);
@@ -243,6 +244,7 @@ void Redrives::run(uint64_t id, std::shared_ptr<QueueHandle> queue) {
     order = order_of(id, entry.info.request);
     order.plan = entry.plan;
     progress = entry.progress;
+    cancelled = ending_.contains(id);
   }
   RedriveEvents events;
   events.planned = [this, id](RedrivePlan plan) { planned(id, std::move(plan)); };
@@ -250,6 +252,7 @@ void Redrives::run(uint64_t id, std::shared_ptr<QueueHandle> queue) {
     ended(id, state_name(end), std::move(reason));
   };
   queue->redrive(std::move(order), std::move(progress), std::move(events));
+  if (cancelled) queue->cancel_redrive(id);
 }
 
 void Redrives::planned(uint64_t id, RedrivePlan plan) {
@@ -272,6 +275,7 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
     Entry& entry = entries_.at(id);
     entry.info = shown(entry);
     entry.info.state = state;
+    ending_.try_emplace(id);
     entry.info.reason = std::move(reason);
     entry.info.finished_ms = core_.clock.system_now().floor_ms();
     copy = entry;
@@ -279,8 +283,16 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
   log_for("broker")->info("redrive {} of {} {}: {} of {} moved: {}", id,
                           queue_named(copy.info.queue, copy.info.vhost), state, copy.info.moved,
                           copy.info.matched, copy.info.reason);
-  store(copy, [] {});
+  store(copy, [this, id] { end_stored(id); });
   forget_old();
+}
+
+void Redrives::end_stored(uint64_t id) {
+  std::unique_lock lock(mutex_);
+  std::vector<Task> waiting = std::move(ending_[id]);
+  ending_.erase(id);
+  lock.unlock();
+  for (Task& then : waiting) then();
 }
 
 void Redrives::forget_old() {
@@ -320,13 +332,17 @@ std::optional<RedriveInfo> Redrives::find(uint64_t id) const {
   return shown(it->second);
 }
 
-void Redrives::cancel(uint64_t id) {
-  std::shared_ptr<QueueHandle> handle;
-  {
-    std::lock_guard lock(mutex_);
-    auto it = entries_.find(id);
-    if (it != entries_.end()) handle = it->second.handle.lock();
+void Redrives::cancel(uint64_t id, Task then) {
+  std::unique_lock lock(mutex_);
+  const auto it = entries_.find(id);
+  const bool running = it != entries_.end() && it->second.info.state == kRunning;
+  if (!running && !ending_.contains(id)) {
+    lock.unlock();
+    return then();
   }
+  ending_[id].push_back(std::move(then));
+  const auto handle = running ? it->second.handle.lock() : nullptr;
+  lock.unlock();
   if (handle) handle->cancel_redrive(id);
 }
 

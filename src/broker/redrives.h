@@ -33,7 +33,9 @@ class Redrives {
              Answer<RedriveStarted> answer);
   std::vector<RedriveInfo> list() const;
   std::optional<RedriveInfo> find(uint64_t id) const;
-  void cancel(uint64_t id);
+  /// `then` runs once the redrive has ended and its end is stored. Call this on the first shard,
+  /// like start(), so that the cancellation cannot overtake the order.
+  void cancel(uint64_t id, Task then);
 
  private:
   struct Entry {
@@ -49,6 +51,7 @@ class Redrives {
   void run(uint64_t id, std::shared_ptr<QueueHandle> queue);
   void planned(uint64_t id, RedrivePlan plan);
   void ended(uint64_t id, const std::string& state, std::string reason);
+  void end_stored(uint64_t id);
   void forget_old();
   void count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
              Answer<RedriveStarted> answer);
@@ -57,6 +60,8 @@ class Redrives {
   mutable std::mutex mutex_;
   std::map<uint64_t, Entry> entries_;  // guarded, by id
   uint64_t last_id_ = 0;               // guarded
+  // The redrives that are cancelled or over but not yet stored as such, and who waits for that.
+  std::map<uint64_t, std::vector<Task>> ending_;  // guarded
 };
 
 }  // namespace tarry

@@ -1,7 +1,9 @@
 #include "broker/retry_face.h"
 
+#include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/holding.h"
+#include "broker/in_force.h"
 #include "broker/redrives.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
@@ -56,8 +58,9 @@ Result<std::shared_ptr<QueueHandle>, PeerError> RetryFace::find(const Login& log
 void RetryFace::with_queue(
     const Login& login, std::string vhost, std::string queue, bool publishing,
     std::function<void(Result<std::shared_ptr<QueueHandle>, PeerError>)> work) {
-  after_([this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
-          work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
+  after_what_was_sent(core_,
+                      [this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
+                       work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
 }
 
 void RetryFace::list_waiting(const Login& login, std::string vhost, std::string queue,
@@ -77,7 +80,8 @@ void RetryFace::list_waiting(const Login& login, std::string vhost, std::string 
 void RetryFace::act_on_waiting(const Login& login, std::string vhost, std::string queue,
                                WaitingOrder order, Answer<WaitingOutcome> answer) {
   with_queue(login, std::move(vhost), std::move(queue), false,
-             [order = std::move(order), answer = std::move(answer)](auto found) {
+             [order = std::move(order),
+              answer = once_in_force(core_, std::move(answer))](auto found) {
                if (!found) return answer(found.error());
                (*found)->act_on_waiting(order, [answer, keep = *found](WaitingOutcome outcome) {
                  if (outcome.error)
@@ -92,17 +96,18 @@ void RetryFace::park(const Login& login, std::string vhost, std::string queue,
                      std::vector<GivenMessage> messages, Answer<uint64_t> answer) {
   with_queue(
       login, std::move(vhost), std::move(queue), true,
-      [core = &core_, messages = std::move(messages), answer = std::move(answer)](auto found) {
+      [core = &core_, messages = std::move(messages),
+       answer = once_in_force(core_, std::move(answer))](auto found) {
         if (!found) return answer(found.error());
         for (const GivenMessage& message : messages) {
           if (auto error = core->too_large(message.header, message.body))
             return answer(std::move(*error));
         }
-        (*found)->park_given(messages, [answer, keep = *found](WaitingOutcome outcome) {
-          if (outcome.error)
-            answer(*outcome.error);
-          else
-            answer(success(outcome.affected));
+        (*found)->park_given(messages, [core, answer, keep = *found](WaitingOutcome outcome) {
+          if (outcome.error) return answer(*outcome.error);
+          // A crash would lose the messages of a queue whose definition is not stored.
+          when_stored(*core, definition::queue_key(keep->identity.vhost, keep->identity.name),
+                      [answer, count = outcome.affected] { answer(success(count)); });
         });
       });
 }
@@ -123,7 +128,8 @@ void RetryFace::start_redrive(const Login& login, std::string vhost, std::string
                               "' is where the messages are; name another queue, or \"origin\""));
   }
   with_queue(login, std::move(vhost), std::move(queue), true,
-             [this, request = std::move(request), answer = std::move(answer)](auto found) {
+             [this, request = std::move(request),
+              answer = once_in_force(core_, std::move(answer))](auto found) {
                if (!found) return answer(found.error());
                core_.redrives->start(*found, request, answer);
              });
@@ -138,8 +144,9 @@ void RetryFace::cancel_redrive(const Login& login, uint64_t id, Answer<void> ans
   if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
   auto found = find(login, info->vhost, info->queue, true);
   if (!found && found.error().code != 404) return answer(found.error());
-  core_.redrives->cancel(id);
-  answer({});
+  core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
+    core_.redrives->cancel(id, [done] { done({}); });
+  });
 }
 
 }  // namespace tarry

@@ -12,10 +12,7 @@ namespace tarry {
 /// RetryOperations on the registry and the queues.
 class RetryFace final : public RetryOperations {
  public:
-  /// `after`: runs its work on the first shard, once what clients had sent before is where it
-  /// belongs.
-  RetryFace(Core& core, std::function<void(std::function<void()>)> after)
-      : core_(core), after_(std::move(after)) {}
+  explicit RetryFace(Core& core) : core_(core) {}
 
   void list_waiting(const Login& login, std::string vhost, std::string queue, WaitingQuery query,
                     Answer<WaitingPage> answer) override;
@@ -37,7 +34,6 @@ class RetryFace final : public RetryOperations {
                                                        const std::string& queue, bool publishing);
 
   Core& core_;
-  const std::function<void(std::function<void()>)> after_;
 };
 
 }  // namespace tarry

@@ -2,6 +2,7 @@
 #include "broker/retry_overrides.h"
 
 #include "broker/definition_codec.h"
+#include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/success.h"
 #include "broker/wording.h"
@@ -95,7 +96,9 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
 void ManagementFace::put_retry_override(const Login& login, std::string vhost_name,
                                         std::string queue, RetryOverride changes,
                                         Answer<void> answer) {
-  change_retry_override(core_, &login, vhost_name, queue, changes, std::move(answer));
+  after_what_was_sent(core_, [this, login, vhost_name, queue, changes, answer = std::move(answer)] {
+    change_retry_override(core_, &login, vhost_name, queue, changes, once_in_force(core_, answer));
+  });
 }
 
 }  // namespace tarry

@@ -167,9 +167,11 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
         "deletion of system " + exchange_named(exchange_name, name()) + " not allowed"));
   }
   Exchange* exchange = vhost_->find_exchange(exchange_name);
+  // An earlier deletion of this name may still be on its way to the disk.
+  const Stored earlier = core_.stored(definition::exchange_key(name(), exchange_name));
   if (!exchange) {
     lock.unlock();
-    return answer({});
+    return tell(answer, {}, earlier);
   }
   if (if_unused && !exchange->empty()) {
     return refuse(
@@ -179,7 +181,7 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
   core_.registry.remove_exchange(*vhost_, exchange_name, batch);
   if (batch.empty()) {
     lock.unlock();
-    return answer({});
+    return tell(answer, {}, earlier);
   }
   core_.commit(lock, std::move(batch));
   tell(answer, {}, Stored::not_yet);
@@ -291,7 +293,8 @@ void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> a
     const bool nothing_there = allowed.error().code == 404 || !is_bound(*vhost_, spec);
     lock.unlock();
     // What is not there is not bound; nor is it, then, a matter of who owns the queue.
-    if (nothing_there && allowed.error().code != 403) return answer({});
+    if (nothing_there && allowed.error().code != 403)
+      return tell(answer, {}, binding_stored(core_, name(), spec, {}));
     return answer(allowed.error());
   }
   DefinitionBatch batch;

@@ -282,11 +282,18 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
                              VhostAnswer<uint64_t> answer) {
   std::shared_lock lock(core_.registry.mutex);
   auto entry = usable_queue(actor, Right::configure, queue);
+  // The answer waits for changes to these definitions. They include an earlier deletion of this
+  // name, and the auto-delete exchanges that even a transient queue can take with it.
+  std::vector<std::string> keys{definition::queue_key(name(), queue)};
+  if (entry) {
+    for (const std::string& source : (*entry)->sources)
+      keys.push_back(definition::exchange_key(name(), source));
+  }
   lock.unlock();
   if (!entry) {
     // Deleting what is not there is no error (protocol.md E-50).
     if (entry.error().code == 404)
-      answer(success(uint64_t{0}));
+      tell(answer, success(uint64_t{0}), core_.stored(keys.front()));
     else
       answer(entry.error());
     return;
@@ -294,7 +301,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
   std::shared_ptr<QueueHandle> handle = (*entry)->handle;
-  uint64_t token = desk->expect([self = core_.face(vhost_), handle,
+  uint64_t token = desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys),
                                  answer](const QueueReply& reply) {
     if (reply.error && reply.error->code != 404) {
       answer(*reply.error);
@@ -302,7 +309,9 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
     }
     self->core_.forget_queue(*handle);
     const uint64_t taken = reply.error ? 0 : reply.message_count;
-    self->tell(answer, success(taken), handle->identity.durable ? Stored::not_yet : Stored::yes);
+    const bool unstored = std::ranges::any_of(
+        keys, [&](const std::string& key) { return self->core_.stored(key) == Stored::not_yet; });
+    self->tell(answer, success(taken), unstored ? Stored::not_yet : Stored::yes);
   });
   handle->remove(if_unused, if_empty, desk->me(), token);
 }

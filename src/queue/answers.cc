@@ -81,7 +81,17 @@ void QueueActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t 
   schedule();
 }
 
+/// Logs that the messages rejected in this turn are dying. Their dead letters may be stored much
+/// later than a commit is answered, and a crash in between must not make them ready again.
+void QueueActor::store_new_deaths() {
+  if (!identity_.durable) return;
+  for (; old_dying_runs_ < dying_.size(); ++old_dying_runs_) {
+    log_death(*(dying_.begin() + static_cast<ptrdiff_t>(old_dying_runs_)));
+  }
+}
+
 void QueueActor::sync(Requester from, uint64_t token) {
+  store_new_deaths();
   (late_rejects_.empty() ? next_durable_.replies : late_syncs_).push_back({from, token, 0});
   schedule();
 }
@@ -103,7 +113,6 @@ void QueueActor::purge(Requester from, uint64_t token) {
     if (late.word) owe_confirm(*late.word);
   }
   late_rejects_.clear();
-  purge_delayed_left_ = 0;
   next_durable_.replies.push_back({from, token, taken});
   schedule();
 }

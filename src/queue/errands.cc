@@ -162,6 +162,10 @@ void QueueActor::run_errands() {
   }
 }
 
+bool QueueActor::companion_is_being_emptied() const {
+  return std::ranges::any_of(errands_, [](const auto& one) { return one->empties_companion(); });
+}
+
 void QueueActor::end_errands() {
   std::vector<std::shared_ptr<QueueErrand>> ended;
   ended.swap(errands_);

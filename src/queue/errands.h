@@ -31,6 +31,9 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
   /// that scan take turns: none of them takes a step while another one holds a scan.
   virtual bool scans() const { return false; }
   virtual bool holds_scan() const { return false; }
+  /// True while it drops all waiting messages. Nothing else may move them meanwhile, because one
+  /// that is postponed or retimed would look like a later rejection and survive.
+  virtual bool empties_companion() const { return false; }
 
  protected:
   void note_progress() { idle_since_.reset(); }

@@ -138,7 +138,7 @@ void QueueActor::end_of_life() {
   late_syncs_.clear();
   report_returns(0);
   dying_.clear();
-  dying_count_ = purge_delayed_left_ = 0;
+  dying_count_ = 0;
   unacked_ = unacked_bytes_ = 0;
   // Deliveries of this turn still point into the logs. A durable queue's files go once the removal
   // of its definition is durable: the broker's part.
@@ -175,8 +175,7 @@ Timer& QueueActor::made(std::unique_ptr<Timer>& timer, void (QueueActor::*on_due
 }
 
 void QueueActor::cancel_timers() {
-  for (auto* timer : {&expiry_timer_, &unused_timer_, &purge_timer_, &held_timer_, &disk_timer_,
-                      &memory_timer_}) {
+  for (auto* timer : {&expiry_timer_, &unused_timer_, &held_timer_, &disk_timer_, &memory_timer_}) {
     if (*timer) (*timer)->cancel();
   }
 }

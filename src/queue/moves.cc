@@ -213,14 +213,17 @@ void QueueActor::begin_storing_reasons(const Move& move) {
   for (DyingRun& dying : dying_) store_reason(dying);
 }
 
+void QueueActor::log_death(DyingRun& dying) {
+  if (dying.guessed || std::exchange(dying.marked, true)) return;
+  MessageLog& log = *find_lane(dying.lane)->log;
+  const DyingEvent event{
+      static_cast<uint8_t>(dying.reason), dying.delivery_count, now_floor_ms_, {}};
+  for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
+}
+
 void QueueActor::store_reason(DyingRun& dying) {
   if (dying.guessed || disk_refuses() || persistent_seen_ == 0) return;
-  if (!std::exchange(dying.marked, true)) {
-    MessageLog& log = *find_lane(dying.lane)->log;
-    const DyingEvent event{
-        static_cast<uint8_t>(dying.reason), dying.delivery_count, now_floor_ms_, {}};
-    for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
-  }
+  log_death(dying);
   dying.ticket = store_.ticket();
 }
 

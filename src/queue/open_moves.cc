@@ -51,6 +51,7 @@ void QueueActor::continue_ending() {
   if (companion_) companion_->pause();
   if (held_ && !holds()) try_held();
   pump_moves();
+  old_dying_runs_ = dying_.size();
   if (moves_unfinished()) {
     ask_barrier();
     send_confirms(std::exchange(confirms_, {}));

@@ -236,6 +236,7 @@ void QueueActor::on_turn_end() {
   enforce_limits();
   if (held_) try_held();
   pump_moves();
+  old_dying_runs_ = dying_.size();
   if (!errands_.empty()) run_errands();
   run_late_ops();
   if (!gone_ && !ending() && removing_) {

@@ -78,7 +78,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void grant(ConsumerId consumer, uint32_t credits);
   void arrived(ConsumerId consumer, uint64_t bytes);
   void apply(QueueSettings settings);
-  void purge_delayed();
   std::vector<ConsumerInfo> consumer_infos() const;
   QueueLook look();
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
@@ -272,6 +271,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void add_confirm(std::vector<PendingConfirm>& to, const PublishRequest& request, bool refused,
                    bool no_room = false);
   void send_confirms(std::span<const PendingConfirm> confirms);
+  void store_new_deaths();
   void ask_barrier();
   void durable_batch_passed();
   void wait_for_definition();
@@ -301,8 +301,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   Companion& companion();
   size_t returns_count() const;
   void resume_draining();
-  void run_purge_delayed();
-  void go_on_purging();
 
   // disk_trouble.cc
   static constexpr int64_t kDiskCheckMs = 1000;
@@ -404,6 +402,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
                     std::string_view last_error) const;
   void send_letter(DeadLetter& letter, uint64_t token, DeathReason reason, const RecordView& record,
                    Rewritten& rewritten);
+  void log_death(DyingRun& dying);
   void store_reason(DyingRun& dying);
   void begin_storing_reasons(const Move& move);
   void count_drop(DeathReason reason, uint64_t count, const char* why);
@@ -414,6 +413,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void run_errands();
   void end_errands();
   void errand_move_done(uint64_t token, DeadLetterResult result);
+  bool companion_is_being_emptied() const;
   void tidy_companion();
   bool finish_redriven(const Origin& origin, std::vector<QueueId> holders);
 
@@ -484,11 +484,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   std::vector<PendingReply> late_syncs_;  // wait until there are no late rejects
   std::set<std::pair<uint8_t, uint64_t>>
       moving_parked_;  // recovered moves whose entry is still in the companion
-  uint64_t purge_delayed_before_ms_ =
-      0;  // the operator emptied the companion of what was rejected before; 0: no
-  uint64_t purge_delayed_left_ = 0;
-  std::unique_ptr<Timer> purge_timer_;                  // made when it is needed, as the others are
-  bool drain_in_line_ = false, purge_in_line_ = false;  // these wait for the shard's budget
+  bool drain_in_line_ = false;  // draining waits for the shard's budget
   bool drain_paused_ = false;
   bool returns_full_ = false;   // that is why: consumers have to make room
   uint64_t room_since_ms_ = 0;  // they did the last time
@@ -500,6 +496,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   Fifo<DyingRun> dying_;
   uint64_t dying_count_ = 0;
+  size_t old_dying_runs_ = 0;  // store_new_deaths() skips this many at the front of dying_
   std::unordered_map<uint64_t, Move> moves_;
   uint64_t moving_bytes_ = 0;
   bool stores_reasons_ = false;   // see begin_storing_reasons()

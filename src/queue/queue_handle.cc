@@ -127,10 +127,6 @@ void QueueHandle::apply(QueueSettings settings) {
   });
 }
 
-void QueueHandle::purge_delayed() {
-  tell(home_, actor_, [](QueueActor& actor) { actor.purge_delayed(); });
-}
-
 void QueueHandle::consumers(std::function<void(std::vector<ConsumerInfo>)> done) {
   tell(home_, actor_,
        [done = std::move(done)](QueueActor& actor) { done(actor.consumer_infos()); });

@@ -13,7 +13,6 @@ namespace {
 
 // This many due messages need no budget, so a queue with few retries is on time on a busy shard.
 constexpr size_t kFreeDrainCount = 16;
-constexpr int64_t kPurgeStepMs = 10;
 
 void add_life(ParkEvent& event, const RecordView& record) {
   event.no_ttl = record.ttl_ms == kNoTtl;
@@ -127,7 +126,9 @@ void QueueActor::run_late_rejects() {
     Lane& lane = *find_lane(rejected.lane);
     reject_one(lane, std::move(rejected));
   }
-  if (!late_rejects_.empty() || late_syncs_.empty()) return;
+  if (late_syncs_.empty()) return;
+  store_new_deaths();
+  if (!late_rejects_.empty()) return;
   next_durable_.replies.insert(next_durable_.replies.end(), late_syncs_.begin(), late_syncs_.end());
   late_syncs_.clear();
 }
@@ -147,16 +148,16 @@ Companion& QueueActor::companion() {
 
 void QueueActor::drain_companion() {
   refresh_time();
-  if (purge_delayed_left_ > 0) run_purge_delayed();
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
-    if (const bool full = returns_count() >= returns_max(); full || !death_room()) {
+    if (const bool full = returns_count() >= returns_max();
+        full || !death_room() || companion_is_being_emptied()) {
       companion_->pause();
       drain_paused_ = true;
       returns_full_ = full;
       break;
     }
-    if (purge_in_line_ || (wanted > kFreeDrainCount && !may_step())) {
+    if (wanted > kFreeDrainCount && !may_step()) {
       companion_->pause();
       drain_in_line_ = true;
       break;
@@ -178,14 +179,12 @@ size_t QueueActor::returns_count() const {
 
 void QueueActor::resume_draining() {
   report_returns(returns_count());
-  if (home_.impl().background.serves(*this)) {
-    if (purge_in_line_) go_on_purging();
-    if (!purge_in_line_ && std::exchange(drain_in_line_, false)) {
-      companion_->resume();
-      drain_companion();
-    }
+  if (home_.impl().background.serves(*this) && std::exchange(drain_in_line_, false)) {
+    companion_->resume();
+    drain_companion();
   }
   if (!drain_paused_ || returns_count() >= returns_max() / 2 || !death_room()) return;
+  if (companion_is_being_emptied()) return;
   drain_paused_ = false;
   // Whoever is late, it is not the broker while consumers leave no room for what is due.
   if (std::exchange(returns_full_, false)) room_since_ms_ = now_floor_ms_;
@@ -247,60 +246,6 @@ void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
   // Events would pile up, one per period. Without one, a restart only postpones the message again.
   if (!disk_refuses()) lane.log->park(entry.position, event);
   companion().park_at_once(again);  // the counter is not raised: no barrier is owed
-}
-
-void QueueActor::purge_delayed() {
-  if (gone_ || !companion_) return;
-  refresh_time();
-  purge_delayed_before_ms_ = now_ceil_ms_;
-  purge_delayed_left_ = companion_->count();
-  run_purge_delayed();
-  schedule();
-}
-
-void QueueActor::run_purge_delayed() {
-  std::array<DueEntry, 512> taken;
-  std::vector<DueEntry> younger;
-  // An entry that ends by expiry does not say when it was parked. A pause would purge later ones.
-  const bool may_pause = std::none_of(
-      lanes_.begin(), lanes_.end(), [this](const auto& lane) { return lane && may_expire(*lane); });
-  purge_in_line_ = false;
-  while (purge_delayed_left_ > 0 && !purge_in_line_) {
-    const size_t younger_before = younger.size();
-    const size_t count = companion_->drain(UINT64_MAX, taken);
-    for (size_t i = 0; i < count; ++i) {
-      const DueEntry& entry = taken[i];
-      Lane* lane = find_lane(entry.lane);
-      if (!lane || !lane->log->live(entry.position)) continue;
-      // A delay that does not fit (of a holding queue) says nothing of when it began.
-      if (entry.kind == kDue && entry.delay_ms != UINT32_MAX &&
-          entry.due_ms - entry.delay_ms > purge_delayed_before_ms_) {
-        younger.push_back(entry);
-      } else if (moving_parked_.erase({entry.lane, position_key(entry.position)}) == 0) {
-        lane->log->settle({entry.position, 1});
-      }
-    }
-    const size_t purged = count - (younger.size() - younger_before);
-    // Younger entries count when nothing else is at hand, so that the purge ends in any case.
-    purge_delayed_left_ -=
-        std::min<uint64_t>(purge_delayed_left_, count > 0 ? purged : younger.size());
-    if (count == 0) break;
-    count_steps(purged);
-    purge_in_line_ = may_pause && purged > 0 && !may_step();
-  }
-  for (const DueEntry& entry : younger) add_parked(entry);
-  if (companion_->count() == younger.size()) purge_delayed_left_ = 0;
-  // The rest is being read from disk or waits for its barrier.
-  if (purge_delayed_left_ > 0 && !purge_in_line_) {
-    shard_.timers().schedule(
-        made(purge_timer_, &QueueActor::go_on_purging),
-        shard_.steady_now().plus_ms(read_failure().empty() ? kPurgeStepMs : kDiskCheckMs));
-  }
-}
-
-void QueueActor::go_on_purging() {
-  if (companion_) run_purge_delayed();
-  schedule();
 }
 
 }  // namespace tarry

@@ -51,6 +51,9 @@ class WaitingActing final : public QueueErrand {
   void move_done(uint64_t token, DeadLetterResult result) override;
   bool scans() const override { return true; }
   bool holds_scan() const override { return state_ == State::scanning || state_ == State::match; }
+  bool empties_companion() const override {
+    return drops_all() && (state_ == State::scan || holds_scan());
+  }
 
  private:
   enum class State : uint8_t {
@@ -64,6 +67,11 @@ class WaitingActing final : public QueueErrand {
     done
   };
   bool advance();
+  bool drops_all() const {
+    return order_.act == WaitingAct::drop && order_.ids.empty() && !order_.filter;
+  }
+  bool earlier_ones_are_parked();
+  bool redelivered_ones_are_back() const;
   bool start();
   bool scan();
   bool match_some();
@@ -82,6 +90,10 @@ class WaitingActing final : public QueueErrand {
   const std::function<void(WaitingOutcome)> done_;
   State state_ = State::start;
   WaitingOutcome outcome_;
+  uint64_t asked_ms_ = 0;
+  uint64_t redelivered_ms_ = 0;  // the due time of the last redelivered message; 0 if none
+  bool early_pass_ = false;      // the first pass did not wait for the first barrier
+  bool second_pass_ = false;
   std::set<WaitingId> ids_;     // that are still looked for
   uint64_t last_sequence_ = 0;  // what was added later is not meant
   DueKey from_;

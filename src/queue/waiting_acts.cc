@@ -41,6 +41,8 @@ void QueueActor::tidy_companion() {
 WaitingActing::WaitingActing(QueueActor& queue, WaitingOrder order,
                              std::function<void(WaitingOutcome)> done)
     : QueueErrand(queue), order_(std::move(order)), done_(std::move(done)) {
+  queue.refresh_time();
+  asked_ms_ = queue.now_ceil_ms_;
   for (const std::string& text : order_.ids) {
     // What is no id of ours names nothing that waits.
     if (auto id = WaitingId::parse(text)) ids_.insert(*id);
@@ -65,13 +67,19 @@ bool WaitingActing::advance() {
   for (;;) {
     switch (state_) {
       case State::start:
+        if (!earlier_ones_are_parked()) return false;
         if (!start()) {
           finish();
           return true;
         }
         break;
       case State::first_barrier:
-        if (!durable_) return false;
+        if (!durable_) {
+          // On a full disk the barrier may need the room that the drop is about to make.
+          if (early_pass_ || !drops_all() || !queue_.disk_refuses()) return false;
+          early_pass_ = true;
+        }
+        from_ = {};
         if (!queue_.companion_) {
           state_ = State::moves;
           break;
@@ -81,6 +89,7 @@ bool WaitingActing::advance() {
         state_ = State::scan;
         break;
       case State::scan:
+        if (!drops_all() && queue_.companion_is_being_emptied()) return false;
         if (!scan()) state_ = State::moves;
         break;
       case State::scanning:
@@ -92,17 +101,39 @@ bool WaitingActing::advance() {
         return false;
       case State::moves:
         if (!moving_.empty()) return false;
+        if (early_pass_ && !std::exchange(second_pass_, true)) {
+          state_ = State::first_barrier;
+          break;
+        }
+        if (redelivered_ms_ > 0) queue_.drain_companion();
         state_ = State::last_barrier;
         wait_for_barrier();
         break;
       case State::last_barrier:
-        if (!durable_) return false;
+        if (!durable_ || !redelivered_ones_are_back()) return false;
         finish();
         return true;
       case State::done:
         return true;
     }
   }
+}
+
+/// A message can count as waiting before it is in the companion, if its record must be read first.
+bool WaitingActing::earlier_ones_are_parked() {
+  auto& late = queue_.late_rejects_;
+  if (!late.empty() && late.front().rejected_ms <= asked_ms_) return false;
+  Lane* lane = queue_.is_holding() ? queue_.find_lane(0) : nullptr;
+  if (!lane || lane->log->fresh_count() == 0) return true;
+  Fetched next;
+  const Fetch fetch = lane->log->peek(next);
+  return fetch == Fetch::none || (fetch == Fetch::ok && next.record.published_ms > asked_ms_);
+}
+
+/// The answer does not wait for messages for which consumers have to make room first.
+bool WaitingActing::redelivered_ones_are_back() const {
+  return redelivered_ms_ == 0 || queue_.returns_full_ ||
+         queue_.companion_->next_due_ms().value_or(UINT64_MAX) > redelivered_ms_;
 }
 
 bool WaitingActing::start() {
@@ -114,6 +145,7 @@ bool WaitingActing::start() {
     return false;
   }
   state_ = State::first_barrier;
+  if (q.companion_) q.companion_->look_at_gate();
   durable_ = !q.companion_ || q.companion_->gated_count() == 0;
   if (!durable_) wait_for_barrier();
   return true;
@@ -302,7 +334,7 @@ void WaitingActing::redeliver(Lane& lane, const DueFound& found) {
   const uint64_t due_ms = QueueActor::due_of(entry);
   entry.delay_ms = q.period_of(entry);
   const uint64_t rejected_ms = due_ms - std::min<uint64_t>(due_ms, entry.delay_ms);
-  entry.due_ms = q.now_floor_ms_;
+  entry.due_ms = redelivered_ms_ = q.now_floor_ms_;
   entry.kind = QueueActor::kDue;
   lane.log->park(
       entry.position,

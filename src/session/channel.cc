@@ -1,5 +1,6 @@
 #include "session/channel.h"
 
+#include <map>
 #include <utility>
 
 #include "session/connection_impl.h"
@@ -69,13 +70,22 @@ void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
     rollback_settlements();
     tx_.reset();
   }
-  unacked_.take_all([this](const UnackedRun& run, bool whole) {
+  std::map<uint64_t, std::shared_ptr<QueueHandle>> remote;
+  unacked_.take_all([&](const UnackedRun& run, bool whole) {
+    if (farewell && &run.queue->handle->shard() != &connection_.shard())
+      remote.try_emplace(run.queue->handle->id.value, run.queue->handle);
     const auto timeout = timed_out_at_ ? timeout_of(run) : std::nullopt;
     give_back(run,
               timeout && *timeout <= *timed_out_at_ ? Outcome::timed_out : Outcome::channel_closed);
     if (whole) connection_.queues().release(*run.queue);
   });
   connection_.queues().flush();
+  // After close-ok, other clients must find these messages back in their queues.
+  for (const auto& [id, queue] : remote) {
+    ++farewell->left;
+    queue->stat(false, connection_.requester(),
+                connection_.expect_reply([farewell](const QueueReply&) { farewell->one_left(); }));
+  }
   connection_.touch(*this);
 }
 

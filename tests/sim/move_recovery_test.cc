@@ -48,22 +48,34 @@ bool crash_while_moving(const MachineDisk& before, const Arrangement& arrangemen
   return out.files->crashed();
 }
 
+/// A crash can keep the rejection and lose its unsynced letter. Without a dead-letter exchange the
+/// source then drops the message and counts that.
+uint64_t counted_drops(Machine& machine) {
+  auto source = machine.management().queue("/", "source");
+  return source ? source->numbers.dropped["rejected"] : 0;
+}
+
 /// The start at which the source finds no dead-letter exchange, with a crash at its m-th call, and
 /// the start after that. False: the first of them came to its end.
 bool crash_while_recovering(const MachineDisk& moved, const Arrangement& arrangement, uint64_t m,
                             FaultyFileSystem::Survives way) {
+  uint64_t dropped = 0;
   MachineDisk disk = moved.copy();
   disk.files->crash_at(m);
   {
     Machine machine(disk, arrangement.shards);
-    if (machine.start()) machine.run();
+    if (machine.start()) {
+      machine.run();
+      dropped = counted_drops(machine);
+    }
   }
   const bool crashed = disk.files->crashed();
   disk.files->reboot(way, static_cast<uint32_t>(m));
   Machine machine(disk, arrangement.shards);
   EXPECT_TRUE(machine.start());
   machine.run();
-  EXPECT_EQ(machine.ready("source") + machine.ready("target"), 1u)
+  const uint64_t copies = machine.ready("source") + machine.ready("target");
+  EXPECT_TRUE(copies == 1 || (copies == 0 && dropped + counted_drops(machine) > 0))
       << machine.ready("source") << " in the source, " << machine.ready("target")
       << " in the target; crash at call " << m << " of the start, way " << static_cast<int>(way);
   return crashed;

@@ -78,10 +78,13 @@ class Machine {
         bool any = false;
         for (size_t n = 0; n < shards_.size(); ++n) {
           const size_t at = order_.backwards ? shards_.size() - 1 - n : n;
+          if (at == stalled_shard_) continue;
           any = shards_[at]->run_turn_for_test() || any;
         }
-        any = store_->impl().store_thread.run_queued() || any;
-        if ((i + 1) % sync_rounds_ == 0) any = store_->impl().barrier->run_round(true) || any;
+        if (!disk_stalled_) {
+          any = store_->impl().store_thread.run_queued() || any;
+          if ((i + 1) % sync_rounds_ == 0) any = store_->impl().barrier->run_round(true) || any;
+        }
         if (disk_.files->crashed()) return;
         quiet = any ? 0 : quiet + 1;
       }
@@ -92,6 +95,13 @@ class Machine {
 
   /// From now on, messages reach the disk much later than definitions do.
   void slow_down_syncs() { sync_rounds_ = 40; }
+  /// run() skips what is stalled, until end_stalls().
+  void stall_disk() { disk_stalled_ = true; }
+  void stall_shard(size_t index) { stalled_shard_ = index; }
+  void end_stalls() {
+    disk_stalled_ = false;
+    stalled_shard_ = SIZE_MAX;
+  }
 
   Management& management() { return broker_->management(); }
   const Login& login() const { return login_; }
@@ -132,6 +142,8 @@ class Machine {
   MachineDisk& disk_;
   const Shards order_;
   int sync_rounds_ = 1;
+  bool disk_stalled_ = false;
+  size_t stalled_shard_ = SIZE_MAX;
   Random random_{1};
   const Login login_{"guest"};
   ManualClock clock_;

@@ -275,6 +275,9 @@ class Management {
                              std::function<void(QueueLook)> answer) = 0;
   /// 320 to the client, `reason` as text. False: no such connection.
   virtual bool close_connection(std::string_view name, std::string reason) = 0;
+  /// Calls `then`, on any thread, once the shards have handled what clients sent before this call
+  /// and what close_connection() asked of them.
+  virtual void when_shards_caught_up(std::function<void()> then) { then(); }
   virtual void set_listeners(std::vector<ListenerInfo> listeners) = 0;  // by main, for overview()
   virtual void set_node_facts(NodeFacts facts) = 0;                     // by main, the same
 

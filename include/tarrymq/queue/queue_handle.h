@@ -211,7 +211,6 @@ class QueueHandle {
 
   // -- Any thread
   void apply(QueueSettings settings);  // policies changed
-  void purge_delayed();                // the operator empties or deletes the companion
   /// `done` runs on the queue's shard.
   void consumers(std::function<void(std::vector<ConsumerInfo>)> done);
   void look(std::function<void(QueueLook)> done);

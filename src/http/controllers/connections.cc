@@ -245,6 +245,15 @@ Response delete_connections_of_user(Context& context, const Request& request) {
   return Response::no_content();
 }
 
+/// Sends the response of `close` once the connections have returned their deliveries.
+auto closing(Context& context, Response (*close)(Context&, const Request&)) {
+  return [&context, close](const std::shared_ptr<Request>& request, const Responder& responder) {
+    const auto response = std::make_shared<Response>(close(context, *request));
+    context.broker.when_shards_caught_up(
+        [responder, response] { responder.send(std::move(*response)); });
+  };
+}
+
 void add_vhost_lists(Router& router, Context& context) {
   const auto in_vhost = [&context](auto* list) {
     return [&context, list](const Request& request) {
@@ -278,9 +287,8 @@ void add_connection_routes(Router& router, Context& context) {
                                                 return info.user == request.capture(0);
                                               });
                     });
-  router.add_direct(
-      Method::del, "/api/connections/username/{user}", Access::management,
-      [&context](const Request& request) { return delete_connections_of_user(context, request); });
+  router.add(Method::del, "/api/connections/username/{user}", Access::management,
+             closing(context, delete_connections_of_user));
   router.add_direct(Method::get, "/api/connections/{name}", Access::management,
                     [&context](const Request& request) {
                       const Connection connection = find_connection(context, request);
@@ -291,9 +299,8 @@ void add_connection_routes(Router& router, Context& context) {
                         });
                       });
                     });
-  router.add_direct(
-      Method::del, "/api/connections/{name}", Access::management,
-      [&context](const Request& request) { return delete_connection(context, request); });
+  router.add(Method::del, "/api/connections/{name}", Access::management,
+             closing(context, delete_connection));
   router.add_direct(Method::get, "/api/connections/{name}/channels", Access::management,
                     [&context](const Request& request) {
                       const Connection connection = find_connection(context, request);

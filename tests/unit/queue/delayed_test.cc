@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"
+#include "tarrymq/queue/waiting.h"
 
 namespace tarry::test {
 namespace {
@@ -125,7 +126,7 @@ TEST_F(Holding, APurgeTakesWhatWaitsHoweverLong) {
   declare();
   publish(delayed_by(1000, "a"));
   publish(delayed_by(INT64_MAX, "b"));
-  on_shard([&] { queue_->purge_delayed(); });
+  on_shard([&] { queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {}); });
   EXPECT_EQ(delayed(), 0u);
   publish(delayed_by(1000, "c"));
   advance(1000);

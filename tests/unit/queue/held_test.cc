@@ -211,5 +211,22 @@ TEST_F(HeldLetters, Rule41_TheyWaitAlsoWhileNoExchangeIsSet) {
   EXPECT_EQ(dead_lettering(), 0u);
 }
 
+TEST_F(QueueWorld, ACommittedRejectionStaysRejectedIfItsDeadLetterWasNotStored) {
+  identity_.durable = true;
+  dead_letter_to("dead");
+  declare();
+  publish({"a"});
+  const SettleRun run = get()->run();
+  letters_->answer = std::nullopt;
+  on_shard([&] {
+    queue_->settle(Outcome::drop, {&run, 1});
+    queue_->sync(here(), ++token_);
+  });
+  ASSERT_EQ(last_reply().token, token_);
+  crash();
+  EXPECT_EQ(ready(), 0U);
+  wait_until([&] { return letters_->letters.size() == 1; });
+}
+
 }  // namespace
 }  // namespace tarry::test

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"
+#include "tarrymq/queue/waiting.h"
 
 namespace tarry::test {
 namespace {
@@ -516,7 +517,7 @@ TEST_F(Retries, TheOperatorEmptiesTheCompanionAndDueReturnsStay) {
   settle(Outcome::nack_requeue, {*due});
   advance(100);
   settle(Outcome::nack_requeue, {*waiting});
-  on_shard([&] { queue_->purge_delayed(); });
+  on_shard([&] { queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {}); });
   EXPECT_EQ(delayed(), 0u);
   advance(10'000);
   EXPECT_EQ(get_body(), "due");

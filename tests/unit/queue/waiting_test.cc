@@ -175,14 +175,14 @@ TEST_F(Waiting, Rule21_AnOperatorsPurgeTakesWhatIsOnDiskAtOnce) {
   due_budget_ = 16;
   declare();
   park(60, 3);
-  on_shard([&] { queue_->purge_delayed(); });
-  for (int i = 0; i < 50 && delayed() > 0; ++i) advance(10);  // by its timer
+  on_shard([&] { queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {}); });
+  for (int i = 0; i < 50 && delayed() > 0; ++i) turns();
   EXPECT_EQ(delayed(), 0u);
   park(60, 3);
   restart();
   EXPECT_EQ(delayed(), 60u);
-  on_shard([&] { queue_->purge_delayed(); });
-  for (int i = 0; i < 50 && delayed() > 0; ++i) advance(10);  // by its timer
+  on_shard([&] { queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {}); });
+  for (int i = 0; i < 50 && delayed() > 0; ++i) turns();
   EXPECT_EQ(delayed(), 0u);
   advance(2000);
   EXPECT_EQ(get_body(), "-");

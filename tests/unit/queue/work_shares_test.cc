@@ -5,6 +5,7 @@
 
 #include "storage/store_impl.h"
 #include "support/queue_world.h"
+#include "tarrymq/queue/waiting.h"
 
 namespace tarry::test {
 namespace {
@@ -114,9 +115,24 @@ TEST_F(WorkShares, RetriesThatAreDueAtOnceReturnInBoundedTurns) {
 
 TEST_F(WorkShares, WaitingRetriesArePurgedInBoundedTurns) {
   fill_with_retries(1, 20'000);
-  queue_->purge_delayed();
+  queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {});
   EXPECT_LT(most_per_turn(&QueueFigures::delayed), 10'000U);
   EXPECT_EQ(ready(), 0U);
+}
+
+TEST_F(WorkShares, APurgeOfWaitingRetriesTakesThoseThatAFullQueueWouldPostpone) {
+  fill_with_retries(1, 10'000);
+  publish({"fills the queue"});
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  on_shard([&] { queue_->apply(settings_); });
+  bool done = false;
+  queue_->act_on_waiting({.act = WaitingAct::drop}, [&](const auto&) { done = true; });
+  wait_until([&] { return delayed() < 10'000; });
+  ASSERT_GT(delayed(), 0U);
+  clock_.advance_ms(1002);
+  wait_until([&] { return done; });
+  EXPECT_EQ(delayed(), 0U);
 }
 
 TEST_F(WorkShares, AllQueuesShareOneWindowForLetters) {

@@ -47,7 +47,7 @@ class QueueActor {
   bool confirm_at_once = true;
   bool refuse = false;  // publishes
   std::optional<PeerError> consume_error;
-  bool hold_replies = false;
+  bool hold_replies = false, hold_gets = false;
   std::vector<std::function<void()>> held;
 
   void reply(Requester to, uint64_t token, QueueReply r);

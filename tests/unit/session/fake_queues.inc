@@ -180,8 +180,9 @@ void QueueHandle::cancel(ConsumerId consumer, Requester from, uint64_t token, bo
     answer();
   }
 }
-void QueueHandle::get(bool, Requester from, uint64_t token) {
+void QueueHandle::get(bool no_ack, Requester from, uint64_t token) {
   QueueActor& f = fake(*this);
+  if (f.hold_gets) return f.held.push_back([=, this] { get(no_ack, from, token); });
   f.order.push_back("get");
   if (f.ready.empty()) return f.reply(from, token, {});
   const std::string body = f.ready.front();
@@ -198,6 +199,7 @@ void QueueHandle::get(bool, Requester from, uint64_t token) {
   reply.message_count = f.ready.size();
   if (DeliverySink* sink = from.home->find_sink(from.connection)) sink->on_reply(token, reply);
 }
+void QueueHandle::stat(bool, Requester from, uint64_t token) { fake(*this).reply(from, token, {}); }
 void QueueHandle::sync(Requester from, uint64_t token) {
   fake(*this).order.push_back("sync");
   fake(*this).reply(from, token, {});
