@@ -113,7 +113,7 @@ class ManagementFace final : public Management {
   void on_first_shard(std::function<void()> work);
   std::vector<std::shared_ptr<Vhost>> in_scope(const Scope& scope) const;  // under the lock
   void hide_companion(const std::string& vhost, const std::string& name);
-  void drop_companion(const Login& login, std::string vhost, std::string name,
+  void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
                       Answer<uint64_t> answer);
 
   Core& core_;

@@ -54,12 +54,6 @@ void publish_to(ShardDesk& desk, PublishRequest request, ByteSpan whole_header,
   desk.publish(request, holding, joined);
 }
 
-Result<std::shared_ptr<QueueHandle>, PeerError> held_in(VhostFace& face, const std::string& name) {
-  auto handle = face.find_queue(name);
-  if (!handle) return no_queue(name, face.name());
-  return handle;
-}
-
 /// Calls `then`, and clears it, as soon as the disk refuses writes. Stops once it is cleared.
 void call_if_disk_refuses(Core& core, const std::shared_ptr<Task>& then) {
   constexpr uint32_t kCheckMs = 500;
@@ -150,22 +144,25 @@ void ManagementFace::declare_queue(const Login& login, std::string vhost, QueueD
 /// retry-spec 21: an operator may empty or delete a companion; those that wait are gone, and it
 /// comes back by itself.
 void ManagementFace::drop_companion(const Login& login, std::string vhost, std::string name,
-                                    Answer<uint64_t> answer) {
-  in_vhost<uint64_t>(
-      login, vhost, std::move(answer),
-      [this, vhost, name](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
-        const auto info = queue(vhost, name);
-        if (!info) return done(no_queue(name, vhost));
-        auto handle =
-            is_holding_name(name) ? held_in(face, name) : face.open_queue(actor, info->owner);
-        if (!handle) return done(handle.error());
-        (*handle)->act_on_waiting({.act = WaitingAct::drop}, [done](WaitingOutcome outcome) {
-          if (outcome.error) return done(*outcome.error);
+                                    bool if_empty, Answer<uint64_t> answer) {
+  after_what_was_sent(core_, [=, this] {
+    const auto info = queue(vhost, name);
+    if (!info) return answer(no_queue(name, vhost));
+    WaitingOrder order{.act = WaitingAct::drop};
+    // This filter matches nothing, so a message that is rejected meanwhile is kept.
+    if (if_empty) order.filter.emplace().due_before_ms = 0;
+    const bool refused = if_empty && info->numbers.ready > 0;
+    retry_operations()->act_on_waiting(
+        login, vhost, is_holding_name(name) ? name : info->owner, std::move(order),
+        [=](Result<WaitingOutcome, PeerError> outcome) {
+          if (!outcome) return answer(outcome.error());
+          if (refused)
+            return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
           // A drop gives a reason only if it had to leave messages behind.
-          if (!outcome.reason.empty()) return done(PeerError::soft(506, outcome.reason));
-          done(success(outcome.affected));
+          if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));
+          answer(success(outcome->affected));
         });
-      });
+  });
 }
 
 /// The one to come shows itself with the next rejection.
@@ -183,7 +180,7 @@ void ManagementFace::hide_companion(const std::string& vhost, const std::string&
 void ManagementFace::delete_queue(const Login& login, std::string vhost, std::string name,
                                   bool if_unused, bool if_empty, Answer<uint64_t> answer) {
   if (is_companion_name(name)) {
-    return drop_companion(login, vhost, name,
+    return drop_companion(login, vhost, name, if_empty,
                           [this, vhost, name, answer](Result<uint64_t, PeerError> dropped) {
                             if (dropped) hide_companion(vhost, name);
                             answer(std::move(dropped));
@@ -202,7 +199,8 @@ void ManagementFace::delete_queue(const Login& login, std::string vhost, std::st
 
 void ManagementFace::purge_queue(const Login& login, std::string vhost, std::string name,
                                  Answer<uint64_t> answer) {
-  if (is_internal_queue_name(name)) return drop_companion(login, vhost, name, std::move(answer));
+  if (is_internal_queue_name(name))
+    return drop_companion(login, vhost, name, false, std::move(answer));
   in_vhost<uint64_t>(login, vhost, std::move(answer),
                      [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
                        face.purge_queue(actor, name, std::move(done));

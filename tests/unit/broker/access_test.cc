@@ -151,6 +151,22 @@ TEST_F(AccessTest, ChangedPermissionsRuleAtOnceAndMoveTheVersion) {
   EXPECT_EQ(bad.error().code, 400);
 }
 
+TEST_F(AccessTest, PurgingDelayedMessagesNeedsTheReadPermission) {
+  put_user("app", "pw");
+  ExchangeDeclare later = exchange("later", "x-delayed-message");
+  later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
+  ASSERT_TRUE(declare_exchange(later));
+  const auto purge = [&] {
+    return ask<Answered<uint64_t>>([&](auto answer) {
+      management().purge_queue(Login{"app"}, "/", "amq.delayed-later", answer);
+    });
+  };
+  ASSERT_TRUE(permit({"app", "/", ".*", ".*", "^mine"}));
+  EXPECT_EQ(purge().error().code, 403);
+  ASSERT_TRUE(permit({"app", "/", "", "", ".*"}));
+  EXPECT_TRUE(purge());
+}
+
 TEST_F(AccessTest, UsersAndPermissionsSurviveARestart) {
   put_user("app", "pw", {"management"});
   ASSERT_TRUE(permit({"app", "/", "^a", "^b", "^c"}));
