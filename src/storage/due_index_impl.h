@@ -126,6 +126,7 @@ class DueIndexImpl final : public DueIndex {
   std::vector<DueItem> held_from(DueKey from, size_t most);
   bool erase_in_order(const DueFound& found);
   void erase_in_heap(std::vector<DueFound*>& wanted);
+  void refresh_table_min();
   void erase_in_table(std::span<DueFound* const> found);
 
   const std::shared_ptr<DueStoreCore> core_;
@@ -152,6 +153,7 @@ class DueIndexImpl final : public DueIndex {
 
   uint64_t generation_;
   uint64_t table_count_ = 0;  // in the table or on the way there
+  uint64_t spills_ = 0;       // how often entries went to the table
   uint64_t table_min_ms_ = 0;
   DueKey cursor_;
   uint64_t read_until_ms_ = 0;

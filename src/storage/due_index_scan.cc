@@ -149,6 +149,21 @@ void DueIndexImpl::erase_in_heap(std::vector<DueFound*>& wanted) {
   wanted.resize(kept);
 }
 
+/// Finds the table's first due time after its entry was erased. Until then the old one is reported.
+void DueIndexImpl::refresh_table_min() {
+  core_->run([core = core_, self = self_, shard = &shard_, generation = generation_,
+              spills = spills_, from = std::max(cursor_, DueKey{table_min_ms_, 0})] {
+    DuePage page;
+    if (!core->table().read(generation, from, UINT64_MAX, 1, page) || page.items.empty()) return;
+    shard->post([self, generation, spills, first_ms = page.items.front().due_ms] {
+      DueIndexImpl* index = *self;
+      if (!index || index->generation_ != generation || index->spills_ != spills) return;
+      index->table_min_ms_ = std::max(index->table_min_ms_, first_ms);
+      if (index->waker_) index->waker_();
+    });
+  });
+}
+
 void DueIndexImpl::erase_in_table(std::span<DueFound* const> found) {
   if (found.empty()) return;
   TARRY_INVARIANT(found.size() <= table_count_);
@@ -167,7 +182,12 @@ void DueIndexImpl::erase_in_table(std::span<DueFound* const> found) {
       for (const DueKey& key : keys) (*self)->erasing_.erase(key.sequence);
     });
   });
-  if (table_count_ > 0) return;
+  if (table_count_ > 0) {
+    if (std::ranges::any_of(
+            found, [this](const DueFound* one) { return one->entry.due_ms <= table_min_ms_; }))
+      refresh_table_min();
+    return;
+  }
   end_generation();
   if (wake_wanted_) arm(now_ms());  // not from here: this is the owner's call
 }
