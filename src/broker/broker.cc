@@ -38,6 +38,7 @@ class BrokerImpl final : public Broker {
 
   void close_connections() override;
   bool stop() override;
+  void flush(std::function<void()> done) override;
 
   size_t shard_count() const override { return core_.shards.size(); }
   QueueShard& queue_shard(size_t index) override { return *core_.queue_shards[index]; }
@@ -46,6 +47,7 @@ class BrokerImpl final : public Broker {
   Management& management() override { return management_; }
 
  private:
+  void flush_shards(const std::function<void()>& done);
   void disk_alarm(bool on, const std::string& why);
 
   Core core_;
@@ -73,22 +75,33 @@ void BrokerImpl::close_connections() {
     log_for("broker")->warn("{} connections did not close in time", left);
 }
 
+/// The first pass lets the settlements of the closed connections reach the queues of other shards.
+void BrokerImpl::flush(std::function<void()> done) {
+  flush_shards([this, done = std::move(done)] { flush_shards(done); });
+}
+
+void BrokerImpl::flush_shards(const std::function<void()>& done) {
+  auto left = std::make_shared<std::atomic<size_t>>(core_.shards.size());
+  for (size_t i = 0; i < core_.shards.size(); ++i) {
+    core_.shards[i]->post([this, i, left, done] {
+      core_.queue_shards[i]->flush([this, left, done] {
+        if (--*left == 0) core_.when_durable(done);
+      });
+    });
+  }
+}
+
 bool BrokerImpl::stop() {
   close_connections();
   auto deadline = std::chrono::steady_clock::now() + milliseconds(core_.options.stop_timeout_ms);
   // Outlives this call, since an answer may come after the deadline.
-  struct Flushes {
+  struct Flush {
     Signal signal;
-    std::atomic<size_t> left;
+    std::atomic<bool> done = false;
   };
-  auto flushes = std::make_shared<Flushes>();
-  flushes->left = core_.shards.size();
-  for (size_t i = 0; i < core_.shards.size(); ++i) {
-    core_.shards[i]->post([shard = core_.queue_shards[i].get(), flushes] {
-      shard->flush([flushes] { flushes->signal.notify_after([&] { --flushes->left; }); });
-    });
-  }
-  bool all = flushes->signal.wait_until(deadline, [&] { return flushes->left == 0; });
+  auto state = std::make_shared<Flush>();
+  flush([state] { state->signal.notify_after([&] { state->done = true; }); });
+  bool all = state->signal.wait_until(deadline, [&] { return state->done.load(); });
   all = core_.wait_for_writes(deadline) && all;
   core_.stop_timed_out = !all;
   if (!all)

@@ -187,7 +187,8 @@ void ShardDesk::route(const DeadLetter& letter) {
     home_.dead_letter_done(*letter.source, letter.token, result);
     return;
   }
-  if (letter.one_target_only && targets.all.size() > 1)
+  // A queue that the cycle rule cuts off counts too, because a guessed reason could let it in.
+  if (letter.one_target_only && (targets.all.size() > 1 || targets.cycle))
     return home_.dead_letter_done(*letter.source, letter.token, DeadLetterResult::several_targets);
   bool has_source_record = letter.origin.queue != QueueId{};
   if (has_source_record) {

@@ -112,6 +112,7 @@ void QueueActor::purge(Requester from, uint64_t token) {
     find_lane(late.lane)->log->settle({late.position, 1});
     if (late.word) owe_confirm(*late.word);
   }
+  if (!late_rejects_.empty()) home_.impl().resume_stop();
   late_rejects_.clear();
   next_durable_.replies.push_back({from, token, taken});
   schedule();

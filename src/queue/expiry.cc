@@ -124,20 +124,32 @@ DueEntry QueueActor::retimed(const DueEntry& entry, const RecordView& record) co
   return out;
 }
 
+/// A message that the new TTL has expired dies at once, which saves reading it a second time.
+void QueueActor::park_retimed(Lane& lane, const DueEntry& entry) {
+  if (entry.kind == kExpiresParked && entry.due_ms <= now_floor_ms_ && death_room())
+    return expire_parked(lane, entry);
+  companion_->park_at_once(entry);
+}
+
+void QueueActor::expire_parked(Lane& lane, const DueEntry& entry) {
+  lane.log->take_back(entry.position);
+  kill(lane, {entry.position, 1}, DeathReason::expired,
+       last_shown(lane, entry.position, entry.counter));
+}
+
 /// Something whose wait has ended while some entries are still as they were by the message-ttl
 /// before. False: it goes on waiting.
 bool QueueActor::retime_ended(Lane& lane, DueEntry& entry) {
+  if (entry.kind == kDue) return true;  // every return has its expiry checked
   Fetched fetched;
   const bool failing = !lane.log->read_failure().empty();
   switch (failing ? Fetch::pending : lane.log->read(entry.position, fetched)) {
     case Fetch::none:  // damaged: the log has reported it
       return false;
     case Fetch::pending: {
-      if (failing && entry.kind == kDue) return true;  // delivery checks the expiry
       const uint64_t due_ms = due_of(entry);
       entry.due_ms = now_floor_ms_ + (failing ? uint64_t{kDiskCheckMs} : kReadAgainMs);
-      if (entry.kind == kExpiresParked)
-        entry.delay_ms = static_cast<uint32_t>(due_ms - std::min(due_ms, entry.due_ms));
+      entry.delay_ms = static_cast<uint32_t>(due_ms - std::min(due_ms, entry.due_ms));
       companion_->park_at_once(entry);
       return false;
     }

@@ -5,6 +5,7 @@
 // budget.
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "queue/errands.h"
 #include "queue/queue_actor.h"
@@ -102,12 +103,13 @@ void QueueActor::try_held() {
                                     held_hurry_ ? 0 : held_tried_ms_ + kHeldStepMs);
   if (next_ms > now_floor_ms_) return arm(made(held_timer_, &QueueActor::schedule), next_ms);
   if (!death_room() || !may_step()) return;  // likewise
-  held_tried_ms_ = now_floor_ms_;
   std::array<DueEntry, kHeldBatch> due;
   const size_t count = held_->take_due(held_hurry_ ? UINT64_MAX : now_floor_ms_, due);
   count_steps(count);
-  held_hurrying_ = held_hurry_;
-  held_hurry_ = false;
+  if (count > 0) {
+    held_tried_ms_ = now_floor_ms_;
+    held_hurrying_ = std::exchange(held_hurry_, false);
+  }
   for (size_t i = 0; i < count; ++i) {
     const DueEntry& entry = due[i];
     Lane* lane = find_lane(entry.lane);
@@ -126,10 +128,10 @@ void QueueActor::try_held() {
 }
 
 /// The try of a letter that was held has come to an end.
-void QueueActor::note_held_try(const Move& move, bool stored) {
+void QueueActor::note_held_try(const Move& move, bool has_left) {
   if (move.held_ms == 0) return;
   if (held_trying_ > 0) --held_trying_;
-  if (stored) held_hurry_ = true;
+  if (has_left) held_hurry_ = true;
   schedule();
 }
 

@@ -129,6 +129,18 @@ bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
   return true;
 }
 
+/// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
+/// them and is then requeued takes its old place among them (retry-spec 24).
+bool Lane::requeued_comes_first() const {
+  if (requeued.empty()) return false;
+  const Position& first = requeued.front().run.first;
+  if (log->fresh_count() == 0 || log->cursor_has_passed(first)) return true;
+  Fetched next;
+  const Fetch fetch = log->peek(next);
+  if (fetch != Fetch::ok) return fetch == Fetch::none;
+  return !next.redelivered || position_key(first) < position_key(next.position);
+}
+
 std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position) {
   auto taken = requeued.take(position);
   return taken || !paced ? taken : paced->runs().take(position);

@@ -192,6 +192,8 @@ struct Lane {
   bool may_be_return(uint32_t counter) const {
     return !returns_out.empty() && (counter > 0 || uncounted_returns_out);
   }
+  /// Returns true if `requeued` has a message that goes before the one at the cursor.
+  bool requeued_comes_first() const;
   bool paced_deliverable() const { return paced && paced->deliverable(); }
 
   /// These two cover both `requeued` and `paced`.

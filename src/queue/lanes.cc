@@ -78,7 +78,7 @@ Fetch QueueActor::head_of(Lane& lane, Head& out) {
     out.redelivered = true;
     return fetch;
   }
-  while (!lane.requeued.empty()) {
+  while (lane.requeued_comes_first()) {
     const RequeuedRuns::Entry& entry = lane.requeued.front();
     if (entry.ticket != 0 && !store_.passed(entry.ticket)) {
       ask_gate();

@@ -133,6 +133,7 @@ void QueueActor::end_of_life() {
   for (const LateReject& late : late_rejects_) {
     if (late.word) owe_confirm(*late.word, true);
   }
+  if (!late_rejects_.empty()) home_.impl().resume_stop();
   late_rejects_.clear();
   next_durable_.replies.insert(next_durable_.replies.end(), late_syncs_.begin(), late_syncs_.end());
   late_syncs_.clear();

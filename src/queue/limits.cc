@@ -69,7 +69,7 @@ Fetch QueueActor::drop_victim() {
   // behind the cursor.
   for (auto& lane : lanes_) {
     if (!lane) continue;
-    if (!lane->requeued.empty()) {
+    if (lane->requeued_comes_first()) {
       const RequeuedRuns::Entry entry = lane->requeued.front();
       (void)lane->requeued.take_front(std::nullopt);  // sums are estimates within a run
       lane->log->take_back(entry.run.first);

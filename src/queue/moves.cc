@@ -177,7 +177,8 @@ Rewritten QueueActor::rewrite(const RecordView& record, DeathReason reason, uint
   death.header = record.header;
   death.hops = record.hops;
   if (settings_.dead_letter_routing_key) death.new_routing_key = *settings_.dead_letter_routing_key;
-  death.delivery_count = delivery_count;
+  // A redrive that kept the budget brought the count of a delivery from another queue.
+  death.delivery_count = std::max(delivery_count, record.counter);
   death.last_error = last_error;
   return rewrite_dead_letter(death);
 }
@@ -221,6 +222,17 @@ void QueueActor::log_death(DyingRun& dying) {
   for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
 }
 
+/// The next start then sends these letters, instead of delivering their messages once more.
+void QueueActor::log_all_deaths() {
+  if (gone_ || !identity_.durable || is_holding()) return;
+  for (DyingRun& dying : dying_) log_death(dying);
+  for (auto& [token, move] : moves_) {
+    if (!move.has_source || std::exchange(move.marked, true)) continue;
+    DyingRun dying{move.lane, {move.position, 1}, move.reason, move.delivery_count};
+    log_death(dying);
+  }
+}
+
 void QueueActor::store_reason(DyingRun& dying) {
   if (dying.guessed || disk_refuses() || persistent_seen_ == 0) return;
   log_death(dying);
@@ -235,7 +247,7 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
   moves_.erase(it);
   moving_bytes_ -= move.bytes;
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
-  note_held_try(move, result == DeadLetterResult::stored);
+  note_held_try(move, !must_hold(result));
   if (move.has_source && !gone_ && must_hold(result)) {
     hold_after(move, result);
     return schedule();
@@ -302,7 +314,7 @@ bool QueueActor::finish_move(const Origin& origin, std::vector<QueueId> holders)
     dying.reason = static_cast<DeathReason>(found->second.reason);
     dying.delivery_count = found->second.delivery_count;
     found_dying_.erase(found);
-  } else if (!lane->log->take_fresh(position, UINT32_MAX)) {
+  } else if (!lane->log->take_fresh(position, origin.body_bytes)) {
     lane->log->take_back(position);
     moving_parked_.insert({origin.lane, position_key(position)});
     tidy_companion();

@@ -60,8 +60,7 @@ void QueueActor::continue_ending() {
   end_of_life();
   publish_figures();
   QueueShard::Impl& shard = home_.impl();
-  if (--shard.ending_count == 0 && shard.after_endings)
-    shard_.post(std::exchange(shard.after_endings, {}));
+  if (--shard.ending_count == 0) shard.resume_stop();
 }
 
 /// A transient queue stores nothing, so a purge or a commit is final only when the sources have

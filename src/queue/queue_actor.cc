@@ -97,6 +97,7 @@ void QueueActor::adopt_settings() {
   limited_ = settings_.max_length || settings_.max_length_bytes;
   rejecting_ = limited_ && settings_.overflow != Overflow::drop_head;
   queue_ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
+  figures_->limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures_->consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);
 }
@@ -211,10 +212,12 @@ void QueueActor::close_move(const Origin& origin) {
   }
 }
 
-void QueueActor::hand_over_all() {
+bool QueueActor::hand_over_all() {
+  log_all_deaths();
   for (auto& lane : lanes_) {
     if (lane) lane->log->hand_over_all();
   }
+  return late_rejects_.empty();
 }
 
 void QueueActor::on_turn_end() {

@@ -88,7 +88,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void cancel_redrive(uint64_t id);
   bool finish_move(const Origin& origin, std::vector<QueueId> holders);
   void dead_letter_done(uint64_t token, DeadLetterResult result);
-  void hand_over_all();
+  /// Returns false if rejections still wait for a read, so that it has to be called again.
+  bool hand_over_all();
 
   void on_turn_end() override;
 
@@ -328,7 +329,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void add_held(const DueEntry& entry);
   void adopt_found_dying();
   void try_held();
-  void note_held_try(const Move& move, bool stored);
+  void note_held_try(const Move& move, bool has_left);
   uint64_t held_count() const { return (held_ ? held_->size() : 0) + found_dying_.size(); }
   uint64_t dead_lettering() const { return held_count() + dying_count_ + moves_.size(); }
 
@@ -346,6 +347,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint32_t period_of(const DueEntry& entry) const;
   static void end_by_expiry(DueEntry& entry, uint64_t expires_ms);
   DueEntry retimed(const DueEntry& entry, const RecordView& record) const;
+  void park_retimed(Lane& lane, const DueEntry& entry);
+  void expire_parked(Lane& lane, const DueEntry& entry);
   bool retime_ended(Lane& lane, DueEntry& entry);
   void run_expiry_checks();
   void expire_entry(const DueEntry& entry);
@@ -403,6 +406,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void send_letter(DeadLetter& letter, uint64_t token, DeathReason reason, const RecordView& record,
                    Rewritten& rewritten);
   void log_death(DyingRun& dying);
+  void log_all_deaths();
   void store_reason(DyingRun& dying);
   void begin_storing_reasons(const Move& move);
   void count_drop(DeathReason reason, uint64_t count, const char* why);

@@ -157,13 +157,18 @@ void QueueShard::dead_letter_done(QueueHandle& source, uint64_t token, DeadLette
 }
 
 void QueueShard::flush(std::function<void()> done) {
+  bool complete = true;
   {
     std::lock_guard lock(impl_->actors_mutex);
-    for (QueueActor* actor : impl_->actors) actor->hand_over_all();
+    for (QueueActor* actor : impl_->actors) complete = actor->hand_over_all() && complete;
+  }
+  if (!complete) {
+    impl_->paused_stop = [this, done] { flush(done); };
+    return;
   }
   impl_->store_shard.when_durable([this, done = std::move(done)] {
     if (impl_->ending_count == 0) return done();
-    impl_->after_endings = [this, done] { flush(done); };
+    impl_->paused_stop = [this, done] { flush(done); };
   });
 }
 

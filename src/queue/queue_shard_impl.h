@@ -5,6 +5,7 @@
 #include <mutex>
 #include <unordered_map>
 #include <unordered_set>
+#include <utility>
 #include <vector>
 
 #include "queue/background_work.h"
@@ -34,7 +35,10 @@ struct QueueShard::Impl {
   BackgroundWork background;
   uint64_t returns_count = 0;  // due retries that the queues of this shard hold in memory
   size_t ending_count = 0;     // deleted queues that still finish their moves
-  Task after_endings;          // continues a clean stop
+  Task paused_stop;            // a clean stop waits for those queues, or for late rejections
+  void resume_stop() {
+    if (paused_stop) shard.post(std::exchange(paused_stop, {}));
+  }
   DeadLetterSink* dead_letters = nullptr;
   std::unordered_map<ConnectionId, DeliverySink*> sinks;
   const std::shared_ptr<spdlog::logger> log;

@@ -7,7 +7,9 @@ namespace tarry {
 /// Returns true if the letter was appended to the queue's log.
 bool QueueActor::dead_letter_refused(const PublishRequest& request) {
   if (!settings_.dead_letter_exchange || sink_of_letters() == nullptr) {
-    count_drop(DeathReason::maxlen, 1, "no dead-letter exchange is set");
+    // The source of a move decides whether the message is dropped, and counts it.
+    if (request.origin == nullptr)
+      count_drop(DeathReason::maxlen, 1, "no dead-letter exchange is set");
     return false;
   }
   // A refusal cannot wait for room, so the publishers wait instead.
@@ -58,12 +60,12 @@ bool QueueActor::store_refused(const PublishRequest& request) {
 void QueueActor::recover_refused(uint8_t lane, MessageLog& log) {
   constexpr auto kReason = static_cast<uint8_t>(DeathReason::maxlen);
   for (const RecoveredOrigin& found : log.recovered_origins()) {
-    if (found.origin.queue != QueueId{} || !log.take_fresh(found.position, found.body_bytes))
+    if (found.origin.queue != QueueId{} || !log.take_fresh(found.position, found.origin.body_bytes))
       continue;
     log.mark_dying(found.position, {kReason, 0, now_floor_ms_, {}});
     found_dying_.emplace(
         std::pair(lane, position_key(found.position)),
-        RecoveredDying{found.position, kReason, 0, now_floor_ms_, found.body_bytes});
+        RecoveredDying{found.position, kReason, 0, now_floor_ms_, found.origin.body_bytes});
   }
 }
 

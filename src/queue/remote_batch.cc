@@ -293,17 +293,9 @@ void send_batch(std::unique_ptr<RemoteBatch> batch) {
 
 void append_runs(std::vector<SettleRun>& out, ConsumerId consumer,
                  std::span<const Delivery> batch) {
-  SettleRun* last = nullptr;
   for (const Delivery& d : batch) {
-    const uint64_t bytes = d.record.body.size();
-    if (last && last->lane == d.lane && last->counter == d.counter &&
-        last->run.first.segment == d.position.segment &&
-        last->run.first.ordinal + last->run.count == d.position.ordinal) {
-      ++last->run.count;
-      last->body_bytes += bytes;
-      continue;
-    }
-    last = &out.emplace_back(SettleRun{{d.position, 1}, d.lane, d.counter, consumer, bytes});
+    const SettleRun one{{d.position, 1}, d.lane, d.counter, consumer, d.record.body.size()};
+    if (out.empty() || !out.back().join(one, true)) out.push_back(one);
   }
 }
 

@@ -125,6 +125,7 @@ void QueueActor::run_late_rejects() {
     late_rejects_.pop_front();
     Lane& lane = *find_lane(rejected.lane);
     reject_one(lane, std::move(rejected));
+    if (late_rejects_.empty()) home_.impl().resume_stop();
   }
   if (late_syncs_.empty()) return;
   store_new_deaths();
@@ -201,12 +202,7 @@ void QueueActor::drain_entry(DueEntry entry) {
   if (is_holding()) return release(*lane, entry);
   if (retiming_ && !retime_ended(*lane, entry)) [[unlikely]]
     return;
-  if (entry.kind == kExpiresParked) {
-    lane->log->take_back(entry.position);
-    kill(*lane, {entry.position, 1}, DeathReason::expired,
-         last_shown(*lane, entry.position, entry.counter));
-    return;
-  }
+  if (entry.kind == kExpiresParked) return expire_parked(*lane, entry);
   if (rejecting_ && unpaced() > 0 && would_overflow(entry.body_bytes))
     return postpone(*lane, entry);
   lane->returns.add(entry.due_ms, {entry.position, entry.counter, entry.body_bytes});

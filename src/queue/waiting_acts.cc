@@ -318,7 +318,7 @@ void WaitingActing::treat(std::vector<DueFound>& group, std::vector<Fetched>& re
         ++outcome_.affected;
         break;
       case WaitingAct::retime:
-        queue_.companion_->park_at_once(queue_.retimed(entry, fetched[i].record));
+        queue_.park_retimed(*lane, queue_.retimed(entry, fetched[i].record));
         break;
       case WaitingAct::tidy:
         break;

@@ -81,6 +81,7 @@ void ConnectionImpl::on_deliver(ConsumerId id, std::span<const Delivery> batch) 
   Consumer* consumer = find_consumer(id);
   if (!consumer) return;  // gone with its queue
   flush_later();
+  consumer->queue.read_limits();
   if (consumer->channel) {
     consumer->channel->deliver(*consumer, batch);
     delivered_up_to_ = port_.outbound().appended();
@@ -96,12 +97,7 @@ void ConnectionImpl::settle_when_sent(QueueRef& queue, const SettleRun& one) {
   const uint64_t end = port_.outbound().appended();
   if (auto_ack_open_ && !auto_acks_.empty()) {
     AutoAck& last = auto_acks_.back();
-    SettleRun& run = last.run;
-    if (last.queue == &queue && run.lane == one.lane && run.counter == one.counter &&
-        run.consumer == one.consumer && run.run.first.segment == one.run.first.segment &&
-        run.run.first.ordinal + run.run.count == one.run.first.ordinal) {
-      ++run.run.count;
-      run.body_bytes += one.body_bytes;
+    if (last.queue == &queue && last.run.join(one, queue.limits_bytes)) {
       last.end = end;
       return;
     }

@@ -8,6 +8,7 @@ QueueRef& QueueRefs::hold(const std::shared_ptr<QueueHandle>& handle) {
     slot = std::make_unique<QueueRef>();
     slot->handle = handle;
   }
+  slot->read_limits();
   ++slot->uses;
   return *slot;
 }
@@ -16,17 +17,8 @@ void QueueRefs::settle(QueueRef& ref, Outcome outcome, const SettleRun& run) {
   touch(ref);
   if (!ref.runs.empty() && ref.outcome != outcome) send(ref);
   ref.outcome = outcome;
-  if (!ref.runs.empty()) {
-    SettleRun& last = ref.runs.back();
-    if (last.lane == run.lane && last.counter == run.counter && last.consumer == run.consumer &&
-        last.run.first.segment == run.run.first.segment &&
-        last.run.first.ordinal + last.run.count == run.run.first.ordinal) {
-      last.run.count += run.run.count;
-      last.body_bytes += run.body_bytes;
-      return;
-    }
-  }
-  ref.runs.push_back(run);
+  const bool exact_bytes = ref.limits_bytes && outcome != Outcome::ack;
+  if (ref.runs.empty() || !ref.runs.back().join(run, exact_bytes)) ref.runs.push_back(run);
 }
 
 void QueueRefs::send(QueueRef& ref) {

@@ -14,8 +14,13 @@ struct QueueRef {
   std::shared_ptr<QueueHandle> handle;
   uint32_t uses = 0;  // consumers, unacknowledged runs and auto-ack runs that point here
   bool touched = false;
+  bool limits_bytes = false;  // as of the latest delivery
   Outcome outcome{};
   std::vector<SettleRun> runs;  // all with `outcome`, in the order they were settled
+
+  void read_limits() {
+    limits_bytes = handle->figures().limits_bytes.load(std::memory_order_relaxed);
+  }
 };
 
 /// The queues of one connection. Settlements are gathered and leave by flush(), a batch a queue: to

@@ -70,17 +70,9 @@ class Unacked {
 
   /// Extends `last` by `next` if that continues it.
   static bool join(UnackedRun& last, const UnackedRun& next) {
-    const bool continues =
-        last.count() > 0 && last.end_tag() == next.first_tag && last.queue == next.queue &&
-        last.settle.lane == next.settle.lane && last.settle.counter == next.settle.counter &&
-        last.settle.consumer == next.settle.consumer &&
-        next.since.ns - last.since.ns < kSameTimeNs &&
-        last.settle.run.first.segment == next.settle.run.first.segment &&
-        last.settle.run.first.ordinal + last.count() == next.settle.run.first.ordinal;
-    if (!continues) return false;
-    last.settle.run.count += next.count();
-    last.settle.body_bytes += next.settle.body_bytes;
-    return true;
+    return last.count() > 0 && last.end_tag() == next.first_tag && last.queue == next.queue &&
+           next.since.ns - last.since.ns < kSameTimeNs &&
+           last.settle.join(next.settle, next.queue && next.queue->limits_bytes);
   }
 
   bool contains(uint64_t tag) const {

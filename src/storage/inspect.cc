@@ -246,8 +246,10 @@ class SegmentInspector {
           return each(event.first, event.count,
                       [&](const InspectedRecord& r) { notes_.apply(*event.note, r.ordinal); });
         }
-        return each(event.first, event.count,
-                    [&](InspectedRecord& r) { r.counter = event.counter; });
+        return each(event.first, event.count, [&](InspectedRecord& r) {
+          r.counter = event.counter;
+          if (r.state == RecordState::parked) r.state = InspectedRecord().state;
+        });
       case AckKind::delivered:
         return each(0, event.first, [](InspectedRecord& r) { r.delivered = true; });
       case AckKind::dying:

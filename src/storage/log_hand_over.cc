@@ -276,7 +276,8 @@ void LogState::release_all_chunks() {
 void LogState::hand_over_all() {
   if (!options.durable) return;
   sweep();
-  for (auto& segment : segments) touch(*segment, false);
+  // Delivered marks usually wait for the next sync, but none follows a stop.
+  for (auto& segment : segments) touch(*segment, true);
   shard_.hand_over_now(*this);
   shard_.send_calls();
 }

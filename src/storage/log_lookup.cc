@@ -109,11 +109,16 @@ bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
   // The quick way of the cursor looks at no bits.
   if (segment == cursor_.segment) cursor_.chunk = nullptr;
   peeked_bytes_ = 0;
-  const uint64_t bytes = body_bytes == UINT32_MAX ? fresh_bytes_ / fresh_count_ : body_bytes;
   --fresh_count_;
-  fresh_bytes_ = fresh_count_ == 0 ? 0 : fresh_bytes_ - std::min(fresh_bytes_, bytes);
+  fresh_bytes_ =
+      fresh_count_ == 0 ? 0 : fresh_bytes_ - std::min<uint64_t>(fresh_bytes_, body_bytes);
   ++activity_;
   return true;
+}
+
+bool LogState::cursor_has_passed(const Position& position) const {
+  return cursor_.segment && std::pair(position.segment, position.ordinal) <
+                                std::pair(cursor_.segment->number, cursor_.ordinal);
 }
 
 bool LogState::restore_fresh(const Position& position, uint32_t body_bytes) {
@@ -176,6 +181,10 @@ Fetch LogState::next_recovered(TtlSearch& search, Fetched& out) {
 
 Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
   return state_->next_recovered(search, out);
+}
+
+bool MessageLog::cursor_has_passed(const Position& position) const {
+  return state_->cursor_has_passed(position);
 }
 
 bool MessageLog::restore_fresh(const Position& position, uint32_t body_bytes) {

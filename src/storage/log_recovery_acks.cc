@@ -120,6 +120,7 @@ void LogRecovery::apply(Opening& opening, const AckEvent& event, uint32_t offset
         for (uint32_t i = 0; i < run.count; ++i) segment.notes.apply(*event.note, run.first + i);
         break;
       }
+      opening.parks.erase(run);
       segment.counter_raised(run);
       segment.counters.set(run, event.counter);
       break;
@@ -212,8 +213,9 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
       if (read_at(opening, offset, head)) {
         Origin origin = decode_origin(head);
         origin.sole = load_head(head).hops == 0;
+        origin.body_bytes = run.body_bytes;
         Position position{segment.number, i, offset};
-        log_.recovered_origins.push_back({origin, position, run.body_bytes});
+        log_.recovered_origins.push_back({origin, position});
         log_.open_moves_[origin] = position;
         ++segment.open_moves;
       }
@@ -257,7 +259,6 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   RecoveredPark out =
       park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
               [&](uint32_t at, std::span<std::byte> head) { return read_at(opening, at, head); });
-  out.counter = std::max(out.counter, segment.counters.get(ordinal));
   // It was out, so it may be in an interrupted move, which gets its counter from the log.
   if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);

@@ -49,6 +49,7 @@ class LogState {
   // -- log_lookup.cc
   bool take_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_fresh(const Position& from, Fetched& out);
+  bool cursor_has_passed(const Position& position) const;
   bool restore_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_recovered(TtlSearch& search, Fetched& out);
 

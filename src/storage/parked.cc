@@ -223,9 +223,8 @@ void LogState::parked_read(ParkedReading& work) {
   if (!segment || !segment->parked || work.outdated) {
     read = {};
   } else {
-    for (RecoveredPark& park : read.records) {
+    for (const RecoveredPark& park : read.records) {
       segment->parked->ordinals.reset(park.position.ordinal);
-      park.counter = std::max(park.counter, segment->counters.get(park.position.ordinal));
     }
     segment->parked->count = static_cast<uint32_t>(read.left);
     if (read.left == 0) {

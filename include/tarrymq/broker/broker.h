@@ -66,6 +66,8 @@ class Broker {
   /// above first. Blocks, stop_timeout_ms at most (and the good-bye); the shards must still run.
   /// True if all was flushed.
   virtual bool stop() = 0;
+  /// Does the writing of stop() without blocking. `done` runs on any thread.
+  virtual void flush(std::function<void()> done) = 0;
 
   virtual size_t shard_count() const = 0;
   /// What Connection::create() takes as `home` on shard `index`.

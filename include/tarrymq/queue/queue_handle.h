@@ -92,6 +92,19 @@ struct SettleRun {
   uint32_t counter = 0;     // as delivered
   ConsumerId consumer;      // none (0) for basic.get
   uint64_t body_bytes = 0;  // sum; may be an estimate when a run was split
+
+  /// Extends the run if `next` continues it. A run that is split shares its bytes evenly, so where
+  /// `exact_bytes` matter, only bodies of one size are joined.
+  bool join(const SettleRun& next, bool exact_bytes) {
+    if (lane != next.lane || counter != next.counter || consumer != next.consumer ||
+        run.first.segment != next.run.first.segment ||
+        run.first.ordinal + run.count != next.run.first.ordinal ||
+        (exact_bytes && body_bytes * next.run.count != next.body_bytes * run.count))
+      return false;
+    run.count += next.run.count;
+    body_bytes += next.body_bytes;
+    return true;
+  }
 };
 
 /// What a consumer says of one delivery by a publish to `amq.retry` (retry-spec 35).
@@ -129,6 +142,7 @@ struct QueueFigures {
   std::atomic<double> consumers_able_share{0};
   std::atomic<int64_t> active_at_ns{0};          // broker time of its last turn
   std::atomic<uint64_t> consumer_timeout_ms{0};  // the effective setting; 0: none
+  std::atomic<bool> limits_bytes{false};         // max-length-bytes is set
   std::atomic<uint64_t> published{0}, delivered{0}, delivered_no_ack{0}, got{0}, got_no_ack{0},
       acked{0}, redelivered{0}, rejected{0}, confirmed{0};
   std::atomic<uint64_t> retries_scheduled{0}, retries_redelivered{0}, retries_postponed{0};

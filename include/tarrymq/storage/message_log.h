@@ -106,7 +106,6 @@ struct ParkedRead {
 struct RecoveredOrigin {
   Origin origin;
   Position position;
-  uint32_t body_bytes = 0;
 };
 
 /// The progress of a search for recovered records that have their own time to live.
@@ -172,9 +171,9 @@ class MessageLog {
   const std::string& read_failure() const;
 
   /// A fresh record anywhere behind the cursor goes out without its turn (it expired behind others,
-  /// or recovery finishes its move); the cursor will skip it. `body_bytes`: of its body; UINT32_MAX
-  /// if unknown (an even share is taken). False, and nothing happens, unless it is fresh. Ends a
-  /// peek() like take() does. `position.offset` may be 0 for "unknown", here and in read().
+  /// or recovery finishes its move); the cursor will skip it. `body_bytes`: of its body. False, and
+  /// nothing happens, unless it is fresh. Ends a peek() like take() does. `position.offset` may be
+  /// 0 for "unknown", here and in read().
   bool take_fresh(const Position& position, uint32_t body_bytes);
 
   /// The first fresh record at or behind `from`, wherever the cursor stands; nothing is moved. One
@@ -184,6 +183,7 @@ class MessageLog {
   /// Like next_fresh(), but reads only the recovered segments in which a record may have its own
   /// time to live. Advances `search` past the record.
   Fetch next_recovered(TtlSearch& search, Fetched& out);
+  bool cursor_has_passed(const Position& position) const;
   /// Undoes take_fresh(). Returns false and does nothing if the cursor has passed the record.
   bool restore_fresh(const Position& position, uint32_t body_bytes);
 

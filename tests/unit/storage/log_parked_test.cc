@@ -75,7 +75,10 @@ TEST_F(LogParkedTest, ABatchGivesEachOnceInTheOrderInWhichTheWaitsEnd) {
   park(out[2], 5000, 2);
   settle(out[1]);
   log_->mark_dying(out[3], {.reason = 1, .delivery_count = 1, .died_ms = 1, .error = {}});
-  log_->requeue({out[4], 1}, 7, true);
+  log_->take_back(out[4]);
+  log_->requeue({out[4], 1}, 6, true);
+  log_->take_back(out[4]);
+  park(out[4], 600, 7);
   log_->note_error(out[5], "why");
   commit();
   kill_and_count();
