@@ -76,6 +76,11 @@ tarry_tests(sim_test sim OPTIMISED LABEL sim ROOMS broker LINK tarry_faults)
 target_sources(sim_test PRIVATE sim/sim_client.cc sim/sim_client_read.cc sim/sim_client_settle.cc sim/sim_link.cc
   sim/sim_model.cc sim/sim_model_end.cc sim/sim_model_queues.cc sim/sim_operator.cc sim/sim_topology.cc
   sim/sim_world.cc sim/sim_world_start.cc)
+# Random scenarios are checked against an exact model (docs/simulation.md).
+tarry_tests(scenario_test sim/scenario OPTIMISED LABEL sim ROOMS broker LINK tarry_faults)
+file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
+list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
+target_sources(scenario_test PRIVATE ${scenario_sources} sim/sim_link.cc)
 tarry_tests(main_test unit/main LABEL unit ROOMS runtime LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.
 target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc

@@ -12,6 +12,7 @@
 #include "sim/sim_link.h"
 #include "sim/sim_model.h"
 #include "sim/sim_random.h"
+#include "sim/text_sink.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/amqp/methods.h"
@@ -37,15 +38,6 @@ struct ClientsWorld {
   bool disk_trouble = false;      // transactions would fail: none meanwhile
   bool all_leave = false;         // what one gives back unseen may come to another out of order
   std::function<std::string(size_t)> declare_arguments;  // encoded table of a queue
-};
-
-struct TextSink {
-  std::string text;
-  std::byte* append(size_t size) {
-    const size_t at = text.size();
-    text.resize(at + size);
-    return reinterpret_cast<std::byte*>(text.data()) + at;
-  }
 };
 
 /// One connection with one channel. What it writes and reads it tells the model: what it asked for

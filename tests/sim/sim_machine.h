@@ -27,6 +27,11 @@ struct MachineDisk {
   MachineDisk copy() const { return {files->clone(), definitions}; }
 };
 
+/// These make a few messages take the paths that otherwise need many.
+struct MachineLimits {
+  bool small_segments = false, little_memory = false;
+};
+
 /// A broker without clients, driven by hand.
 class Machine {
  public:
@@ -43,10 +48,11 @@ class Machine {
   }
 
   /// False: it crashed meanwhile.
-  bool start() {
+  bool start(MachineLimits limits = {}) {
     StoreOptions options;
     options.defer_writing = true;
     options.data_dir = "/d";
+    if (limits.little_memory) options.tail_memory_bytes = options.parked_listed_max = 0;
     auto store = open_manual_store(options, *disk_.files);
     if (!store) return false;
     store_ = std::move(*store);
@@ -55,6 +61,8 @@ class Machine {
     definitions_ = definitions.get();
     store_->impl().definitions = std::move(definitions);
     store_->impl().due = make_due_store(std::make_unique<SimDueTable>(), run);
+    if (limits.small_segments) store_->impl().segment_bytes(500, 500);
+    if (limits.little_memory) store_->impl().due->set_memory_budget(2);
     std::vector<Shard*> shards;
     for (size_t i = 0; i < order_.count; ++i) {
       shards_.push_back(std::make_unique<Shard>(ShardId(static_cast<uint16_t>(i)), clock_));
@@ -103,6 +111,10 @@ class Machine {
     stalled_shard_ = SIZE_MAX;
   }
 
+  Broker& broker() { return *broker_; }
+  Store& store() { return *store_; }
+  Shard& shard(size_t index) { return *shards_[index]; }
+  ManualClock& clock() { return clock_; }
   Management& management() { return broker_->management(); }
   const Login& login() const { return login_; }
   void declare(const std::string& name, FieldTable arguments = {}, bool durable = true) {

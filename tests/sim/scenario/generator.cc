@@ -1,0 +1,254 @@
+#include "sim/scenario/generator.h"
+
+#include <utility>
+
+#include "sim/sim_random.h"
+
+namespace tarry::scenario {
+namespace {
+
+using enum Option;
+
+// More messages find little more, and the model has to try many more orders.
+constexpr int kMessagesMax = 12;
+
+// clang-format off
+constexpr std::pair<Action, uint32_t> kActionWeights[] = {
+    {Action::publish, 36}, {Action::get, 36}, {Action::settle, 60}, {Action::wait, 16},
+    {Action::declare, 5}, {Action::remove, 4}, {Action::purge, 2}, {Action::bind, 3},
+    {Action::unbind, 1}, {Action::inspect, 3}, {Action::consume, 12}, {Action::cancel, 4},
+    {Action::commit, 3}, {Action::rollback, 2}, {Action::recover, 3}, {Action::close_channel, 4},
+    {Action::disconnect, 2}, {Action::cut, 3}, {Action::list_waiting, 3},
+    {Action::redeliver_waiting, 3}, {Action::dead_letter_waiting, 3}, {Action::drop_waiting, 1},
+    {Action::purge_companion, 2}, {Action::remove_companion, 1}, {Action::set_override, 3},
+    {Action::set_policy, 4}, {Action::redrive, 5}, {Action::cancel_redrive, 1}, {Action::stop, 3},
+    {Action::kill, 4}, {Action::power_cut, 3}};
+// clang-format on
+constexpr size_t kBasicActions = 4;  // every scenario has the first ones
+
+/// Each scenario leaves out some actions and options and favors others, so that rare ones meet.
+class Generator {
+ public:
+  explicit Generator(uint64_t seed) : random_(seed) {
+    for (const auto& [action, weight] : kActionWeights)
+      weights_.push_back(weight * (weights_.size() < kBasicActions ? 1 : one_of({0, 0, 1, 1, 3})));
+    for (int& factor : favor_) factor = one_of({0, 0, 1, 1, 2});
+  }
+
+  Scenario run() {
+    scenario_.shards = random_.between(1, 3);
+    scenario_.small_segments = random_.one_in(2);
+    scenario_.little_memory = random_.one_in(3);
+    for (int queue = 0; queue < kQueues; ++queue) declare(queue, true);
+    for (int n = between(20, 70); n > 0; --n)
+      add_random(kActionWeights[random_.weighted(weights_)].first);
+    // These steps show every message that is left.
+    for (int client = 0; client < kClients; ++client) add(Action::cut, client, 0);
+    add(Action::wait, 0, 0).set(ms, 12'000);
+    for (int queue = 0; queue < kQueues; ++queue) {
+      add(Action::list_waiting, kOperator, queue);
+      Step& get = add(Action::get, kOperator, queue);
+      get.set(verdict, static_cast<int>(Verdict::ack));
+      get.set(count, 100);
+    }
+    return scenario_;
+  }
+
+ private:
+  int between(int lowest, int highest) {
+    return static_cast<int>(random_.between(lowest, highest));
+  }
+  template <class T>
+  T one_of(std::initializer_list<T> values) {
+    return values.begin()[random_.below(values.size())];
+  }
+  int duration() { return one_of({1, 300, 1000, 1000, 2500, 4000, 9000}); }
+
+  Step& add(Action action, int actor, int queue) {
+    Step& step = scenario_.steps.emplace_back();
+    step.action = action;
+    step.actor = actor;
+    step.queue = queue;
+    step.seed = random_.next();
+    return step;
+  }
+  Step& last() { return scenario_.steps.back(); }
+  bool maybe(int percent, Option option, int value = 1) {
+    if (between(0, 99) >= percent * favor_[static_cast<size_t>(option)]) return false;
+    last().set(option, value);
+    return true;
+  }
+  void maybe_overlap(int percent) {
+    if (!maybe(percent, after_answer)) maybe(percent, after_turns, one_of({0, 0, 1, 2, 3, 5, 8}));
+    if (!last().overlaps()) maybe(10, when_due);
+  }
+
+  void add_random(Action action) {
+    const int queue = one_of({0, 0, 0, 1, 1, 2});
+    if (action == Action::declare) return declare(queue, random_.one_in(4));
+    if (action == Action::publish && messages_ >= kMessagesMax) return;
+    int actor = between(0, action <= Action::get ? kOperator : kClients - 1);
+    if (action >= Action::list_waiting) actor = kOperator;
+    add(action, actor, queue);
+    add_options();
+    if (action != Action::wait) maybe_overlap(action > Action::wait ? 45 : 18);
+    if (last().has(paced) && random_.one_in(2))
+      add(Action::cancel_redrive, kOperator, last().queue);
+    if (action == Action::remove && !random_.one_in(5)) declare(queue, random_.one_in(2));
+    for (int lost = 0; action > Action::wait && lost < kQueues; ++lost) {
+      if (declared_[lost].has(transient) || declared_[lost].has(exclusive)) declare(lost, false);
+    }
+  }
+
+  void declare(int queue, bool new_arguments) {
+    add(Action::declare, between(0, kOperator), queue);
+    if (new_arguments) {
+      add_queue_options();
+      declared_[queue] = last();
+    }
+    last().options = declared_[queue].options;
+    if (last().has(exclusive)) last().actor %= kClients;
+    const int actor = last().actor;
+    maybe_overlap(20);
+    for (int to : {kFanout, kDelayedFanout}) {
+      if (random_.one_in(2)) add(Action::bind, actor, queue).set(exchange, to);
+    }
+  }
+
+  void add_queue_options() {
+    maybe(12, transient);
+    maybe(5, exclusive);
+    maybe(8, auto_delete);
+    if (random_.percent(last().queue == 0 ? 85 : 40)) {
+      last().set(min, one_of({300, 1000, 2500, 6000}));
+      add_retry_options();
+      maybe(35, type, between(kFailed, kDisabled));
+    }
+    maybe(45, limit, between(0, 3));
+    maybe(20, ttl, one_of({0, 1000, 2500, 4000, 9000, 9000}));
+    maybe(8, expires, one_of({2500, 9000}));
+    if (maybe(30, max_length, between(0, 3)) || maybe(12, max_bytes, between(10, 120)))
+      last().set(overflow, between(kDropHead, kRejectPublishDlx));
+    const int next = (last().queue + 1) % kQueues;
+    if (random_.percent(80)) {
+      last().set(dead_letter, one_of({next, next, next, next, 0, 2, kFanout, kMissingExchange}));
+      maybe(30, at_least_once);
+    }
+    maybe(25, priorities, between(1, kPriorities - 1));
+    maybe(20, single_active);
+  }
+
+  void add_retry_options() {
+    maybe(40, multiplier, between(1, 3));
+    maybe(25, max, one_of({300, 2000, 5000}));
+    maybe(20, max_age, duration());
+  }
+
+  void add_message_options() {
+    if (last().actor != kOperator) maybe(30, count, between(2, 3));
+    messages_ += last().get(count, 1);
+    if (maybe(25, exchange, between(kFanout, kDelayedFanout)) && last()[exchange] == kDelayedFanout)
+      last().set(delay, duration());
+    maybe(15, transient);
+    maybe(40, priority, between(1, kPriorities));
+    maybe(25, ttl, random_.one_in(10) ? 0 : duration());
+    maybe(10, own_count, 7);
+    maybe(30, padding, one_of({10, 40, 40, 700}));
+    if (last().actor == kTransactingClient) maybe(25, uncommitted);
+  }
+
+  void add_settlement_options() {
+    using enum Verdict;
+    const Verdict how =
+        one_of({reject, reject, reject, nack, nack, retry, retry, ack, discard, permanent});
+    last().set(verdict, static_cast<int>(how));
+    last().set(pick, between(0, 5));
+    if (how == retry) maybe(40, delay, one_of({0, 300, 1000, 7000}));
+    if (how == retry || how == permanent) maybe(50, error, between(1, 99));
+    if (how == ack || how == nack || how == discard) maybe(30, multiple);
+    maybe(25, uncommitted);
+  }
+
+  void add_redrive_options() {
+    last().queue = one_of({0, 1, 1, 2});
+    maybe(last().queue == 0 ? 90 : 30, target, (last().queue + between(1, 2)) % kQueues);
+    maybe(30, limit, between(1, 2));
+    maybe(15, reason, between(kRejected, kMaxAge));
+    maybe(40, keep_budget);
+    maybe(40, paced);
+    maybe(10, dry_run);
+  }
+
+  void add_options() {
+    switch (last().action) {
+      case Action::publish:
+        return add_message_options();
+      case Action::settle:
+        return add_settlement_options();
+      case Action::redrive:
+        return add_redrive_options();
+      case Action::bind:
+      case Action::unbind:
+        return last().set(exchange, between(kFanout, kDelayedFanout));
+      case Action::cancel:
+        return last().set(pick, between(0, 5));
+      case Action::wait:
+        return last().set(ms, duration());
+      case Action::get:
+        if (last().actor != kOperator) return void(maybe(8, no_ack));
+        last().set(verdict, std::min(between(0, 5), static_cast<int>(Verdict::put_back)));
+        return last().set(count, between(1, 4));
+      case Action::consume:
+        if (!maybe(8, no_ack) && !random_.one_in(4)) last().set(prefetch, between(1, 3));
+        maybe(25, priority, between(1, 2));
+        maybe(5, exclusive);
+        break;
+      case Action::remove:
+        maybe(15, if_unused);
+        [[fallthrough]];
+      case Action::remove_companion:
+        maybe(20, if_empty);
+        break;
+      case Action::redeliver_waiting:
+      case Action::dead_letter_waiting:
+      case Action::drop_waiting:
+        maybe(25, count, between(1, 2));
+        [[fallthrough]];
+      case Action::list_waiting:
+      case Action::purge_companion:
+        if (random_.one_in(4)) last().queue = kHolding;
+        break;
+      case Action::set_override:
+        maybe(50, min, one_of({300, 1500}));
+        maybe(40, limit, between(0, 4));
+        return add_retry_options();
+      case Action::set_policy:
+        maybe(40, ttl, duration());
+        maybe(30, max_length, between(0, 3));
+        maybe(30, limit, between(0, 3));
+        break;
+      case Action::kill:
+      case Action::power_cut:
+        maybe(30, disk_calls, between(1, 10));
+        [[fallthrough]];
+      case Action::stop:
+        maybe(30, ms, duration());
+        break;
+      default:
+        break;
+    }
+  }
+
+  sim::Random random_;
+  std::vector<uint32_t> weights_;
+  std::array<int, kOptionCount> favor_{};
+  std::array<Step, kQueues> declared_;
+  int messages_ = 0;
+  Scenario scenario_;
+};
+
+}  // namespace
+
+Scenario generate(uint64_t seed) { return Generator(seed).run(); }
+
+}  // namespace tarry::scenario

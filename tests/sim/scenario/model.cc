@@ -1,0 +1,311 @@
+#include "sim/scenario/model.h"
+
+#include <algorithm>
+#include <string_view>
+
+#include "sim/sim_random.h"
+
+namespace tarry::scenario {
+namespace {
+
+constexpr size_t kFirstCombinations = 4;
+constexpr int kDefaultLimit = 20;
+constexpr int kHeldRetryMsMax = 10'100;
+
+template <class Range>
+void add_to_hash(size_t& hash, const Range& values) {
+  static_assert(std::has_unique_object_representations_v<typename Range::value_type>);
+  const std::string_view bytes(reinterpret_cast<const char*>(values.data()),
+                               values.size() * sizeof(values[0]));
+  hash = hash * 0x9E3779B97F4A7C15 + std::hash<std::string_view>{}(bytes);
+}
+
+/// The broker tends to finish one kind of work before the next, so most orders prefer some kinds.
+void shuffle(std::vector<Model::Event>& events, uint64_t attempt, uint64_t state) {
+  sim::Random random(attempt ^ state);
+  for (size_t i = 1; i < events.size() && attempt % 2 == 0; ++i)
+    std::swap(events[i], events[random.below(i + 1)]);
+  if (attempt % 3 == 0) return;
+  std::stable_sort(events.begin(), events.end(), [&](const auto& a, const auto& b) {
+    return sim::Random(attempt << 8 | a.group).next() < sim::Random(attempt << 8 | b.group).next();
+  });
+}
+
+}  // namespace
+
+Model::Model(Catalog& catalog) : catalog_(&catalog) {
+  for (int queue = 0; queue <= kQueues; ++queue) queues_[queue].definition.queue = queue;
+  queues_[kHolding].definition.life = 1;
+}
+
+size_t Model::hash() const {
+  size_t hash = round_ * 1024 + deliveries_left_;
+  add_to_hash(hash, queues_);
+  add_to_hash(hash, copies_);
+  add_to_hash(hash, consumers_);
+  add_to_hash(hash, progress_);
+  add_to_hash(hash, unwritten_);
+  add_to_hash(hash, unwritten_definitions_);
+  return hash;
+}
+
+int Model::setting(int queue, Option option) const {
+  const auto& steps = catalog_->steps;
+  const int own =
+      steps[definition(queue).overriding].get(option, declared(queue).get(option, kNever));
+  const int value = std::min(own, steps[definition(queue).policy].get(option, kNever));
+  return value == kNever && option == Option::limit && retries(queue) ? kDefaultLimit : value;
+}
+
+int Model::count(int queue, Place place) const {
+  return static_cast<int>(std::count_if(
+      copies_.begin(), copies_.end(), [&](const Copy& copy) { return is_in(copy, queue, place); }));
+}
+
+int Model::consumer_count(int queue) const {
+  return static_cast<int>(std::count_if(consumers_.begin(), consumers_.end(),
+                                        [&](const Consumer& c) { return c.queue == queue; }));
+}
+
+int Model::expiry(const Copy& copy) const {
+  const int own = message(copy).ttl;
+  const int ttl = std::min(own == kUnset ? kNever : own, setting(copy.queue, Option::ttl));
+  return ttl == kNever || copy.queue == kHolding ? kNever : copy.since + ttl;
+}
+
+int Model::unused_until(int queue) const {
+  const int expires = setting(queue, Option::expires);
+  return expires == kNever || consumer_count(queue) > 0 ? kNever
+                                                        : queues_[queue].last_use + expires;
+}
+
+bool Model::contradicts(const std::function<std::string()>& expectation) const {
+  if (round_ == catalog_->explained_round) catalog_->expected.push_back(expectation());
+  return false;
+}
+
+bool Model::any_successor(const Visit& visit) const {
+  Events possible = events();
+  if (catalog_->shuffle != 0) shuffle(possible, catalog_->shuffle, hash());
+  const bool at_rest = std::none_of(possible.begin(), possible.end(),
+                                    [](const Event& event) { return event.required; });
+  if (at_rest && !round().ending && figures_match() && all_seen_is_explained() &&
+      contents_match()) {
+    if (Model next = *this; next.begin_next_round() && visit(next)) return true;
+  }
+  const bool may_end = round().ending && all_seen_is_explained();
+  if (may_end && any_restart(visit, kFirstCombinations)) return true;
+  for (const Event& event : possible) {
+    if (Model next = *this; next.apply(event) && visit(next)) return true;
+  }
+  return may_end && any_restart(visit, SIZE_MAX);
+}
+
+Model::Events Model::events() const {
+  Events events;
+  const auto end_group = [&events](int group) {
+    for (auto it = events.rbegin(); it != events.rend() && it->group == 0; ++it) it->group = group;
+  };
+  for (int copy = 0; copy < std::ssize(copies_); ++copy) {
+    offer_move(copy, events);
+    end_group(copies_[copy].queue + 2);
+  }
+  for (int queue = 0; queue <= kQueues; ++queue) {
+    if (exists(queue)) offer_queue(queue, events);
+    end_group(queue + 2 * kQueues);
+  }
+  for (int number = 0; number < std::ssize(progress_); ++number) offer_request(number, events);
+
+  // If the position of an event among the others cannot matter, the search takes it first.
+  bool stable = !round().ending;  // no queue or binding comes or goes, and no move is undone
+  bool calm = true;               // in addition, no client does anything
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    if (progress_[number].phase == Progress::kDone) continue;
+    const Action action = request(number).step.action;
+    calm = false;
+    stable = stable && action >= Action::publish && action < Action::list_waiting;
+  }
+  for (int queue = 0; queue < kQueues; ++queue) {
+    stable = stable && round().gauges[queue].exists == exists(queue) &&
+             definition(queue).redrive.step == 0;
+  }
+  calm = calm && stable;
+  for (const Consumer& consumer : consumers_) calm = calm && !consumer.closed;
+  const auto passive = [this](int queue) {
+    return consumer_count(queue) == 0 && setting(queue, Option::max_length) == kNever &&
+           setting(queue, Option::max_bytes) == kNever;
+  };
+  for (const Event& event : events) {
+    if (stable && (event.run == &Model::route || event.run == &Model::end_move)) return {event};
+    if (!calm || !event.required) continue;
+    if (event.run == &Model::die && passive(copies_[event.first].queue) && !round().starts_broker)
+      return {event};
+    if (event.run == &Model::come_due && passive(copies_[event.first].queue) &&
+        expiry(copies_[event.first]) > now())
+      return {event};
+    if (event.run == &Model::accept && passive(event.second) && progress_.empty()) return {event};
+  }
+  return events;
+}
+
+bool Model::apply(const Event& event) {
+  const std::optional<Model> before = at_risk_ ? std::optional(*this) : std::nullopt;
+  promised_ = false;
+  if (!(this->*event.run)(event.first, event.second)) return false;
+  std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
+  std::sort(copies_.begin(), copies_.end());
+  for (int queue = 0; queue < kQueues; ++queue) choose_active_consumer(queue);
+  if (before) note_unwritten(*before);
+  return round_ == catalog_->explained_round || can_reach_figures();
+}
+
+bool Model::all_seen_is_explained() const {
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    if (request(number).answer && progress_[number].phase != Progress::kDone) return false;
+  }
+  return deliveries_left_ == 0;
+}
+
+Gauges Model::gauges(int queue) const {
+  if (!exists(queue)) return {};
+  int next_due = kNever;
+  for (const Copy& copy : copies_) {
+    if (is_in(copy, queue, Place::waiting)) next_due = std::min({next_due, copy.due, expiry(copy)});
+  }
+  return {1,
+          count(queue, Place::ready),
+          count(queue, Place::out),
+          count(queue, Place::waiting),
+          count(queue, Place::held),
+          consumer_count(queue),
+          next_due == kNever ? 0 : next_due,
+          definition(queue).redrive.step != 0};
+}
+
+bool Model::figures_match() const {
+  for (int queue = 0; queue <= kQueues; ++queue) {
+    const Counters& counters = queues_[queue].counters;
+    // A start repeats the end of some moves, and counts them again.
+    const bool counters_match = round().starts_broker || counters == round().counters[queue];
+    if (counters_match && gauges(queue) == round().gauges[queue]) continue;
+    return contradicts(
+        [&] { return queue_name(queue) + ": " + describe(gauges(queue), counters); });
+  }
+  std::set<int> running;
+  for (const Consumer& consumer : consumers_) running.insert(consumer.id);
+  return running == round().consumers ||
+         contradicts([] { return "other consumers to be running"; });
+}
+
+bool Model::contents_match() const {
+  for (int queue = 0; queue < kQueues; ++queue) {
+    if (round().contents[queue].empty()) continue;
+    Model looking = *this;
+    for (const Received& seen : round().contents[queue]) {
+      const std::vector<int> next = looking.heads(queue);
+      const bool found = std::any_of(next.begin(), next.end(), [&](int head) {
+        const Copy untouched = looking.copies_[head];
+        if (looking.hand_out(looking.copies_[head], kOperator, &seen)) return true;
+        looking.copies_[head] = untouched;
+        return false;
+      });
+      if (!found) return false;
+    }
+  }
+  return true;
+}
+
+/// Returns false early if more has happened than the round's counters will show, or if a message
+/// that is still to be seen has died too often.
+bool Model::can_reach_figures() const {
+  for (const Consumer& consumer : consumers_) {
+    const auto seen = round().deliveries.find(consumer.id);
+    if (seen == round().deliveries.end()) continue;
+    for (size_t i = consumer.delivered; i < seen->second.size(); ++i) {
+      if (!may_become(seen->second[i].message)) return false;
+    }
+  }
+  if (round().ending) return true;
+  for (const auto& contents : round().contents) {
+    for (const Received& seen : contents) {
+      if (!may_become(seen.message)) return false;
+    }
+  }
+  const bool declares =
+      std::any_of(round().requests.begin(), round().requests.end(),
+                  [](const Request& r) { return r.step.action == Action::declare; });
+  for (int queue = 0; queue < kQueues && !declares && !round().starts_broker; ++queue) {
+    const Counters &so_far = queues_[queue].counters, &all = round().counters[queue];
+    if (!round().gauges[queue].exists) continue;
+    if (so_far.redelivered > all.redelivered || so_far.postponed > all.postponed) return false;
+    for (int reason = 0; reason < kReasons; ++reason) {
+      if (so_far.dead_lettered[reason] > all.dead_lettered[reason] ||
+          so_far.dropped[reason] > all.dropped[reason])
+        return false;
+    }
+  }
+  return true;
+}
+
+bool Model::may_become(const Message& later) const {
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    for (const Publish& publish : request(number).publishes) {
+      if (progress_[number].phase == 0 && publish.message.id == later.id) return true;
+    }
+  }
+  const auto has_died = [&](int queue, int reason) {
+    return std::any_of(later.deaths.begin(), later.deaths.end(),
+                       [&](const Death& d) { return d.queue == queue && d.reason == reason; });
+  };
+  return std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
+    const Message& now = message(copy);
+    if (now.id != later.id ||
+        (copy.trip == Trip::dead_letter && !has_died(copy.queue, copy.reason)))
+      return false;
+    return std::all_of(now.deaths.begin(), now.deaths.end(),
+                       [&](const Death& d) { return has_died(d.queue, d.reason); });
+  });
+}
+
+int Model::next_deadline() const {
+  int next = kNever;
+  for (const Copy& copy : copies_) {
+    if (!alive(copy) || copy.place == Place::out) continue;
+    next = std::min(next, copy.place == Place::held ? copy.try_by : expiry(copy));
+    if (copy.place == Place::waiting) next = std::min(next, copy.due);
+  }
+  for (int queue = 0; queue < kQueues; ++queue) next = std::min(next, unused_until(queue));
+  return next;
+}
+
+bool Model::begin_next_round() {
+  const auto& rounds = catalog_->history.rounds;
+  for (Copy& copy : copies_) {
+    if (copy.place != Place::held) continue;
+    copy.try_by = some_target_takes(copy) ? std::min(copy.try_by, now() + kHeldRetryMsMax) : kNever;
+  }
+  const int deadline = round().ending ? kNever : next_deadline();
+  if (++round_ == rounds.size()) return true;
+  if (deadline < now()) {
+    --round_;
+    return contradicts([&] { return "a delay or a TTL to end at " + std::to_string(deadline); });
+  }
+  progress_.assign(round().requests.size(), {});
+  for (const auto& [consumer, deliveries] : round().deliveries)
+    deliveries_left_ += static_cast<int>(deliveries.size());
+  for (Consumer& consumer : consumers_) consumer.delivered = 0;
+  for (Queue& queue : queues_) {
+    queue.counters = {};
+    queue.publishes = 0;
+    if (round().starts_broker) queue.last_use = queue.redrive_next = now();
+  }
+  for (Copy& copy : copies_) copy.request = kUnset;
+  at_risk_ = crash_is_near();
+  if (!unwritten_.empty() || !unwritten_definitions_.empty()) return true;
+  std::erase_if(copies_, [this](const Copy& copy) { return !alive(copy); });
+  // From here on, each copy reaches the disk independently of the others.
+  for (int i = 0; i < std::ssize(copies_); ++i) copies_[i].lineage = -1 - i;
+  return true;
+}
+
+}  // namespace tarry::scenario

@@ -1,0 +1,309 @@
+// These are the rules for deliveries, settlements, delays, expiry and limits within one queue.
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "sim/scenario/model.h"
+
+namespace tarry::scenario {
+namespace {
+
+/// Returns the indexes of the wanted values that have the smallest key.
+template <class T, class Wanted, class Key>
+std::vector<int> smallest(const std::vector<T>& values, Wanted wanted, Key key) {
+  std::vector<int> best;
+  for (int i = 0; i < std::ssize(values); ++i) {
+    if (!wanted(values[i])) continue;
+    if (!best.empty() && key(values[i]) < key(values[best[0]])) best.clear();
+    if (best.empty() || key(values[i]) == key(values[best[0]])) best.push_back(i);
+  }
+  return best;
+}
+
+/// See retry-spec 35 and 39.
+bool is_delayed(Verdict verdict, int type) {
+  switch (verdict) {
+    case Verdict::reject:
+      return type != kReturned;
+    case Verdict::nack:
+      return type != kFailed;
+    case Verdict::closed:
+      return type == kFailed || type == kAll;
+    default:
+      return verdict == Verdict::retry;
+  }
+}
+
+}  // namespace
+
+void Model::offer_queue(int queue, Events& events) const {
+  const auto first_due = smallest(
+      copies_,
+      [&](const Copy& c) {
+        return is_in(c, queue, Place::waiting) && c.due <= now() &&
+               (c.due < expiry(c) || !progress_.empty());
+      },
+      [](const Copy& c) { return c.due; });
+  for (int copy : first_due) events.push_back({&Model::come_due, copy});
+  for (int i = 0; i < std::ssize(consumers_); ++i) {
+    if (consumers_[i].queue == queue && consumers_[i].closed) events.push_back({&Model::leave, i});
+  }
+  for (int i = 0; i < std::ssize(copies_); ++i) {
+    const Copy& copy = copies_[i];
+    if (copy.queue != queue || !alive(copy)) continue;
+    if (copy.place == Place::settling && !has_traffic(copy.actor, queue, copy.request))
+      events.push_back({&Model::apply_settlements, copy.request, queue});
+    if (copy.place == Place::waiting && copy.request != kUnset)
+      events.push_back({&Model::act_on, i});
+    if (copy.place == Place::waiting && copy.due == kNever)
+      events.push_back({&Model::die, i, copy.reason});
+    else if ((copy.place == Place::ready || copy.place == Place::waiting) && expiry(copy) <= now())
+      events.push_back({&Model::die, i, kExpired});
+  }
+  const std::vector<int> consumers = takers(queue);
+  for (int consumer : consumers) {
+    for (int copy : heads(queue)) {
+      if (deliverable(copies_[copy])) events.push_back({&Model::deliver, copy, consumer});
+    }
+  }
+  if (consumers.empty() && !rejects_when_full(queue) && exceeds_limit(queue)) {
+    for (int copy : victims(queue)) events.push_back({&Model::die, copy, kMaxLength});
+  }
+  if (definition(queue).redrive.step != 0) offer_redrive(queue, events);
+  const int left = queues_[queue].abandoned_by;
+  if (unused_until(queue) <= now() || (left != kUnset && !has_traffic(left, queue, kNever)))
+    events.push_back({&Model::remove_queue, queue});
+}
+
+/// See retry-spec 24.
+std::vector<int> Model::heads(int queue) const {
+  return smallest(
+      copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
+      [](const Copy& c) { return std::tuple(-c.priority, c.due == 0, c.due, c.order, c.rank); });
+}
+
+/// See retry-spec 25.
+std::vector<int> Model::victims(int queue) const {
+  return smallest(
+      copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
+      [](const Copy& c) { return std::tuple(c.due != 0, c.priority, c.due, c.order, c.rank); });
+}
+
+/// Returns the consumers that may get the next message.
+std::vector<int> Model::takers(int queue) const {
+  return smallest(
+      consumers_, [&](const Consumer& c) { return c.queue == queue && capacity(c) > 0; },
+      [](const Consumer& c) { return -c.priority; });
+}
+
+int Model::capacity(const Consumer& consumer) const {
+  if (declared(consumer.queue).has(Option::single_active) &&
+      queues_[consumer.queue].active_consumer != consumer.id)
+    return 0;
+  int left = consumer.prefetch;
+  for (const Copy& copy : copies_) left -= copy.consumer == consumer.id;
+  return left;
+}
+
+/// The next consumer takes over when the last one has left and settled everything.
+void Model::choose_active_consumer(int queue) {
+  if (!declared(queue).has(Option::single_active)) return;
+  int& active = queues_[queue].active_consumer;
+  if (std::any_of(consumers_.begin(), consumers_.end(),
+                  [&](const Consumer& c) { return c.id == active; }))
+    return;
+  if (active != 0 && std::any_of(copies_.begin(), copies_.end(),
+                                 [&](const Copy& c) { return c.consumer == active; }))
+    return;
+  const auto best = smallest(
+      consumers_, [&](const Consumer& c) { return c.queue == queue; },
+      [](const Consumer& c) { return -c.priority; });
+  active = best.empty() ? 0 : consumers_[best[0]].id;
+}
+
+bool Model::exceeds_limit(int queue, const Copy* added) const {
+  int length = added ? 1 : 0, bytes = added ? message(*added).bytes : 0;
+  for (const Copy& copy : copies_) {
+    if (!is_in(copy, queue, Place::ready)) continue;
+    ++length;
+    bytes += message(copy).bytes;
+  }
+  return length > setting(queue, Option::max_length) || bytes > setting(queue, Option::max_bytes);
+}
+
+/// A message with a TTL of 0 may be delivered once, at the instant of its arrival.
+bool Model::deliverable(const Copy& copy) const {
+  return expiry(copy) > now() || (copy.since == now() && copy.rank == kNever);
+}
+
+void Model::fix_rank(Copy& copy) {
+  if (copy.rank != kNever) return;
+  copy.rank = 0;
+  for (const Copy& other : copies_) {
+    if (&other != &copy && other.queue == copy.queue && other.order == copy.order &&
+        other.rank != kNever)
+      copy.rank = std::max(copy.rank, other.rank + 1);
+  }
+}
+
+/// `seen` is null if the delivery did not reach its client.
+bool Model::hand_out(Copy& copy, int actor, const Received* seen) {
+  fix_rank(copy);
+  copy.place = Place::out;
+  copy.actor = actor;
+  copy.may_escape_redrive = definition(copy.queue).redrive.step != 0;
+  if (!seen) return true;
+  copy.settlement.tag = seen->tag;
+  for (int number = 0; number < std::ssize(progress_); ++number) {
+    if (progress_[number].phase < 2 || request(number).step.actor != actor) continue;
+    for (const Settlement& settlement : request(number).settlements) {
+      if (settlement.tag == seen->tag) return false;  // a settlement cannot precede its delivery
+    }
+  }
+  Received expected{message(copy), copy.redelivered != 0, seen->tag};
+  if (seen->remaining != kUnset) expected.remaining = count(copy.queue, Place::ready);
+  if (copy.error != 0) expected.message.error = copy.error;
+  if (counts(copy.queue) && copy.counter > 0) {
+    expected.message.delivery_count = copy.counter;
+    keep_counter(copy);
+  }
+  return expected == *seen || contradicts([&] { return describe(expected); });
+}
+
+bool Model::deliver(int index, int consumer_index) {
+  Copy& copy = copies_[index];
+  Consumer& consumer = consumers_[consumer_index];
+  copy.consumer = consumer.id;
+  const auto seen = round().deliveries.find(consumer.id);
+  if (seen != round().deliveries.end() && consumer.delivered < std::ssize(seen->second)) {
+    --deliveries_left_;
+    if (consumer.closed || !hand_out(copy, consumer.actor, &seen->second[consumer.delivered++]))
+      return false;
+    if (consumer.no_ack) copy.place = Place::settling;
+    return true;
+  }
+  // A delivery that is under way when its channel ends comes back untouched.
+  const bool ends =
+      std::any_of(round().requests.begin(), round().requests.end(), [&](const Request& r) {
+        return r.step.actor == consumer.actor && r.step.action >= Action::close_channel;
+      });
+  if (!ends && !round().crashes())
+    return contradicts([&] { return "a delivery to consumer " + std::to_string(consumer.id); });
+  hand_out(copy, consumer.actor, nullptr);
+  copy.place = Place::settling;
+  copy.settlement.verdict = Verdict::put_back;
+  return true;
+}
+
+bool Model::apply_settlements(int number, int queue) {
+  promise(number, queue);
+  for (Copy& copy : copies_) {
+    if (is_in(copy, queue, Place::settling) && copy.request == number) settle(copy);
+  }
+  return true;
+}
+
+void Model::note_delivery(Copy& copy) const {
+  copy.redelivered = 1;
+  copy.last_shown = copy.counter;
+}
+
+/// See retry-spec, sections 2 and 3.
+void Model::settle(Copy& copy) {
+  const int queue = copy.queue, delay = retries(queue) ? retry_delay(copy, copy.counter + 1) : 0;
+  const Settlement settlement = std::exchange(copy.settlement, {});
+  const Verdict verdict = settlement.verdict;
+  copy.actor = copy.request = kUnset;
+  copy.consumer = 0;
+  copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
+  if (verdict == Verdict::put_back || verdict == Verdict::ack) return;
+  note_delivery(copy);
+  copy.due = copy.period = 0;
+  if (settlement.error != 0) copy.error = settlement.error;
+  if (verdict == Verdict::discard || verdict == Verdict::permanent) return kill(copy, kRejected);
+  if (++copy.counter > setting(queue, Option::limit)) return kill(copy, kDeliveryLimit);
+  if (counts(queue)) copy.stored_counter = copy.counter;
+  if (!retries(queue) || !is_delayed(verdict, declared(queue)[Option::type])) return;
+  copy.place = Place::waiting;
+  if (const bool too_old = now() - copy.since > setting(queue, Option::max_age);
+      too_old || expiry(copy) <= now()) {
+    // It counts as waiting for the moment in which the broker reads its age from the disk.
+    copy.due = kNever;
+    copy.reason = too_old ? kMaxAge : kExpired;
+    return;
+  }
+  copy.period = delay;
+  copy.due = now() + delay;
+  ++queues_[queue].counters.scheduled;
+  queues_[queue].companion_removed = 0;
+}
+
+/// See retry-spec 1, 2 and 35.
+int Model::retry_delay(const Copy& copy, int attempt) const {
+  const int64_t cap = std::min(setting(copy.queue, Option::max), kNever / 2);
+  const int multiplier = setting(copy.queue, Option::multiplier);
+  int64_t delay = setting(copy.queue, Option::min);
+  if (multiplier == kNever) delay *= attempt;
+  for (int n = 1; multiplier != kNever && n < attempt && delay < cap; ++n) delay *= multiplier;
+  if (copy.settlement.delay != kUnset) delay = copy.settlement.delay;
+  return static_cast<int>(std::min(delay, cap));
+}
+
+/// See retry-spec 25.
+bool Model::come_due(int index, int) {
+  Copy& copy = copies_[index];
+  Counters& counters = queues_[copy.queue].counters;
+  copy.request = kUnset;
+  if (copy.queue == kHolding) {
+    copy.place = Place::leaving;
+    copy.trip = Trip::release;
+    copy.destination = kDelayedFanout;
+  } else if (rejects_when_full(copy.queue) && count(copy.queue, Place::ready) > 0 &&
+             exceeds_limit(copy.queue, &copy)) {
+    while (copy.due <= now()) copy.due += std::max(copy.period, 1);
+    ++counters.postponed;
+  } else {
+    copy.place = Place::ready;
+    ++counters.redelivered;
+  }
+  return true;
+}
+
+bool Model::die(int copy, int reason) {
+  copies_[copy].request = kUnset;
+  // If a crash undoes the death, the broker cannot tell it from a delivery.
+  const int redelivered = std::exchange(copies_[copy].redelivered, 1);
+  if (reason != kExpired || definition(copies_[copy].queue).policy != 0)
+    allow_version(copies_[copy].lineage);
+  copies_[copy].redelivered = redelivered;
+  kill(copies_[copy], reason);
+  return true;
+}
+
+bool Model::leave(int index, int) {
+  const Consumer consumer = consumers_[index];
+  consumers_.erase(consumers_.begin() + index);
+  Queue& queue = queues_[consumer.queue];
+  queue.last_use = now();
+  if (declared(consumer.queue).has(Option::auto_delete) && consumer_count(consumer.queue) == 0)
+    queue.abandoned_by = consumer.actor;
+  return true;
+}
+
+/// The copies stay in the list for now, because a crash may bring the queue back.
+bool Model::remove_queue(int queue, int) {
+  for (Copy& copy : copies_) {
+    if (is_in(copy, queue, Place::waiting) && copy.due == kNever) kill(copy, copy.reason);
+    if (copy.trip == Trip::refused) copy.reached &= ~(1 << queue);
+    copy.targets &= ~(1 << queue);
+  }
+  const int policy = definition(queue).policy;
+  queues_[queue] = {};
+  queues_[queue].definition.queue = queue;
+  queues_[queue].definition.policy = policy;
+  std::erase_if(consumers_, [&](const Consumer& consumer) { return consumer.queue == queue; });
+  for (Progress& progress : progress_) progress.lost_queue |= progress.queues >> queue & 1;
+  return true;
+}
+
+}  // namespace tarry::scenario

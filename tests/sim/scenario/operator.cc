@@ -1,0 +1,196 @@
+#include "sim/scenario/operator.h"
+
+#include "sim/scenario/encoding.h"
+#include "tarrymq/broker/retry_operations.h"
+
+namespace tarry::scenario {
+namespace {
+
+class Operation {
+ public:
+  Operation(Management& management, Request& request)
+      : management_(management),
+        retries_(*management.retry_operations()),
+        request_(request),
+        step_(request.step) {}
+
+  void send(int id) {
+    const std::string companion = step_.queue == kHolding ? queue_ : "amq.retry-" + queue_;
+    const auto counted = answer([](Request&, uint64_t count) { return ok(count); });
+    BindingSpec binding;
+    binding.source = exchange_name(step_.get(Option::exchange, kFanout));
+    binding.destination = queue_;
+    switch (step_.action) {
+      case Action::declare:
+        return declare();
+      case Action::remove:
+        return management_.delete_queue(login_, "/", queue_, step_.has(Option::if_unused),
+                                        step_.has(Option::if_empty), counted);
+      case Action::purge:
+        return management_.purge_queue(login_, "/", queue_, counted);
+      case Action::bind:
+        return management_.bind(login_, "/", binding, Plain{request_});
+      case Action::unbind:
+        return management_.unbind(login_, "/", binding, Plain{request_});
+      case Action::publish:
+        return publish(id);
+      case Action::get:
+        return get();
+      case Action::list_waiting:
+        return list_waiting();
+      case Action::redeliver_waiting:
+        return act(WaitingAct::redeliver);
+      case Action::dead_letter_waiting:
+        return act(WaitingAct::dead_letter);
+      case Action::drop_waiting:
+        return act(WaitingAct::drop);
+      case Action::purge_companion:
+        return management_.purge_queue(login_, "/", companion, counted);
+      case Action::remove_companion:
+        return management_.delete_queue(login_, "/", companion, false, step_.has(Option::if_empty),
+                                        counted);
+      case Action::set_override:
+        return set_override();
+      case Action::set_policy:
+        return set_policy();
+      case Action::redrive:
+        return redrive();
+      default:
+        return retries_.cancel_redrive(login_, running_redrive(management_, step_.queue),
+                                       Plain{request_});
+    }
+  }
+
+ private:
+  /// Records "ok" or the error code.
+  struct Plain {
+    Request& request;
+    void operator()(const auto& result) const {
+      set_answer(request, result ? "ok" : std::to_string(result.error().code));
+    }
+  };
+  /// Records what `read` makes of the result, or the error code.
+  template <class Read>
+  struct Detailed {
+    Request& request;
+    Read read;
+    void operator()(const auto& result) const {
+      set_answer(request, result ? read(request, *result) : std::to_string(result.error().code));
+    }
+  };
+  template <class Read>
+  Detailed<Read> answer(Read read) {
+    return {request_, read};
+  }
+
+  std::optional<uint64_t> value(Option option) const {
+    return step_.has(option) ? std::optional<uint64_t>(step_[option]) : std::nullopt;
+  }
+
+  void declare() {
+    QueueDeclare declare;
+    declare.name = queue_;
+    declare.durable = !step_.has(Option::transient);
+    declare.auto_delete = step_.has(Option::auto_delete);
+    declare.arguments = queue_arguments(step_);
+    management_.declare_queue(login_, "/", declare, Plain{request_});
+  }
+
+  void publish(int id) {
+    const Publish& sent = request_.publishes.emplace_back(make_publish(step_, id));
+    management_.publish(login_,
+                        {"/", exchange_name(sent.destination), queue_, header_of(sent.message),
+                         body_of(sent.message)},
+                        answer([](Request&, bool routed) { return routed ? "ok" : "nack"; }));
+  }
+
+  void get() {
+    constexpr std::array kModeByVerdict{GetMode::reject_requeue_true, GetMode::ack_requeue_false,
+                                        GetMode::reject_requeue_false, GetMode::ack_requeue_true};
+    const auto read = [](Request& request, const std::vector<GotMessage>& messages) {
+      for (const GotMessage& got : messages) {
+        request.got.push_back(
+            {decode_message(route_of(got.exchange, got.routing_key), got.header, got.body),
+             got.redelivered, 0, static_cast<int>(got.message_count)});
+      }
+      return "ok";
+    };
+    management_.get_messages(login_, "/", queue_, step_.get(Option::count, 1),
+                             kModeByVerdict.at(static_cast<size_t>(step_.verdict())), UINT64_MAX,
+                             answer(read));
+  }
+
+  void list_waiting() {
+    WaitingQuery query;
+    query.payload_bytes = 10;
+    const auto read = [](Request& request, const WaitingPage& page) {
+      for (const WaitingMessage& m : page.messages) {
+        request.listed.push_back({scenario_time(m.due_ms), std::stoi(m.body),
+                                  static_cast<int>(m.delivery_count),
+                                  m.last_error.empty() ? 0 : std::stoi(m.last_error)});
+      }
+      return ok(page.total);
+    };
+    retries_.list_waiting(login_, "/", queue_, query, answer(read));
+  }
+
+  void act(WaitingAct what) {
+    WaitingOrder order;
+    order.act = what;
+    if (step_.has(Option::count)) order.filter.emplace().count_max = value(Option::count);
+    const auto read = [](Request&, const WaitingOutcome& outcome) {
+      return outcome.failed > 0 ? ok(outcome.affected, outcome.failed) : ok(outcome.affected);
+    };
+    retries_.act_on_waiting(login_, "/", queue_, order, answer(read));
+  }
+
+  void set_override() {
+    const RetryOverride changes{value(Option::min), value(Option::multiplier),
+                                value(Option::max), value(Option::limit),
+                                std::nullopt,       value(Option::max_age)};
+    management_.put_retry_override(login_, "/", queue_, changes, Plain{request_});
+  }
+
+  void set_policy() {
+    const PolicyInfo policy{"/", queue_, queue_, "queues", 0, policy_definition(step_)};
+    if (policy.definition.empty())
+      return management_.delete_policy("/", queue_, false, Plain{request_});
+    management_.put_policy(policy, false, Plain{request_});
+  }
+
+  void redrive() {
+    RedriveRequest order;
+    if (step_.has(Option::target)) order.target = queue_name(step_[Option::target]);
+    if (step_.has(Option::reason)) order.filter.reason = kReasonNames.at(step_[Option::reason]);
+    if (step_.has(Option::paced)) order.rate = 1000.0 / kRedrivePaceMs;
+    order.limit = value(Option::limit);
+    order.reset_budget = !step_.has(Option::keep_budget);
+    order.dry_run = step_.has(Option::dry_run);
+    const auto read = [](Request&, const RedriveStarted& started) {
+      return started.id == 0 ? ok(started.matched) : "ok";
+    };
+    retries_.start_redrive(login_, "/", queue_, order, answer(read));
+  }
+
+  Management& management_;
+  RetryOperations& retries_;
+  Request& request_;
+  const Step& step_;
+  const Login login_{"guest"};
+  const std::string queue_ = queue_name(step_.queue);
+};
+
+}  // namespace
+
+void operate(Management& management, Request& request, int id) {
+  Operation(management, request).send(id);
+}
+
+uint64_t running_redrive(Management& management, int queue) {
+  for (const RedriveInfo& info : management.retry_operations()->redrives()) {
+    if (info.state == "running" && info.queue == queue_name(queue)) return info.id;
+  }
+  return 0;
+}
+
+}  // namespace tarry::scenario

@@ -1,0 +1,135 @@
+// These scenarios once failed. They are written out because seeds change with the generator.
+#include <gtest/gtest.h>
+
+#include "sim/scenario/checker.h"
+#include "sim/scenario/make_step.h"
+#include "sim/scenario/player.h"
+
+namespace tarry::scenario {
+namespace {
+
+class Regression : public testing::Test {
+ protected:
+  using enum Action;
+  using enum Option;
+
+  /// Plays the steps on each kind of machine, with many orders of the threads.
+  static void expect_agreement(const std::vector<Step>& steps) {
+    uint64_t seed = 0;
+    for (size_t run = 0; run < 120; ++run) {
+      Scenario scenario{1 + run % 3, run % 2 == 0, run % 4 < 2, steps};
+      for (int queue = 0; queue < kQueues; ++queue)
+        scenario.steps.push_back(step(get, queue, {{count, 100}, Verdict::ack}, kOperator));
+      for (Step& one : scenario.steps) one.seed = ++seed * 7919 + run / 12;
+      const History history = play(scenario);
+      const Judgement judgement = check(history);
+      ASSERT_EQ(judgement.kind, Judgement::passed) << explain(history, judgement);
+    }
+  }
+};
+
+TEST_F(Regression, AnEmptiedCompanionStaysEmpty) {
+  expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
+                    step(purge_companion), step(kill, 0, {after_answer})});
+}
+
+TEST_F(Regression, AHolderOfADeletedQueueGetsItsAnswers) {
+  for (int client : {0, kTransactingClient}) {
+    expect_agreement({step(declare, 0, {{min, 300}}), step(publish), step(get, 0, {}, client),
+                      step(remove), step(declare), step(settle, 0, {Verdict::retry})});
+  }
+}
+
+TEST_F(Regression, ARefusedPublishLosesItsOwnCount) {
+  expect_agreement(
+      {step(declare, 0, {limit, {max_length, 0}, {overflow, kRejectPublishDlx}, {dead_letter, 1}}),
+       step(declare, 1), step(publish, 0, {{own_count, 7}})});
+}
+
+TEST_F(Regression, AReleasedMessageStaysOutOfANewQueueOfTheSameName) {
+  const Step bind_later = step(bind, 0, {{exchange, kDelayedFanout}, after_answer});
+  expect_agreement({step(declare), bind_later,
+                    step(publish, 0, {{exchange, kDelayedFanout}, {delay, 1000}}),
+                    step(get, 0, {when_due}), step(remove, 0, {after_answer}),
+                    step(declare, 0, {after_answer}), bind_later, step(kill, 0, {after_answer})});
+}
+
+TEST_F(Regression, AMessageThatWasOutAtACrashDiesWithItsCount) {
+  expect_agreement({step(declare, 0, {{limit, 3}, {ttl, 4000}, {dead_letter, 1}}), step(declare, 1),
+                    step(publish), step(consume), step(settle), step(kill, 0, {{ms, 9000}})});
+}
+
+TEST_F(Regression, ACommittedRejectionSurvivesAPowerCut) {
+  expect_agreement({step(declare, 0, {{dead_letter, 1}}), step(declare, 1), step(publish),
+                    step(get, 0, {}, kTransactingClient), step(settle, 0, {Verdict::discard}),
+                    step(power_cut, 0, {after_answer})});
+}
+
+TEST_F(Regression, ACleanStopKeepsTheDeathsThatItCauses) {
+  for (const OptionValue& cause :
+       {OptionValue(limit, 0), OptionValue(max_age, 1), OptionValue(ttl, 9000)}) {
+    expect_agreement({step(declare, 0, {{min, 300}, {type, kAll}, cause, {dead_letter, 1}}),
+                      step(declare, 1), step(publish, 0, {{count, 3}}), step(consume), step(stop)});
+  }
+}
+
+TEST_F(Regression, ACleanStopSyncsTheRedeliveredFlag) {
+  expect_agreement({step(declare), step(publish), step(get), step(stop)});
+}
+
+TEST_F(Regression, ARequeuedRetryIsNoLongerARetryAfterARestart) {
+  expect_agreement({step(declare, 0, {{min, 300}}), step(publish, 0, {{count, 2}}), step(consume),
+                    step(settle, 0, {{pick, 1}}), step(wait, 0, {{ms, 1000}}), step(stop)});
+}
+
+TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
+  expect_agreement({step(declare, 0, {{min, 1000}}), step(publish, 0, {{count, 2}, {padding, 700}}),
+                    step(consume), step(settle, 0, {{pick, 1}}), step(stop, 0, {{ms, 2000}}),
+                    step(get), step(cut)});
+}
+
+TEST_F(Regression, AByteLimitKnowsTheSizeOfEachRequeuedMessage) {
+  expect_agreement({step(declare, 0, {{max_bytes, 100}}), step(consume),
+                    step(publish, 0, {{padding, 700}}), step(publish), step(cut)});
+}
+
+TEST_F(Regression, ARefusedRedriveIsNotCountedAsADrop) {
+  expect_agreement({step(declare),
+                    step(declare, 1, {{max_length, 0}, {overflow, kRejectPublishDlx}}),
+                    step(publish), step(redrive, 0, {{target, 1}})});
+}
+
+TEST_F(Regression, AKeptBudgetShowsInTheNextDeadLetter) {
+  expect_agreement({step(declare), step(declare, 1, {{limit, 9}, {ttl, 0}, {dead_letter, 2}}),
+                    step(declare, 2), step(publish, 0, {{own_count, 7}}),
+                    step(redrive, 0, {{target, 1}, keep_budget})});
+}
+
+TEST_F(Regression, ACrashDoesNotOpenAnAutomaticCycle) {
+  for (int calls = 1; calls < 20; calls += 3) {
+    expect_agreement({step(declare, 0, {{max_length, 1}, {dead_letter, kFanout}}), step(bind),
+                      step(declare, 1), step(bind, 1), step(publish), step(publish),
+                      step(kill, 0, {{disk_calls, calls}, after_turns})});
+  }
+}
+
+TEST_F(Regression, ANewTtlDoesNotHoldUpADueRetry) {
+  expect_agreement({step(declare, 0, {{min, 1000}}), step(publish), step(consume), step(settle),
+                    step(set_policy, 0, {{ttl, 9000}, when_due})});
+}
+
+TEST_F(Regression, TheNextDueTimeFollowsADrop) {
+  expect_agreement(
+      {step(declare, 0, {{min, 6000}, {ttl, 90'000}}), step(consume),
+       step(publish, 0, {{count, 3}}), step(recover),
+       step(settle, 0, {{pick, 2}, multiple, Verdict::nack}), step(publish, 0, {{count, 3}}),
+       step(settle, 0, {{pick, 2}, multiple, Verdict::nack}), step(drop_waiting, 0, {{count, 1}})});
+}
+
+TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {
+  expect_agreement({step(declare, 0, {{min, 6000}}), step(publish), step(get), step(settle),
+                    step(remove_companion, 0, {if_empty})});
+}
+
+}  // namespace
+}  // namespace tarry::scenario

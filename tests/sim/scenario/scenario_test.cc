@@ -1,0 +1,132 @@
+// Plays random scenarios and checks them against a model. docs/simulation.md describes its use.
+#include <gtest/gtest.h>
+
+#include <charconv>
+#include <iostream>
+
+#include "sim/scenario/checker.h"
+#include "sim/scenario/generator.h"
+#include "sim/scenario/make_step.h"
+#include "sim/scenario/player.h"
+#include "sim/scenario/runner.h"
+#include "sim/scenario/shrinker.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::scenario {
+namespace {
+
+constexpr uint64_t kSeeds = 200, kSeedsPerTest = 50;
+
+class Scenarios : public testing::TestWithParam<uint64_t> {};
+
+TEST_P(Scenarios, AgreeWithTheModel) {
+  const Tally tally = run_seeds(GetParam(), kSeedsPerTest);
+  EXPECT_EQ(tally.failed, 0u);
+  EXPECT_EQ(tally.undecided, 0u);
+}
+INSTANTIATE_TEST_SUITE_P(Seeds, Scenarios, testing::Range<uint64_t>(1, kSeeds, kSeedsPerTest));
+
+TEST(ScenarioGenerator, ReachesEveryActionOptionAndReason) {
+  std::set<Action> actions{Action::wait};
+  std::set<size_t> options, reasons;
+  const auto note = [&](const Step& step) {
+    actions.insert(step.action);
+    for (size_t i = 0; i < kOptionCount; ++i) {
+      if (step.options[i] != kUnset) options.insert(i);
+    }
+  };
+  for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
+    for (const Round& round : play(generate(seed)).rounds) {
+      if (round.ending) note(*round.ending);
+      for (const Request& request : round.requests) {
+        if (request.answer.value_or("").starts_with("ok")) note(request.step);
+      }
+      for (size_t reason = 0; reason < kReasons; ++reason) {
+        if (round.counters[0].dead_lettered[reason] > 0) reasons.insert(reason);
+      }
+    }
+  }
+  EXPECT_EQ(actions.size(), static_cast<size_t>(Action::power_cut) + 1);
+  EXPECT_EQ(options.size(), kOptionCount);
+  EXPECT_EQ(reasons.size(), size_t{kReasons});
+}
+
+TEST(ScenarioPlayer, RepeatsASeedExactly) {
+  for (uint64_t seed = 1; seed <= 20; ++seed)
+    EXPECT_EQ(describe(play(generate(seed)), SIZE_MAX), describe(play(generate(seed)), SIZE_MAX));
+}
+
+TEST(ScenarioChecker, RejectsAFalsifiedRetry) {
+  Scenario scenario;
+  scenario.steps = {step(Action::declare, 0, {{Option::min, 1000}}), step(Action::publish),
+                    step(Action::consume), step(Action::settle),
+                    step(Action::wait, 0, {{Option::ms, 2000}})};
+  const History history = play(scenario);
+  ASSERT_EQ(check(history).kind, Judgement::passed);
+  const std::map<std::string, void (*)(Round&)> lies{
+      {"early", [](Round& r) { --r.now; }},
+      {"late", [](Round& r) { ++r.now; }},
+      {"lost", [](Round& r) { r.deliveries.clear(); }},
+      {"doubled", [](Round& r) { r.deliveries.at(1).push_back(r.deliveries.at(1)[0]); }},
+      {"flag", [](Round& r) { r.deliveries.at(1)[0].redelivered = false; }},
+      {"count", [](Round& r) { ++r.deliveries.at(1)[0].message.delivery_count; }},
+      {"gauge", [](Round& r) { ++r.gauges[0].delayed; }},
+      {"metric", [](Round& r) { r.counters[0].redelivered = 0; }}};
+  for (const auto& [name, lie] : lies) {
+    History changed = history;
+    lie(changed.rounds.end()[-2]);
+    EXPECT_EQ(check(changed).kind, Judgement::failed) << name;
+  }
+}
+
+TEST(ScenarioChecker, LetsACrashLoseOnlyWhatWasNotConfirmed) {
+  for (int actor : {0, kPlainClient}) {
+    Scenario scenario;
+    scenario.steps = {step(Action::declare), step(Action::publish),
+                      step(Action::kill, 0, {{Option::after_answer, 1}})};
+    scenario.steps[1].actor = actor;
+    History history = play(scenario);
+    history.rounds.back().gauges[0].ready = 0;
+    EXPECT_EQ(check(history).kind, actor == kPlainClient ? Judgement::passed : Judgement::failed);
+  }
+}
+
+TEST(ScenarioShrinker, KeepsOnlyTheStepsThatMatter) {
+  const auto retries = [](const Scenario& scenario) {
+    const History history = play(scenario);
+    return std::any_of(history.rounds.begin(), history.rounds.end(),
+                       [](const Round& round) { return round.counters[0].scheduled > 0; });
+  };
+  uint64_t seed = 1;
+  while (!retries(generate(seed))) ++seed;
+  const Scenario small = shrink(generate(seed), retries);
+  EXPECT_TRUE(retries(small));
+  EXPECT_LE(small.steps.size(), 6u);
+  EXPECT_EQ(small.shards, 1u);
+}
+
+int run_command(const std::vector<std::string>& words) {
+  std::map<std::string, uint64_t> flags{{"--seed", 0}, {"--seeds", 0}, {"--from", 1}};
+  bool valid = words.size() % 2 == 0;
+  for (size_t i = 0; valid && i < words.size(); i += 2) {
+    const char *begin = words[i + 1].data(), *end = begin + words[i + 1].size();
+    valid = flags.contains(words[i]) && std::from_chars(begin, end, flags[words[i]]) ==
+                                            std::from_chars_result{end, std::errc{}};
+  }
+  if (!valid || flags["--from"] == 0 || (flags["--seed"] == 0) == (flags["--seeds"] == 0)) {
+    std::cerr
+        << "usage: scenario_test [--seed N | --seeds COUNT [--from N]], with numbers from 1\n";
+    return 2;
+  }
+  if (flags["--seed"] > 0) return replay(generate(flags["--seed"])) ? 0 : 1;
+  return run_seeds(flags["--from"], flags["--seeds"]).failed == 0 ? 0 : 1;
+}
+
+}  // namespace
+}  // namespace tarry::scenario
+
+int main(int argc, char** argv) {
+  testing::InitGoogleTest(&argc, argv);
+  (void)tarry::set_log_level("off");
+  return argc == 1 ? RUN_ALL_TESTS() : tarry::scenario::run_command({argv + 1, argv + argc});
+}

@@ -1,0 +1,131 @@
+#pragma once
+
+// These types hold the model's state. They contain only four-byte fields, so that the search can
+// hash their bytes. Larger values are kept once in a Catalog and named by their index.
+
+#include <climits>
+
+#include "sim/scenario/history.h"
+
+namespace tarry::scenario {
+
+constexpr int kNever = INT_MAX;
+
+enum class Place {
+  ready,
+  waiting,   // in the companion, or in the delayed exchange
+  out,       // with a client
+  settling,  // the client has settled it, and the queue has not heard of that yet
+  leaving,   // it is about to be routed to other queues
+  routed,    // its targets are chosen, and it reaches them one by one
+  held,      // no target took it (retry-spec 41)
+  gone,
+};
+
+/// Says why a copy moves. `refused` is a publish that reject-publish-dlx did not store, and
+/// `forced` is a waiting message that the operator dead-letters.
+enum class Trip { publish, dead_letter, refused, forced, release, redrive };
+
+/// A copy is one message in one queue.
+struct Copy {
+  int queue = kUnset, life = 0;  // the life tells queues of one name apart
+  // Messages that other queues send in one round have the same `order`, because they may come in
+  // any order. Each gets a `rank` among them when it first shows up at the head.
+  int order = 0, rank = kNever;
+  int message = 0, priority = 0, since = 0;
+  int lineage = 0;  // stays the same when it moves
+  Place place = Place::ready;
+  int counter = 0, stored_counter = 0, redelivered = 0, error = 0;
+  int last_shown = 0;        // the x-delivery-count of its last delivery
+  int due = 0, period = 0;   // of its latest delay, which it keeps until it is settled
+  int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-spec 31)
+  int may_escape_redrive = 0;
+
+  int actor = kUnset, consumer = 0;  // who holds it
+  Settlement settlement;             // the tag is set while it is out
+  int request = kUnset;              // the request that is working on it
+
+  Trip trip = Trip::publish;
+  int reason = 0, destination = 0;
+  int kept_counter = 0;          // of a redrive that keeps the budget
+  int targets = 0, reached = 0;  // these have a bit for each queue
+  int try_by = kNever;           // a held copy has to leave by then
+
+  friend auto operator<=>(const Copy&, const Copy&) = default;
+};
+
+struct RedrivePlan {
+  int step = 0;  // 0 if no redrive is running
+  int matched = kUnset;
+  std::array<int, kPriorities> last_order{};
+  friend auto operator<=>(const RedrivePlan&, const RedrivePlan&) = default;
+};
+
+/// This is the part of a queue that a restart keeps.
+struct Definition {
+  int queue = 0;
+  int life = 0;                                     // the step that declared it, or 0
+  int declaration = 0, overriding = 0, policy = 0;  // steps
+  int bindings = 0;                                 // has a bit for each exchange
+  RedrivePlan redrive;
+  friend auto operator<=>(const Definition&, const Definition&) = default;
+};
+
+struct Queue {
+  Definition definition;
+  int last_use = 0;
+  int active_consumer = 0;
+  int abandoned_by = kUnset;  // its last consumer or its owner has left
+  int companion_removed = 0;
+  int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
+  int publishes = 0;  // in this round
+  Counters counters;
+};
+
+struct Consumer {
+  int id = 0, queue = 0, actor = 0, priority = 0, prefetch = kNever, no_ack = 0, exclusive = 0;
+  int closed = 0;     // its channel is gone, and the queue has not heard of that yet
+  int delivered = 0;  // in this round
+};
+
+struct Progress {
+  static constexpr int kDone = 9;
+  int phase = 0, succeeded = 0, failed = 0;
+  int lost_queue = 0;  // a queue that it used was deleted before the answer
+  int queues = 0;      // has a bit for each queue that it used
+};
+
+/// A crash may put the copies of a lineage back to this.
+struct Version {
+  int lineage = 0, copies = 0;
+  friend auto operator<=>(const Version&, const Version&) = default;
+};
+
+template <class T>
+class Interned {
+ public:
+  Interned() { add(T{}); }
+  int add(const T& value) {
+    const auto [it, is_new] = indexes_.try_emplace(value, static_cast<int>(values_.size()));
+    if (is_new) values_.push_back(&it->first);
+    return it->second;
+  }
+  const T& operator[](int index) const { return *values_[index]; }
+
+ private:
+  std::map<T, int> indexes_;
+  std::vector<const T*> values_;
+};
+
+/// All states of one search share a catalog.
+struct Catalog {
+  const History& history;
+  Interned<Step> steps{};
+  Interned<Message> messages{};
+  Interned<std::vector<Copy>> versions{};
+  uint64_t shuffle = 0;  // if set, events are tried in an order that it decides
+  size_t explained_round = SIZE_MAX;
+  std::vector<std::string> expected{};  // what the model would have accepted in that round
+};
+
+}  // namespace tarry::scenario
