@@ -21,7 +21,7 @@ constexpr std::pair<Action, uint32_t> kActionWeights[] = {
     {Action::disconnect, 2}, {Action::cut, 3}, {Action::list_waiting, 3},
     {Action::redeliver_waiting, 3}, {Action::dead_letter_waiting, 3}, {Action::drop_waiting, 1},
     {Action::purge_companion, 2}, {Action::remove_companion, 1}, {Action::set_override, 3},
-    {Action::set_policy, 4}, {Action::redrive, 5}, {Action::cancel_redrive, 1}, {Action::stop, 3},
+    {Action::set_policy, 4}, {Action::redrive, 8}, {Action::cancel_redrive, 1}, {Action::stop, 3},
     {Action::kill, 4}, {Action::power_cut, 3}};
 // clang-format on
 constexpr size_t kBasicActions = 4;  // every scenario has the first ones
@@ -40,6 +40,7 @@ class Generator {
     scenario_.small_segments = random_.one_in(2);
     scenario_.little_memory = random_.one_in(3);
     for (int queue = 0; queue < kQueues; ++queue) declare(queue, true);
+    for (int n = between(0, 4); n > 0; --n) add_random(Action::publish);
     for (int n = between(20, 70); n > 0; --n)
       add_random(kActionWeights[random_.weighted(weights_)].first);
     // These steps show every message that is left.
@@ -89,6 +90,10 @@ class Generator {
     if (action == Action::publish && messages_ >= kMessagesMax) return;
     int actor = between(0, action <= Action::get ? kOperator : kClients - 1);
     if (action >= Action::list_waiting) actor = kOperator;
+    // Most settlements and operator actions would otherwise find no message to work on.
+    if (action == Action::settle && random_.one_in(2)) add(Action::get, actor, queue);
+    if (action >= Action::list_waiting && action <= Action::set_policy && random_.one_in(2))
+      add(Action::get, kOperator, queue).set(count, between(1, 3));
     add(action, actor, queue);
     add_options();
     if (action != Action::wait) maybe_overlap(action > Action::wait ? 45 : 18);

@@ -28,7 +28,7 @@ TEST_F(Moves, Rule32_TheSourceStaysUntilTheTargetsHaveStoredIt) {
   ASSERT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(dead_lettered(DeathReason::rejected), 0u);
   EXPECT_TRUE(letters_->dropped.empty());
-  restart();  // without an answer: the record must still be there
+  crash();  // without an answer: the record must still be there
   letters_->answer.reset();
   EXPECT_EQ(ready(), 1u);
   settle(Outcome::drop, {*get()});
@@ -128,7 +128,7 @@ TEST_F(Moves, ARecoveredMoveIsRoutedAgainPastItsHolders) {
   publish({"a", "b"});
   auto a = get();
   settle(Outcome::drop, {*a});
-  restart();
+  crash();
   letters_->answer.reset();
   ASSERT_EQ(ready(), 2u);
   const Origin origin{queue_->id, a->lane, a->position.segment, a->position.ordinal};

@@ -226,13 +226,16 @@ TEST_F(MessageLogTest, ParkedAnewCountsOnlyTheLastPark) {
   EXPECT_EQ(log_->recovered_parked()[0].due_ms, 20u);
   EXPECT_EQ(log_->recovered_parked()[0].counter, 2u);
   EXPECT_EQ(log_->park_error(a), "one");  // the last that was told
-  // Delivered again, then requeued at once: due in the past, with the raised counter.
+  // An instant requeue ends the parking and keeps the raised counter (retry-spec 24).
   log_->take_back(a);
   log_->requeue({a, 1}, 3, true);
   commit();
   kill_and_reopen();
-  ASSERT_EQ(log_->recovered_parked().size(), 1u);
-  EXPECT_EQ(log_->recovered_parked()[0].counter, 3u);
+  EXPECT_TRUE(log_->recovered_parked().empty());
+  EXPECT_EQ(log_->fresh_count(), 1u);
+  Fetched fetched;
+  ASSERT_EQ(read_wait(a, fetched), Fetch::ok);
+  EXPECT_EQ(fetched.counter, 3u);
 }
 
 TEST_F(MessageLogTest, AnErrorTextHoldsOnUntilAnotherIsToldAndSurvivesAKill) {
