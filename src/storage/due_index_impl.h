@@ -153,7 +153,8 @@ class DueIndexImpl final : public DueIndex {
 
   uint64_t generation_;
   uint64_t table_count_ = 0;  // in the table or on the way there
-  uint64_t spills_ = 0;       // how often entries went to the table
+  uint32_t refreshes_ = 0;    // calls of refresh_table_min() that are under way
+  uint64_t spilled_min_ms_ = 0;  // the first due time that went to the table meanwhile
   uint64_t table_min_ms_ = 0;
   DueKey cursor_;
   uint64_t read_until_ms_ = 0;

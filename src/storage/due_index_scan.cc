@@ -151,15 +151,19 @@ void DueIndexImpl::erase_in_heap(std::vector<DueFound*>& wanted) {
 
 /// Finds the table's first due time after its entry was erased. Until then the old one is reported.
 void DueIndexImpl::refresh_table_min() {
+  if (refreshes_++ == 0) spilled_min_ms_ = UINT64_MAX;
   core_->run([core = core_, self = self_, shard = &shard_, generation = generation_,
-              spills = spills_, from = std::max(cursor_, DueKey{table_min_ms_, 0})] {
+              from = std::max(cursor_, DueKey{table_min_ms_, 0})] {
     DuePage page;
-    if (!core->table().read(generation, from, UINT64_MAX, 1, page) || page.items.empty()) return;
-    shard->post([self, generation, spills, first_ms = page.items.front().due_ms] {
+    const bool found =
+        core->table().read(generation, from, UINT64_MAX, 1, page) && !page.items.empty();
+    shard->post([self, generation, first_ms = found ? page.items.front().due_ms : 0] {
       DueIndexImpl* index = *self;
-      if (!index || index->generation_ != generation || index->spills_ != spills) return;
-      index->table_min_ms_ = std::max(index->table_min_ms_, first_ms);
-      if (index->waker_) index->waker_();
+      if (!index) return;
+      --index->refreshes_;
+      if (index->generation_ != generation) return;
+      index->table_min_ms_ =
+          std::max(index->table_min_ms_, std::min(first_ms, index->spilled_min_ms_));
     });
   });
 }

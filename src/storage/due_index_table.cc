@@ -43,7 +43,7 @@ void DueIndexImpl::spill_items(std::vector<DueItem>& items, Pressure pressure) {
   TARRY_INVARIANT(min_ms > read_until_ms_);
   table_min_ms_ = table_count_ == 0 ? min_ms : std::min(table_min_ms_, min_ms);
   table_count_ += items.size();
-  ++spills_;
+  spilled_min_ms_ = std::min(spilled_min_ms_, min_ms);
   if (reading_) put_min_ms_ = std::min(put_min_ms_, min_ms);
   for (size_t at = 0; at < items.size(); at += kDuePageCount) {
     const size_t end = std::min(at + kDuePageCount, items.size());
