@@ -99,8 +99,9 @@ std::string describe(const History& history, size_t rounds) {
       for (const Received& received : deliveries)
         out << "    consumer " << consumer << " gets " << describe(received) << '\n';
     }
+    const bool came_to_rest = round.gauges[kHolding].exists != 0;
     if (round.ending) out << "  " << describe(*round.ending) << '\n';
-    for (int queue = 0; queue <= kQueues && !round.ending; ++queue) {
+    for (int queue = 0; queue <= kQueues && came_to_rest; ++queue) {
       if (round.gauges[queue] == shown[queue] && round.counters[queue] == Counters{}) continue;
       shown[queue] = round.gauges[queue];
       out << "    " << queue_name(queue) << ": " << describe(shown[queue], round.counters[queue])

@@ -126,8 +126,11 @@ RedrivePlan Model::find_for_redrive(int queue, int step) const {
   for (int priority = kPriorities - 1; priority >= 0; --priority) {
     for (const Copy& copy : copies_) {
       if (!is_in(copy, queue, Place::ready) || copy.priority != priority) continue;
-      if (redrive_target(copy, order) == kUnset || plan.matched == order[Option::limit]) continue;
-      ++plan.matched;
+      if (redrive_target(copy, order) == kUnset) continue;
+      const bool within_limit = plan.matched != order[Option::limit];
+      plan.matched += within_limit;
+      // After a restart, a message that has come back may be chosen before older ones.
+      if (!within_limit && copy.counter == 0) continue;
       plan.last_order[priority] = copy.order;
     }
   }

@@ -36,7 +36,8 @@ TEST_F(Regression, AnEmptiedCompanionStaysEmpty) {
 TEST_F(Regression, AHolderOfADeletedQueueGetsItsAnswers) {
   for (int client : {0, kTransactingClient}) {
     expect_agreement({step(declare, 0, {{min, 300}}), step(publish), step(get, 0, {}, client),
-                      step(remove), step(declare), step(settle, 0, {Verdict::retry})});
+                      step(remove), step(declare), step(publish),
+                      step(settle, 0, {Verdict::retry})});
   }
 }
 

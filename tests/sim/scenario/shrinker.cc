@@ -12,8 +12,8 @@ Scenario shrink(Scenario scenario, const std::function<bool(const Scenario&)>& f
   };
   for (Scenario before; before != scenario;) {
     before = scenario;
-    for (ptrdiff_t length = (std::ssize(scenario.steps) + 1) / 2; length > 0; length /= 2) {
-      for (ptrdiff_t end = std::ssize(scenario.steps); end > 0; end -= length) {
+    for (auto length = (std::ssize(scenario.steps) + 1) / 2; length > 0; length /= 2) {
+      for (auto end = std::ssize(scenario.steps); end > 0; end -= length) {
         attempt([&](Scenario& s) {
           s.steps.erase(s.steps.begin() + std::max(end, length) - length, s.steps.begin() + end);
         });
