@@ -19,8 +19,12 @@ def body(number: int) -> bytes:
     return b"%0500d" % number
 
 
-def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), delay: Iterable[int] = ()) -> None:
-    """Starts the broker, publishes and settles the messages with these numbers, and stops it."""
+def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), delay: Iterable[int] = (),
+         prefetch: int = 0) -> None:
+    """Starts the broker, publishes and settles the messages with these numbers, and stops it.
+
+    The other messages that the consumer receives are requeued when its connection closes.
+    """
     wire = connect(broker.start())
     wire.declare(1, "q", {"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "returned"})
     wire.call(1, 90, 10, b"", (90, 11))  # tx.select
@@ -28,9 +32,10 @@ def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), d
         wire.publish(1, "", "q", body(number))
     wire.call(1, 90, 20, b"", (90, 21))  # tx.commit
     if ack:
-        depth = wire.depth(1, "q")
+        count = prefetch or wire.depth(1, "q")
+        wire.qos(1, prefetch)
         wire.consume(1, "q")
-        tags = {int(delivery.body): delivery.tag for delivery in receive(wire, depth)}
+        tags = {int(delivery.body): delivery.tag for delivery in receive(wire, count)}
         for number in ack:
             wire.ack(1, tags[number])
         for number in delay:
@@ -96,11 +101,13 @@ def listed_in_inventory(broker: Broker) -> None:
 
 
 def ack_log_alone(broker: Broker) -> None:
-    work(broker, range(20), ack=range(5), delay=[5, 19])
+    work(broker, range(20), ack=range(5), delay=[5, 6, 19])
     set_aside(broker, "*.ack")
-    work(broker, ack=[18, 19])
+    work(broker, ack=[6, 7], prefetch=8)
     dump(broker, 0, "merged", "--recover")
-    expect_queue(broker, range(6, 18), delayed=1)
+    # Messages 0 to 5 were requeued after the ack log was lost. That does not undo the acks of 0 to 4, but it ends the
+    # delay of 5. Message 19 has no newer event, so it waits again.
+    expect_queue(broker, [5, *range(8, 19)], delayed=1)
 
 
 def lost_headers(broker: Broker) -> None:
