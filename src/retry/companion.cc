@@ -183,17 +183,27 @@ void Companion::ask_gate() {
 }
 
 void Companion::open_gate() {
-  while (!gated_.empty()) {
+  for (bool opened = false; !gated_.empty(); opened = true) {
     const Gated& first = gated_.front();
     if (first.ticket > passed_ticket_) {
-      if (!gate_.passed(first.ticket)) return;
+      if (!gate_.passed(first.ticket)) {
+        if (opened) refresh_gated_min();
+        return;
+      }
       passed_ticket_ = first.ticket;
     }
     put(first.entry);
     gated_.pop_front();
   }
-  unasked_due_min_ = UINT64_MAX;
-  if (!asked_) asked_due_min_ = UINT64_MAX;
+  asked_due_min_ = unasked_due_min_ = UINT64_MAX;
+}
+
+/// The earliest entry may have left the gate. Its due time would then look like a late retry.
+void Companion::refresh_gated_min() {
+  uint64_t first_ms = UINT64_MAX;
+  for (const Gated& one : gated_) first_ms = std::min(first_ms, one.entry.due_ms);
+  asked_due_min_ = std::max(asked_due_min_, first_ms);
+  unasked_due_min_ = std::max(unasked_due_min_, first_ms);
 }
 
 }  // namespace tarry

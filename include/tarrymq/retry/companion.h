@@ -73,8 +73,7 @@ class Companion {
   /// Waiting messages, and the sum of their bodies. Stale entries count until they are drained.
   uint64_t count() const { return index_->size() + gated_.size(); }
   uint64_t body_bytes() const { return body_bytes_; }
-  /// Broker time in ms; none if nothing waits. The next one may be named too early while park
-  /// events are on their way to the disk.
+  /// Broker time in ms; none if nothing waits.
   std::optional<uint64_t> next_due_ms() const;
   std::optional<uint64_t> last_due_ms() const;
 
@@ -110,6 +109,7 @@ class Companion {
   void wake();
   void ask_gate();
   void open_gate();
+  void refresh_gated_min();
   uint64_t gated_next_ms() const;
 
   Shard& shard_;

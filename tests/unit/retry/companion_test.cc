@@ -203,6 +203,20 @@ TEST_F(CompanionTest, ATicketHoldsBackOnlyWhatIsBehindIt) {
   EXPECT_EQ(drained, (std::vector<uint32_t>{1, 2}));
 }
 
+TEST_F(CompanionTest, TheNextDueTimeForgetsAnEntryThatHasLeftTheGate) {
+  for (const bool barrier_was_asked : {false, true}) {
+    const DueEntry later = entry(6000, 2);
+    companion->park(entry(0, 1), ticket);
+    if (barrier_was_asked) turn();
+    companion->park(later, ticket + 1);
+    durable = ticket;
+    drain();
+    EXPECT_EQ(companion->count(), 1u);
+    EXPECT_EQ(companion->next_due_ms(), later.due_ms);
+    open();
+  }
+}
+
 TEST_F(CompanionTest, WhatIsParkedWhileTheBarrierIsAskedGetsItsOwnQuestion) {
   companion->park(entry(5, 1), 1);
   turn();
