@@ -85,11 +85,12 @@ bool shrink_and_print(uint64_t seed, bool has_failed) {
 
 }  // namespace
 
-bool replay(const Scenario& scenario) {
+Tally replay(const Scenario& scenario) {
   History history;
   const Judgement judgement = judge(scenario, history);
   std::cout << explain(history, judgement);
-  return judgement.kind == Judgement::passed;
+  return {judgement.kind == Judgement::failed ? 1U : 0U,
+          judgement.kind == Judgement::undecided ? 1U : 0U};
 }
 
 Tally run_seeds(uint64_t from, uint64_t count) {

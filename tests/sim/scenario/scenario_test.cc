@@ -105,6 +105,16 @@ TEST(ScenarioShrinker, KeepsOnlyTheStepsThatMatter) {
   EXPECT_EQ(small.shards, 1u);
 }
 
+constexpr const char* kUsage =
+    "usage: scenario_test --seeds COUNT [--from N]   plays COUNT seeds, from 1 or from N\n"
+    "       scenario_test --seed N                   replays one seed and prints its history\n"
+    "       scenario_test [--gtest_...]              runs the tests\n";
+
+int exit_status(const Tally& tally) {
+  if (tally.failed > 0) return 1;
+  return tally.undecided > 0 ? 3 : 0;
+}
+
 int run_command(const std::vector<std::string>& words) {
   std::map<std::string, uint64_t> flags{{"--seed", 0}, {"--seeds", 0}, {"--from", 1}};
   bool valid = words.size() % 2 == 0;
@@ -114,18 +124,23 @@ int run_command(const std::vector<std::string>& words) {
                                             std::from_chars_result{end, std::errc{}};
   }
   if (!valid || flags["--from"] == 0 || (flags["--seed"] == 0) == (flags["--seeds"] == 0)) {
-    std::cerr
-        << "usage: scenario_test [--seed N | --seeds COUNT [--from N]], with numbers from 1\n";
+    std::cerr << kUsage;
     return 2;
   }
-  if (flags["--seed"] > 0) return replay(generate(flags["--seed"])) ? 0 : 1;
-  return run_seeds(flags["--from"], flags["--seeds"]).failed == 0 ? 0 : 1;
+  if (flags["--seed"] == 0) return exit_status(run_seeds(flags["--from"], flags["--seeds"]));
+  const Scenario scenario = generate(flags["--seed"]);
+  std::cout << "Seed " << flags["--seed"] << " has " << describe(scenario) << ":\n";
+  return exit_status(replay(scenario));
 }
 
 }  // namespace
 }  // namespace tarry::scenario
 
 int main(int argc, char** argv) {
+  if (argc == 2 && std::string_view(argv[1]) == "--help") {
+    std::cout << tarry::scenario::kUsage;
+    return 0;
+  }
   testing::InitGoogleTest(&argc, argv);
   (void)tarry::set_log_level("off");
   return argc == 1 ? RUN_ALL_TESTS() : tarry::scenario::run_command({argv + 1, argv + argc});
