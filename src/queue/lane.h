@@ -19,6 +19,9 @@ namespace tarry {
 
 /// (segment, ordinal) in one word, in the order of the log.
 constexpr uint64_t position_key(const Position& p) { return uint64_t{p.segment} << 32 | p.ordinal; }
+constexpr Position position_of(uint64_t key) {
+  return {static_cast<uint32_t>(key >> 32), static_cast<uint32_t>(key), 0};
+}
 constexpr Position nth_of(const Run& run, uint32_t n) {
   return {run.first.segment, run.first.ordinal + n, n == 0 ? run.first.offset : 0};
 }

@@ -105,8 +105,10 @@ void QueueActor::adopt_settings() {
 void QueueActor::apply(QueueSettings settings) {
   if (gone_) return;
   const uint64_t ttl_before = queue_ttl_ms_;
+  const bool could_postpone = may_postpone();
   settings_ = std::move(settings);
   adopt_settings();
+  if (may_postpone() && !could_postpone) note_all_admitted();
   if (queue_ttl_ms_ != ttl_before) {
     check_all_that_came_back();
     retime_companion();

@@ -296,6 +296,9 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void run_late_rejects();
   void drain_companion();
   void drain_entry(DueEntry entry);
+  /// A start finds due retries parked. Such a queue notes which of them it has already let in.
+  bool may_postpone() const { return settings_.overflow != Overflow::drop_head; }
+  void note_all_admitted();
   void count_lag(uint64_t due_ms);
   void postpone(Lane& lane, const DueEntry& entry);
   void add_parked(const DueEntry& entry);

@@ -60,11 +60,12 @@ Redriving::Redriving(QueueActor& queue, RedriveOrder order,
       order_(std::move(order)),
       progress_(std::move(progress)),
       events_(std::move(events)),
-      started_ms_(queue.now_ceil_ms_),
       resumed_(order_.plan.has_value()),
       rate_from_(queue.shard_.steady_now()),
       rate_timer_([this] { again(); }) {
   if (resumed_) plan_ = *order_.plan;
+  for (const auto& lane : queue.lanes_)
+    lane_ends_.push_back(lane ? lane->log->end_position() : Position{});
   begin_walk();
 }
 
@@ -124,8 +125,7 @@ bool Redriving::arrivals_closed() const {
   for (const auto& lane : queue_.lanes_) {
     const auto first = lane ? lane->open_arrivals.first() : std::nullopt;
     if (!first) continue;
-    const Position position{static_cast<uint32_t>(*first >> 32), static_cast<uint32_t>(*first), 0};
-    if (within_plan(lane->number, position)) return false;
+    if (within_plan(lane->number, position_of(*first))) return false;
   }
   return true;
 }
@@ -151,7 +151,7 @@ void Redriving::queue_gone() { events_.ended(RedriveEnd::stopped, queue_.gone_er
 // -- The walk
 
 void Redriving::begin_walk() {
-  lanes_left_ = queue_.lanes_.size();
+  lanes_left_ = lane_ends_.size();
   lane_ = nullptr;
 }
 
@@ -172,6 +172,12 @@ void Redriving::open_lane(size_t number) {
             [](const Early& a, const Early& b) { return a.run.first < b.run.first; });
 }
 
+/// A redrive covers what was there when it started. Its plan then narrows that down.
+bool Redriving::covers(const Position& position) const {
+  if (state_ == State::move || resumed_) return within_plan(lane_->number, position);
+  return position < lane_ends_[lane_->number];
+}
+
 bool Redriving::within_plan(uint8_t lane, const Position& position) const {
   for (const RedrivePlan::End& end : plan_.ends) {
     if (end.lane == lane) return position <= end.last;
@@ -181,7 +187,6 @@ bool Redriving::within_plan(uint8_t lane, const Position& position) const {
 
 /// The next message that is ready, and leaves it where it is.
 Fetch Redriving::next(Candidate& out) {
-  const bool bounded = state_ == State::move || resumed_;
   for (;;) {
     if (!lane_) {
       if (lanes_left_ == 0) return Fetch::none;
@@ -200,14 +205,13 @@ Fetch Redriving::next(Candidate& out) {
         ++early_at_;
         early_nth_ = 0;
       }
-      if (fetch == Fetch::none || (bounded && !within_plan(lane_->number, position))) continue;
+      if (fetch == Fetch::none || !covers(position)) continue;
       return fetch;
     }
     const Fetch fetch = lane_->log->next_fresh(fresh_from_, out.fetched);
     if (fetch == Fetch::pending) return fetch;
     const Position& position = out.fetched.position;
-    if (fetch == Fetch::none || out.fetched.record.published_ms > started_ms_ ||
-        (bounded && !within_plan(lane_->number, position))) {
+    if (fetch == Fetch::none || !covers(position)) {
       lane_ = nullptr;
       continue;
     }
@@ -412,6 +416,10 @@ void Redriving::send(const Candidate& candidate, const Death& death, Flight flig
       if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
     }
     headers.erase("x-delivery-count");
+    if (candidate.fetched.has_error) {
+      std::string error = candidate.lane->log->park_error(flight.position);
+      if (!error.empty()) headers.set("x-last-error", FieldValue::text(std::move(error)));
+    }
     header = without_expiration(record.header, headers);
   }
   for (const std::string* part : {&death.exchange, &death.routing_key}) {

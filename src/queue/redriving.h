@@ -57,6 +57,7 @@ class Redriving final : public QueueErrand {
   void begin_walk();
   void open_lane(size_t number);
   Fetch next(Candidate& out);
+  bool covers(const Position& position) const;
   bool within_plan(uint8_t lane, const Position& position) const;
   bool arrivals_closed() const;
   /// None: the filter does not match, or nothing says where it should go.
@@ -76,7 +77,7 @@ class Redriving final : public QueueErrand {
   const RedriveOrder order_;
   const std::shared_ptr<RedriveProgress> progress_;
   const RedriveEvents events_;
-  const uint64_t started_ms_;  // broker time: what came in later is not meant
+  std::vector<Position> lane_ends_;  // where each lane ended when the redrive started
   const bool resumed_;
   State state_ = State::find;
   RedrivePlan plan_;

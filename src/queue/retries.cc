@@ -203,12 +203,27 @@ void QueueActor::drain_entry(DueEntry entry) {
   if (retiming_ && !retime_ended(*lane, entry)) [[unlikely]]
     return;
   if (entry.kind == kExpiresParked) return expire_parked(*lane, entry);
-  if (rejecting_ && unpaced() > 0 && would_overflow(entry.body_bytes))
-    return postpone(*lane, entry);
+  if (may_postpone()) {
+    if (rejecting_ && unpaced() > 0 && would_overflow(entry.body_bytes) &&
+        !lane->log->was_admitted(entry.position))
+      return postpone(*lane, entry);
+    lane->log->note_admitted(entry.position);
+  }
   lane->returns.add(entry.due_ms, {entry.position, entry.counter, entry.body_bytes});
   check_expiry_later(*lane, {entry.position, 1}, kExpiresReturned, entry.due_ms);
   ++counts_.retries_redelivered;
   count_lag(entry.due_ms);
+}
+
+/// A policy has changed the overflow, so a start could now postpone the retries that are back.
+void QueueActor::note_all_admitted() {
+  for (auto& lane : lanes_) {
+    if (!lane) continue;
+    lane->returns.for_each([&](uint64_t, const DueReturns::Entry& entry) {
+      lane->log->note_admitted(entry.position);
+    });
+    for (const auto& [key, due_ms] : lane->returns_out) lane->log->note_admitted(position_of(key));
+  }
 }
 
 void QueueActor::count_lag(uint64_t due_ms) {

@@ -8,7 +8,7 @@ namespace {
 constexpr uint32_t kEventBytesMax = 64u << 20;
 constexpr uint32_t kParkFlags = 7;
 constexpr uint32_t kDyingReasonMax = 5;
-constexpr uint32_t kNoteKinds = 4;  // a note stores its records * kNoteKinds + its kind
+constexpr uint32_t kNoteKinds = 8;  // a note stores its records * kNoteKinds + its kind
 
 std::byte* start(std::vector<std::byte>& out, AckKind kind, size_t payload_bytes) {
   size_t at = out.size();

@@ -13,6 +13,8 @@ struct DeliveryNotes {
   Bitmap undelivered;
   /// These records were delivered with their present counter, which is above 0.
   Bitmap shown;
+  /// These records are parked on disk, but their delay is over and their queue has let them in.
+  Bitmap admitted;
 
   /// Returns false if the note changes nothing.
   bool apply(DeliveryNote note, uint32_t ordinal) {
@@ -25,13 +27,18 @@ struct DeliveryNotes {
         return shown.set(ordinal);
       case DeliveryNote::not_shown:
         return shown.reset(ordinal);
+      case DeliveryNote::admitted:
+        return admitted.set(ordinal);
     }
     return false;
   }
   void counter_raised(OrdinalRun run) {
     for (uint32_t i = 0; i < run.count && !shown.empty(); ++i) shown.reset(run.first + i);
+    for (uint32_t i = 0; i < run.count && !admitted.empty(); ++i) admitted.reset(run.first + i);
   }
-  size_t memory_bytes() const { return undelivered.memory_bytes() + shown.memory_bytes(); }
+  size_t memory_bytes() const {
+    return undelivered.memory_bytes() + shown.memory_bytes() + admitted.memory_bytes();
+  }
 };
 
 }  // namespace tarry

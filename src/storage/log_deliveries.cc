@@ -48,6 +48,16 @@ bool LogState::counter_was_shown(const Position& position) const {
   return segment && segment->notes.shown.test(position.ordinal);
 }
 
+void LogState::note_admitted(const Position& position) {
+  if (Segment* segment = find(position.segment))
+    put_note(*segment, position.ordinal, DeliveryNote::admitted);
+}
+
+bool LogState::was_admitted(const Position& position) const {
+  const Segment* segment = find(position.segment);
+  return segment && segment->notes.admitted.test(position.ordinal);
+}
+
 void MessageLog::note_delivery(const Position& position, uint32_t counter, bool promptly) {
   state_->note_delivery(position, counter, promptly);
 }
@@ -58,6 +68,12 @@ void MessageLog::note_no_delivery(const Run& run, uint32_t counter) {
 
 bool MessageLog::counter_was_shown(const Position& position) const {
   return state_->counter_was_shown(position);
+}
+
+void MessageLog::note_admitted(const Position& position) { state_->note_admitted(position); }
+
+bool MessageLog::was_admitted(const Position& position) const {
+  return state_->was_admitted(position);
 }
 
 }  // namespace tarry

@@ -116,6 +116,11 @@ bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
   return true;
 }
 
+Position LogState::end_position() const {
+  if (segments.empty()) return {};
+  return {segments.back()->number, segments.back()->count, 0};
+}
+
 bool LogState::cursor_has_passed(const Position& position) const {
   return cursor_.segment && std::pair(position.segment, position.ordinal) <
                                 std::pair(cursor_.segment->number, cursor_.ordinal);
@@ -182,6 +187,8 @@ Fetch LogState::next_recovered(TtlSearch& search, Fetched& out) {
 Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
   return state_->next_recovered(search, out);
 }
+
+Position MessageLog::end_position() const { return state_->end_position(); }
 
 bool MessageLog::cursor_has_passed(const Position& position) const {
   return state_->cursor_has_passed(position);

@@ -116,7 +116,8 @@ void LogState::park(const Position& position, const ParkEvent& event) {
   segment->last_gone = SIZE_MAX;
   put_park(segment->events, park);
   keep_error(*segment, position.ordinal, error);
-  // A park event cancels the note, but a postponed record keeps its counter.
+  // A park event cancels these notes, but a postponed record keeps its counter.
+  segment->notes.admitted.reset(position.ordinal);
   if (segment->notes.shown.reset(position.ordinal))
     put_note(*segment, position.ordinal, DeliveryNote::shown);
   touch(*segment, true);

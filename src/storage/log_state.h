@@ -49,6 +49,7 @@ class LogState {
   // -- log_lookup.cc
   bool take_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_fresh(const Position& from, Fetched& out);
+  Position end_position() const;
   bool cursor_has_passed(const Position& position) const;
   bool restore_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_recovered(TtlSearch& search, Fetched& out);
@@ -57,6 +58,8 @@ class LogState {
   void note_delivery(const Position& position, uint32_t counter, bool promptly);
   void note_no_delivery(const Run& run, uint32_t counter);
   bool counter_was_shown(const Position& position) const;
+  void note_admitted(const Position& position);
+  bool was_admitted(const Position& position) const;
 
   // -- log_read.cc
   Fetch read(const Position& position, Fetched& out);

@@ -183,6 +183,8 @@ class MessageLog {
   /// Like next_fresh(), but reads only the recovered segments in which a record may have its own
   /// time to live. Advances `search` past the record.
   Fetch next_recovered(TtlSearch& search, Fetched& out);
+  /// Every present record lies before this position, and no later one does. Its offset is 0.
+  Position end_position() const;
   bool cursor_has_passed(const Position& position) const;
   /// Undoes take_fresh(). Returns false and does nothing if the cursor has passed the record.
   bool restore_fresh(const Position& position, uint32_t body_bytes);
@@ -200,6 +202,9 @@ class MessageLog {
   void note_no_delivery(const Run& run, uint32_t counter);
   /// Returns whether the record was delivered since its counter was last raised.
   bool counter_was_shown(const Position& position) const;
+  /// The queue has let the parked record in. That holds until it is parked or requeued again.
+  void note_admitted(const Position& position);
+  bool was_admitted(const Position& position) const;
 
   // -- State changes of records that are not fresh
 

@@ -102,6 +102,7 @@ Message Model::rewritten(const Copy& copy) const {
   if (copy.trip == Trip::release) out.delay = -out.delay;
   if (copy.trip == Trip::publish || copy.trip == Trip::release) return out;
   const int ttl = std::exchange(out.ttl, kUnset);
+  if (copy.error != 0) out.error = copy.error;
   if (copy.trip == Trip::redrive) {
     if (!out.deaths.empty()) out.route = out.deaths[0].route;
     out.delivery_count = 0;
@@ -119,7 +120,6 @@ Message Model::rewritten(const Copy& copy) const {
                                                      : out.route.substr(out.route.find('/') + 1);
   out.route = exchange_name(copy.destination) + "/" + key;
   if (copy.last_shown > 0) out.delivery_count = copy.last_shown;
-  if (copy.error != 0) out.error = copy.error;
   return out;
 }
 

@@ -148,6 +148,7 @@ bool Model::plan_redrive(int number, int) {
   queue.definition.redrive = find_for_redrive(number, queue.definition.redrive.step);
   queue.redrive_left = queue.definition.redrive.matched;
   queue.redrive_next = now();
+  ++queue.publishes;  // Later arrivals of this round stand behind the planned ones.
   int covered = 0;
   for (Copy& copy : copies_) {
     if (copy.queue == number) copy.may_escape_redrive = copy.place != Place::ready;

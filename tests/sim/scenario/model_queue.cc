@@ -218,7 +218,7 @@ void Model::settle(Copy& copy) {
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;
   note_delivery(copy);
-  copy.due = copy.period = 0;
+  copy.due = copy.period = copy.admitted = 0;
   if (settlement.error != 0) copy.error = settlement.error;
   if (verdict == Verdict::discard || verdict == Verdict::permanent) return kill(copy, kRejected);
   if (++copy.counter > setting(queue, Option::limit)) return kill(copy, kDeliveryLimit);
@@ -258,12 +258,13 @@ bool Model::come_due(int index, int) {
     copy.place = Place::leaving;
     copy.trip = Trip::release;
     copy.destination = kDelayedFanout;
-  } else if (rejects_when_full(copy.queue) && count(copy.queue, Place::ready) > 0 &&
-             exceeds_limit(copy.queue, &copy)) {
+  } else if (rejects_when_full(copy.queue) && !copy.admitted &&
+             count(copy.queue, Place::ready) > 0 && exceeds_limit(copy.queue, &copy)) {
     while (copy.due <= now()) copy.due += std::max(copy.period, 1);
     ++counters.postponed;
   } else {
     copy.place = Place::ready;
+    copy.admitted = rejects_when_full(copy.queue);
     ++counters.redelivered;
   }
   return true;

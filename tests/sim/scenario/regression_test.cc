@@ -89,6 +89,20 @@ TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
                     step(get), step(cut)});
 }
 
+TEST_F(Regression, ARestartDoesNotPostponeARetryThatWasLetIn) {
+  for (Action ending : {stop, kill}) {
+    expect_agreement({step(declare, 0, {{min, 1000}, {max_length, 1}, {overflow, kRejectPublish}}),
+                      step(publish), step(get, 0, {}, kPlainClient), step(publish), step(get),
+                      step(settle), step(wait, 0, {{ms, 1500}}), step(ending)});
+  }
+}
+
+TEST_F(Regression, ARedriveKeepsTheLatestErrorText) {
+  expect_agreement({step(declare), step(declare, 1), step(publish), step(get),
+                    step(settle, 0, {Verdict::retry, {error, 5}}),
+                    step(redrive, 0, {{target, 1}})});
+}
+
 TEST_F(Regression, AByteLimitKnowsTheSizeOfEachRequeuedMessage) {
   expect_agreement({step(declare, 0, {{max_bytes, 100}}), step(consume),
                     step(publish, 0, {{padding, 700}}), step(publish), step(cut)});

@@ -25,7 +25,8 @@ class Redrive : public QueueWorld {
     headers.set("tenant", FieldValue::text("t" + std::to_string(body.size())));
     return {.body = body, .headers = headers, .exchange = "", .key = "dead", .hops = 1};
   }
-  void start(RedriveOrder order) {
+  /// `then` runs in the turn in which the queue gets the order.
+  void start(RedriveOrder order, const std::function<void()>& then = nullptr) {
     order.id = order.id == 0 ? 1 : order.id;
     ended.reset();
     plan.reset();
@@ -37,7 +38,10 @@ class Redrive : public QueueWorld {
       ended = end;
       reason = std::move(why);
     };
-    on_shard([&] { queue_->redrive(order, progress, events); });
+    on_shard([&] {
+      queue_->redrive(order, progress, events);
+      if (then) then();
+    });
     wait_until([&] { return plan || ended || order.plan; });
   }
   void go() {
@@ -259,6 +263,16 @@ TEST_F(Redrive, Rule38_WhatComesInMeanwhileIsNotMoved) {
   publish(dead("new"));
   go();
   EXPECT_EQ(ended, RedriveEnd::completed);
+  EXPECT_EQ(moved_bodies(), (std::vector<std::string>{"old"}));
+  EXPECT_EQ(get_body(), "new");
+}
+
+TEST_F(Redrive, Rule38_WhatComesInBeforeTheScanIsNotMovedEvenInTheSameMillisecond) {
+  declare();
+  publish(dead("old"));
+  start({}, [&] { publish_here(dead("new")); });
+  go();
+  wait_until([&] { return ended.has_value(); });
   EXPECT_EQ(moved_bodies(), (std::vector<std::string>{"old"}));
   EXPECT_EQ(get_body(), "new");
 }

@@ -95,6 +95,40 @@ TEST_P(Restarts, MessagesExpireOnTimeBehindOthers) {
   EXPECT_EQ(drain(), "a");
 }
 
+TEST_P(Restarts, RetriesThatWereLetInStayReadyWhenAPolicyMakesTheQueueRefuse) {
+  retry_queue(1000);
+  declare();
+  for (const char* body : {"a", "b", "c"}) {
+    publish({body});
+    settle(Outcome::reject_requeue, {next()});
+  }
+  advance(1000);
+  publish({"d"});
+  EXPECT_EQ(next().body, "a");
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  on_shard([&] { queue_->apply(settings_); });
+  start_again();
+  start_again();
+  EXPECT_EQ(drain(), "a*b*c*d");
+}
+
+TEST_P(Restarts, ARetryThatWasLetInOnceCanBePostponedTheNextTime) {
+  retry_queue(1000, 1);
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  declare();
+  publish({"a"});
+  settle(Outcome::reject_requeue, {next()});
+  advance(1000);
+  settle(Outcome::reject_requeue, {next()});
+  publish({"b"});
+  start_again();
+  advance(1000);
+  EXPECT_EQ(drain(), "b");
+  EXPECT_EQ(delayed(), 1U);
+}
+
 TEST_P(Restarts, TheSearchCoversALongBacklogInEveryPriority) {
   identity_.max_priority = 1;
   declare();
