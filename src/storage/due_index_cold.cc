@@ -166,24 +166,31 @@ DueIndexImpl::Cold* DueIndexImpl::cold_at(DueKey from) {
   return first;
 }
 
-/// What comes before the end of what was found is read, until nothing is missing.
+/// Reads the cold entries that come before the end of what was found, until none is missing.
 void DueIndexImpl::scan_with_cold(DueKey from, size_t skip, size_t count, Scanned done) {
+  // Cold entries that reach memory while the table is being read are in neither result.
+  const Cold* before = cold_at(from);
+  const auto was_cold_ms = before ? std::optional(before->entries.first_due_ms) : std::nullopt;
   scan_held(from, 0, skip + count,
-            [this, from, skip, count, done = std::move(done)](std::vector<DueFound> found,
-                                                              bool whole) mutable {
+            [this, from, skip, count, was_cold_ms, done = std::move(done)](
+                std::vector<DueFound> found, bool whole) mutable {
               const bool full = found.size() == skip + count;
               const uint64_t last_ms = found.empty() ? 0 : found.back().entry.due_ms;
-              Cold* cold = cold_at(from);
-              const bool misses_some = cold && !(full && cold->entries.first_due_ms > last_ms);
-              if (!misses_some || !whole) {
-                const auto skipped = static_cast<ptrdiff_t>(std::min(skip, found.size()));
-                found.erase(found.begin(), found.begin() + skipped);
-                return done(std::move(found), whole);
+              const auto is_missed = [&](uint64_t due_ms) {
+                return whole && (!full || due_ms <= last_ms);
+              };
+              if (Cold* cold = cold_at(from); cold && is_missed(cold->entries.first_due_ms)) {
+                after_cold_.push_back([self = self_, from, skip, count, done = std::move(done)] {
+                  if (*self) (*self)->scan_with_cold(from, skip, count, done);
+                });
+                if (reading_cold_ == 0) read_cold(*cold);
+                return;
               }
-              after_cold_.push_back([self = self_, from, skip, count, done = std::move(done)] {
-                if (*self) (*self)->scan_with_cold(from, skip, count, done);
-              });
-              if (reading_cold_ == 0) read_cold(*cold);
+              if (was_cold_ms && is_missed(*was_cold_ms))
+                return scan_with_cold(from, skip, count, std::move(done));
+              const auto skipped = static_cast<ptrdiff_t>(std::min(skip, found.size()));
+              found.erase(found.begin(), found.begin() + skipped);
+              done(std::move(found), whole);
             });
 }
 

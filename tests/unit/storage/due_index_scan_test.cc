@@ -174,6 +174,18 @@ TEST_F(DueScan, Rule37_AScanTakesNothingAndIsInOrderOverMemoryAndDisk) {
   EXPECT_EQ(skipped[0].entry.due_ms, expected[first + 10]);
 }
 
+TEST_F(DueScan, Rule37_AScanFindsColdEntriesThatReachMemoryWhileItReadsTheTable) {
+  open(16);
+  for (uint32_t i = 0; i < 100; ++i) add(now() + 1'000'000 + i, 5, i);
+  settle();
+  ASSERT_FALSE(table->rows.empty());
+  add_cold({{now() + 500, 100}});
+  ASSERT_EQ(work.size(), 1u) << "an entry that is due soon is read ahead";
+  const std::vector<DueFound> found = scan({}, 0, 1000);
+  ASSERT_EQ(found.size(), 101u);
+  EXPECT_EQ(found[0].entry.position.ordinal, 100u);
+}
+
 TEST_F(DueScan, Rule37_WhatIsErasedIsNeverTakenAndTheRestIsTakenOnceInOrder) {
   for (const uint32_t refuse : {0u, 30u}) {
     for (uint32_t seed = 1; seed <= 6; ++seed) {
