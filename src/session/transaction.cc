@@ -208,6 +208,8 @@ void Channel::on(const method::TxRollback&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   (void)std::exchange(tx_->publishes, {});  // an assignment would keep the buffers
+  // The consumer timeout has not watched these deliveries while they were settled.
+  for (const auto& s : tx_->settlements) connection_.watch_timeouts(*this, s.run);
   rollback_settlements();
   connection_.touch(*this);
   connection_.send(number, method::TxRollbackOk{});

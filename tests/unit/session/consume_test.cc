@@ -571,6 +571,23 @@ TEST_F(Consume, Rule12_AConsumerTimeoutClosesTheChannel) {
   EXPECT_EQ(queue("untimed").settled.at(0).outcome, Outcome::channel_closed);
 }
 
+TEST_F(Consume, Rule12_ADeliveryTimesOutAfterALateRollback) {
+  open();
+  consume();
+  say(1, method::TxSelect{});
+  set_timeout_ms(*access.vhost->queues.at("q"), 60'000);
+  deliver(0, {"x"});
+  take();
+  say(1, method::BasicAck{1, false});
+  expect_nothing();
+  advance_ms(90'000);
+  expect_nothing();
+  say(1, method::TxRollback{});
+  pump();
+  advance_ms(1'000);
+  expect_channel_close(1, 406, "delivery acknowledgement on channel 1 timed out", 0);
+}
+
 TEST_F(Consume, ATimeoutThatIsMetClosesNothing) {
   open();
   consume();
