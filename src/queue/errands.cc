@@ -56,9 +56,13 @@ std::string RedrivePlan::text() const {
   std::string out;
   append_hex(out, matched, ';');
   for (const End& end : ends) {
-    append_hex(out, end.lane, '-');
-    append_hex(out, end.last.segment, '-');
-    append_hex(out, end.last.ordinal, ';');
+    const auto append = [&](const Position& position) {
+      append_hex(out, end.lane, '-');
+      append_hex(out, position.segment, '-');
+      append_hex(out, position.ordinal, ';');
+    };
+    append(end.last);
+    std::ranges::for_each(end.gaps, append);
   }
   return out;
 }
@@ -73,7 +77,11 @@ std::optional<RedrivePlan> RedrivePlan::parse(const std::string& text) {
         !take_hex(rest, ';', end.last.ordinal)) {
       return std::nullopt;
     }
-    plan.ends.push_back(end);
+    if (plan.ends.empty() || plan.ends.back().lane != end.lane) {
+      plan.ends.push_back(end);
+    } else {
+      plan.ends.back().gaps.push_back(end.last);
+    }
   }
   return plan;
 }

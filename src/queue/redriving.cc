@@ -73,7 +73,7 @@ bool Redriving::step() {
   for (;;) {
     switch (state_) {
       case State::find:
-        if (!find_some() && !give_up_dry_run()) return false;
+        if (!find_some() && !give_up_finding()) return false;
         break;
       case State::planned:
         return false;
@@ -103,11 +103,12 @@ bool Redriving::step() {
   }
 }
 
-/// The caller of a dry run waits for its answer. A real redrive continues when the disk recovers.
-bool Redriving::give_up_dry_run() {
-  if (!order_.dry_run) return false;
+/// The caller of a dry run or a cancellation waits for its answer. Any other redrive continues when
+/// the disk recovers.
+bool Redriving::give_up_finding() {
+  if (!order_.dry_run && !cancel_waits_) return false;
   const auto error = stalled_by_disk();
-  if (error) stop(RedriveEnd::stopped, error->text);
+  if (error) stop(cancel_waits_ ? RedriveEnd::cancelled : RedriveEnd::stopped, error->text);
   return error.has_value();
 }
 
@@ -125,12 +126,19 @@ bool Redriving::arrivals_closed() const {
   for (const auto& lane : queue_.lanes_) {
     const auto first = lane ? lane->open_arrivals.first() : std::nullopt;
     if (!first) continue;
-    if (within_plan(lane->number, position_of(*first))) return false;
+    // Later arrivals may be covered even if the first one lies in a gap.
+    const auto end = std::ranges::find(plan_.ends, lane->number, &RedrivePlan::End::lane);
+    if (end != plan_.ends.end() && position_of(*first) <= end->last) return false;
   }
   return true;
 }
 
-void Redriving::cancel() { stop(RedriveEnd::cancelled, "cancelled"); }
+void Redriving::cancel() {
+  // After a restart, only the end of the scan shows how many messages were moved.
+  cancel_waits_ = resumed_ && state_ == State::find;
+  if (cancel_waits_) return again();
+  stop(RedriveEnd::cancelled, "cancelled");
+}
 
 void Redriving::stop(RedriveEnd how, std::string reason) {
   const bool all_sent =
@@ -172,17 +180,11 @@ void Redriving::open_lane(size_t number) {
             [](const Early& a, const Early& b) { return a.run.first < b.run.first; });
 }
 
-/// A redrive covers what was there when it started. Its plan then narrows that down.
-bool Redriving::covers(const Position& position) const {
-  if (state_ == State::move || resumed_) return within_plan(lane_->number, position);
-  return position < lane_ends_[lane_->number];
-}
-
-bool Redriving::within_plan(uint8_t lane, const Position& position) const {
-  for (const RedrivePlan::End& end : plan_.ends) {
-    if (end.lane == lane) return position <= end.last;
-  }
-  return false;
+/// Returns false if the walk of this lane ends before `position`.
+bool Redriving::reaches(const Position& position) const {
+  if (!has_plan()) return position < lane_ends_[lane_->number];
+  const auto end = std::ranges::find(plan_.ends, lane_->number, &RedrivePlan::End::lane);
+  return end != plan_.ends.end() && position <= end->last;
 }
 
 /// The next message that is ready, and leaves it where it is.
@@ -205,13 +207,13 @@ Fetch Redriving::next(Candidate& out) {
         ++early_at_;
         early_nth_ = 0;
       }
-      if (fetch == Fetch::none || !covers(position)) continue;
+      if (fetch == Fetch::none || !reaches(position)) continue;
       return fetch;
     }
     const Fetch fetch = lane_->log->next_fresh(fresh_from_, out.fetched);
     if (fetch == Fetch::pending) return fetch;
     const Position& position = out.fetched.position;
-    if (fetch == Fetch::none || !covers(position)) {
+    if (fetch == Fetch::none || !reaches(position)) {
       lane_ = nullptr;
       continue;
     }
@@ -284,7 +286,10 @@ bool Redriving::find_some() {
     if (fetch == Fetch::pending) return false;
     if (fetch == Fetch::none) break;
     count_match(candidate);
+    if (resumed_ && !is_planned(candidate)) continue;
     const auto death = match(candidate);
+    if (!resumed_)
+      planner_.add(candidate.lane->number, candidate.fetched.position, death.has_value());
     if (!death) {
       progress_->skipped.fetch_add(1, std::memory_order_relaxed);
       continue;
@@ -295,20 +300,19 @@ bool Redriving::find_some() {
     }
     ++plan_.matched;
     if (order_.dry_run) count_target(order_.target.empty() ? death->queue : order_.target);
-    const uint8_t lane = candidate.lane->number;
-    const Position& position = candidate.fetched.position;
-    if (plan_.ends.empty() || plan_.ends.back().lane != lane)
-      plan_.ends.push_back({lane, position});
-    plan_.ends.back().last = std::max(plan_.ends.back().last, position);
   }
   progress_->matched.store(plan_.matched, std::memory_order_relaxed);
   if (resumed_) {
-    // What is no longer there was moved before the restart.
+    // Nothing says how the missing ones have left, so they count as moved before the restart.
     moved_ = plan_.matched - std::min(plan_.matched, launched_);
     launched_ = 0;
     progress_->moved.store(moved_, std::memory_order_relaxed);
     state_ = State::planned;
-    go();
+    if (cancel_waits_) {
+      cancel();
+    } else {
+      go();
+    }
     return true;
   }
   if (order_.dry_run) {
@@ -320,6 +324,7 @@ bool Redriving::find_some() {
     return true;
   }
   state_ = State::planned;
+  plan_.ends = std::move(planner_).ends();
   events_.planned(plan_);
   return true;
 }
@@ -361,15 +366,18 @@ bool Redriving::move_some() {
     if (fetch == Fetch::pending) return false;
     if (fetch == Fetch::none) break;
     count_match(candidate);
+    if (!is_planned(candidate)) continue;
     auto death = match(candidate);
     Flight flight;
     if (!death || !take_out(candidate, flight)) continue;
     ++launched_;
     send(candidate, *death, std::move(flight));
   }
-  stop(RedriveEnd::completed, moved_ + flights_.size() >= plan_.matched
-                                  ? "all that matched were moved"
-                                  : "all that were left of those that matched were moved");
+  std::string reason = moved_ + flights_.size() >= plan_.matched
+                           ? "all that matched were moved"
+                           : "all that were left of those that matched were moved";
+  if (resumed_) reason += "; any that left in another way before the restart count as moved";
+  stop(RedriveEnd::completed, std::move(reason));
   return true;
 }
 

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "queue/errands.h"
+#include "queue/redrive_planner.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
@@ -57,14 +58,17 @@ class Redriving final : public QueueErrand {
   void begin_walk();
   void open_lane(size_t number);
   Fetch next(Candidate& out);
-  bool covers(const Position& position) const;
-  bool within_plan(uint8_t lane, const Position& position) const;
+  bool has_plan() const { return state_ == State::move || resumed_; }
+  bool reaches(const Position& position) const;
+  bool is_planned(const Candidate& candidate) const {
+    return plan_.covers(candidate.lane->number, candidate.fetched.position);
+  }
   bool arrivals_closed() const;
   /// None: the filter does not match, or nothing says where it should go.
   std::optional<Death> match(const Candidate& candidate) const;
   void count_match(const Candidate& candidate);
   bool find_some();
-  bool give_up_dry_run();
+  bool give_up_finding();
   void count_target(const std::string& queue);
   std::string why_nothing() const;
   bool move_some();
@@ -80,6 +84,8 @@ class Redriving final : public QueueErrand {
   std::vector<Position> lane_ends_;  // where each lane ended when the redrive started
   const bool resumed_;
   State state_ = State::find;
+  bool cancel_waits_ = false;
+  RedrivePlanner planner_;
   RedrivePlan plan_;
   RedriveTargets targets_;  // of a dry run
   RedriveEnd end_ = RedriveEnd::completed;

@@ -21,16 +21,20 @@ struct RedriveFilter {
   std::optional<std::string> value{};  // ... with this value as text
 };
 
-/// What a redrive has found: how many, and per lane where the last of them lies. It moves nothing
-/// behind that, so that a restart goes on with the same set: the limit holds, and what dies again
-/// meanwhile is not moved in a circle.
+/// Says how many messages a redrive has found and where they lie. It moves no others, so a restart
+/// continues with the same set, the limit holds, and a message that dies again is not moved twice.
 struct RedrivePlan {
   struct End {
     uint8_t lane = 0;
     Position last;
+    /// These ascending pairs [first, end) enclose the messages that were not ready.
+    std::vector<Position> gaps{};
   };
   uint64_t matched = 0;
   std::vector<End> ends;
+  bool covers(uint8_t lane, const Position& position) const;
+  /// The text is "matched;" and then "lane-segment-ordinal;" for each position, in hexadecimal. A
+  /// lane's first position is `last`. The others are its gaps, which older releases ignore.
   std::string text() const;
   static std::optional<RedrivePlan> parse(const std::string& text);
 };

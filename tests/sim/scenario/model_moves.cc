@@ -166,6 +166,7 @@ bool Model::refuse(int index, int queue) {
   from.targets &= ~(1 << queue);
   if (from.trip == Trip::publish && progress_[from.request].phase != Progress::kDone)
     ++progress_[from.request].failed;
+  if (from.trip == Trip::redrive) return true;
   const bool has_source = from.trip != Trip::publish && from.trip != Trip::refused;
   if (declared(queue)[Option::overflow] != kRejectPublishDlx || (has_source && !passes_on(queue)))
     return true;

@@ -123,6 +123,10 @@ int Model::redrive_target(const Copy& copy, const Step& order) const {
 RedrivePlan Model::find_for_redrive(int queue, int step) const {
   const Step& order = catalog_->steps[step];
   RedrivePlan plan{step, 0};
+  for (const Copy& copy : copies_) {
+    if (copy.queue != queue || !alive(copy)) continue;
+    (copy.place == Place::ready ? plan.ready : plan.not_ready) |= 1 << message(copy).id;
+  }
   for (int priority = kPriorities - 1; priority >= 0; --priority) {
     for (const Copy& copy : copies_) {
       if (!is_in(copy, queue, Place::ready) || copy.priority != priority) continue;
@@ -140,6 +144,7 @@ RedrivePlan Model::find_for_redrive(int queue, int step) const {
 bool Model::redrive_covers(int queue, const Copy& copy) const {
   const RedrivePlan& plan = definition(queue).redrive;
   return is_in(copy, queue, Place::ready) && copy.order <= plan.last_order[copy.priority] &&
+         (plan.ready >> message(copy).id & 1) != 0 &&
          redrive_target(copy, catalog_->steps[plan.step]) != kUnset;
 }
 
@@ -169,7 +174,7 @@ void Model::offer_redrive(int number, Events& events) const {
   for (int i = 0; i < std::ssize(copies_) && queue.redrive_left > 0; ++i) {
     const Copy& copy = copies_[i];
     if (!redrive_covers(number, copy)) continue;
-    owes_more |= !copy.may_escape_redrive;
+    owes_more |= !copy.may_escape_redrive && (plan.not_ready >> message(copy).id & 1) == 0;
     if (due) events.push_back({&Model::redrive, i});
   }
   if (!owes_more || queue.redrive_may_end)

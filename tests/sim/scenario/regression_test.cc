@@ -114,6 +114,19 @@ TEST_F(Regression, ARefusedRedriveIsNotCountedAsADrop) {
                     step(publish), step(redrive, 0, {{target, 1}})});
 }
 
+TEST_F(Regression, AFullTargetStopsARedriveInsteadOfDeadLetteringItsMessages) {
+  expect_agreement(
+      {step(declare),
+       step(declare, 1, {{max_length, 1}, {overflow, kRejectPublishDlx}, {dead_letter, 2}}),
+       step(publish, 0, {{count, 3}}), step(redrive, 0, {{target, 1}})});
+}
+
+TEST_F(Regression, AResumedRedriveLeavesMessagesThatItHadNotMatched) {
+  expect_agreement({step(declare), step(declare, 1), step(publish, 0, {{count, 4}}), step(get),
+                    step(redrive, 0, {{target, 1}, paced}), step(stop),
+                    step(wait, 0, {{ms, 9000}})});
+}
+
 TEST_F(Regression, AKeptBudgetShowsInTheNextDeadLetter) {
   expect_agreement({step(declare), step(declare, 1, {{limit, 9}, {ttl, 0}, {dead_letter, 2}}),
                     step(declare, 2), step(publish, 0, {{own_count, 7}}),

@@ -59,6 +59,7 @@ struct RedrivePlan {
   int step = 0;  // 0 if no redrive is running
   int matched = kUnset;
   std::array<int, kPriorities> last_order{};
+  int ready = 0, not_ready = 0;  // these have a bit for each message id, as the scan found it
   friend auto operator<=>(const RedrivePlan&, const RedrivePlan&) = default;
 };
 

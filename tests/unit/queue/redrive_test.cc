@@ -295,6 +295,37 @@ TEST_F(Redrive, Rule38_TheLimitHoldsOverARestart) {
   EXPECT_EQ(ready(), 4u);
 }
 
+TEST_F(Redrive, Rule38_TheLimitHoldsWhenARestartMakesEarlierMessagesReady) {
+  declare();
+  for (const char* body : {"x", "a", "y", "b", "c", "d"}) publish(dead(body));
+  const std::vector<Got> out{*get(), *get(), *get()};
+  settle(Outcome::nack_requeue, {out[1]});
+  start({.limit = 3, .rate = 10});
+  const auto kept = RedrivePlan::parse(plan->text());
+  go();
+  EXPECT_EQ(moved_bodies(), (std::vector<std::string>{"a"}));
+  restart();
+  start({.limit = 3, .plan = kept});
+  wait_until([&] { return ended.has_value(); });
+  EXPECT_EQ(moved_bodies(), (std::vector<std::string>{"b", "c"}));  // since the restart
+  EXPECT_EQ(progress->moved.load(), 3u);
+  for (const char* body : {"x", "y", "d"}) EXPECT_EQ(get_body(), body);
+}
+
+TEST_F(Redrive, Rule38_ACancellationRightAfterARestartCountsWhatWasMoved) {
+  declare();
+  for (const char* body : {"a", "b", "c"}) publish(dead(body));
+  start({.rate = 10});
+  const auto kept = plan;
+  go();
+  restart();
+  start({.plan = kept}, [&] { queue_->cancel_redrive(1); });
+  wait_until([&] { return ended.has_value(); });
+  EXPECT_EQ(ended, RedriveEnd::cancelled);
+  EXPECT_EQ(progress->moved.load(), 1u);
+  EXPECT_EQ(ready(), 2u);
+}
+
 TEST_F(Redrive, Rule38_AMessageIsHereUntilItsTargetHasIt) {
   letters_->answer.reset();
   declare();
