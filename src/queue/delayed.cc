@@ -82,18 +82,4 @@ void QueueActor::send_delayed(Lane& lane, Move move, const RecordView& record,
   sink_of_letters()->route(letter);  // may answer within the call
 }
 
-void QueueActor::count_released(DeadLetterResult result) {
-  if (result == DeadLetterResult::stored) return;
-  ++drops_since_log_;
-  if (now_floor_ms_ < last_drop_log_ms_ + 1000) return;  // a line a queue at most
-  last_drop_log_ms_ = now_floor_ms_;
-  const bool refused = result == DeadLetterResult::refused;
-  home_.impl().log->log(
-      refused ? spdlog::level::warn : spdlog::level::debug,
-      "exchange '{}' in vhost '{}': dropped {} message(s) whose delay was over: {}",
-      identity_.holds_for, identity_.vhost, drops_since_log_,
-      refused ? "no queue has room" : "no queue is bound for them");
-  drops_since_log_ = 0;
-}
-
 }  // namespace tarry

@@ -176,6 +176,7 @@ Timer& QueueActor::made(std::unique_ptr<Timer>& timer, void (QueueActor::*on_due
 }
 
 void QueueActor::cancel_timers() {
+  log_drops();  // This also cancels its timer.
   for (auto* timer : {&expiry_timer_, &unused_timer_, &held_timer_, &disk_timer_, &memory_timer_}) {
     if (*timer) (*timer)->cancel();
   }

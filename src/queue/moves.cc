@@ -12,7 +12,6 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kDropLogMs = 1000;  // a line a queue at most
 
 }  // namespace
 
@@ -273,19 +272,6 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
     if (result == DeadLetterResult::stored) next_durable_.dropped_moves.push_back(token);
   }
   schedule();
-}
-
-void QueueActor::count_drop(DeathReason reason, uint64_t count, const char* why) {
-  counts_.dropped[static_cast<size_t>(reason)] += count;
-  drops_since_log_ += count;
-  if (now_floor_ms_ < last_drop_log_ms_ + kDropLogMs) return;
-  last_drop_log_ms_ = now_floor_ms_;
-  const auto level = settings_.dead_letter_exchange ? spdlog::level::warn : spdlog::level::debug;
-  home_.impl().log->log(
-      level,
-      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}",
-      text_of(""), drops_since_log_, death_reason_name(reason), why);
-  drops_since_log_ = 0;
 }
 
 void QueueActor::guess_death(DyingRun& dying, const Fetched& fetched) const {

@@ -370,6 +370,17 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void enforce_limits();
   Fetch drop_victim();
 
+  // drops.cc
+  struct DropCause {
+    const char* why = "";  // a literal
+    DeathReason reason{};
+    bool warns = false;
+  };
+  void count_drop(DeathReason reason, uint64_t count, const char* why);
+  void count_released(DeadLetterResult result);
+  void report_drops(uint64_t count, DropCause cause);
+  void log_drops();
+
   // refused.cc
   bool dead_letter_refused(const PublishRequest& request);
   bool store_refused(const PublishRequest& request);
@@ -390,7 +401,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void park_delayed();
   void release(Lane& lane, const DueEntry& entry);
   void send_delayed(Lane& lane, Move move, const RecordView& record, std::vector<QueueId> holders);
-  void count_released(DeadLetterResult result);
 
   // moves.cc
   // One queue may have this much in flight.
@@ -412,7 +422,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void log_all_deaths();
   void store_reason(DyingRun& dying);
   void begin_storing_reasons(const Move& move);
-  void count_drop(DeathReason reason, uint64_t count, const char* why);
   DeadLetterSink* sink_of_letters() const;
 
   // errands.cc
@@ -511,6 +520,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   Fifo<DelayedReplies> delayed_replies_;
   uint64_t next_token_ = 1;
   uint64_t last_drop_log_ms_ = 0, drops_since_log_ = 0;
+  DropCause last_drop_;
+  std::unique_ptr<Timer> drop_log_timer_;
   uint64_t last_paced_log_ms_ = 0, paced_since_log_ = 0;
   uint64_t last_unopened_log_ms_ = 0;
 

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry::test {
 namespace {
@@ -38,6 +39,33 @@ TEST_F(Moves, Rule32_TheSourceStaysUntilTheTargetsHaveStoredIt) {
   EXPECT_EQ(dead_lettered(DeathReason::rejected), 1u);
   restart();
   EXPECT_EQ(ready(), 0u);
+}
+
+TEST_F(Moves, Rule32_TheLastDropsOfABurstAreLoggedToo) {
+  declare();
+  letters_->answer = DeadLetterResult::no_exchange;
+  const uint64_t before = last_log_line();
+  const auto logged = [&] {
+    std::string counts;
+    for (const LogLine& line : recent_log_lines(before, 100, "warning")) {
+      if (const size_t at = line.text.find("dropped "); at != std::string::npos)
+        counts += line.text.substr(at + 8, 2);
+    }
+    return counts;
+  };
+  const auto drop = [&](int count) {
+    for (; count > 0; --count) {
+      publish({"a"});
+      settle(Outcome::drop, {*get()});
+    }
+  };
+  drop(3);
+  EXPECT_EQ(logged(), "1 ");
+  advance(1000);
+  EXPECT_EQ(logged(), "1 2 ");
+  drop(4);
+  restart();
+  EXPECT_EQ(logged(), "1 2 4 ");
 }
 
 TEST_F(Moves, Rule32_ADropIsCountedByReason) {
