@@ -14,25 +14,25 @@ set(TARRY_SANITIZE "" CACHE STRING "Sanitizers, as -fsanitize= takes them")
 
 include(cmake/compiler.cmake)
 include(cmake/dependencies.cmake)
-include(cmake/rooms.cmake)
+include(cmake/modules.cmake)
 
 # These bring the whole of a library's implementation: they stand alone in a unity build.
 set_source_files_properties(src/runtime/asio_impl.cc src/http/asio_ssl_impl.cc src/http/beast_impl.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-# The rooms, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
-tarry_room(runtime LINK spdlog::spdlog Boost::headers Threads::Threads OpenSSL::SSL)
-tarry_room(amqp ROOMS runtime)
-tarry_room(storage ROOMS runtime LINK RocksDB::rocksdb-shared isal::isal)
-tarry_room(routing ROOMS runtime amqp)
-tarry_room(retry ROOMS runtime storage)
-tarry_room(queue ROOMS runtime amqp storage retry)
-tarry_room(session ROOMS runtime amqp routing queue)
-tarry_room(net ROOMS runtime session LINK OpenSSL::SSL)
-tarry_room(broker ROOMS runtime amqp storage routing retry queue session net
+# The modules, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
+tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads OpenSSL::SSL)
+tarry_module(amqp MODULES runtime)
+tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
+tarry_module(routing MODULES runtime amqp)
+tarry_module(retry MODULES runtime storage)
+tarry_module(queue MODULES runtime amqp storage retry)
+tarry_module(session MODULES runtime amqp routing queue)
+tarry_module(net MODULES runtime session LINK OpenSSL::SSL)
+tarry_module(broker MODULES runtime amqp storage routing retry queue session net
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 crypt)
-tarry_room(http ROOMS runtime amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
+tarry_module(http MODULES runtime amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
 set_target_properties(tarry_http PROPERTIES UNITY_BUILD_BATCH_SIZE 9)  # Beast's and JSON's headers take longer than these do
-tarry_program(tarrymq DIR src/main ROOMS broker net http LINK CLI11::CLI11)
+tarry_program(tarrymq DIR src/main MODULES broker net http LINK CLI11::CLI11)
 add_subdirectory(tools)
 include(cmake/install.cmake)
 

@@ -33,7 +33,7 @@ if(TARRY_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
     CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime ${TARRY_CCACHE})
 endif()
 
-# One precompiled header of the standard library for every room.
+# One precompiled header of the standard library for every module.
 file(WRITE ${CMAKE_BINARY_DIR}/tarry_pch.cc "")
 add_library(tarry_pch OBJECT ${CMAKE_BINARY_DIR}/tarry_pch.cc)
 target_link_libraries(tarry_pch PRIVATE tarry_flags)

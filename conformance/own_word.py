@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-spec 35, 36, 41).
+"""What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-rules 35, 36, 41).
 
 Starts brokers of its own ($TARRYMQ). A line "PASS|FAIL own-word: name" for each check. The examples of the README that
 are marked for this script are what is run here. Every wait is for an event, with a deadline.

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Waiting messages and redrives over HTTP (retry-spec 37, 38, 42), with kills in the middle.
+"""Waiting messages and redrives over HTTP (retry-rules 37, 38, 42), with kills in the middle.
 
 Usage: waiting.py (the program: $TARRYMQ). TARRYMQ_WAITING_COUNT: how many wait when pages are timed (20000).
 A message counts as lost or doubled by its number in the body. Every wait is for an event, with a deadline.

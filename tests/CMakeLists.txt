@@ -1,5 +1,5 @@
-# Each room's unit tests are one program: tests/unit/<room>/*_test.cc. tests/<kind>/<name>_test.cc: one program a kind.
-# OPTIMISED: the test's own code too, not only the rooms'.
+# Each module's unit tests are one program: tests/unit/<module>/*_test.cc. tests/<kind>/<name>_test.cc: one program a kind.
+# OPTIMISED: the test's own code too, not only the modules'.
 include(GoogleTest)
 
 # What a test does itself takes no time worth optimising, and half of its compile went into that and into GoogleTest's
@@ -13,14 +13,14 @@ target_link_libraries(tarry_test_pch PRIVATE tarry_test_flags)
 target_precompile_headers(tarry_test_pch PRIVATE ${tarry_pch_headers} <gmock/gmock.h> <gtest/gtest.h>)
 
 function(tarry_tests target dir)
-  cmake_parse_arguments(T "OPTIMISED" "LABEL" "ROOMS;LINK" ${ARGN})
+  cmake_parse_arguments(T "OPTIMISED" "LABEL" "MODULES;LINK" ${ARGN})
   file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${dir}/*_test.cc)
   if(NOT sources)
     return()
   endif()
   add_executable(${target} ${sources})
-  list(TRANSFORM T_ROOMS PREPEND tarry_)
-  target_link_libraries(${target} PRIVATE tarry_flags ${T_ROOMS} ${T_LINK} GTest::gtest GTest::gmock GTest::gtest_main)
+  list(TRANSFORM T_MODULES PREPEND tarry_)
+  target_link_libraries(${target} PRIVATE tarry_flags ${T_MODULES} ${T_LINK} GTest::gtest GTest::gmock GTest::gtest_main)
   if(T_OPTIMISED)
     target_precompile_headers(${target} REUSE_FROM tarry_pch)
   else()
@@ -32,14 +32,14 @@ function(tarry_tests target dir)
   gtest_discover_tests(${target} PROPERTIES LABELS ${T_LABEL} TIMEOUT 120 DISCOVERY_TIMEOUT 60)
 endfunction()
 
-foreach(room runtime amqp storage routing retry queue broker http)
-  tarry_tests(${room}_test unit/${room} LABEL unit ROOMS ${room})
+foreach(module runtime amqp storage routing retry queue broker http)
+  tarry_tests(${module}_test unit/${module} LABEL unit MODULES ${module})
 endforeach()
-# These bring fakes of the queue room, so that they link these rooms alone and not what the rooms link.
+# These bring fakes of the queue module, so that they link these modules alone and not what the modules link.
 function(tarry_tests_beside_fakes target dir)
-  foreach(room ${ARGN})
-    list(APPEND archives $<TARGET_FILE:tarry_${room}>)
-    list(APPEND targets tarry_${room})
+  foreach(module ${ARGN})
+    list(APPEND archives $<TARGET_FILE:tarry_${module}>)
+    list(APPEND targets tarry_${module})
   endforeach()
   tarry_tests(${target} ${dir} LABEL unit LINK ${archives} spdlog::spdlog Boost::headers OpenSSL::SSL OpenSSL::Crypto)
   add_dependencies(${target} ${targets})
@@ -53,7 +53,7 @@ target_include_directories(tarry_faults PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_precompile_headers(tarry_faults REUSE_FROM tarry_pch)
 target_link_libraries(storage_test PRIVATE tarry_faults)
 target_link_libraries(broker_test PRIVATE tarry_faults)
-tarry_tests(fault_test fault LABEL fault ROOMS storage LINK tarry_faults)
+tarry_tests(fault_test fault LABEL fault MODULES storage LINK tarry_faults)
 if(TARRY_BENCH)
   add_executable(storage_bench bench/storage_bench.cc)
   target_link_libraries(storage_bench PRIVATE tarry_storage)
@@ -72,16 +72,16 @@ if(TARRY_BENCH)
   target_precompile_headers(path_bench REUSE_FROM tarry_pch)
 endif()
 # The whole broker but its sockets on one thread, from a seed; it has a main of its own (sim_test --seed N).
-tarry_tests(sim_test sim OPTIMISED LABEL sim ROOMS broker LINK tarry_faults)
+tarry_tests(sim_test sim OPTIMISED LABEL sim MODULES broker LINK tarry_faults)
 target_sources(sim_test PRIVATE sim/sim_client.cc sim/sim_client_read.cc sim/sim_client_settle.cc sim/sim_link.cc
   sim/sim_model.cc sim/sim_model_end.cc sim/sim_model_queues.cc sim/sim_operator.cc sim/sim_topology.cc
   sim/sim_world.cc sim/sim_world_start.cc)
 # Random scenarios are checked against an exact model (docs/simulation.md).
-tarry_tests(scenario_test sim/scenario OPTIMISED LABEL sim ROOMS broker LINK tarry_faults)
+tarry_tests(scenario_test sim/scenario OPTIMISED LABEL sim MODULES broker LINK tarry_faults)
 file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
 list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
 target_sources(scenario_test PRIVATE ${scenario_sources} sim/sim_link.cc)
-tarry_tests(main_test unit/main LABEL unit ROOMS runtime LINK CLI11::CLI11)
+tarry_tests(main_test unit/main LABEL unit MODULES runtime LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.
 target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc
   ${PROJECT_SOURCE_DIR}/src/main/command_line.cc ${PROJECT_SOURCE_DIR}/src/main/machine_memory.cc

@@ -1,4 +1,4 @@
-# Programs beside the daemon: a folder each. They know no room of the broker.
+# Programs beside the daemon: a folder each. They know no module of the broker.
 file(GLOB perf_sources CONFIGURE_DEPENDS perf/*.cc)
 add_executable(tarrymqperf ${perf_sources})
 target_link_libraries(tarrymqperf PRIVATE tarry_flags CLI11::CLI11 Threads::Threads OpenSSL::SSL)
@@ -13,7 +13,7 @@ target_precompile_headers(tarrymqctl REUSE_FROM tarry_pch)
 # Their headers (CLI11, JSON) take longer than they do.
 set_target_properties(tarrymqctl PROPERTIES UNITY_BUILD_BATCH_SIZE 10)
 
-# Reads what the storage room writes, by its own code.
+# Reads what the storage module writes, by its own code.
 add_executable(tarrymq-dump dump/tarrymq_dump.cc)
 target_link_libraries(tarrymq-dump PRIVATE tarry_storage tarry_amqp CLI11::CLI11)
 target_include_directories(tarrymq-dump PRIVATE ${PROJECT_SOURCE_DIR}/src)

@@ -109,7 +109,7 @@ Complaint queue_type(const FieldValue& value, Subject s) {
   return "expected classic or quorum" + got(value);
 }
 
-/// The retry arguments and x-delivery-limit are checked together by the retry room.
+/// The retry arguments and x-delivery-limit are checked together by the retry module.
 Complaint by_retry_room(const FieldValue&, Subject) { return std::nullopt; }
 
 struct ArgumentRule {

@@ -28,7 +28,7 @@ struct ExistingQueue {
   bool durable, auto_delete;
   const FieldTable& arguments;
 };
-/// E-40: flags, and each argument that this broker knows, numbers by value (retry-spec 6).
+/// E-40: flags, and each argument that this broker knows, numbers by value (retry-rules 6).
 /// Exclusiveness is the caller's.
 Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
                                                const QueueDeclare& declare,

@@ -370,7 +370,7 @@ class Import : public std::enable_shared_from_this<Import> {
     info.definition = table_in(e, "definition");
     std::string what = std::string(operators ? "operator policy '" : "policy '") + info.name +
                        "' in vhost '" + info.vhost + "'";
-    // retry-spec 7: the policy is kept without what cannot come from one.
+    // retry-rules 7: the policy is kept without what cannot come from one.
     for (const std::string& key : remove_unknown_keys(info, operators)) {
       bool retry = key.starts_with("delayed-retry-");
       skip(what + ": " + key +

@@ -26,7 +26,7 @@ GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   message.message_count = still_ready;
   message.header = as_text(delivery.record.header);
   const int64_t count =
-      delivery.show_counter ? delivery.counter : 0;  // the first one has none (retry-spec 14)
+      delivery.show_counter ? delivery.counter : 0;  // the first one has none (retry-rules 14)
   if (count == 0 && delivery.last_error.empty()) return message;
   if (auto view = PropertiesView::parse(delivery.record.header)) {
     message.header.clear();

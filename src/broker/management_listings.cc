@@ -138,7 +138,7 @@ bool has_companion(const QueueEntry& entry) {
                                          std::memory_order_relaxed) != *entry.companion_gone_at;
 }
 
-/// retry-spec 21: like any queue, but internal.
+/// retry-rules 21: like any queue, but internal.
 QueueInfo companion_info(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   QueueNumbers owner = numbers_of(entry.handle->figures());

@@ -141,7 +141,7 @@ void ManagementFace::declare_queue(const Login& login, std::string vhost, QueueD
       });
 }
 
-/// retry-spec 21: an operator may empty or delete a companion; those that wait are gone, and it
+/// retry-rules 21: an operator may empty or delete a companion; those that wait are gone, and it
 /// comes back by itself.
 void ManagementFace::drop_companion(const Login& login, std::string vhost, std::string name,
                                     bool if_empty, Answer<uint64_t> answer) {

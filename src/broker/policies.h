@@ -38,7 +38,7 @@ struct Policy {
 /// By name, of one vhost.
 using PolicySet = std::map<std::string, Policy, std::less<>>;
 
-/// Checks pattern, apply-to and every key (retry-spec 7). Errors: 400 with the reason to show.
+/// Checks pattern, apply-to and every key (retry-rules 7). Errors: 400 with the reason to show.
 Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
 /// Takes the keys out that check_policy would refuse because of what they are; their names. For
 /// imported definitions.
@@ -53,7 +53,7 @@ const Policy* ruling_policy(const PolicySet& policies, std::string_view name, Po
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
 /// Arguments and policies together: numbers: the lower wins; dead-letter exchange and key,
 /// overflow: the argument wins. The default delivery limit is filled in where retries are on and
-/// nobody said one (retry-spec 7).
+/// nobody said one (retry-rules 7).
 QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
                                  bool retry_enabled, const FieldTable& definition);
 

@@ -37,10 +37,10 @@ struct QueueEntry {
   bool overflow_declared = false;
   FieldTable arguments;          // as declared
   QueueSettings declared;        // by the arguments alone
-  RetryOverride retry_override;  // retry-spec 36
+  RetryOverride retry_override;  // retry-rules 36
   ConnectionId exclusive_owner;  // 0: not exclusive
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
-  /// (retry-spec 18).
+  /// (retry-rules 18).
   std::optional<uint64_t> companion_gone_at;
   std::string policy, operator_policy;
   FieldTable definition;          // of both policies, merged
@@ -148,7 +148,7 @@ class Registry {
                                             bool& stored) const;
 };
 
-/// Of type x-retry (retry-spec 35): a publish to it settles a delivery, which the session sees to.
+/// Of type x-retry (retry-rules 35): a publish to it settles a delivery, which the session sees to.
 /// No bindings.
 inline constexpr std::string_view kRetryExchange = "amq.retry";
 /// Names that a client may not declare: `amq.`.

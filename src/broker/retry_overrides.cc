@@ -1,4 +1,4 @@
-// The retry override of a live queue (retry-spec 36).
+// The retry override of a live queue (retry-rules 36).
 #include "broker/retry_overrides.h"
 
 #include "broker/definition_codec.h"

@@ -291,7 +291,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   }
   lock.unlock();
   if (!entry) {
-    // Deleting what is not there is no error (protocol.md E-50).
+    // Deleting what is not there is no error (docs/protocol-decisions.md).
     if (entry.error().code == 404)
       tell(answer, success(uint64_t{0}), core_.stored(keys.front()));
     else

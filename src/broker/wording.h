@@ -31,7 +31,8 @@ inline std::string exchange_named(std::string_view name, std::string_view vhost)
   return named("exchange", name, vhost);
 }
 
-/// For a text of a room that knows no vhosts: puts ` in vhost '/'` behind `subject` (`queue 'q'`).
+/// For a text of a module that knows no vhosts: puts ` in vhost '/'` behind `subject` (`queue
+/// 'q'`).
 std::string with_vhost(std::string text, const std::string& subject, std::string_view vhost);
 
 /// What HTTP answers with 400: `text` names what was wrong and what is allowed.
@@ -40,7 +41,7 @@ PeerError bad_request(std::string text);
 PeerError no_queue(std::string_view name, std::string_view vhost);
 PeerError no_exchange(std::string_view name, std::string_view vhost);
 PeerError locked_queue(std::string_view name, std::string_view vhost);
-/// 403 for everything that names amq.retry-... (retry-spec 20).
+/// 403 for everything that names amq.retry-... (retry-rules 20).
 PeerError internal_queue(std::string_view name, std::string_view vhost);
 PeerError default_exchange_refused();
 

@@ -14,7 +14,7 @@ constexpr uint64_t kPassBytes = 256 * 1024, kTightPassBytes = 4 * 1024;
 constexpr int64_t kMemoryRetryMs = 5;
 constexpr uint64_t kDeliveryOverheadBytes = 64;
 // With several consumers of one priority they are dealt to one by one while little waits, else in
-// bursts, or the runs that are settled together would shatter (design-notes 5).
+// bursts, or the runs that are settled together would shatter.
 constexpr uint64_t kLargeBacklog = 1000;
 constexpr uint32_t kBurst = 16;
 constexpr uint64_t kGatedWhenShort = 1024;

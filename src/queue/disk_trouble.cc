@@ -1,4 +1,4 @@
-// Handles returns that the disk cannot store (retry-spec 28), and watches the disk on behalf of
+// Handles returns that the disk cannot store (retry-rules 28), and watches the disk on behalf of
 // requests that wait for it. docs/full-disk.md describes the behaviour.
 #include <algorithm>
 #include <utility>

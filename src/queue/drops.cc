@@ -1,4 +1,4 @@
-// Counts and logs the messages that a queue drops (retry-spec 32).
+// Counts and logs the messages that a queue drops (retry-rules 32).
 #include <algorithm>
 #include <utility>
 

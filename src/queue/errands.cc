@@ -1,4 +1,4 @@
-// What all errands of a queue share (retry-spec 37, 38).
+// What all errands of a queue share (retry-rules 37, 38).
 #include "queue/errands.h"
 
 #include <algorithm>

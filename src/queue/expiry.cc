@@ -1,5 +1,4 @@
-// Time to live: of the queue and of single messages, on time wherever they stand (retry-spec 26,
-// design-notes 7).
+// Expiry of messages by the TTL of the queue or their own (retry-rules 26).
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -77,7 +76,7 @@ void QueueActor::check_all_that_came_back() {
 }
 
 /// What waits is gone over, too, since its wait ends at the earlier of due time and expiry
-/// (retry-spec 26). In slices, as an operator's orders are.
+/// (retry-rules 26). In slices, as an operator's orders are.
 void QueueActor::retime_companion() {
   if (!companion_ || is_holding()) return;
   if (std::exchange(retiming_, true)) {

@@ -1,5 +1,5 @@
 // Dead letters that no target takes, of a queue with x-dead-letter-strategy at-least-once
-// (retry-spec 41), and of any queue those for which the disk has no room at present: held, and
+// (retry-rules 41), and of any queue those for which the disk has no room at present: held, and
 // tried again until one takes them. They lie where they lay; an event says that they are dying, so
 // that a crash changes nothing. What waits for its next try costs no memory beyond the due index's
 // budget.

@@ -130,7 +130,7 @@ bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
 }
 
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
-/// them and is then requeued takes its old place among them (retry-spec 24).
+/// them and is then requeued takes its old place among them (retry-rules 24).
 bool Lane::requeued_comes_first() const {
   if (requeued.empty()) return false;
   const Position& first = requeued.front().run.first;

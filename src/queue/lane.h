@@ -57,7 +57,7 @@ class OpenArrivals {
   std::map<Origin, uint64_t> by_origin_;
 };
 
-/// Runs that were requeued at once, in their old order (retry-spec 24). Pure.
+/// Runs that were requeued at once, in their old order (retry-rules 24). Pure.
 class RequeuedRuns {
  public:
   struct Entry {
@@ -94,7 +94,7 @@ class RequeuedRuns {
   uint64_t body_bytes_ = 0;
 };
 
-/// Holds runs that were requeued while the disk refused writes (retry-spec 28). They are delivered
+/// Holds runs that were requeued while the disk refused writes (retry-rules 28). They are delivered
 /// in rotation, and only as many as the owner allows.
 class PacedRuns {
  public:
@@ -125,7 +125,7 @@ class PacedRuns {
   bool pacing_ = true;
 };
 
-/// Returns whose delay is over, in due order (retry-spec 24). Pure.
+/// Returns whose delay is over, in due order (retry-rules 24). Pure.
 class DueReturns {
  public:
   struct Key {
@@ -170,7 +170,7 @@ struct Lane {
   std::unordered_map<uint64_t, uint64_t> returns_out;
   bool uncounted_returns_out = false;  // one of them may have counter 0 (it was parked over HTTP)
 
-  // Messages with their own expiration (design-notes 7, "TTL").
+  // Messages with their own expiration.
   bool own_ttl_seen = false;  // since it was last empty
   uint64_t greatest_own_expiry =
       0;  // of all that was appended since then; UINT64_MAX: one without an end

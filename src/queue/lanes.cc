@@ -1,4 +1,4 @@
-// A queue's lanes: their logs, and which message is the next (retry-spec 24).
+// A queue's lanes: their logs, and which message is the next (retry-rules 24).
 #include <algorithm>
 
 #include "queue/queue_actor.h"

@@ -1,4 +1,4 @@
-// max-length and max-length-bytes (retry-spec 25).
+// max-length and max-length-bytes (retry-rules 25).
 #include <algorithm>
 #include <utility>
 
@@ -37,11 +37,11 @@ bool QueueActor::refuse_if_full(const PublishRequest& request, bool& passes_on) 
     return false;
   }
   bool owes_barrier = false;
-  // A redriven message needs no dead letter, because its source keeps it (retry-spec 38).
+  // A redriven message needs no dead letter, because its source keeps it (retry-rules 38).
   const bool redriven = request.origin && request.origin->sole;
   if (settings_.overflow == Overflow::reject_publish_dlx && !redriven) {
     // Were a dead letter refused, its source might send it once more, after a crash or because it
-    // holds it (retry-spec 41), and what it dies to here would have it twice.
+    // holds it (retry-rules 41), and what it dies to here would have it twice.
     passes_on = request.origin && settings_.dead_letter_exchange && sink_of_letters();
     if (passes_on) return false;
     owes_barrier = dead_letter_refused(request) && request.persistent && identity_.durable;

@@ -1,5 +1,5 @@
-// The dead-letter stage's traffic: what dies, what is on its way, what is dropped (retry-spec 30 to
-// 32).
+// The dead-letter stage's traffic: what dies, what is on its way, what is dropped (retry-rules 30
+// to 32).
 #include <algorithm>
 #include <utility>
 

@@ -1,4 +1,4 @@
-// Settlements by a publish to amq.retry (retry-spec 35), and the error texts that they leave.
+// Settlements by a publish to amq.retry (retry-rules 35), and the error texts that they leave.
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
 

@@ -184,7 +184,7 @@ void QueueActor::publish(const PublishRequest& request) {
   schedule();
 }
 
-/// A queue that counts deliveries removes a client's x-delivery-count (retry-spec 15). The result
+/// A queue that counts deliveries removes a client's x-delivery-count (retry-rules 15). The result
 /// is valid until the next call.
 ByteSpan QueueActor::without_delivery_count(const PublishRequest& request) {
   if (!request.has_delivery_count || !counting_) return request.header;

@@ -56,7 +56,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   /// Arms what runs from creation on (x-expires). On the shard.
   void start();
   void recover(std::vector<std::pair<Origin, QueueId>>& origins);
-  /// Lets go of logs, timers and indexes: the shard's queue room is closing.
+  /// Lets go of logs, timers and indexes: the shard's queue module is closing.
   void close();
 
   QueueShard& home() { return home_; }
@@ -456,7 +456,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   // -- Settings, and what follows from them
   QueueSettings settings_;
-  bool counting_ = false;   // deliveries carry the counter (retry-spec 14)
+  bool counting_ = false;   // deliveries carry the counter (retry-rules 14)
   bool rejecting_ = false;  // a limit with one of the reject-publish overflows
   bool limited_ = false;
   uint64_t queue_ttl_ms_ = UINT64_MAX;
@@ -537,7 +537,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   bool tidying_ = false;
   bool retiming_ = false, retime_again_ = false;
 
-  // Dead letters that no target takes (retry-spec 41), by the time of the next try. DueEntry::kind
+  // Dead letters that no target takes (retry-rules 41), by the time of the next try. DueEntry::kind
   // is the DeathReason, counter the delivery count, delay_ms how long it is held before that try.
   std::unique_ptr<DueIndex> held_;
   std::map<std::pair<uint8_t, uint64_t>, RecoveredDying>

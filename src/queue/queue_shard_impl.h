@@ -48,7 +48,7 @@ struct QueueShard::Impl {
   // on any thread.
   std::mutex actors_mutex;
   std::unordered_set<QueueActor*> actors;  // guarded by actors_mutex
-  // False once this shard's queue room is closed: actors end where they are.
+  // False once this shard's queue module is closed: actors end where they are.
   const std::shared_ptr<std::atomic<bool>> open = std::make_shared<std::atomic<bool>>(true);
 };
 

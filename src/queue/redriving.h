@@ -10,7 +10,7 @@
 
 namespace tarry {
 
-/// Moves dead letters back (retry-spec 38): first it finds them, in the order of the log, then,
+/// Moves dead letters back (retry-rules 38): first it finds them, in the order of the log, then,
 /// once its plan is durable, moves them at the rate that was asked for. A message is in this queue
 /// until its target has stored it, with its origin: the machinery of dead letters, with one target.
 class Redriving final : public QueueErrand {

@@ -1,4 +1,4 @@
-// Dead-letters the publishes that a full reject-publish-dlx queue refuses (retry-spec 15 and 41).
+// Dead-letters the publishes that a full reject-publish-dlx queue refuses (retry-rules 15 and 41).
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
 

@@ -65,7 +65,7 @@ class Arena {
   size_t used_ = 0, capacity_ = 0;  // of that block
 };
 
-/// All that one shard's queue room has for another's within a turn, in order: commands to actors
+/// All that one shard's queue module has for another's within a turn, in order: commands to actors
 /// there, and answers to sinks there. Built on the one shard, run on the other.
 class RemoteBatch {
  public:

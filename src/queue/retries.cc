@@ -1,4 +1,4 @@
-// Rejections with a delay, and their way back from the companion (retry-spec 17, 23 to 28).
+// Rejections with a delay, and their way back from the companion (retry-rules 17, 23 to 28).
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -30,7 +30,7 @@ void QueueActor::reject(Lane& lane, const SettleRun& settled) {
   }
 }
 
-/// The counter and the limit come first, then what a consumer said of the delay (retry-spec 17,
+/// The counter and the limit come first, then what a consumer said of the delay (retry-rules 17,
 /// 35).
 void QueueActor::reject_one(Lane& lane, LateReject rejected) {
   const uint64_t counter = uint64_t{rejected.counter} + 1;

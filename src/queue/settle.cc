@@ -1,4 +1,4 @@
-// What consumers do with their deliveries, delayed retries apart (retry-spec 2 and 3).
+// What consumers do with their deliveries, delayed retries apart (retry-rules 2 and 3).
 #include <algorithm>
 
 #include "queue/queue_actor.h"
@@ -80,7 +80,7 @@ void QueueActor::settle_run(Outcome outcome, const SettleRun& settled) {
   }
 }
 
-/// Whether such a return is delayed (retry-spec 2 and 39).
+/// Whether such a return is delayed (retry-rules 2 and 39).
 bool QueueActor::waits(Outcome outcome) const {
   if (!identity_.retry_enabled) return false;
   const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed;
@@ -137,7 +137,7 @@ void QueueActor::put_back(Lane& lane, const SettleRun& settled) {
 }
 
 void QueueActor::add_requeued(Lane& lane, RequeuedRuns::Entry entry, bool gated) {
-  // A counter that a client has not seen yet must be on disk before it does (retry-spec 16).
+  // A counter that a client has not seen yet must be on disk before it does (retry-rules 16).
   if (gated && identity_.durable) entry.ticket = store_.ticket();
   lane.requeued.add(entry);
   check_expiry_later(lane, entry.run, kExpiresRequeued, 0);

@@ -1,4 +1,4 @@
-// The list of what waits, and messages that come to wait here from elsewhere (retry-spec 37).
+// The list of what waits, and messages that come to wait here from elsewhere (retry-rules 37).
 #include "queue/waiting.h"
 
 #include <algorithm>

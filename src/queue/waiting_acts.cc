@@ -1,4 +1,4 @@
-// Redeliver now, dead-letter now, drop (retry-spec 37).
+// Redeliver now, dead-letter now, drop (retry-rules 37).
 #include <algorithm>
 #include <utility>
 

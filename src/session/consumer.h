@@ -28,8 +28,8 @@ struct Farewell {
 
 /// One basic.consume. Owned by the connection, which keeps it after basic.cancel (or the channel's
 /// end) until the queue has confirmed the cancel: what is still on its way to it must be given back
-/// to the right queue. (Not "Consumer": the queue room has one, and the linker would take either's
-/// destructor for both.)
+/// to the right queue. (Not "Consumer": the queue module has one, and the linker would take
+/// either's destructor for both.)
 struct ChannelConsumer {
   ChannelConsumer(ConsumerId i, std::string t, uint16_t channel_number, QueueRef& q)
       : id(i), tag(std::move(t)), queue(q), frames(channel_number, tag) {}

@@ -4,7 +4,7 @@
 namespace tarry {
 
 /// The header to send: as it was published, with the counter spliced in where the queue shows it
-/// (retry-spec 14), and what the consumer before said was wrong (35). Valid until the next call.
+/// (retry-rules 14), and what the consumer before said was wrong (35). Valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery) {
   const int64_t count = delivery.show_counter ? delivery.counter : 0;
   if (count == 0 && delivery.last_error.empty()) return delivery.record.header;

@@ -7,7 +7,7 @@
 
 namespace tarry {
 
-/// The exchange that settles the delivery whose tag is the routing key (retry-spec 35).
+/// The exchange that settles the delivery whose tag is the routing key (retry-rules 35).
 inline constexpr std::string_view kOwnWordExchange = "amq.retry";
 
 /// True for a route (exchange and key as short strings) to it. On the path of every publish.

@@ -270,7 +270,7 @@ void Barrier::apply(BarrierLink& link, Submission& submission) {
 
 /// The ack log gets another name, so that a start knows that the segment did not vanish by itself.
 /// Then the segment's file goes; the ack log, without which everything in it would be back, only
-/// when that is durable (design-notes 3, "segment empty").
+/// when that is durable (docs/crash-safety.md, "segment empty").
 ///
 /// Who settled the last of it waits until the directory says so durably: by the ack log's name, or,
 /// where there is no ack log, by the removal alone, which is tried until it succeeds.

@@ -13,7 +13,7 @@
 
 namespace tarry {
 
-/// Opens what a former run left in a log's directory (design-notes 2 and 3). Blocks; costs segments
+/// Opens what a former run left in a log's directory (docs/crash-safety.md). Blocks; costs segments
 /// and ack logs, but for unsealed tails, which are read through, cut behind their last whole record
 /// and sealed for good. It changes no file itself, and any failed open or read makes it give up.
 class LogRecovery {

@@ -43,7 +43,7 @@ std::optional<FileName> parse_name(const std::string& name) {
 }
 
 /// Segment numbers start above the clock, so that a number whose files are long gone, or never
-/// were, is not given again (design-notes 2): half seconds since 2025.
+/// were, is not given again (docs/crash-safety.md): half seconds since 2025.
 uint32_t number_from_clock(const Clock& clock) {
   constexpr int64_t k2025 = 1'735'689'600;
   int64_t halves = clock.system_now().ns / 500'000'000 - 2 * k2025;

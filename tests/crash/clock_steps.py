@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The wall clock is set back and forward by a day while messages wait: never early, never stuck (retry-spec 29).
+"""The wall clock is set back and forward by a day while messages wait: never early, never stuck (retry-rules 29).
 
     tests/crash/clock_steps.py --broker build/release/tarrymq [--delay 3]
 

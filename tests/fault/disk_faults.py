@@ -4,7 +4,7 @@
     tests/fault/disk_faults.py --broker build/release/tarrymq [--only NAME] [--port N]
 
 While it lasts: nothing unstored is confirmed (the publish is nacked, or its confirm waits, or the connection is told that
-it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-spec 28), and
+it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-rules 28), and
 the log says what is wrong. Afterwards everything goes on by itself: publishes are confirmed, declarations answered. Then
 kill -9: what was confirmed is there, what was acknowledged is not back.
 The faults come from tests/fault/disk_shim.c (preloaded into the daemon); "full" is also a real file system in memory of

@@ -2,7 +2,7 @@
 #include "sim/sim_world.h"
 #include "tarrymq/broker/management.h"
 
-// What operators do meanwhile: with what waits (retry-spec 37), and redrives (retry-spec 38).
+// What operators do meanwhile: with what waits (retry-rules 37), and redrives (retry-rules 38).
 
 namespace tarry::sim {
 

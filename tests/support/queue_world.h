@@ -205,7 +205,7 @@ struct RecordingLetters final : DeadLetterSink {
   QueueShard& queues_;
 };
 
-/// One shard with its queue room over a real store in a temporary directory; the clock stands still
+/// One shard with its queue module over a real store in a temporary directory; the clock stands still
 /// until moved.
 class QueueWorld : public ::testing::Test {
  protected:

@@ -81,7 +81,7 @@ struct FieldValue {
   std::string_view type_name() const;  // as RabbitMQ's wording: signedint, long, longstr, bool, ...
 
   /// Numbers by value whatever their width (5 as byte equals 5 as long); the rest by type and value
-  /// (retry-spec 6).
+  /// (retry-rules 6).
   bool equivalent(const FieldValue& other) const;
   friend bool operator==(const FieldValue&, const FieldValue&) = default;
 };

@@ -68,9 +68,9 @@ struct QueueNumbers {
   uint64_t retries_scheduled = 0, retries_redelivered = 0, retries_postponed = 0;
   std::map<std::string, uint64_t> dead_lettered, dropped;  // by reason; only those above 0
   uint64_t dead_lettering =
-      0;  // in the dead-letter stage now: on their way, or held (retry-spec 41)
+      0;  // in the dead-letter stage now: on their way, or held (retry-rules 41)
   // How long after its due time each return was let in: counts by class of kRetryLagBoundsMs, the
-  // last class above its last bound, and the sum of all lags (retry-spec 40).
+  // last class above its last bound, and the sum of all lags (retry-rules 40).
   std::array<uint64_t, kRetryLagBoundsMs.size() + 1> retry_lag{};
   uint64_t retry_lag_sum_ms = 0;
   uint64_t disk_bytes = 0, memory_bytes = 0, segments = 0;
@@ -115,7 +115,7 @@ struct ParameterInfo {
 /// one.
 void add_numbers(QueueNumbers& sum, const QueueNumbers& more);
 
-/// A queue, or the companion of a retry-enabled one (retry-spec 21): that one has `internal` and
+/// A queue, or the companion of a retry-enabled one (retry-rules 21): that one has `internal` and
 /// `owner`, no arguments, and its waiting messages as numbers.ready and ready_bytes, with
 /// next_due_ms; delayed is 0 there.
 struct QueueInfo {
@@ -131,7 +131,8 @@ struct QueueInfo {
   QueueNumbers numbers;
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
 };
-/// A queue's retries as declared, as an operator has changed them, and as they are (retry-spec 36).
+/// A queue's retries as declared, as an operator has changed them, and as they are (retry-rules
+/// 36).
 struct RetryInfo {
   RetrySettings declared, effective;
   std::optional<uint64_t> declared_limit;  // none: not declared
@@ -174,7 +175,7 @@ struct OverviewInfo {
 };
 
 enum class GetMode : uint8_t {
-  ack_requeue_true,      // peek: back to the old place, counter untouched (retry-spec 42)
+  ack_requeue_true,      // peek: back to the old place, counter untouched (retry-rules 42)
   reject_requeue_true,   // a rejection with requeue: counts, may be delayed or dead-lettered
   ack_requeue_false,     // taken
   reject_requeue_false,  // dead-lettered
@@ -194,7 +195,7 @@ struct PublishMessage {
 };
 struct ImportReport {
   std::vector<std::string>
-      skipped;  // one line each: what was left out and why (retry-spec 7 and 21)
+      skipped;  // one line each: what was left out and why (retry-rules 7 and 21)
 };
 class RetryOperations;
 struct Scope {  // what a listing covers; "" is everything
@@ -299,7 +300,7 @@ class Management {
                                bool if_unused, Answer<void> answer) = 0;
   virtual void declare_queue(const Login& login, std::string vhost, QueueDeclare declare,
                              Answer<bool> answer) = 0;
-  /// Of a companion: its waiting messages are dropped (retry-spec 21). 404 if missing. The answer:
+  /// Of a companion: its waiting messages are dropped (retry-rules 21). 404 if missing. The answer:
   /// messages taken.
   virtual void delete_queue(const Login& login, std::string vhost, std::string name, bool if_unused,
                             bool if_empty, Answer<uint64_t> answer) = 0;
@@ -318,7 +319,7 @@ class Management {
                             uint32_t count, GetMode mode, uint64_t truncate,
                             Answer<std::vector<GotMessage>> answer) = 0;
 
-  // -- Retry override (retry-spec 36)
+  // -- Retry override (retry-rules 36)
   /// 404: no such queue; 400: one without retries.
   virtual Result<RetryInfo, PeerError> queue_retry(std::string_view vhost,
                                                    std::string_view queue) = 0;
@@ -330,7 +331,7 @@ class Management {
   // -- Policies and parameters
   virtual std::vector<PolicyInfo> policies(const Scope& scope, bool operator_policies) = 0;
   /// 400: bad pattern, unknown or bad key; delayed-retry-* keys with a reason that points at the
-  /// retry override (retry-spec 7). 404: no such vhost.
+  /// retry override (retry-rules 7). 404: no such vhost.
   virtual void put_policy(PolicyInfo policy, bool operator_policy, Answer<bool> answer) = 0;
   virtual void delete_policy(std::string vhost, std::string name, bool operator_policy,
                              Answer<void> answer) = 0;

@@ -36,7 +36,7 @@ struct RedriveInfo {
   std::string reason;                        // why it ended
 };
 
-/// What operators do with retries (retry-spec 37, 38). As Management: any thread, nothing blocks,
+/// What operators do with retries (retry-rules 37, 38). As Management: any thread, nothing blocks,
 /// each answer comes once, on any thread. Rights as for the AMQP operations that come nearest:
 /// looking at, and acting on, what waits: read on the queue; parking and redriving: also write on
 /// the default exchange.

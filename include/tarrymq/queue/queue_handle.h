@@ -80,12 +80,13 @@ enum class Outcome : uint8_t {
   recovered,       // basic.recover: the same
   timed_out,       // consumer timeout: the same
   not_delivered,   // never reached the client: back to its place, counter untouched
-  put_back,        // HTTP peek (retry-spec 42): back to its place, counter untouched
+  put_back,        // HTTP peek (retry-rules 42): back to its place, counter untouched
 };
 
 /// Every delivery and get is settled exactly once, those without acknowledgement too: with `ack`
-/// when the socket took the last byte (design-notes 3), else with channel_closed or not_delivered.
-/// Consecutive deliveries of one lane with one counter to one consumer, as settled together.
+/// when the socket took the last byte (docs/crash-safety.md), else with channel_closed or
+/// not_delivered. Consecutive deliveries of one lane with one counter to one consumer, as settled
+/// together.
 struct SettleRun {
   Run run;
   uint8_t lane = 0;
@@ -107,7 +108,7 @@ struct SettleRun {
   }
 };
 
-/// What a consumer says of one delivery by a publish to `amq.retry` (retry-spec 35).
+/// What a consumer says of one delivery by a publish to `amq.retry` (retry-rules 35).
 struct OwnWord {
   SettleRun delivery;                // of one message
   std::optional<uint64_t> delay_ms;  // instead of the computed one; only for a queue with retries
@@ -121,7 +122,7 @@ struct OwnWord {
   Requester from;
 };
 
-/// Upper bounds in ms of the classes that retry lag is counted in (retry-spec 40); one more class
+/// Upper bounds in ms of the classes that retry lag is counted in (retry-rules 40); one more class
 /// is above the last.
 inline constexpr std::array<uint64_t, 12> kRetryLagBoundsMs{1,   5,   10,   25,   50,     100,
                                                             250, 500, 1000, 5000, 30'000, 300'000};
@@ -149,7 +150,7 @@ struct QueueFigures {
   // By reason, in the order of DeathReason; dropped: no exchange, no route, refused, cycle.
   std::atomic<uint64_t> dead_lettered[6]{}, dropped[6]{};
   std::atomic<uint64_t> dead_lettering{
-      0};  // in the dead-letter stage now: on their way, or held (retry-spec 41)
+      0};  // in the dead-letter stage now: on their way, or held (retry-rules 41)
   // How long after its due time a return was let in: counts by class of kRetryLagBoundsMs, and the
   // sum of all. Where consumers had left no room for it: after there was some.
   std::atomic<uint64_t> retry_lag[kRetryLagBoundsMs.size() + 1]{}, retry_lag_sum_ms{0};

@@ -22,7 +22,7 @@ struct QueueIdentity {
   bool single_active_consumer = false;
   bool retry_enabled = false;  // it has a companion amq.retry-<name>
   bool quorum_type =
-      false;  // declared x-queue-type quorum: carries x-delivery-count (retry-spec 14)
+      false;  // declared x-queue-type quorum: carries x-delivery-count (retry-rules 14)
   std::optional<Deduplication> deduplication{};
   /// Not empty: the holding queue of that x-delayed-message exchange. What is published into it
   /// waits for its x-delay and is then sent through the exchange; nobody consumes from it.
@@ -40,7 +40,7 @@ struct QueueSettings {
   std::optional<std::string> dead_letter_exchange;  // "" is the default exchange
   std::optional<std::string> dead_letter_routing_key;
   bool dead_letter_at_least_once =
-      false;  // what no target takes is held, not dropped (retry-spec 41)
+      false;  // what no target takes is held, not dropped (retry-rules 41)
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
   RetrySettings retry;  // only meaningful when retry_enabled

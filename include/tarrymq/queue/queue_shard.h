@@ -26,7 +26,7 @@ struct PublishShare {
   uint64_t opening = 0, bytes = 0;
 };
 
-/// The queue room's side of one shard: its actors' home, the sinks of its connections, and what
+/// The queue module's side of one shard: its actors' home, the sinks of its connections, and what
 /// batches publishes, settlements and deliveries to other shards (one Task a target and turn). Own
 /// shard only, but for create().
 class QueueShard {
@@ -85,7 +85,7 @@ class QueueShard {
   void flush(std::function<void()> done);
 
   struct Impl;
-  Impl& impl() { return *impl_; }  // for the queue room
+  Impl& impl() { return *impl_; }  // for the queue module
 
  private:
   std::shared_ptr<QueueHandle> make(QueueId id, QueueIdentity identity, QueueSettings settings);

@@ -13,13 +13,13 @@
 
 namespace tarry {
 
-/// `amq.retry-<queue>`: the companion's name (retry-spec 18).
+/// `amq.retry-<queue>`: the companion's name (retry-rules 18).
 inline constexpr std::string_view kCompanionPrefix = "amq.retry-";
 std::string companion_name(std::string_view queue);
-/// True for any name that is or could be a companion's (retry-spec 20).
+/// True for any name that is or could be a companion's (retry-rules 20).
 bool is_companion_name(std::string_view name);
 /// Longest name, in bytes, of a queue with retries: its companion's name is a short string too
-/// (retry-spec 5).
+/// (retry-rules 5).
 inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 
 /// A queue argument as this room sees it, since it knows no AMQP types: the value of any integer
@@ -43,14 +43,14 @@ struct RetryArguments {
   RetrySettings settings;  // meaningful when enabled
   std::optional<uint64_t> delivery_limit;  // as declared; none: not declared, or -1 without retries
   /// The limit that the arguments alone lead to: the declared one, else 20 with retries, else none
-  /// (retry-spec 1).
+  /// (retry-rules 1).
   std::optional<uint64_t> own_limit() const {
     if (delivery_limit || !enabled) return delivery_limit;
     return kDefaultDeliveryLimit;
   }
 };
 
-/// Checks the retry arguments of a queue declaration (retry-spec 3, 4, 5) before anything is
+/// Checks the retry arguments of a queue declaration (retry-rules 3, 4, 5) before anything is
 /// created. The error is the text of a 406 PRECONDITION_FAILED: it names the argument, what it was
 /// and what is allowed. Arguments: x-delayed-retry-{min,multiplier,max,jitter,max-age,type},
 /// x-delivery-limit, and of others' arguments x-message-deduplication and x-queue-type as far as

@@ -13,8 +13,8 @@
 
 namespace tarry {
 
-/// What an operator has changed of a live queue's retries (retry-spec 36), or what a preview asks
-/// about. Unset: as declared. Ranges are those of the arguments (retry-spec, sections 1 and 7).
+/// What an operator has changed of a live queue's retries (retry-rules 36), or what a preview asks
+/// about. Unset: as declared. Ranges are those of the arguments (retry-rules, sections 1 and 7).
 struct RetryOverride {
   std::optional<uint64_t> min_ms, multiplier, max_ms, limit, jitter_percent, max_age_ms;
   bool empty() const { return *this == RetryOverride(); }
@@ -22,7 +22,7 @@ struct RetryOverride {
 };
 
 /// Sets one value by its key in the HTTP API: min, multiplier, max, limit, jitter or max_age
-/// (retry-spec, section 8). The error names the key, what the value was and what is allowed.
+/// (retry-rules, section 8). The error names the key, what the value was and what is allowed.
 Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view key,
                                           const ArgumentValue& value);
 

@@ -10,12 +10,12 @@
 
 namespace tarry {
 
-/// One logger a room; `log_for("queue")`. Lines name the vhost and queue or the connection. Any
+/// One logger a module; `log_for("queue")`. Lines name the vhost and queue or the connection. Any
 /// thread may call. Levels follow set_log_level and set_log_levels.
-std::shared_ptr<spdlog::logger> log_for(std::string_view room);
-/// `trace`, `debug`, `info`, `warning`, `error` or `off`; false for any other word. Of all rooms.
+std::shared_ptr<spdlog::logger> log_for(std::string_view module);
+/// `trace`, `debug`, `info`, `warning`, `error` or `off`; false for any other word. Of all modules.
 bool set_log_level(std::string_view level);
-/// Rooms that differ from that, as "queue=debug,http=warning". "" is none. The error says what is
+/// Modules that differ from that, as "queue=debug,http=warning". "" is none. The error says what is
 /// wrong with the text, and nothing changes.
 std::string set_log_levels(std::string_view levels);
 /// True: each line is a JSON object {"time", "level", "category", "text"}; false: text.

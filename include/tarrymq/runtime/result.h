@@ -4,8 +4,8 @@
 
 namespace tarry {
 
-/// A value or an error. `E` is a room's error enum (registered as a boost error code) or, for what
-/// a peer did wrong, a struct of its own. Never thrown across a room's border.
+/// A value or an error. `E` is a module's error enum (registered as a boost error code) or, for
+/// what a peer did wrong, a struct of its own. Never thrown across a module's border.
 template <class T, class E = boost::system::error_code>
 using Result = boost::system::result<T, E>;
 

@@ -87,7 +87,7 @@ class ConnectionList {
   /// How many commits are giving their publishes to the queues. A stop waits for them.
   std::atomic<uint32_t> commits{0};
 
-  // -- For the session room
+  // -- For the session module
   void add(std::shared_ptr<ConnectionFigures> figures, QueueShard& home);
   void remove(ConnectionId id);
   /// Who hears replies (direct reply-to), by the secret of the address. Any thread.

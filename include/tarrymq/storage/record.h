@@ -31,7 +31,7 @@ struct Run {
 };
 
 /// Where a moved record (dead letter, redrive) came from, so that recovery can finish or forget the
-/// move (design-notes 3).
+/// move (docs/crash-safety.md).
 struct Origin {
   QueueId queue;
   uint8_t lane = 0;

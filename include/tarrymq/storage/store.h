@@ -101,7 +101,7 @@ class Store {
   std::string read_alarm() const;
 
   struct Impl;
-  Impl& impl() { return *impl_; }  // for the storage room
+  Impl& impl() { return *impl_; }  // for the storage module
 
  private:
   friend Result<std::unique_ptr<Store>> open_manual_store(StoreOptions options, FileSystem& files);

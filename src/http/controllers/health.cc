@@ -77,7 +77,7 @@ Response ready_to_serve(Context& context) {
 }
 
 /// Fails when the oldest due message of any companion is late by more than the limit (ours;
-/// retry-spec 23 is the reason why some ms of lateness are the rule). What only finds no room in
+/// retry-rules 23 is the reason why some ms of lateness are the rule). What only finds no room in
 /// its queue, since nobody consumes what came back before, is not late.
 Response retries_on_time(Context& context, const Request& request) {
   const std::string& text = request.capture(0);

@@ -98,7 +98,7 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
     return responder.send(std::move(*refusal));
   }
   if (message.exchange.empty() && message.routing_key.starts_with(kCompanionPrefix)) {
-    return responder.send(Response::json(Json{{"routed", false}}));  // retry-spec 20
+    return responder.send(Response::json(Json{{"routed", false}}));  // retry-rules 20
   }
   context.broker.publish(login_of(*request), std::move(message),
                          [responder](Result<bool, PeerError> result) {

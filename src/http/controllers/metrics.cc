@@ -1,4 +1,4 @@
-// Figures for Prometheus (http-api 5.5, retry-spec 8): our own names, and RabbitMQ's where
+// Figures for Prometheus (http-api 5.5, retry-rules 8): our own names, and RabbitMQ's where
 // dashboards rely on them.
 #include <algorithm>
 #include <set>

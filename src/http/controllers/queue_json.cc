@@ -15,7 +15,7 @@ Json by_reason(const std::map<std::string, uint64_t>& counts) {
   return out;
 }
 
-/// How late retries that came due were let in (retry-spec 40). `p99_ms`: 99 of 100 were no later
+/// How late retries that came due were let in (retry-rules 40). `p99_ms`: 99 of 100 were no later
 /// than this class's end; null: more than one of 100 is above all classes, or none came due yet.
 Json lag_json(const QueueNumbers& n) {
   uint64_t count = 0, so_far = 0;

@@ -78,7 +78,7 @@ inline std::vector<std::string> names_of(const QueueMetric& metric, const std::s
   return out;
 }
 
-/// Of retries (retry-spec 8). The last ones are by reason.
+/// Of retries (retry-rules 8). The last ones are by reason.
 struct RetryCounter {
   const char* name;
   const char* help;
@@ -105,7 +105,7 @@ inline const ReasonCounter kReasonCounters[] = {
      &QueueNumbers::dropped},
 };
 
-/// How late retries that came due were let in (retry-spec 40).
+/// How late retries that came due were let in (retry-rules 40).
 inline constexpr const char* kLagName = "tarrymq_retry_lag_seconds";
 inline constexpr const char* kLagHelp =
     "How long after its due time a retry was let into its queue";

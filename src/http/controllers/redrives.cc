@@ -1,4 +1,4 @@
-// Redrives: dead letters back to where they died, or elsewhere (retry-spec 38).
+// Redrives: dead letters back to where they died, or elsewhere (retry-rules 38).
 #include "http/controllers/common.h"
 #include "http/controllers/retry_json.h"
 #include "tarrymq/broker/retry_operations.h"

@@ -1,4 +1,4 @@
-// These are the rules for policies, overrides, waiting messages and redrives (retry-spec 36 to 38).
+// These are the rules for policies, overrides, waiting messages and redrives (retry-rules 36 to 38).
 #include <algorithm>
 
 #include "sim/scenario/model.h"

@@ -126,7 +126,7 @@ TEST_F(Persistence, ExportedDefinitionsAreRabbitMqsShape) {
   EXPECT_EQ(dump["permissions"][0]["configure"], ".*");
   EXPECT_EQ(dump["exchanges"].size(), 2u);
   ASSERT_EQ(dump["queues"].size(),
-            1u);  // neither the transient one nor the companion (retry-spec 21)
+            1u);  // neither the transient one nor the companion (retry-rules 21)
   EXPECT_EQ(dump["queues"][0]["arguments"], json({{"x-delayed-retry-min", 500},
                                                   {"x-delivery-limit", 5},
                                                   {"x-dead-letter-exchange", ""}}));

@@ -1,4 +1,4 @@
-// One waiting message, looked at by its id (retry-spec 37).
+// One waiting message, looked at by its id (retry-rules 37).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

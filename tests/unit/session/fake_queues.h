@@ -1,6 +1,6 @@
 #pragma once
 
-// In place of the queue room: records what it is told, and answers as the test says. Include it in
+// In place of the queue module: records what it is told, and answers as the test says. Include it in
 // exactly one file of a program (queue_fakes_test.cc): it defines QueueHandle and QueueShard.
 
 #include <deque>

@@ -1,5 +1,5 @@
 // Frames out of turn, malformed or too large, and how connections and channels end
-// (reference/protocol.md, 2.4).
+// (docs/protocol-decisions.md).
 #include "unit/session/harness.h"
 
 namespace tarry::testing {

@@ -1,7 +1,7 @@
-# tarry_room(NAME ROOMS <rooms it may use> LINK <libraries>): every .cc below src/NAME. The files of src/NAME/pages, which
+# tarry_module(NAME MODULES <modules it may use> LINK <libraries>): every .cc below src/NAME. The files of src/NAME/pages, which
 # browsers get, become bytes in it.
-function(tarry_room name)
-  cmake_parse_arguments(R "" "" "ROOMS;LINK" ${ARGN})
+function(tarry_module name)
+  cmake_parse_arguments(R "" "" "MODULES;LINK" ${ARGN})
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${name}/*.cc)
   if(NOT sources)
     file(WRITE ${CMAKE_BINARY_DIR}/empty_${name}.cc "")
@@ -17,20 +17,20 @@ function(tarry_room name)
     list(APPEND sources ${pages})
   endif()
   add_library(tarry_${name} STATIC ${sources})
-  list(TRANSFORM R_ROOMS PREPEND tarry_)
-  target_link_libraries(tarry_${name} PUBLIC tarry_flags ${R_ROOMS} ${R_LINK})
+  list(TRANSFORM R_MODULES PREPEND tarry_)
+  target_link_libraries(tarry_${name} PUBLIC tarry_flags ${R_MODULES} ${R_LINK})
   target_precompile_headers(tarry_${name} REUSE_FROM tarry_pch)
 endfunction()
 
-# tarry_program(NAME DIR <folder> ROOMS ... LINK ...): an executable in the build's top folder.
+# tarry_program(NAME DIR <folder> MODULES ... LINK ...): an executable in the build's top folder.
 function(tarry_program name)
-  cmake_parse_arguments(R "" "DIR" "ROOMS;LINK" ${ARGN})
+  cmake_parse_arguments(R "" "DIR" "MODULES;LINK" ${ARGN})
   file(GLOB sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${R_DIR}/*.cc)
   if(NOT sources)
     return()
   endif()
   add_executable(${name} ${sources})
-  list(TRANSFORM R_ROOMS PREPEND tarry_)
-  target_link_libraries(${name} PRIVATE tarry_flags ${R_ROOMS} ${R_LINK})
+  list(TRANSFORM R_MODULES PREPEND tarry_)
+  target_link_libraries(${name} PRIVATE tarry_flags ${R_MODULES} ${R_LINK})
   target_precompile_headers(${name} REUSE_FROM tarry_pch)
 endfunction()
