@@ -175,13 +175,4 @@ Result<Method, PeerError> parse_method(ByteSpan payload) {
   return parser(payload);
 }
 
-std::string make_route(std::string_view exchange, std::string_view routing_key) {
-  std::string out;
-  for (const std::string_view name : {short_text(exchange), short_text(routing_key)}) {
-    out.push_back(static_cast<char>(name.size()));
-    out.append(name);
-  }
-  return out;
-}
-
 }  // namespace tarry

@@ -5,6 +5,7 @@
 
 #include "broker/core.h"
 #include "broker/walk.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard.h"
@@ -13,17 +14,6 @@ namespace tarry {
 namespace {
 
 constexpr ConnectionId kDesk{0};
-
-/// Exchange and routing key as short strings, as a record keeps them.
-std::string route_bytes(std::string_view exchange, std::string_view routing_key) {
-  std::string out;
-  out.reserve(2 + exchange.size() + routing_key.size());
-  out.push_back(static_cast<char>(exchange.size()));
-  out.append(exchange);
-  out.push_back(static_cast<char>(routing_key.size()));
-  out.append(routing_key);
-  return out;
-}
 
 /// Of a message that was held for its x-delay; a dead letter has no expiration any more.
 uint32_t own_ttl_ms(const PropertiesView& properties) {
@@ -206,7 +196,7 @@ void ShardDesk::route(const DeadLetter& letter) {
   pending.stored = targets.to_publish.size() < targets.all.size();
   pending.source = targets.source;
   pending.token = letter.token;
-  std::string route = route_bytes(
+  std::string route = make_route(
       letter.exchange, letter.routing_keys.empty() ? std::string_view() : letter.routing_keys[0]);
   PublishRequest request;
   request.route = letter.shown_route.empty() ? as_bytes(route) : letter.shown_route;

@@ -3,25 +3,18 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 namespace {
 
-std::string_view take_short_string(ByteSpan& bytes) {
-  if (bytes.empty()) return {};
-  size_t size = std::min(static_cast<size_t>(bytes[0]), bytes.size() - 1);
-  std::string_view out = as_text(bytes.subspan(1, size));
-  bytes = bytes.subspan(1 + size);
-  return out;
-}
-
 /// Fills in everything but the body.
 GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   GotMessage message;
-  ByteSpan route = delivery.record.route;
-  message.exchange = take_short_string(route);
-  message.routing_key = take_short_string(route);
+  const RouteParts route = split_route(delivery.record.route);
+  message.exchange = route.exchange;
+  message.routing_key = route.routing_key;
   message.redelivered = delivery.redelivered;
   message.message_count = still_ready;
   message.header = as_text(delivery.record.header);

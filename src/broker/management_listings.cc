@@ -352,7 +352,7 @@ std::optional<QueueInfo> ManagementFace::queue(std::string_view vhost, std::stri
   auto found = core_.registry.find_vhost(vhost);
   if (!found) return std::nullopt;
   if (is_companion_name(name)) {
-    auto owner = found->find_queue(name.substr(kCompanionPrefix.size()));
+    auto owner = found->find_queue(companion_owner(name));
     if (!owner || !has_companion(*owner)) return std::nullopt;
     return companion_info(*owner);
   }

@@ -8,6 +8,7 @@
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 
@@ -169,7 +170,7 @@ void ManagementFace::drop_companion(const Login& login, std::string vhost, std::
 void ManagementFace::hide_companion(const std::string& vhost, const std::string& name) {
   std::unique_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
-  auto owner = found ? found->find_queue(name.substr(kCompanionPrefix.size())) : nullptr;
+  auto owner = found ? found->find_queue(companion_owner(name)) : nullptr;
   if (!owner) return;
   const QueueFigures& figures = owner->handle->figures();
   const uint64_t scheduled = figures.retries_scheduled;
@@ -283,11 +284,7 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
         }
         if (routed->figures) routed->figures->add(1, targets.size());
         std::string header = view->has_bcc ? without_bcc(sent->header, *view) : sent->header;
-        std::string route;
-        for (const std::string* part : {&sent->exchange, &sent->routing_key}) {
-          route.push_back(static_cast<char>(part->size()));
-          route += *part;
-        }
+        const std::string route = make_route(sent->exchange, sent->routing_key);
         request.route = as_bytes(route);
         request.header = as_bytes(header);
         request.body = as_bytes(sent->body);

@@ -19,6 +19,7 @@
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/storage/definition_store.h"
 
 namespace tarry {
@@ -148,9 +149,6 @@ class Registry {
                                             bool& stored) const;
 };
 
-/// Of type x-retry (retry-rules 35): a publish to it settles a delivery, which the session sees to.
-/// No bindings.
-inline constexpr std::string_view kRetryExchange = "amq.retry";
 /// Names that a client may not declare: `amq.`.
 bool is_reserved_name(std::string_view name);
 /// The pre-declared exchanges of a vhost.

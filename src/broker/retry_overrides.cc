@@ -22,7 +22,7 @@ Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vho
   if (is_companion_name(queue)) {  // listed like any queue, so "no queue" would not be true
     return PeerError::soft(400, queue_named(std::string(queue), vhost.name) +
                                     " is internal: the retry settings are those of queue '" +
-                                    std::string(queue.substr(kCompanionPrefix.size())) + "'");
+                                    companion_owner(queue) + "'");
   }
   auto entry = vhost.find_queue(queue);
   if (!entry) return no_queue(queue, vhost.name);

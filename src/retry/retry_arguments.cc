@@ -125,12 +125,6 @@ std::string exclusion(std::string_view queue, const ArgumentLookup& lookup) {
 
 }  // namespace
 
-std::string companion_name(std::string_view queue) {
-  return std::string(kCompanionPrefix) += queue;
-}
-
-bool is_companion_name(std::string_view name) { return name.starts_with(kCompanionPrefix); }
-
 Result<RetryArguments, std::string> check_retry_arguments(std::string_view queue_name,
                                                           const ArgumentLookup& lookup) {
   RetryArguments result;

@@ -187,7 +187,7 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
   const Delivery& d = *reply.got;
   ++(no_ack ? got_no_ack_ : got_);
   redelivered_ += d.redelivered;
-  const RouteNames names = split_route(d.record.route);
+  const RouteParts names = split_route(d.record.route);
   const uint64_t tag = ++delivery_tag_;
   connection_.send(number, method::BasicGetOk{tag, d.redelivered, names.exchange, names.routing_key,
                                               static_cast<uint32_t>(std::min<uint64_t>(

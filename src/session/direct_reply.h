@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "tarrymq/amqp/frame_encoder.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/ids.h"
 
@@ -49,12 +50,8 @@ struct ReplyAddress {
   static bool parse(std::string_view name, ReplyAddress& out);
 };
 
-/// True for the route (exchange and key as short strings) of a reply. On the path of every publish.
-inline bool is_reply_route(ByteSpan route) {
-  constexpr size_t kHead = 2;  // the empty exchange's length, the key's length
-  return route.size() > kHead && route[0] == std::byte{0} &&
-         is_reply_address(as_text(route.subspan(kHead)));
-}
+/// True if a publish with this route is a direct reply.
+inline bool is_reply_route(ByteSpan route) { return is_reply_address(default_exchange_key(route)); }
 
 class ConnectionList;
 

@@ -56,10 +56,10 @@ bool Channel::read_word(const PropertiesView& view, OwnWord& word) {
   for (const auto& [name, value] : table->entries) {
     const std::string complaint = read_header(name, value, word);
     if (complaint.empty()) continue;
-    connection_.fail(this, PeerError::precondition_failed(
-                               "invalid header '" + name + "' of a publish to exchange '" +
-                               std::string(kOwnWordExchange) + "': it was " + in_words(value) +
-                               ", " + complaint));
+    connection_.fail(
+        this, PeerError::precondition_failed(
+                  "invalid header '" + name + "' of a publish to exchange '" +
+                  std::string(kRetryExchange) + "': it was " + in_words(value) + ", " + complaint));
     return false;
   }
   return true;
@@ -75,7 +75,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
     return connection_.fail(
         this, PeerError::precondition_failed(
                   "invalid routing key '" + std::string(key) + "' of a publish to exchange '" +
-                  std::string(kOwnWordExchange) +
+                  std::string(kRetryExchange) +
                   "': expected a delivery tag of this channel, a decimal number from 1"));
   }
   OwnWord word;

@@ -6,11 +6,11 @@
 #include "session/own_word.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
 namespace {
 
-constexpr std::string_view kRetryPrefix = "amq.retry-";
 constexpr size_t kCopyOverheadBytes = 32;
 
 /// Digits only, up to 2^32-1 ms.
@@ -174,8 +174,8 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
       return known;
     }
   }
-  const RouteNames names = split_route(route);
-  if (names.exchange.empty() && names.routing_key.starts_with(kRetryPrefix)) {
+  const RouteParts names = split_route(route);
+  if (names.exchange.empty() && is_companion_name(names.routing_key)) {
     connection_.fail(this, PeerError::access_refused("queue '" + std::string(names.routing_key) +
                                                      "' in vhost '" + vhost.name() +
                                                      "' is internal: publishing to it is refused"));
@@ -319,7 +319,7 @@ void Channel::return_unroutable(ByteSpan route, ByteSpan header, Body body) {
   // theirs, and a client that takes the next confirm after a return for the returned message's
   // would take the wrong one.
   flush_confirms();
-  const RouteNames names = split_route(route);
+  const RouteParts names = split_route(route);
   connection_.send(number, method::BasicReturn{reply::no_route, reply::name(reply::no_route),
                                                names.exchange, names.routing_key});
   append_content(connection_.outbound(), number, header, body.bytes(), connection_.frame_max());

@@ -13,6 +13,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
@@ -90,10 +91,9 @@ struct Got {
 inline Got copy_of(ConsumerId consumer, const Delivery& d) {
   Got got;
   got.consumer = consumer;
-  const std::string_view route = as_text(d.record.route);
-  const auto length = static_cast<unsigned char>(route[0]);
-  got.exchange = route.substr(1, length);
-  got.key = route.substr(2 + length);
+  const RouteParts route = split_route(d.record.route);
+  got.exchange = route.exchange;
+  got.key = route.routing_key;
   got.header = as_text(d.record.header);
   got.body = as_text(d.record.body.bytes());
   got.position = d.position;
@@ -333,11 +333,7 @@ class QueueWorld : public ::testing::Test {
     builder.timestamp = m.timestamp_s;
     if (m.persistent) builder.delivery_mode = 2;
     const std::string header = builder.build(m.body.size());
-    std::string route;
-    route.push_back(static_cast<char>(m.exchange.size()));
-    route += m.exchange;
-    route.push_back(static_cast<char>(m.key.size()));
-    route += m.key;
+    const std::string route = make_route(m.exchange, m.key);
     PublishRequest request;
     request.route = as_bytes(route);
     request.header = as_bytes(header);

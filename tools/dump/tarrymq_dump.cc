@@ -11,6 +11,7 @@
 
 #include "storage/inspect.h"
 #include "storage/restore.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace {
@@ -50,14 +51,11 @@ std::string shown(ByteSpan bytes, size_t most) {
   return bytes.size() > most ? out + "..." : out;
 }
 
-/// "exchange" -> "key", from the record's two short strings.
+/// Formats the route as "exchange" -> "key". A malformed one is shown as "?" and its bytes.
 std::string route_of(const RecordView& view) {
-  if (view.route.empty()) return "?";
-  const auto first = std::min<size_t>(static_cast<size_t>(view.route[0]), view.route.size() - 1);
-  const ByteSpan exchange = view.route.subspan(1, first);
-  const ByteSpan rest = view.route.subspan(1 + first);
-  return "\"" + shown(exchange, 255) + "\" -> \"" +
-         (rest.empty() ? "" : shown(rest.subspan(1), 255)) + "\"";
+  const auto [exchange, key] = split_route(view.route);
+  if (make_route(exchange, key) != as_text(view.route)) return "?" + shown(view.route, 512);
+  return "\"" + shown(as_bytes(exchange), 255) + "\" -> \"" + shown(as_bytes(key), 255) + "\"";
 }
 
 const char* word_of(InspectedRecord::State state) {

@@ -8,6 +8,7 @@
 #include "tarrymq/amqp/basic_methods.h"
 #include "tarrymq/amqp/connection_methods.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/topology_methods.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/result.h"
@@ -60,8 +61,7 @@ PeerError method_syntax_error(ByteSpan payload);
 // too long (method_syntax_error).
 
 struct PublishFields {
-  ByteSpan route{};  // exchange and routing key as two short strings, as they lie in the frame: the
-                     // key of route caches and what a record keeps
+  ByteSpan route{};  // points into the frame; route.h describes it
   std::string_view exchange{}, routing_key{};
   bool mandatory = false, immediate = false;
 };
@@ -110,22 +110,5 @@ inline bool parse_nack(ByteSpan payload, method::BasicNack& out) {
   out.requeue = (bits & 2) != 0;
   return true;
 }
-
-/// Exchange and routing key of route bytes (two short strings, as in PublishFields and in a
-/// record). Empty views if `route` is not that.
-struct RouteNames {
-  std::string_view exchange, routing_key;
-};
-inline RouteNames split_route(ByteSpan route) {
-  if (route.size() < 2) return {};
-  const size_t exchange_bytes = std::to_integer<uint8_t>(route[0]);
-  if (route.size() < exchange_bytes + 2) return {};
-  const size_t key_bytes = std::to_integer<uint8_t>(route[exchange_bytes + 1]);
-  if (route.size() != exchange_bytes + key_bytes + 2) return {};
-  const char* text = reinterpret_cast<const char*>(route.data());
-  return {{text + 1, exchange_bytes}, {text + exchange_bytes + 2, key_bytes}};
-}
-/// The reverse. Both at most 255 bytes; what is longer is cut.
-std::string make_route(std::string_view exchange, std::string_view routing_key);
 
 }  // namespace tarry

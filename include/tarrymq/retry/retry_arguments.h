@@ -10,14 +10,10 @@
 
 #include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
 
-/// `amq.retry-<queue>`: the companion's name (retry-rules 18).
-inline constexpr std::string_view kCompanionPrefix = "amq.retry-";
-std::string companion_name(std::string_view queue);
-/// True for any name that is or could be a companion's (retry-rules 20).
-bool is_companion_name(std::string_view name);
 /// Longest name, in bytes, of a queue with retries: its companion's name is a short string too
 /// (retry-rules 5).
 inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();

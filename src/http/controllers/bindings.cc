@@ -71,7 +71,7 @@ std::optional<BindingInfo> find_binding(Context& context, const Pair& pair,
 void post_binding(Context& context, std::shared_ptr<Request> request, Responder responder,
                   bool to_queue) {
   const Pair pair(*request, to_queue);
-  if (to_queue && pair.destination.starts_with(kCompanionPrefix)) {
+  if (to_queue && is_companion_name(pair.destination)) {
     return responder.send(Response::bad_request(
         "queue '" + pair.destination +
         "' is internal: it holds what waits to be retried, and cannot be bound"));

@@ -11,6 +11,7 @@
 #include "http/stats.h"
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry::http {
 
@@ -19,9 +20,6 @@ inline constexpr size_t kArgumentBytesMax = 128 << 10;
 
 /// The version of RabbitMQ whose shapes we answer with; tools choose what to ask for by it.
 inline constexpr const char* kCompatibleVersion = "4.0.0";
-/// The name of a companion begins so; clients may not make such queues or bind them (retry-rules
-/// 20).
-inline constexpr std::string_view kCompanionPrefix = "amq.retry-";
 /// How paths and bodies name the default exchange, whose name is empty.
 inline constexpr std::string_view kDefaultExchange = "amq.default";
 

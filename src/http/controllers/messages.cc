@@ -97,7 +97,7 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
   if (auto refusal = vhost_refusal(context, *request, message.vhost, false)) {
     return responder.send(std::move(*refusal));
   }
-  if (message.exchange.empty() && message.routing_key.starts_with(kCompanionPrefix)) {
+  if (message.exchange.empty() && is_companion_name(message.routing_key)) {
     return responder.send(Response::json(Json{{"routed", false}}));  // retry-rules 20
   }
   context.broker.publish(login_of(*request), std::move(message),

@@ -101,7 +101,7 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
 }
 
 void put_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (request->capture(1).starts_with(kCompanionPrefix)) {
+  if (is_companion_name(request->capture(1))) {
     return responder.send(
         Response::bad_request("queue name '" + request->capture(1) +
                               "' is reserved: queues that begin with amq.retry- hold what waits to "

@@ -251,16 +251,6 @@ TEST(Methods, TheFastSettlementsReadWhatTheGeneralOneReads) {
   EXPECT_FALSE(parse_ack(as_bytes(ack + '\0'), a));
 }
 
-TEST(Methods, RouteBytesSplitIntoWhatTheyWereMadeOf) {
-  const std::string route = make_route("ex", "a.b");
-  EXPECT_EQ(route, std::string("\2ex\3a.b"));
-  EXPECT_EQ(split_route(as_bytes(route)).exchange, "ex");
-  EXPECT_EQ(split_route(as_bytes(route)).routing_key, "a.b");
-  for (size_t size = 0; size < route.size(); ++size) {
-    EXPECT_EQ(split_route(ExactCopy(route.substr(0, size)).span()).exchange, "") << size;
-  }
-}
-
 TEST(Methods, TooLongShortTextsAreCutBetweenCharacters) {
   const std::string text = std::string(254, 'a') + "\xc3\xa9" + "tail";
   const std::string payload =
