@@ -3,7 +3,7 @@
 
 Each worker has a neighbour that publishes one durable message every 50 ms. No confirm may take more than a third of
 the time that the load lasts. With --full-size, the chains must also keep every confirm within 100 ms, which needs an
-otherwise idle machine. docs/flow-control.md has the figures.
+otherwise idle machine. docs/performance.md has the figures.
 """
 import argparse
 import functools
