@@ -39,7 +39,6 @@ install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME 
 install(FILES packaging/logrotate DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/logrotate.d RENAME tarrymq)
 install(FILES README.md LIBRARIES.md config/grafana-dashboard.json DESTINATION ${CMAKE_INSTALL_DOCDIR})
 # Where the README's links look for them.
-install(FILES config/LIMITS.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/config)
 install(FILES src/COMING-FROM.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/src)
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR} RENAME copyright)
 # What is built in (LIBRARIES.md) asks for its own licence to be passed on (not Boost, in binaries).

@@ -272,10 +272,10 @@ def nagios_checks(world):
 
 
 def curl_examples(world):
-    """Those of the README, as they stand there."""
-    with open(os.path.join(ROOT, "README.md")) as file:
+    """Runs the curl lines of docs/http-api.md as they are written."""
+    with open(os.path.join(ROOT, "docs", "http-api.md")) as file:
         lines = [line.strip() for line in file if line.strip().startswith("curl ")]
-    check(len(lines) >= 4, "the README has %d curl lines" % len(lines))
+    check(len(lines) >= 4, "docs/http-api.md has %d curl lines" % len(lines))
     world.admin("declare", "queue", "name=orders", "durable=true", 'arguments={"x-delayed-retry-min": 500}')
     for line in lines:
         command = line.replace("15672", str(world.broker.http)).replace("curl ", "curl -f ", 1)
@@ -327,7 +327,7 @@ def main():
             ("rabbitmqadmin closes a connection", admin_closes_connections),
             ("fields of connections, channels, consumers and queues", fields_of_what_is_open),
             ("Nagios' checks", nagios_checks),
-            ("curl, as in the README", curl_examples),
+            ("the curl examples of docs/http-api.md", curl_examples),
             ("Prometheus' parser", prometheus_parses),
             ("the figures of the Grafana dashboard", dashboard_names),
         ], world)

@@ -15,9 +15,9 @@
 namespace tarry {
 namespace {
 
-/// config/LIMITS.md, both tables: the second column by the first.
+/// Maps the first column of every table in docs/limits.md to the second.
 std::map<std::string, std::string> limits_table() {
-  std::ifstream in(TARRY_SOURCE_DIR "/config/LIMITS.md");
+  std::ifstream in(TARRY_SOURCE_DIR "/docs/limits.md");
   std::map<std::string, std::string> rows;
   for (std::string line; std::getline(in, line);) {
     if (!line.starts_with("| ")) continue;
@@ -42,18 +42,18 @@ TEST(LimitsTable, HasWhatIsFixedAsTheProgramHasIt) {
   const auto rows = limits_table();
   const HttpSettings http;
   const std::map<std::string, uint64_t> fixed{
-      {"frame before the log-in", kFrameMaxLowest},
-      {"table depth", kTableDepthMax},
-      {"delivery limit of a retry queue", kDefaultDeliveryLimit},
-      {"longest delay, ms", kDelayMsMax},
+      {"Frame size before login, bytes", kFrameMaxLowest},
+      {"Nesting depth of a field table", kTableDepthMax},
+      {"Delivery limit of a queue with retries", kDefaultDeliveryLimit},
+      {"Longest retry delay, ms", kDelayMsMax},
       {"HTTP connections", http.connections_max},
-      {"HTTP header", http.header_bytes_max},
-      {"HTTP body of definitions and messages", http.body_bytes_max},
-      {"HTTP body of other requests", http.small_body_bytes_max},
-      {"arguments over HTTP", http::kArgumentBytesMax},
-      {"HTTP header time, ms", http.header_timeout_ms},
-      {"HTTP body time, ms", http.body_timeout_ms},
-      {"HTTP idle time, ms", http.idle_timeout_ms}};
+      {"HTTP header, bytes", http.header_bytes_max},
+      {"HTTP body with definitions or messages, bytes", http.body_bytes_max},
+      {"HTTP body of other requests, bytes", http.small_body_bytes_max},
+      {"Arguments sent over HTTP, bytes", http::kArgumentBytesMax},
+      {"HTTP header timeout, ms", http.header_timeout_ms},
+      {"HTTP body timeout, ms", http.body_timeout_ms},
+      {"HTTP idle timeout, ms", http.idle_timeout_ms}};
   for (const auto& [name, value] : fixed) {
     ASSERT_TRUE(rows.contains(name)) << name;
     EXPECT_EQ(rows.at(name), std::to_string(value)) << name;
@@ -61,7 +61,7 @@ TEST(LimitsTable, HasWhatIsFixedAsTheProgramHasIt) {
 }
 
 TEST(LimitsTable, NamesEachCounter) {
-  std::ifstream in(TARRY_SOURCE_DIR "/config/LIMITS.md");
+  std::ifstream in(TARRY_SOURCE_DIR "/docs/limits.md");
   std::stringstream text;
   text << in.rdbuf();
   for (const LimitHits& limit : limit_hits()) {

@@ -1,0 +1,140 @@
+# Prometheus alert rules for TarryMQ. docs/monitoring.md says what to do about each alert.
+# The rules expect a scrape job named "tarrymq". Scrape /metrics/per-object to get an alert for each queue.
+# After a change, run: promtool test rules tests/alerts/prometheus-alerts-test.yml
+groups:
+  - name: tarrymq-broker
+    rules:
+      - alert: TarryMQDown
+        expr: up{job="tarrymq"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot reach the broker at {{ $labels.instance }}."
+
+      - alert: TarryMQRestarting
+        expr: resets(tarrymq_uptime_seconds[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
+
+      - alert: TarryMQMemoryAlarm
+        expr: tarrymq_alarms_memory_used_watermark == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} is blocking publishers because it is low on memory."
+
+      - alert: TarryMQDiskAlarm
+        expr: tarrymq_alarms_free_disk_space_watermark == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} is blocking publishers because its disk is full or failing."
+
+      - alert: TarryMQReadAlarm
+        expr: tarrymq_alarms_read == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} cannot read stored messages."
+
+      # Above 80%, the broker refuses new queues, exchanges, bindings and vhosts.
+      - alert: TarryMQMemoryHigh
+        expr: tarrymq_process_resident_memory_bytes / tarrymq_resident_memory_limit_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
+
+      - alert: TarryMQDiskFilling
+        expr: predict_linear(tarrymq_disk_space_available_bytes[1h], 4 * 3600) < tarrymq_disk_space_available_limit_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "At the current rate, the disk of {{ $labels.instance }} will be full within 4 hours."
+
+      # Any idle socket, such as a port probe, causes a handshake timeout, so that limit is left out.
+      - alert: TarryMQLimitHit
+        expr: increase(tarrymq_limit_hits_total{limit!="handshake_timeout"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} have exceeded the limit {{ $labels.limit }}."
+
+      - alert: TarryMQLoginFailures
+        expr: rate(tarrymq_auth_attempts_failed_total[5m]) * 60 > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 10 {{ $labels.protocol }} logins a minute are failing at {{ $labels.instance }}."
+
+  - name: tarrymq-queues
+    rules:
+      # A queue's counter for a reason appears with its first message, and increase() misses that step. The second half of
+      # the next two rules catches it. It requires an earlier scrape, so that a new Prometheus does not report old counts.
+      #
+      # Expiry and length limits usually drop messages on purpose, so those reasons are left out.
+      - alert: TarryMQMessagesDropped
+        expr: |
+          increase(tarrymq_dropped_total{reason!~"expired|maxlen"}[10m]) > 0
+          or (
+            tarrymq_dropped_total{reason!~"expired|maxlen"} > 0
+            unless tarrymq_dropped_total offset 10m
+            and on (job, instance) tarrymq_uptime_seconds offset 10m
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "Failed messages of {{ or $labels.queue $labels.instance }} were dropped because no dead-letter queue took them."
+
+      - alert: TarryMQRetriesExhausted
+        expr: |
+          increase(tarrymq_dead_lettered_total{reason=~"delivery_limit|max_age"}[10m]) > 0
+          or (
+            tarrymq_dead_lettered_total{reason=~"delivery_limit|max_age"} > 0
+            unless tarrymq_dead_lettered_total offset 10m
+            and on (job, instance) tarrymq_uptime_seconds offset 10m
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages of {{ or $labels.queue $labels.instance }} have used up their retries and were dead-lettered."
+
+      - alert: TarryMQRetryRateHigh
+        expr: rate(tarrymq_retries_scheduled_total[5m]) / rate(tarrymq_queue_delivered_total[5m]) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ or $labels.queue $labels.instance }} reject {{ $value | humanizePercentage }} of their deliveries."
+
+      - alert: TarryMQRetriesLate
+        expr: histogram_quantile(0.99, rate(tarrymq_retry_lag_seconds_bucket[5m])) > 5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retries of {{ or $labels.queue $labels.instance }} return more than 5 seconds after their due time."
+
+      # Dead-letter queues often have no consumers by design, so the rule covers only queues that recently had one.
+      - alert: TarryMQConsumersGone
+        expr: |
+          tarrymq_queue_messages_ready > 0
+          and tarrymq_queue_consumers == 0
+          and max_over_time(tarrymq_queue_consumers[1d]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages are ready in {{ or $labels.queue $labels.instance }}, but its consumers are gone."
+
+      - alert: TarryMQConsumersStuck
+        expr: |
+          tarrymq_queue_messages_unacked > 0
+          and increase(tarrymq_queue_acknowledged_total[15m]) == 0
+          and increase(tarrymq_queue_rejected_total[15m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ or $labels.queue $labels.instance }} hold messages but do not acknowledge or reject any."
+
+      - alert: TarryMQBacklogGrowing
+        expr: tarrymq_queue_messages_ready > 10000 and deriv(tarrymq_queue_messages_ready[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog of {{ or $labels.queue $labels.instance }} has reached {{ $value }} messages and is growing."

@@ -1,0 +1,347 @@
+#!/usr/bin/python3
+"""Checks the operator's pages under docs/ against the programs. Usage: operator_docs.py (programs: $TARRYMQ's folder).
+
+It runs the code blocks that follow a marker, on a new broker for each page, and checks that the commands, flags,
+settings, fields, routes, metrics and alerts that the pages name exist. The markers are:
+
+    <!-- example -->          A shell script that must succeed. Any NAME below, except `start`, also means this.
+    <!-- example: start -->   A shell script whose last line starts a broker, or a configuration file. The broker must
+                              become ready. A directly following `client` block runs against it.
+    <!-- example: NAME -->    A script that a check of its own also uses.
+
+The default ports become free ones, the package's paths move into a temporary directory, and a line
+`systemctl ACTION tarrymq` acts on the page's broker.
+"""
+import base64
+import contextlib
+import http.client
+import json
+import os
+import re
+import select
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pika
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
+from broker import DEADLINE_S, PROGRAM, ROOT, Broker, free_ports, scratch  # noqa: E402
+from report import Report, check  # noqa: E402
+
+PAGES = {
+    name: Path(ROOT, "docs", name + ".md").read_text()
+    for name in ("configuration", "limits", "security", "http-api", "command-line", "monitoring", "operations",
+                 "compatibility")
+}
+RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
+RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()
+# http_tools.py runs the curl lines of http-api.md. The other two pages have no examples.
+PAGES_WITH_EXAMPLES = ("configuration", "security", "command-line", "monitoring", "operations")
+# Names that the programs do not print in the state that Site creates, or that belong to other software.
+OTHER_NAMES = {
+    "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
+    "delivery_count_max", "delivery_count_min", "due_after", "user_id",
+    "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
+}
+SHELL_PRELUDE = """set -euo pipefail
+curl() { command curl --fail --silent --show-error --noproxy '*' "$@"; }
+"""
+
+
+class Example(NamedTuple):
+    name: str
+    language: str
+    text: str
+
+
+def examples(page: str) -> list[Example]:
+    found = re.findall(r"^<!-- example(?:: (\w+))? -->\n```(sh|toml)\n(.*?)^```$", PAGES[page], re.M | re.S)
+    check(len(found) == PAGES[page].count("<!-- example"), f"{page}.md has a marker without a code block")
+    return [Example(*one) for one in found]
+
+
+def named_example(page: str, name: str) -> str:
+    [text] = [one.text for one in examples(page) if one.name == name]
+    return text
+
+
+def until(what: str, holds: Callable[[], bool]) -> None:
+    end = time.monotonic() + DEADLINE_S
+    while not holds():
+        check(time.monotonic() < end, "timed out waiting until " + what)
+        time.sleep(0.02)
+
+
+class Site:
+    """A broker in a directory that stands in for a machine with the package installed."""
+
+    def __init__(self, folder: str) -> None:
+        self.folder = Path(folder)
+        self.log = self.folder / "log" / "tarrymq.log"
+        self.log.parent.mkdir()
+        (self.folder / "data-backups").mkdir()
+        metrics, amqps, https = free_ports(3)
+        self.broker = Broker(folder, "--metrics-port", str(metrics), "--log-file", str(self.log))
+        self.ports = {"5672": self.broker.amqp, "15672": self.broker.http, "15692": metrics, "5671": amqps,
+                      "15671": https}
+        self.environment = {name: value for name, value in os.environ.items()
+                            if not name.startswith("TARRYMQ") and not name.lower().endswith("_proxy")}
+        self.environment.update(
+            PATH=os.path.dirname(os.path.abspath(PROGRAM)) + os.pathsep + os.environ["PATH"],
+            TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{self.broker.http}",
+            TARRYMQ_AMQP_PORT=str(self.broker.amqp), TARRYMQ_HTTP_PORT=str(self.broker.http))
+
+    def fill(self) -> None:
+        """Gives `orders` one ready message and one waiting retry, and `failed-messages` one dead letter."""
+        with pika.BlockingConnection(pika.URLParameters(self.broker.url)) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.queue_declare("failed-messages", durable=True)
+            channel.queue_declare("orders", durable=True, arguments={
+                "x-delayed-retry-min": 3_600_000, "x-dead-letter-exchange": "",
+                "x-dead-letter-routing-key": "failed-messages"})
+            for body, requeue in ((b"dead", False), (b"waiting", True), (b"ready", None)):
+                channel.basic_publish("", "orders", body, pika.BasicProperties(delivery_mode=2))
+                if requeue is not None:
+                    channel.basic_reject(channel.basic_get("orders")[0].delivery_tag, requeue=requeue)
+        self.wait_until_filled()
+
+    def wait_until_filled(self) -> None:
+        wanted = {"orders": (1, 1), "amq.retry-orders": (1, 0), "failed-messages": (1, 0)}
+        until(f"the queues hold {wanted}", lambda: wanted == {
+            queue["name"]: (queue["messages_ready"], queue["messages_delayed"]) for queue in self.json("/api/queues")})
+
+    def get(self, path: str) -> tuple[int, str]:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.broker.http, DEADLINE_S)) as connection:
+            login = "Basic " + base64.b64encode(b"guest:guest").decode()
+            connection.request("GET", path, headers={"Authorization": login})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def json(self, path: str) -> Any:
+        status, text = self.get(path)
+        check(status == 200, f"GET {path}: {status} {text}")
+        return json.loads(text)
+
+    def localized(self, text: str) -> str:
+        text = re.sub(r"\b(?:%s)\b" % "|".join(self.ports), lambda port: str(self.ports[port[0]]), text)
+        for theirs, ours in (("0.0.0.0", "127.0.0.1"), ("tarrymq:tarrymq", f"{os.getuid()}:{os.getgid()}"),
+                             ("/var/lib/tarrymq", str(self.folder / "data")),
+                             ("/var/log/tarrymq", str(self.log.parent))):
+            text = re.sub(r"(?<![\d.])" + re.escape(theirs), ours, text)
+        return text
+
+    def shell(self, script: str) -> str:
+        done = subprocess.run(["bash", "-c", SHELL_PRELUDE + self.localized(script)], cwd=self.folder, text=True,
+                              env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S)
+        check(done.returncode == 0, f"status {done.returncode}: {done.stderr[-200:]} in: {script}")
+        return done.stdout
+
+    def systemctl(self, action: str) -> None:
+        check(action in ("start", "stop", "restart", "reload"), "unknown action " + action)
+        if action == "reload":
+            self.broker.process.send_signal(signal.SIGHUP)
+        if action in ("stop", "restart"):
+            check(self.broker.stop() == 0, "the broker did not stop cleanly")
+        if action in ("start", "restart"):
+            self.broker.start()
+
+    def run(self, text: str) -> None:
+        # Splitting at a pattern with one group puts the actions at the odd positions.
+        for position, part in enumerate(re.split(r"^systemctl (\w+) tarrymq$", text, flags=re.M)):
+            if position % 2:
+                self.systemctl(part)
+            elif part.strip():
+                self.shell(part)
+        # A reader's shell keeps exported variables for the next block.
+        for name, value in re.findall(r"^export (\w+)=(.*)$", text, re.M):
+            self.environment[name] = self.shell(f'printf %s "{value}"')
+
+    @contextlib.contextmanager
+    def started_by(self, example: Example) -> Iterator[None]:
+        """Runs the broker that an example starts, in place of the site's own."""
+        if example.language == "toml":
+            (self.folder / "example.toml").write_text(self.localized(example.text))
+            command = "tarrymq --config example.toml"
+        else:
+            preparation, _, command = example.text.rstrip().rpartition("\n")
+            self.shell(preparation)
+        with subprocess.Popen(["bash", "-c", "exec env " + self.localized(command)], cwd=self.folder, text=True,
+                              env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
+            try:
+                assert process.stdout is not None
+                answered = select.select([process.stdout], [], [], DEADLINE_S)[0]
+                check(answered and " ready: " in process.stdout.readline(), "no broker starts with: " + example.text)
+                yield
+                process.terminate()
+                check(process.wait(DEADLINE_S) == 0, "no clean stop after: " + example.text)
+            finally:
+                process.kill()
+
+
+@contextlib.contextmanager
+def running_site() -> Iterator[Site]:
+    with scratch() as folder:
+        site = Site(folder)
+        with site.broker:
+            site.fill()
+            yield site
+
+
+# -- Examples
+
+def examples_work(page: str) -> None:
+    blocks = examples(page)
+    check(blocks, "the page has no examples")
+    scripts = [one for one in blocks if one.name not in ("start", "client")]
+    if scripts:
+        with running_site() as site:
+            for one in scripts:
+                site.run(one.text)
+    for position, one in enumerate(blocks):
+        if one.name == "start":
+            with scratch() as folder, (site := Site(folder)).started_by(one):
+                for following in blocks[position + 1 : position + 2]:
+                    if following.name == "client":
+                        site.run(following.text)
+
+
+def restore_brings_back_the_backup() -> None:
+    with running_site() as site:
+        waiting = site.json("/api/queues/%2F/orders/delayed")["items"]
+        site.run(named_example("operations", "backup"))
+        site.shell("tarrymqctl purge_queue orders; tarrymqctl delete_queue failed-messages\n"
+                   "tarrymqctl declare_queue later; tarrymqctl add_user later password")
+        site.run(named_example("operations", "restore"))
+        site.wait_until_filled()
+        check([user["name"] for user in site.json("/api/users")] == ["guest"], "a later user is still there")
+        restored = site.json("/api/queues/%2F/orders/delayed")["items"]
+        for field in ("id", "payload", "attempt"):
+            check([one[field] for one in restored] == [one[field] for one in waiting], f"{waiting} became {restored}")
+        for queue, body in (("orders", "ready"), ("failed-messages", "dead")):
+            found = json.loads(site.shell(f"tarrymqctl --format json get {queue} --count 10"))
+            check([one["payload"] for one in found] == [body], f"{queue} holds {found}")
+        replaced = site.shell("tarrymq-dump --definitions /var/lib/tarrymq-backups/replaced")
+        check("later" in replaced, "the replaced data is gone")
+
+
+def rotation_opens_a_new_log(site: Site) -> None:
+    site.run(named_example("operations", "rotation"))
+    until("the new log has a line", lambda: site.log.exists() and site.log.stat().st_size > 0)
+
+
+# -- Names
+
+def code_of(text: str) -> list[str]:
+    """The lines of a page's code blocks, and its code spans."""
+    parts = text.split("```")
+    lines = [line for block in parts[1::2] for line in block.splitlines()[1:]]
+    return lines + [span for prose in parts[::2] for span in re.findall(r"`([^`]+)`", prose)]
+
+
+CODE = [piece for text in PAGES.values() for piece in code_of(text)]
+
+
+def require_known(what: str, named: set[str], known: set[str]) -> None:
+    check(named, f"found no {what}")
+    check(named <= known, f"{what}: {sorted(named - known)}")
+
+
+def commands_of(site: Site) -> set[str]:
+    """The commands of tarrymqctl, without their aliases."""
+    return set(re.findall(r"^  ([a-z_]+)(?:, [a-z_]+)*(?:  |$)", site.shell("tarrymqctl --help"), re.M))
+
+
+def commands_exist(site: Site) -> None:
+    commands = commands_of(site)
+    calls = re.findall(r"\btarrymqctl(?: --\S+ \S+)* ([a-z_]+)", "\n".join(CODE))
+    require_known("unknown commands", set(calls), commands)
+    listed = set(re.findall(r"\w+", " ".join(code_of(PAGES["command-line"]))))
+    require_known("commands that command-line.md lacks", commands, listed)
+
+
+def flags_exist(site: Site) -> None:
+    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqctl"]
+    calls += ["tarrymqctl " + command for command in commands_of(site) if any(command in piece for piece in CODE)]
+    helps = site.shell("\n".join(call + " --help" for call in calls))
+    ours = "\n".join(piece for piece in CODE if piece.startswith(("--", "tarrymq")))
+    flag = r"(?<![\w-])--[a-z][a-z-]*"
+    require_known("unknown flags", set(re.findall(flag, ours)), set(re.findall(flag, helps)))
+
+
+def settings_and_fields_exist(site: Site) -> None:
+    """A word with an underscore is a setting, command, field or value, and some output of the programs must have it."""
+    site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
+    output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
+    for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
+                 "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/definitions", "/metrics"):
+        output += site.get(path)[1]
+    words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
+    metrics = {word for word in words if word.startswith("tarrymq_")}
+    require_known("unknown names", words - metrics, set(re.findall(r"\w+", output)) | OTHER_NAMES)
+    settings = re.findall(r"^(\w+) = ", output, re.M)
+    variables = {"TARRYMQ_" + name.upper() for name in [*settings, "config", "password"]}
+    require_known("unknown variables", set(re.findall(r"\bTARRYMQ_\w+", "\n".join(CODE))), variables)
+
+
+def routes_exist(site: Site) -> None:
+    described = [(method.upper(), re.sub(r"{\w+}", "[^/]+", path))
+                 for path, methods in site.json("/api/openapi.json")["paths"].items() for method in methods]
+    route = r"((?:(?:GET|PUT|POST|DELETE) )+)(/[^ ?]+)(?:\?.*)?"
+    named = {(method, found[2]) for piece in CODE if (found := re.fullmatch(route, piece))
+             for method in found[1].split()}
+    check(len(named) > 80, f"found only {len(named)} routes")
+    unknown = [(method, path) for method, path in sorted(named)
+               if not any(method == known and re.fullmatch(pattern, path) for known, pattern in described)]
+    check(not unknown, f"unknown routes: {unknown}")
+    left_out = [piece for piece in code_of(PAGES["http-api"].partition("## What is left out")[2]) if piece[0] == "/"]
+    check(left_out, "found no routes that are left out")
+    for path in left_out:
+        check(site.get(path)[0] == 404, path + " is described as left out")
+
+
+def metrics_exist(site: Site) -> None:
+    named = set(re.findall(r"\b(?:tarrymq_[a-z]|rabbitmq_(?!version))[a-z_]+", "\n".join([*CODE, RULES])))
+    # A queue's series of dropped messages appears with its first drop.
+    site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
+    until("the drop is counted", lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1])
+    for path in ("/metrics", "/metrics/per-object"):
+        samples = set(re.findall(r"^\w+", site.get(path)[1], re.M))
+        require_known("metrics that " + path + " lacks", named, samples | {s.removesuffix("_bucket") for s in samples})
+
+
+def alerts_are_documented_and_tested() -> None:
+    alerts = set(re.findall(r"- alert: (\w+)", RULES))
+    check(alerts, "found no alerts")
+    for where, found in (("monitoring.md", re.findall(r"^\| `(TarryMQ\w+)`", PAGES["monitoring"], re.M)),
+                         ("the rule tests", re.findall(r'alertname="(\w+)"', RULE_TESTS))):
+        check(set(found) == alerts, f"the rules and {where} differ in {sorted(alerts ^ set(found))}")
+
+
+def main() -> None:
+    report = Report("operator-docs")
+    report.run([(f"the examples of {page}.md work", partial(examples_work, page)) for page in PAGES_WITH_EXAMPLES])
+    report.run([
+        ("the restore steps bring back what the backup steps saved", restore_brings_back_the_backup),
+        ("every alert is documented and has a test", alerts_are_documented_and_tested),
+    ])
+    with running_site() as site:
+        report.run([
+            ("the rotation steps open a new log", rotation_opens_a_new_log),
+            ("the named commands exist, and all commands are named", commands_exist),
+            ("the named flags exist", flags_exist),
+            ("the named settings, variables and fields exist", settings_and_fields_exist),
+            ("the named routes exist, and those that are left out do not", routes_exist),
+            ("the metrics of the pages and the alert rules exist", metrics_exist),
+        ], site)
+    report.end()
+
+
+if __name__ == "__main__":
+    main()

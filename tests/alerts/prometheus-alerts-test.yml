@@ -1,0 +1,209 @@
+# Run with: promtool test rules tests/alerts/prometheus-alerts-test.yml
+# Each test has one sample a minute. It checks that no alert is pending or firing while all is well, and that
+# exactly the expected alert fires otherwise.
+rule_files: [../../config/prometheus-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: TarryMQDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tarrymq", instance="mq"}', values: 1x30 0x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQDown", alertstate="firing"}', value: 1}]
+
+  # Two restarts are tolerated.
+  - name: TarryMQRestarting
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x9 5+60x9 5+60x9 5+60x9}
+    promql_expr_test:
+      - {eval_time: 29m, expr: ALERTS, exp_samples: []}
+      - eval_time: 31m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQRestarting", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQMemoryAlarm
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_alarms_memory_used_watermark{job="tarrymq", instance="mq"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQMemoryAlarm", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQDiskAlarm
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_alarms_free_disk_space_watermark{job="tarrymq", instance="mq"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQDiskAlarm", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQReadAlarm
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_alarms_read{job="tarrymq", instance="mq"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQReadAlarm", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQMemoryHigh
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_process_resident_memory_bytes{job="tarrymq", instance="mq"}', values: 750x30 850x30}
+      - {series: 'tarrymq_resident_memory_limit_bytes{job="tarrymq", instance="mq"}', values: 1000x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 45m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQMemoryHigh", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQDiskFilling
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_disk_space_available_bytes{job="tarrymq", instance="mq"}', values: 10000x30 10000-100x60}
+      - {series: 'tarrymq_disk_space_available_limit_bytes{job="tarrymq", instance="mq"}', values: 50x91}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 90m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQDiskFilling", alertstate="firing"}', value: 1}]
+
+  # Handshake timeouts are ignored.
+  - name: TarryMQLimitHit
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_limit_hits_total{job="tarrymq", instance="mq", limit="connections"}', values: 0x30 1x30}
+      - {series: 'tarrymq_limit_hits_total{job="tarrymq", instance="mq", limit="handshake_timeout"}', values: 0+1x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLimitHit", alertstate="firing", limit="connections"}', value: 1}]
+
+  - name: TarryMQLoginFailures
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_auth_attempts_failed_total{job="tarrymq", instance="mq", protocol="http"}', values: 0+5x30 180+30x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 45m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQLoginFailures", alertstate="firing", protocol="http"}', value: 1}]
+
+  # A count from before the first scrape is ignored, and so is expiry.
+  - name: TarryMQMessagesDropped
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
+      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="rejected"}', values: 7x30 8x30}
+      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="expired"}', values: 0+1x61}
+    promql_expr_test:
+      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQMessagesDropped", alertstate="firing", queue="orders", reason="rejected"}', value: 1}]
+
+  # The counter appears with the first drop.
+  - name: TarryMQMessagesDropped
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
+      - {series: 'tarrymq_dropped_total{job="tarrymq", instance="mq", queue="orders", reason="delivery_limit"}', values: _x30 1x30}
+    promql_expr_test:
+      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQMessagesDropped", alertstate="firing", queue="orders", reason="delivery_limit"}', value: 1}]
+
+  # A count from before the first scrape is ignored.
+  - name: TarryMQRetriesExhausted
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
+      - {series: 'tarrymq_dead_lettered_total{job="tarrymq", instance="mq", queue="orders", reason="max_age"}', values: 7x30 8x30}
+    promql_expr_test:
+      - {eval_time: 5m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQRetriesExhausted", alertstate="firing", queue="orders", reason="max_age"}', value: 1}]
+
+  # The counter appears with the first dead letter.
+  - name: TarryMQRetriesExhausted
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_uptime_seconds{job="tarrymq", instance="mq"}', values: 60+60x61}
+      - {series: 'tarrymq_dead_lettered_total{job="tarrymq", instance="mq", queue="orders", reason="delivery_limit"}', values: _x30 1x30}
+    promql_expr_test:
+      - {eval_time: 50m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQRetriesExhausted", alertstate="firing", queue="orders", reason="delivery_limit"}', value: 1}]
+
+  - name: TarryMQRetryRateHigh
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_retries_scheduled_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+10x30 350+50x30}
+      - {series: 'tarrymq_queue_delivered_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+100x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 55m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQRetryRateHigh", alertstate="firing", queue="orders"}', value: 1}]
+
+  - name: TarryMQRetriesLate
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_retry_lag_seconds_bucket{job="tarrymq", instance="mq", queue="orders", le="5"}', values: 0+100x30 3050+50x30}
+      - {series: 'tarrymq_retry_lag_seconds_bucket{job="tarrymq", instance="mq", queue="orders", le="30"}', values: 0+100x61}
+      - {series: 'tarrymq_retry_lag_seconds_bucket{job="tarrymq", instance="mq", queue="orders", le="+Inf"}', values: 0+100x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 50m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQRetriesLate", alertstate="firing", queue="orders"}', value: 1}]
+
+  # A queue that never had a consumer is ignored.
+  - name: TarryMQConsumersGone
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="orders"}', values: 5x61}
+      - {series: 'tarrymq_queue_consumers{job="tarrymq", instance="mq", queue="orders"}', values: 1x30 0x30}
+      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="failed"}', values: 5x61}
+      - {series: 'tarrymq_queue_consumers{job="tarrymq", instance="mq", queue="failed"}', values: 0x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 45m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQConsumersGone", alertstate="firing", queue="orders"}', value: 1}]
+
+  - name: TarryMQConsumersStuck
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_messages_unacked{job="tarrymq", instance="mq", queue="orders"}', values: 5x70}
+      - {series: 'tarrymq_queue_acknowledged_total{job="tarrymq", instance="mq", queue="orders"}', values: 0+1x30 30x40}
+      - {series: 'tarrymq_queue_rejected_total{job="tarrymq", instance="mq", queue="orders"}', values: 0x70}
+    promql_expr_test:
+      - {eval_time: 40m, expr: ALERTS, exp_samples: []}
+      - eval_time: 65m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQConsumersStuck", alertstate="firing", queue="orders"}', value: 1}]
+
+  # A large backlog that shrinks is ignored.
+  - name: TarryMQBacklogGrowing
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_messages_ready{job="tarrymq", instance="mq", queue="orders"}', values: 50000-100x30 47000+500x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 65m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQBacklogGrowing", alertstate="firing", queue="orders"}', value: 1}]
