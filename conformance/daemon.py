@@ -230,10 +230,10 @@ def hangup_reloads_the_log_level(data):
             file.write('log_level = "debug"\nworkers = 3\n')
         daemon.process.send_signal(signal.SIGHUP)
         deadline = time.monotonic() + DEADLINE_S
-        while "warning main: SIGHUP: workers has another value now: that takes a restart" not in daemon.errors():
+        while "warning main: SIGHUP: workers has changed; restart the broker to apply it" not in daemon.errors():
             check(time.monotonic() < deadline, "nothing said: %r" % daemon.errors()[-300:])
             select.select([], [], [], 0.02)
-        check("log level debug" in daemon.errors(), "not read: %r" % daemon.errors()[-300:])
+        check("log level is debug" in daemon.errors(), "not read: %r" % daemon.errors()[-300:])
         check(daemon.connect().is_open, "no connection after SIGHUP")
         check(daemon.end(signal.SIGTERM) == 0, "no clean stop")
 

@@ -282,7 +282,7 @@ def a_certificate_for_each_name(world):
             for made in theirs.sign("made", "three.example", "DNS:three.example"):
                 os.rename(made, os.path.join(directory, "three.example" + os.path.splitext(made)[1]))
             one.process.send_signal(signal.SIGHUP)
-            one.logged("AMQPS has read its certificates again")
+            one.logged("AMQPS reloaded its certificates")
             check(subject_shown(one, "-servername", "three.example") == "three.example", "the new name")
 
 
@@ -301,16 +301,16 @@ def a_new_certificate_at_sighup(world):
             put(world.ca.sign("second", "second", LOCAL))
             check(subject_shown(one) == "server", "nothing changes before the signal")
             one.process.send_signal(signal.SIGHUP)
-            one.logged("SIGHUP: AMQPS has read its certificates again")
-            one.logged("SIGHUP: HTTPS has read its certificates again")
+            one.logged("SIGHUP: AMQPS reloaded its certificates")
+            one.logged("SIGHUP: HTTPS reloaded its certificates")
             check(subject_shown(one) == "second" and subject_shown(one, port=one.https) == "second", "the new certificate")
             connect(world, one).close()
             channel.queue_declare("still-there")   # who was connected stays so
             with open(cert, "w") as out:
                 out.write("-----BEGIN CERTIFICATE-----\nbroken\n-----END CERTIFICATE-----\n")
             one.process.send_signal(signal.SIGHUP)
-            one.logged(r"SIGHUP: AMQPS goes on with the certificates it has: tls_cert = \".*s.crt\"")
-            one.logged(r"SIGHUP: HTTPS goes on with the certificates it has: tls_cert = \".*s.crt\"")
+            one.logged(r"SIGHUP: AMQPS keeps its current certificates: tls_cert = \".*s.crt\"")
+            one.logged(r"SIGHUP: HTTPS keeps its current certificates: tls_cert = \".*s.crt\"")
             check(subject_shown(one) == "second" and subject_shown(one, port=one.https) == "second", "it was kept")
             channel.queue_declare("still-there-2")
             early.close()
@@ -343,7 +343,7 @@ def settings_that_cannot_work(world):
             (("--tls-cert", cert, "--tls-key", broken), ("tls_key", broken, "no key (PEM")),
             (("--tls-cert", cert, "--tls-key", locked), ("tls_key", locked, "without a pass phrase")),
             (("--tls-cert", cert, "--tls-key", world.client[1]), ("tls_key", "is not the key of the certificate", cert)),
-            (("--tls-cert", cert, "--tls-key", key, "--tls-verify", "peer"), ("tls_ca", "who may sign")),
+            (("--tls-cert", cert, "--tls-key", key, "--tls-verify", "peer"), ("tls_ca", "trusted CA certificates")),
             (("--tls-cert", cert, "--tls-key", key, "--tls-verify", "peer", "--tls-ca", broken), ("tls_ca", broken)),
             (("--tls-cert", cert, "--tls-key", key, "--tls-ciphers", "NONE-SUCH"), ("tls_ciphers", "NONE-SUCH")),
             (("--tls-cert", cert, "--tls-key", key, "--tls-ciphersuites", "NONE"), ("tls_ciphersuites", "NONE")),

@@ -59,7 +59,7 @@ def resumed(folder):
                 kept.append((made, port, first, session))
         one.process.send_signal(signal.SIGHUP)
         for name in ("AMQPS", "HTTPS"):
-            one.logged("SIGHUP: %s has read its certificates again" % name)
+            one.logged("SIGHUP: %s reloaded its certificates" % name)
         for made, port, first, session in kept:
             _, again, session = come(made, port, first, session)
             check(not again, "port %d: a session outlived the rules it was made by" % port)

@@ -99,7 +99,8 @@ Result<std::optional<StoredTime>, std::string> BrokerTimeFile::read() const {
   text.resize(size);
   auto time = parse_time(text);
   if (!time)
-    log_for("main")->error("{} is damaged or of another version: \"{}\"", path, text.substr(0, 80));
+    log_for("main")->error("{} is damaged or was written by another version: \"{}\"", path,
+                           text.substr(0, 80));
   return time;
 }
 
@@ -108,8 +109,9 @@ void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
   if (last_ && !now_at_any_rate && !failing_) {
     bool stepped = std::abs(time.offset_ns - last_->offset_ns) > kStepNs;
     if (stepped) {
-      log_for("main")->warn("the system's clock was stepped by {} ms; what waits is not affected",
-                            (last_->offset_ns - time.offset_ns) / 1'000'000);
+      log_for("main")->warn(
+          "the system clock was stepped by {} ms; delays and TTLs are not affected",
+          (last_->offset_ns - time.offset_ns) / 1'000'000);
     } else if (time.broker_ns - last_->broker_ns < kRefreshNs) {
       return;
     }
@@ -118,7 +120,7 @@ void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
     last_ = time;
     failing_ = false;
   } else if (!std::exchange(failing_, true)) {
-    log_for("main")->warn("cannot write {}/clock: {}; the broker tries again", directory_,
+    log_for("main")->warn("cannot write {}/clock: {}; the broker will try again", directory_,
                           ::strerror(errno));
   }
 }

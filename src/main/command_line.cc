@@ -14,10 +14,10 @@ constexpr std::string_view kConfigVariable = "TARRYMQ_CONFIG";
 
 std::string describe(const SettingRow& row) {
   std::string text(row.text);
-  text += " " + setting_allowed(row);
+  text += "\nAllowed: " + setting_allowed(row);
   if (!row.unit.empty()) text += " (" + std::string(row.unit) + ")";
   std::string standard(row.default_text);
-  return text + "; default " + (standard.empty() ? "\"\"" : standard);
+  return text + ". Default: " + (standard.empty() ? "\"\"" : standard);
 }
 
 std::string first_line(std::string text) {
@@ -32,19 +32,23 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   result.flags.source = "the command line";
   CLI::App app("TarryMQ " TARRYMQ_VERSION ": an AMQP 0-9-1 broker whose queues retry by themselves",
                "tarrymq");
-  app.set_help_flag("--help", "This text");
+  app.set_help_flag("--help", "Print this help and exit");
   app.set_version_flag("--version", "tarrymq " TARRYMQ_VERSION);
   app.footer(
-      "A flag goes over the environment (TARRYMQ_DATA_DIR for --data-dir), the environment over "
-      "the file, the\n"
-      "file over the default. Exit status: 0 after a clean stop, 1 when something failed while "
-      "running, 2 when\n"
-      "it could not start (bad setting, port in use, data directory in use).");
+      "Every setting can also be given as an environment variable (TARRYMQ_DATA_DIR for "
+      "--data-dir)\n"
+      "or in the settings file (data_dir). Flags override environment variables, which override "
+      "the file.\n\n"
+      "The exit status is 0 after a clean stop, 1 if something failed while the broker ran or "
+      "stopped,\n"
+      "and 2 if it could not start (for example, a bad setting, or a port or data directory in "
+      "use).");
   if (const char* path = ::getenv(std::string(kConfigVariable).c_str())) result.config_path = path;
-  app.add_option("--config", result.config_path, "TOML file with settings")->type_name("FILE");
+  app.add_option("--config", result.config_path,
+                 "TOML file to read settings from (or set TARRYMQ_CONFIG)")
+      ->type_name("FILE");
   bool print_config = false;
-  app.add_flag("--print-config", print_config,
-               "Print that file with all settings at their defaults");
+  app.add_flag("--print-config", print_config, "Print a settings file with all defaults and exit");
 
   auto rows = setting_rows();
   std::vector<std::string> values(rows.size());
@@ -86,7 +90,8 @@ Result<Settings, SettingError> load_settings(const CommandLine& command_line) {
   layers.push_back(read_settings_environment(environ, unknown));
   for (const auto& name : unknown) {
     if (name != kConfigVariable)
-      log_for("main")->warn("{} in the environment is no setting: ignored", name);
+      log_for("main")->warn(
+          "{} in the environment is no setting that the broker knows, so it is ignored", name);
   }
   layers.push_back(command_line.flags);
   return resolve_settings(layers);

@@ -92,13 +92,13 @@ Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& setti
   } catch (const std::exception& thrown) {
     // Asio and std::thread throw when the system refuses them a descriptor or a thread.
     error = std::string("cannot start: ") + thrown.what() +
-            "; check the limits of open files, threads and memory";
+            "; check the limits on open files, threads and memory";
   }
   if (!error.empty()) return error;
   log_memory_budget(daemon->memory_, daemon->machine_);
   log_descriptor_budget(daemon->demand_, daemon->budget_);
   if (daemon->connections_max() < daemon->budget_.amqp_connections) {
-    log_for("main")->info("connections_max is {}, which follows from memory_limit_bytes",
+    log_for("main")->info("connections_max is {}, derived from memory_limit_bytes",
                           daemon->connections_max());
   }
   return daemon;
@@ -142,10 +142,9 @@ void Daemon::reload(const Settings& settings) {
     if (context == nullptr) continue;
     const char* whose = context == amqps_tls_.get() ? "AMQPS" : "HTTPS";
     if (auto read = context->reload(tls_settings(settings)); !read) {
-      log_for("main")->error("SIGHUP: {} goes on with the certificates it has: {}", whose,
-                             read.error());
+      log_for("main")->error("SIGHUP: {} keeps its current certificates: {}", whose, read.error());
     } else {
-      log_for("main")->info("SIGHUP: {} has read its certificates again, for new connections",
+      log_for("main")->info("SIGHUP: {} reloaded its certificates; they apply to new connections",
                             whose);
     }
   }
@@ -202,9 +201,8 @@ std::string Daemon::open() {
   if (!known) return known.error();
   if (!*known && !store_->definitions().created()) {
     log_for("main")->warn(
-        "broker time of the last run is not known; it goes on at the system's clock, so what waits "
-        "may "
-        "be early or late by as much as that was stepped");
+        "the broker time of the last run is unknown, so the system clock is used; if that clock "
+        "was stepped, delays and TTLs may end early or late by the size of the step");
   }
   StoredTime stored = known->value_or(StoredTime{});
   clock_ = std::make_unique<SystemClock>(
@@ -267,7 +265,8 @@ std::string Daemon::load_definitions(std::string text) {
   while (import_.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
     if (stop_requested()) return kInterrupted;
     if (*disk_full) {
-      log_for("main")->warn("the disk is full; the import of {} finishes when there is room", file);
+      log_for("main")->warn(
+          "the disk is full; the import of {} will finish when space is available", file);
       broker_->connections().set_blocked(true, kImporting);  // bindings may still be missing
       return {};
     }
@@ -284,7 +283,8 @@ std::string Daemon::finish_import() {
   const auto imported = import_.get();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
   for (const std::string& line : imported->skipped) log_for("main")->warn("{}: {}", file, line);
-  log_for("main")->info("definitions of {} imported, {} remarks", file, imported->skipped.size());
+  log_for("main")->info("imported the definitions from {} with {} warnings", file,
+                        imported->skipped.size());
   return {};
 }
 

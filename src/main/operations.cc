@@ -15,7 +15,7 @@ uint64_t left_ms(SteadyTime now, SteadyTime deadline) {
 Result<void, std::string> Operations::start_backup(const std::string& directory) {
   std::lock_guard lock(mutex_);
   if (backup_.phase == BackupState::Phase::running)
-    return "a backup to " + backup_.directory + " is being made";
+    return "a backup to " + backup_.directory + " is already running";
   if (cancel_) return std::string("the broker is stopping");
   if (backup_thread_.joinable())
     backup_thread_.join();  // of one that is over: its last step took this lock
@@ -32,7 +32,7 @@ Result<void, std::string> Operations::start_backup(const std::string& directory)
 }
 
 void Operations::run_backup(const std::string& directory) {
-  log_for("main")->info("backup to {} begins", directory);
+  log_for("main")->info("backup to {} started", directory);
   std::shared_ptr<BackupProgress> progress;
   {
     std::lock_guard lock(mutex_);
@@ -66,8 +66,9 @@ void Operations::start_drain(uint64_t timeout_ms) {
   if (drain_.phase == DrainState::Phase::waiting) return;
   drain_.phase = DrainState::Phase::waiting;
   daemon_.stop_listening();
-  log_for("main")->info("draining: no new connections; the {} there are have {} ms",
-                        daemon_.open_links(), timeout_ms);
+  log_for("main")->info(
+      "draining: new AMQP connections are refused, and the {} open ones have {} ms to close",
+      daemon_.open_links(), timeout_ms);
 }
 
 DrainState Operations::drain() const {
@@ -108,7 +109,8 @@ void Operations::tick() {
   if (next == Phase::closing)
     deadline_ = clock_.steady_now().plus_ms(static_cast<int64_t>(daemon_.goodbye_timeout_ms));
   if (next == Phase::drained)
-    log_for("main")->info("drained: no client is left, {} were closed", drain_.closed);
+    log_for("main")->info("drained: no clients remain; the broker closed {} connections",
+                          drain_.closed);
 }
 
 void Operations::stop() {

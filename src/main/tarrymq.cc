@@ -70,15 +70,15 @@ std::string set_up_logs(const Settings& settings) {
 void reload(const CommandLine& command_line, const Settings& running, Daemon& daemon) {
   auto settings = load_settings(command_line);
   if (!settings) {
-    log_for("main")->warn("SIGHUP: nothing reloaded: {}", settings.error().line);
+    log_for("main")->warn("SIGHUP: the settings were not reloaded: {}", settings.error().line);
     return;
   }
   if (const std::string error = set_up_logs(*settings); !error.empty()) {
     log_for("main")->warn("SIGHUP: {}", error);
   }
-  log_for("main")->info("SIGHUP: log level {}", settings->log_level);
+  log_for("main")->info("SIGHUP: reloaded the settings; the log level is {}", settings->log_level);
   for (const std::string_view name : changed_until_restart(running, *settings)) {
-    log_for("main")->warn("SIGHUP: {} has another value now: that takes a restart", name);
+    log_for("main")->warn("SIGHUP: {} has changed; restart the broker to apply it", name);
   }
   daemon.reload(*settings);
 }
@@ -131,7 +131,7 @@ int run(const CommandLine& command_line) {
   bool flushed = (*daemon)->stop();
   (*daemon).reset();
   if (!flushed)
-    return fail(kExitFailed, "stopped, but not all could be written to the disk in time");
+    return fail(kExitFailed, "stopped, but some data could not be written to disk in time");
   log_for("main")->info("stopped");
   flush_logs();
   return kExitWell;

@@ -88,7 +88,7 @@ std::string bad_value(const SettingRow& row, std::string_view value, std::string
 std::string unknown_name(std::string_view name, std::string_view source) {
   const std::string_view nearest = nearest_name(name);
   return "unknown setting " + std::string(name) + " (from " + std::string(source) + "): " +
-         (nearest.empty() ? "tarrymq --print-config shows all there are"
+         (nearest.empty() ? "tarrymq --print-config lists all settings"
                           : "did you mean " + std::string(nearest) + "?");
 }
 
@@ -106,8 +106,7 @@ std::string clashing_ports(const Settings& s) {
     for (size_t j = i + 1; j < std::size(ports); ++j) {
       if (ports[i].number == 0 || ports[i].number != ports[j].number) continue;
       return "bad setting " + std::string(ports[j].name) + " = \"" +
-             std::to_string(ports[j].number) + "\": must be another port than " +
-             std::string(ports[i].name);
+             std::to_string(ports[j].number) + "\": must differ from " + std::string(ports[i].name);
     }
   }
   return {};
@@ -117,7 +116,7 @@ std::string networks_fault(const char* name, const std::string& value) {
   const auto networks = Networks::parse(value);
   if (networks) return {};
   return "bad setting " + std::string(name) + " = \"" + value + "\": " + networks.error() +
-         "; allowed are addresses and networks (as 10.0.0.0/8) with commas between them";
+         "; expected a comma-separated list of addresses and networks, such as 10.0.0.0/8";
 }
 
 /// What is wrong with settings that are right one by one.
@@ -132,12 +131,12 @@ std::string wrong_together(const Settings& s) {
   }
   if (s.amqps_port != 0 && s.tls_verify != "none" && s.tls_ca.empty()) {
     return "bad setting tls_ca = \"\": tls_verify = \"" + s.tls_verify +
-           "\" needs to know who may sign (a PEM file)";
+           "\" needs a PEM file with the trusted CA certificates";
   }
   if (s.amqps_port != 0 && s.tls_verify == "none" && s.tls_user_from != "none") {
     return "bad setting tls_user_from = \"" + s.tls_user_from +
-           "\": with tls_verify = \"none\" no client is asked for a certificate; it needs peer or "
-           "required";
+           "\": with tls_verify = \"none\" the broker does not ask clients for a certificate; set "
+           "tls_verify to peer or required";
   }
   const std::string error =
       networks_fault("proxy_protocol_trusted_sources", s.proxy_protocol_trusted_sources);
@@ -166,7 +165,7 @@ std::string setting_allowed(const SettingRow& row) {
     return "a whole number " + std::to_string(row.min) + ".." + std::to_string(row.max);
   }
   if (std::holds_alternative<bool Settings::*>(row.field)) return "true or false";
-  if (row.choices.empty()) return row.may_be_empty ? "any text" : "a text that is not empty";
+  if (row.choices.empty()) return row.may_be_empty ? "any text" : "a text value that is not empty";
   std::string allowed = "one of ";
   for (auto word : split_choices(row.choices)) {
     if (!allowed.ends_with(" ")) allowed += ", ";

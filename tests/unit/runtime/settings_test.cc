@@ -81,7 +81,7 @@ TEST(Settings, AnUnknownNameIsAnErrorThatNamesTheNearest) {
   EXPECT_EQ(error_of({layer("f.toml", {{"ampq_port", "1"}})}),
             "unknown setting ampq_port (from f.toml): did you mean amqp_port?");
   EXPECT_EQ(error_of({layer("f.toml", {{"foo", "5"}})}),
-            "unknown setting foo (from f.toml): tarrymq --print-config shows all there are");
+            "unknown setting foo (from f.toml): tarrymq --print-config lists all settings");
 }
 
 TEST(Settings, ABadValueIsOneLineWithNameValueAndAllowedRange) {
@@ -119,8 +119,8 @@ TEST(Settings, AListenerWithTlsNeedsACertificateAndItsKey) {
       error_of({layer(
           "t",
           {{"amqps_port", "1"}, {"tls_cert", "c"}, {"tls_key", "k"}, {"tls_verify", "required"}})}),
-      "bad setting tls_ca = \"\": tls_verify = \"required\" needs to know who may sign (a PEM "
-      "file)");
+      "bad setting tls_ca = \"\": tls_verify = \"required\" needs a PEM file with the trusted CA "
+      "certificates");
 }
 
 TEST(Settings, UsersFromCertificatesNeedThatThoseAreAskedFor) {
@@ -158,8 +158,8 @@ TEST(Settings, TrustedProxiesAreAddressesAndNetworks) {
     EXPECT_EQ(error_of({layer("t", {{name, "10.0.0.0/8, ::1"}})}), "no error");
     EXPECT_EQ(error_of({layer("t", {{name, "everybody"}})}),
               "bad setting " + name +
-                  " = \"everybody\": 'everybody' is no numeric address; allowed are addresses and "
-                  "networks (as 10.0.0.0/8) with commas between them");
+                  " = \"everybody\": 'everybody' is no numeric address; expected a comma-separated "
+                  "list of addresses and networks, such as 10.0.0.0/8");
   }
 }
 
@@ -215,7 +215,7 @@ TEST(Settings, TomlListsAndTablesAreNoTexts) {
     auto read = read_settings_toml("\n" + toml, "f.toml");
     ASSERT_FALSE(read.has_value()) << toml;
     EXPECT_EQ(read.error().line, "bad setting " + toml.substr(0, toml.find(' ')) + " = " + shown +
-                                     " (from f.toml, line 2): must be a text");
+                                     " (from f.toml, line 2): must be a string");
   }
 }
 
@@ -252,7 +252,7 @@ TEST(Settings, AMissingFileIsAnErrorThatNamesIt) {
 TEST(Settings, TheFileInConfigIsTheTableWritten) {
   std::string path = TARRY_SOURCE_DIR "/config/tarrymq.toml";
   EXPECT_EQ(read_text(path), render_settings_toml())
-      << "write it anew: tarrymq --print-config > config/tarrymq.toml";
+      << "regenerate it: tarrymq --print-config > config/tarrymq.toml";
   auto file = read_settings_file(path);
   ASSERT_TRUE(file.has_value()) << file.error().line;
   EXPECT_EQ(file->values.size(), setting_rows().size());
