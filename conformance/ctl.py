@@ -105,7 +105,7 @@ def queues(world):
 def users(world):
     world.run("add_user", "kim", "secret", "--tags", "monitoring,policymaker")
     _, err = world.run("add_user", "kim", "secret", status=REFUSED)
-    check("there already" in err, err)
+    check("already exists" in err, err)
     check({"name": "kim", "tags": ["monitoring", "policymaker"]} in world.json("list_users"), "listed")
     world.run("authenticate_user", "kim", "secret")
     world.run("authenticate_user", "kim", "wrong", status=FORBIDDEN)
@@ -176,7 +176,7 @@ def definitions(world):
     world.run("import_definitions", os.path.join(world.folder, "none.json"), status=USAGE)
     dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "stream"}}]}
     out, _ = world.run("import_definitions", "-", stdin=json.dumps(dump))
-    check("not as in the file: queue 's'" in out, out)
+    check("skipped or changed: queue 's'" in out, out)
     world.run("delete_queue", "kept")
 
 
@@ -217,13 +217,13 @@ def retries(world):
     check(waiting[0]["attempt"] == 1, waiting)
     counted(world, "r", "messages_delayed", 1)
     out, _ = world.run("retry", "r")
-    check("so far: 1 began to wait, 0 came due, 0 postponed, 1 wait now" in out and "dead-lettered: none" in out, out)
+    check("so far: 1 scheduled, 0 came due, 0 postponed, 1 waiting now" in out and "dead-lettered: none" in out, out)
     waiting = world.json("list_delayed", "r")[0]
     shown = world.json("delayed_show", "r", waiting["id"])
     check(shown["id"] == waiting["id"] and shown["payload"] == waiting["payload"] and shown["attempt"] == 1, shown)
     world.run("delayed_show", "r", "1-0-1-0", status=NOT_FOUND)
     world.run("delayed_redeliver", "r", status=USAGE)
-    check("1 messages" in world.run("delayed_redeliver", "r", "--all")[0], "redeliver")
+    check(world.run("delayed_redeliver", "r", "--all")[0] == "1 message\n", "redeliver")
     world.run("get", "r", "--mode", "reject")
     world.run("delayed_drop", "r", "--all")
     world.run("delete_queue", "r")

@@ -49,11 +49,12 @@ std::string url_host(const std::string& host) {
 /// What to look at when no answer came.
 std::string advice(CURLcode failure, const Target& target) {
   if (failure == CURLE_PEER_FAILED_VERIFICATION)
-    return "--cacert FILE says whose certificates to trust, --insecure does not ask";
+    return "Use --cacert FILE to trust the broker's CA, or --insecure to skip the check.";
   if (failure == CURLE_SSL_CACERT_BADFILE)
-    return "Is there a certificate in " + target.ca_file + "? (--cacert)";
-  if (target.scheme == "https") return "Does it run, and is this its https_port? (--uri)";
-  return "Does it run, and is this its http_port? (--uri)";
+    return "Check that " + target.ca_file + " (--cacert) contains a PEM certificate.";
+  if (target.scheme == "https")
+    return "Check that the broker is running and that --uri names its https_port.";
+  return "Check that the broker is running and that --uri names its http_port.";
 }
 
 /// What a path names that is not there, in words.
@@ -88,7 +89,8 @@ Json Answer::json() const {
   if (body.empty()) return nullptr;
   Json value = Json::parse(body, nullptr, false);
   if (value.is_discarded())
-    throw Failure{kExitRefused, "the answer is no JSON: is this the HTTP API of a broker?"};
+    throw Failure{kExitRefused,
+                  "the response is not JSON; check that --uri names the HTTP API of a broker"};
   return value;
 }
 
@@ -124,7 +126,7 @@ void Target::read_uri(const std::string& uri) {
 Client::Client(Target target) : target_(std::move(target)) {
   curl_global_init(CURL_GLOBAL_DEFAULT);
   curl_ = curl_easy_init();
-  if (curl_ == nullptr) throw Failure{kExitUnreachable, "cannot start the HTTP library"};
+  if (curl_ == nullptr) throw Failure{kExitUnreachable, "cannot initialize the HTTP library"};
 }
 
 Client::~Client() {
@@ -173,8 +175,9 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   set(CURLOPT_ERRORBUFFER, static_cast<char*>(nullptr));  // it ends with this call
   curl_slist_free_all(headers);
   if (done == CURLE_OPERATION_TIMEDOUT) {
-    throw Failure{kExitUnreachable, "no answer from " + at + " within " +
-                                        std::to_string(target_.timeout_s) + " s (--timeout)"};
+    throw Failure{kExitUnreachable, "no response from " + at + " within " +
+                                        std::to_string(target_.timeout_s) +
+                                        " s; use --timeout to wait longer"};
   }
   if (done != CURLE_OK) {
     const std::string why = trouble[0] != '\0' ? trouble : curl_easy_strerror(done);
@@ -190,15 +193,15 @@ Answer Client::try_call(const std::string& method, const std::string& path,
 void Client::fail(const std::string& method, const std::string& path, const Answer& answer) const {
   const std::string reason = reason_in(answer);
   if (answer.status == 401) {
-    throw Failure{kExitForbidden,
-                  "log-in of user '" + target_.user + "' refused (--user, --password, --uri)"};
+    throw Failure{kExitForbidden, "login failed for user '" + target_.user +
+                                      "'; check --user, --password and --uri"};
   }
   if (answer.status == 403)
-    throw Failure{kExitForbidden, "not allowed for user '" + target_.user + "': " + reason};
+    throw Failure{kExitForbidden, "permission denied for user '" + target_.user + "': " + reason};
   if (answer.status == 404)
     throw Failure{kExitNotFound, reason == "not found" ? missing_thing(path) : reason};
   if (answer.status == 405)
-    throw Failure{kExitRefused, method + " " + path + ": this broker does not have that"};
+    throw Failure{kExitRefused, method + " " + path + ": this broker does not support the request"};
   throw Failure{kExitRefused, reason};
 }
 

@@ -24,7 +24,7 @@ CLI::App* add_command(CLI::App& app, const std::string& group, const std::string
   command->group(group);
   command->callback(std::move(run));
   command->footer(
-      "Options of every command (--uri, --user, --vhost, --format, ...): tarrymqctl --help");
+      "See tarrymqctl --help for the global options, such as --uri, --user, --vhost and --format.");
   return command;
 }
 
@@ -64,7 +64,7 @@ std::string password_or_stdin(const std::string& given) {
   std::string line;
   if (!std::getline(std::cin, line) || line.empty()) {
     throw Failure{kExitUsage,
-                  "a password is needed: as an argument, or as a line of standard input"};
+                  "a password is required; pass it as an argument or on standard input"};
   }
   return line;
 }

@@ -135,14 +135,14 @@ std::string fish_script(const CLI::App& app) {
 
 void add_completion_command(CLI::App& app) {
   auto shell = std::make_shared<std::string>();
-  CLI::App* command =
-      add_command(app, "Help", "completion",
-                  "Prints a script that completes commands: source <(tarrymqctl completion bash)",
-                  [&app, shell] {
-                    std::cout << (*shell == "bash"  ? bash_script(app)
-                                  : *shell == "zsh" ? zsh_script(app)
-                                                    : fish_script(app));
-                  });
+  CLI::App* command = add_command(
+      app, "Help", "completion",
+      "Prints a shell completion script; use it with: source <(tarrymqctl completion bash)",
+      [&app, shell] {
+        std::cout << (*shell == "bash"  ? bash_script(app)
+                      : *shell == "zsh" ? zsh_script(app)
+                                        : fish_script(app));
+      });
   command->add_option("shell", *shell)->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
 }
 

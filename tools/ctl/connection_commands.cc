@@ -10,13 +10,13 @@ void add_connection_commands(CLI::App& app, Session& session) {
     std::string reason = "closed by tarrymqctl";
   };
   auto o = std::make_shared<Options>();
-  CLI::App* close = add_command(
-      app, kGroup, "close_connection", "Closes one connection, by its name in list_connections",
-      [=, &session] {
+  CLI::App* close =
+      add_command(app, kGroup, "close_connection", "Closes one connection", [=, &session] {
         session.client().remove(with_query(path("connections", o->name), {{"reason", o->reason}}));
       });
-  close->add_option("name", o->name)->required();
-  close->add_option("reason", o->reason, "What the client is told")->capture_default_str();
+  close->add_option("name", o->name, "Connection name, as list_connections shows it")->required();
+  close->add_option("reason", o->reason, "Reason that is sent to the client")
+      ->capture_default_str();
   CLI::App* all = add_command(
       app, kGroup, "close_all_connections", "Closes all connections, or those of a user or vhost",
       [=, &session] {
@@ -35,9 +35,9 @@ void add_connection_commands(CLI::App& app, Session& session) {
         }
         session.say(std::to_string(closed) + " connections closed");
       });
-  all->add_option("reason", o->reason, "What the clients are told")->capture_default_str();
-  all->add_option("--of-user", o->user, "Only those of this user");
-  all->add_option("--in-vhost", o->vhost, "Only those of this vhost");
+  all->add_option("reason", o->reason, "Reason that is sent to the clients")->capture_default_str();
+  all->add_option("--of-user", o->user, "Close only the connections of this user");
+  all->add_option("--in-vhost", o->vhost, "Close only the connections to this vhost");
 }
 
 }  // namespace ctl

@@ -47,33 +47,34 @@ void import_definitions(Session& session, const DefinitionOptions& options) {
   const std::string text = read_file(options.file);
   const Json dump = Json::parse(text, nullptr, false);
   if (!dump.is_object())
-    throw Failure{kExitUsage, options.file + " holds no definitions: expected a JSON object"};
+    throw Failure{kExitUsage, options.file + " is not a definitions file: expected a JSON object"};
   const Json answer =
       with_bar(session, "import", "POST", definitions_path(session, options), text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   if (session.format() == Format::json)
     return print_object(Json{{"skipped", skipped}}, Format::json);
-  for (const Json& line : skipped) std::cout << "not as in the file: " << cell(line) << "\n";
-  session.say(skipped.empty()
-                  ? "imported, nothing left out"
-                  : "imported, but for " + std::to_string(skipped.size()) + " things above");
+  for (const Json& line : skipped) std::cout << "skipped or changed: " << cell(line) << "\n";
+  session.say(skipped.empty() ? "imported all definitions"
+                              : "imported the definitions, except as listed above (" +
+                                    std::to_string(skipped.size()) + " skipped or changed)");
 }
 
 }  // namespace
 
 void add_definition_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<DefinitionOptions>();
-  CLI::App* out = add_command(app, kDefinitionGroup, "export_definitions",
-                              "Users, vhosts, queues, exchanges, policies ... to a file",
-                              [=, &session] { export_definitions(session, *o); });
-  out->add_option("file", o->file, "File to write; - is standard output")->required();
-  out->add_flag("--one-vhost", o->one_vhost, "Only what is in --vhost");
+  CLI::App* out = add_command(
+      app, kDefinitionGroup, "export_definitions",
+      "Writes users, vhosts, queues, exchanges, policies and other definitions to a file",
+      [=, &session] { export_definitions(session, *o); });
+  out->add_option("file", o->file, "File to write, or - for standard output")->required();
+  out->add_flag("--one-vhost", o->one_vhost, "Export only the definitions of --vhost");
   CLI::App* in = add_command(
       app, kDefinitionGroup, "import_definitions",
-      "Reads a dump of TarryMQ, RabbitMQ or LavinMQ; what is there already stays as it is",
+      "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; existing objects are not changed",
       [=, &session] { import_definitions(session, *o); });
-  in->add_option("file", o->file, "File to read; - is standard input")->required();
-  in->add_flag("--one-vhost", o->one_vhost, "Everything goes into --vhost");
+  in->add_option("file", o->file, "File to read, or - for standard input")->required();
+  in->add_flag("--one-vhost", o->one_vhost, "Import everything into --vhost");
 }
 
 }  // namespace ctl

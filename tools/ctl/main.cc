@@ -8,40 +8,41 @@
 namespace {
 
 constexpr const char* kFooter =
-    "A start:\n"
+    "Examples:\n"
     "  tarrymqctl status\n"
     "  tarrymqctl list_queues name messages consumers\n"
     "  tarrymqctl list_queues --help\n"
     "  tarrymqctl -p myvhost set_policy short '^tmp\\.' '{\"max-length\": 1000}'\n"
-    "  tarrymqctl --uri https://ops:secret@mq.example:15671 list_connections\n"
-    "\n"
-    "Without --uri it speaks to 127.0.0.1:15672 as guest. TARRYMQCTL_URI stands for --uri, and "
-    "TARRYMQCTL_PASSWORD for\n"
-    "--password, which keeps it out of the process list.\n"
-    "\n"
-    "Exit status: 0 done, 1 refused by the broker, 2 wrong usage, 3 no broker there or no answer "
-    "in time,\n"
-    "4 log-in refused or not allowed, 5 not found.";
+    "  tarrymqctl --uri https://ops:secret@mq.example:15671 list_connections\n\n"
+    "By default, tarrymqctl connects to 127.0.0.1:15672 as guest. You can set TARRYMQCTL_URI "
+    "instead of\n"
+    "--uri, and TARRYMQCTL_PASSWORD instead of --password to keep the password out of the process "
+    "list.\n\n"
+    "Exit status: 0 success, 1 the broker refused the request, 2 usage error, 3 the broker is\n"
+    "unreachable or timed out, 4 login failed or permission denied, 5 not found.";
 
 void add_options(CLI::App& app, ctl::Session& session) {
   using ctl::Session;
-  app.add_option("--uri", session.uri, "Where: http://user:password@host:port (or https://)")
+  app.add_option("--uri", session.uri,
+                 "Address of the HTTP API: http://user:password@host:port (or https://)")
       ->envname("TARRYMQCTL_URI");
-  app.add_option("-H,--hostname", session.target.host, "Host, if not as in the URI");
+  app.add_option("-H,--hostname", session.target.host, "Host name; overrides the one in --uri");
   app.add_option("-P,--port", session.target.port, "Port of the HTTP API")
       ->check(CLI::Range(1, 65535));
   app.add_option("-u,--user", session.target.user, "User name");
   app.add_option("--password", session.target.password, "Password")->envname("TARRYMQCTL_PASSWORD");
   app.add_option("--cacert", session.target.ca_file,
-                 "File with the certificates to trust, for https");
-  app.add_flag("--insecure", session.target.insecure, "https without a check of the certificate");
-  app.add_option("-p,--vhost", session.vhost, "Virtual host that the command is about")
+                 "PEM file with the CA certificates to trust for https");
+  app.add_flag("--insecure", session.target.insecure,
+               "Do not verify the https certificate of the broker");
+  app.add_option("-p,--vhost", session.vhost, "Virtual host that the command applies to")
       ->capture_default_str();
-  app.add_option("-f,--format", session.format_word, "How results are printed")
+  app.add_option("-f,--format", session.format_word, "Output format")
       ->check(CLI::IsMember({"table", "json"}))
       ->capture_default_str();
-  app.add_flag("-q,--quiet,-s,--silent", session.quiet, "Results alone: no head lines, no remarks");
-  app.add_option("--timeout", session.target.timeout_s, "Seconds to wait for one answer")
+  app.add_flag("-q,--quiet,-s,--silent", session.quiet,
+               "Print only results, without table headers or status messages");
+  app.add_option("--timeout", session.target.timeout_s, "Seconds to wait for each response")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
 }
@@ -65,7 +66,7 @@ void resolve_target(CLI::App& app, ctl::Session& session) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  CLI::App app("Operations on a TarryMQ broker (or another with RabbitMQ's HTTP API).",
+  CLI::App app("Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.",
                "tarrymqctl");
   app.set_version_flag("--version", "tarrymqctl " TARRYMQ_VERSION);
   app.require_subcommand(1);
@@ -97,7 +98,8 @@ int main(int argc, char** argv) {
     if (!asked && app.get_subcommands().empty()) {
       for (const std::string& word : app.remaining()) {
         if (word.starts_with('-')) continue;
-        std::fprintf(stderr, "tarrymqctl: unknown command '%s'; tarrymqctl --help has them all\n",
+        std::fprintf(stderr,
+                     "tarrymqctl: unknown command '%s'; tarrymqctl --help lists all commands\n",
                      word.c_str());
         return ctl::kExitUsage;
       }
@@ -109,7 +111,7 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "tarrymqctl: %s\n", failure.line.c_str());
     return failure.code;
   } catch (const std::exception& error) {
-    std::fprintf(stderr, "tarrymqctl: unexpected answer: %s\n", error.what());
+    std::fprintf(stderr, "tarrymqctl: unexpected response: %s\n", error.what());
     return ctl::kExitRefused;
   }
   return std::fflush(stdout) == 0 ? ctl::kExitWell : ctl::kExitRefused;

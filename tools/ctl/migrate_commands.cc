@@ -163,17 +163,18 @@ class Source {
     amqp_connection_info info;
     amqp_default_connection_info(&info);
     if (amqp_parse_url(text.data(), &info) != AMQP_STATUS_OK || info.ssl != 0) {
-      throw Failure{kExitUsage,
-                    "--from: '" + uri_ + "' is not like amqp://user:password@host:5672/vhost"};
+      throw Failure{
+          kExitUsage,
+          "--from: '" + uri_ + "' does not have the form amqp://user:password@host:5672/vhost"};
     }
     amqp_socket_t* socket = amqp_tcp_socket_new(connection_);
     if (socket == nullptr || amqp_socket_open(socket, info.host, info.port) != AMQP_STATUS_OK) {
-      throw Failure{kExitUnreachable, "--from: nobody answers at " + std::string(info.host) + ":" +
+      throw Failure{kExitUnreachable, "--from: cannot connect to " + std::string(info.host) + ":" +
                                           std::to_string(info.port)};
     }
     check(amqp_login(connection_, info.vhost, 0, 131072, 30, AMQP_SASL_METHOD_PLAIN, info.user,
                      info.password),
-          "log-in");
+          "login");
     amqp_channel_open(connection_, 1);
     check(amqp_get_rpc_reply(connection_), "channel");
   }
@@ -206,8 +207,8 @@ class Source {
   void acknowledge_up_to(uint64_t tag) {
     if (amqp_basic_ack(connection_, 1, tag, 1) != AMQP_STATUS_OK) {
       throw Failure{kExitUnreachable,
-                    "--from: the connection is gone; messages that were not acknowledged there may "
-                    "be here, too"};
+                    "--from: the connection was lost; messages that were moved but not yet "
+                    "acknowledged at the source may now exist in both queues"};
     }
   }
   void release() { amqp_maybe_release_buffers(connection_); }
@@ -294,7 +295,7 @@ std::string encoded_table(amqp_table_t table) {
       return out;
     }
     if (out.size() > (64u << 20))
-      throw Failure{kExitRefused, "--from: headers that cannot be written"};
+      throw Failure{kExitRefused, "--from: cannot encode the headers of a message"};
     out.resize(out.size() * 2);
   }
 }
@@ -314,8 +315,9 @@ Json given_message(const MigrateOptions& o, const std::string& wait_queue, int64
     }
   }
   if (ttl_ms == kUnknown) {
-    throw Failure{kExitUsage, "how long does a message wait in '" + wait_queue +
-                                  "'? Neither its name nor the message tells: say --ttl"};
+    throw Failure{kExitUsage,
+                  "cannot tell the delay of wait queue '" + wait_queue +
+                      "' from its name or from the expiration of a message; set it with --ttl"};
   }
   Json out{{"payload", base64({static_cast<const char*>(message.body.bytes), message.body.len})},
            {"payload_encoding", "base64"},
@@ -345,7 +347,7 @@ void migrate_one(Session& session, const MigrateOptions& o, Source& source,
   const uint64_t there = source.count(wait_queue);
   uint64_t left = o.limit > 0 ? std::min(there, o.limit - all.moved) : there;
   if (o.dry_run) {
-    std::cout << wait_queue << ": " << there << " wait\n";
+    std::cout << wait_queue << ": " << there << " waiting\n";
     return;
   }
   const std::string parking = path("queues", session.vhost, o.into) + "/delayed";
@@ -384,7 +386,7 @@ void migrate(Session& session, MigrateOptions o) {
   const Json queue = session.client().get(path("queues", session.vhost, o.into));
   if (!queue.value("arguments", Json::object()).contains("x-delayed-retry-min")) {
     throw Failure{kExitRefused, "queue '" + o.into +
-                                    "' has no retries: declare it with x-delayed-retry-min first"};
+                                    "' has no retries; declare it with x-delayed-retry-min first"};
   }
   Source source(o.from);
   Migrated all;
@@ -399,29 +401,33 @@ void migrate(Session& session, MigrateOptions o) {
 
 void add_migrate_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<MigrateOptions>();
-  CLI::App* command = add_command(
-      app, kMigrateGroup, "migrate_waiting",
-      "Moves what waits in wait queues of any AMQP broker into the retries of a queue here",
-      [=, &session] { migrate(session, *o); });
-  command->add_option("queue", o->into, "The queue here; declared with x-delayed-retry-min")
+  CLI::App* command =
+      add_command(app, kMigrateGroup, "migrate_waiting",
+                  "Moves messages from wait queues on any AMQP broker into the retries of a queue",
+                  [=, &session] { migrate(session, *o); });
+  command
+      ->add_option("queue", o->into,
+                   "Target queue on this broker; it must be declared with x-delayed-retry-min")
       ->required();
   command
       ->add_option("--wait-queue", o->wait_queues,
-                   "A queue there whose messages wait; may be said several times")
+                   "Wait queue on the source broker; repeat the option for several queues")
       ->required();
-  command->add_option("--from", o->from, "Where they are: amqp://user:password@host:port/vhost")
+  command->add_option("--from", o->from, "Source broker: amqp://user:password@host:port/vhost")
       ->capture_default_str();
-  command->add_option("--ttl", o->ttl_ms,
-                      "How long a message waits there, in ms; else by its expiration or the "
-                      "queue's name (retry.30s)");
+  command->add_option(
+      "--ttl", o->ttl_ms,
+      "Delay of the wait queues in ms; by default it is read from the queue name (retry.30s). The "
+      "expiration of a message applies if it is shorter or no delay is known");
   command->add_option("--main-queue", o->main_queue,
-                      "The name there of the queue they come back to; else as here");
+                      "Queue on the source broker that the messages return to; by default it has "
+                      "the name of the target queue");
   command->add_option("--counter-header", o->counter_header,
-                      "A header that counts; else x-death does");
+                      "Header that holds the retry count; by default the count comes from x-death");
   command->add_option("--counter-base", o->counter_base,
-                      "What that header says before the first delivery has failed (0 or 1)");
-  command->add_option("--limit", o->limit, "How many at most");
-  command->add_flag("--dry-run", o->dry_run, "Only count");
+                      "Value of that header before the first failed delivery (0 or 1)");
+  command->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
+  command->add_flag("--dry-run", o->dry_run, "Count the messages without moving them");
 }
 
 }  // namespace ctl

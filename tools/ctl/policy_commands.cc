@@ -18,8 +18,10 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
   if (is_operator) o->apply_to = "queues";
   CLI::App* set =
       add_command(app, kPolicyGroup, "set_" + word,
-                  is_operator ? "Limits that hold whatever queues and policies say"
-                              : "Settings for all queues and exchanges whose name matches",
+                  is_operator
+                      ? "Sets an operator policy, whose limits cap queue arguments and other "
+                        "policies"
+                      : "Sets a policy for all queues and exchanges whose names match a pattern",
                   [=, &session] {
                     session.client().send("PUT", path(base, session.vhost, o->name),
                                           {{"pattern", o->pattern},
@@ -28,16 +30,21 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                                            {"apply-to", o->apply_to}});
                   });
   set->add_option("name", o->name)->required();
-  set->add_option("pattern", o->pattern, "Regular expression over names")->required();
+  set->add_option("pattern", o->pattern, "Regular expression that names must match")->required();
   set->add_option("definition", o->definition,
-                  "'{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'")
+                  "JSON object, such as '{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'")
       ->required();
-  set->add_option("--priority", o->priority, "The highest that matches rules")
+  set->add_option("--priority", o->priority,
+                  "If several policies match, the one with the highest priority applies")
       ->capture_default_str();
-  set->add_option("--apply-to", o->apply_to,
-                  "all, queues, exchanges, classic_queues, quorum_queues")
+  set->add_option(
+         "--apply-to", o->apply_to,
+         is_operator
+             ? "Kind of queue to match: queues, classic_queues or quorum_queues"
+             : "Kind of object to match: all, queues, exchanges, classic_queues or quorum_queues")
       ->capture_default_str();
-  add_command(app, kPolicyGroup, "clear_" + word, "Takes it away; what it ruled goes back",
+  add_command(app, kPolicyGroup, "clear_" + word,
+              is_operator ? "Removes an operator policy" : "Removes a policy",
               [=, &session] { session.client().remove(path(base, session.vhost, o->name)); })
       ->add_option("name", o->name)
       ->required();
@@ -53,28 +60,28 @@ void add_policy_commands(CLI::App& app, Session& session) {
   };
   auto o = std::make_shared<Options>();
   CLI::App* set = add_command(app, kPolicyGroup, "set_parameter",
-                              "A runtime parameter of a component in --vhost", [=, &session] {
+                              "Sets a runtime parameter of a component in --vhost", [=, &session] {
                                 session.client().send(
                                     "PUT", path("parameters", o->component, session.vhost, o->name),
                                     {{"value", json_or_text(o->value)}});
                               });
   set->add_option("component", o->component)->required();
   set->add_option("name", o->name)->required();
-  set->add_option("value", o->value, "JSON, or text")->required();
+  set->add_option("value", o->value, "JSON value or plain text")->required();
   CLI::App* clear = add_command(
-      app, kPolicyGroup, "clear_parameter", "Takes a runtime parameter away", [=, &session] {
+      app, kPolicyGroup, "clear_parameter", "Removes a runtime parameter", [=, &session] {
         session.client().remove(path("parameters", o->component, session.vhost, o->name));
       });
   clear->add_option("component", o->component)->required();
   clear->add_option("name", o->name)->required();
   CLI::App* global = add_command(app, kPolicyGroup, "set_global_parameter",
-                                 "A parameter of the whole broker", [=, &session] {
+                                 "Sets a global parameter", [=, &session] {
                                    session.client().send("PUT", path("global-parameters", o->name),
                                                          {{"value", json_or_text(o->value)}});
                                  });
   global->add_option("name", o->name)->required();
-  global->add_option("value", o->value, "JSON, or text")->required();
-  add_command(app, kPolicyGroup, "clear_global_parameter", "Takes a global parameter away",
+  global->add_option("value", o->value, "JSON value or plain text")->required();
+  add_command(app, kPolicyGroup, "clear_global_parameter", "Removes a global parameter",
               [=, &session] { session.client().remove(path("global-parameters", o->name)); })
       ->add_option("name", o->name)
       ->required();

@@ -21,7 +21,7 @@ void backup(Session& session, const std::string& directory, bool wait) {
     }
   }
   if (now.value("state", "") == "failed")
-    throw Failure{kExitRefused, "no backup: " + now.value("reason", "")};
+    throw Failure{kExitRefused, "the backup failed: " + now.value("reason", "")};
   print_object(now, session.format());
 }
 
@@ -32,7 +32,7 @@ void drain(Session& session, uint64_t timeout_s, bool wait) {
     ProgressBar bar("drain");
     while (now.value("state", "") != "drained") {
       const auto left = now.value("connections", uint64_t{0});
-      bar.show(first - std::min(first, left), first, std::to_string(left) + " clients left");
+      bar.show(first - std::min(first, left), first, std::to_string(left) + " clients remaining");
       std::this_thread::sleep_for(kLookAgain);
       now = session.client().get("/api/drain");
     }
@@ -50,24 +50,29 @@ void add_process_commands(CLI::App& app, Session& session) {
   };
   auto o = std::make_shared<Options>();
   CLI::App* save = add_command(app, kProcessGroup, "backup",
-                               "Copies the live store into a new directory; a broker started on it "
-                               "has all that was confirmed",
+                               "Copies the data of the running broker, with every confirmed "
+                               "message, to a new data directory",
                                [=, &session] { backup(session, o->directory, !o->no_wait); });
   save->add_option("directory", o->directory,
-                   "Absolute path on the broker's machine; must not exist yet")
+                   "Absolute path on the machine of the broker; it must not exist yet")
       ->required();
-  save->add_flag("--no-wait", o->no_wait, "Only begin it; backup_status tells the rest");
-  add_command(app, kProcessGroup, "backup_status", "How far the last backup is",
+  save->add_flag("--no-wait", o->no_wait,
+                 "Start the backup and return; backup_status shows its progress");
+  add_command(app, kProcessGroup, "backup_status",
+              "Shows the progress or result of the last backup",
               [&session] { print_object(session.client().get("/api/backup"), session.format()); });
-  CLI::App* leave = add_command(
-      app, kProcessGroup, "drain",
-      "No new clients until the next start; waits for those there are, then closes them (320)",
-      [=, &session] { drain(session, o->timeout_s, !o->no_wait); });
-  leave->add_option("--timeout", o->timeout_s, "Seconds that clients have to go by themselves")
+  CLI::App* leave = add_command(app, kProcessGroup, "drain",
+                                "Refuses new AMQP clients until a restart, waits for the others to "
+                                "leave, then closes the rest (320)",
+                                [=, &session] { drain(session, o->timeout_s, !o->no_wait); });
+  leave
+      ->add_option("--timeout", o->timeout_s,
+                   "Seconds to wait for clients to disconnect before they are closed")
       ->capture_default_str()
       ->check(CLI::Range(0, 86400));
-  leave->add_flag("--no-wait", o->no_wait, "Only begin it; drain_status tells the rest");
-  add_command(app, kProcessGroup, "drain_status", "How far the drain is",
+  leave->add_flag("--no-wait", o->no_wait,
+                  "Start the drain and return; drain_status shows its progress");
+  add_command(app, kProcessGroup, "drain_status", "Shows the progress of the drain",
               [&session] { print_object(session.client().get("/api/drain"), session.format()); });
 }
 

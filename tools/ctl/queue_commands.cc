@@ -28,8 +28,9 @@ Query conditions(const QueueOptions& o) {
 std::string exchange_part(const std::string& name) { return name.empty() ? "amq.default" : name; }
 
 void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* declare =
-      add_command(app, kQueueGroup, "declare_queue", "Declares a durable queue", [=, &session] {
+  CLI::App* declare = add_command(
+      app, kQueueGroup, "declare_queue", "Declares a queue, which is durable by default",
+      [=, &session] {
         Json arguments = json_object("--arguments", o->arguments);
         if (!o->type.empty()) arguments["x-queue-type"] = o->type;
         session.client().send("PUT", path("queues", session.vhost, o->name),
@@ -41,11 +42,13 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
   declare->add_option("name", o->name)->required();
   declare
       ->add_option("--arguments", o->arguments,
-                   "'{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'")
+                   "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'")
       ->capture_default_str();
-  declare->add_option("--type", o->type)->check(CLI::IsMember({"classic", "quorum"}));
-  declare->add_flag("--transient", o->transient, "Gone after a restart");
-  declare->add_flag("--auto-delete", o->auto_delete, "Goes with its last consumer");
+  declare->add_option("--type", o->type, "Queue type (x-queue-type)")
+      ->check(CLI::IsMember({"classic", "quorum"}));
+  declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
+  declare->add_flag("--auto-delete", o->auto_delete,
+                    "Delete the queue when its last consumer leaves");
   CLI::App* remove = add_command(
       app, kQueueGroup, "delete_queue", "Deletes queues with all their messages", [=, &session] {
         for (const std::string& name : o->names) {
@@ -53,11 +56,11 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
         }
       });
   remove->add_option("names", o->names)->required();
-  remove->add_flag("--if-unused", o->if_unused, "Only without consumers");
-  remove->add_flag("--if-empty", o->if_empty, "Only without messages");
+  remove->add_flag("--if-unused", o->if_unused, "Delete a queue only if it has no consumers");
+  remove->add_flag("--if-empty", o->if_empty, "Delete a queue only if it has no messages");
   CLI::App* purge = add_command(
-      app, kQueueGroup, "purge_queue", "Takes all messages out of queues, waiting ones too",
-      [=, &session] {
+      app, kQueueGroup, "purge_queue",
+      "Removes the messages of queues, including those that wait for a retry", [=, &session] {
         ProgressBar bar("purge");
         for (size_t i = 0; i < o->names.size(); ++i) {
           bar.show(i, o->names.size(), o->names[i]);
@@ -69,7 +72,8 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
 
 void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
   CLI::App* declare = add_command(
-      app, kQueueGroup, "declare_exchange", "Declares a durable exchange", [=, &session] {
+      app, kQueueGroup, "declare_exchange", "Declares an exchange, which is durable by default",
+      [=, &session] {
         session.client().send("PUT", path("exchanges", session.vhost, o->name),
                               {{"type", o->type},
                                {"durable", !o->transient},
@@ -78,19 +82,22 @@ void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
                                {"arguments", json_object("--arguments", o->arguments)}});
       });
   declare->alias("create_exchange");
-  declare->add_option("type", o->type, "direct, fanout, topic or headers")->required();
+  declare->add_option("type", o->type, "Exchange type, such as direct, fanout, topic or headers")
+      ->required();
   declare->add_option("name", o->name)->required();
-  declare->add_option("--arguments", o->arguments)->capture_default_str();
-  declare->add_flag("--transient", o->transient, "Gone after a restart");
-  declare->add_flag("--auto-delete", o->auto_delete, "Goes with its last binding");
-  declare->add_flag("--internal", o->internal, "Clients may not publish to it");
+  declare->add_option("--arguments", o->arguments, "Exchange arguments as a JSON object")
+      ->capture_default_str();
+  declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
+  declare->add_flag("--auto-delete", o->auto_delete,
+                    "Delete the exchange when its last binding is removed");
+  declare->add_flag("--internal", o->internal, "Do not let clients publish to the exchange");
   CLI::App* remove = add_command(
       app, kQueueGroup, "delete_exchange", "Deletes an exchange and its bindings", [=, &session] {
         session.client().remove(
             with_query(path("exchanges", session.vhost, o->name), conditions(*o)));
       });
   remove->add_option("name", o->name)->required();
-  remove->add_flag("--if-unused", o->if_unused, "Only without bindings");
+  remove->add_flag("--if-unused", o->if_unused, "Delete the exchange only if it has no bindings");
 }
 
 void unbind(Session& session, const QueueOptions& o) {
@@ -110,15 +117,15 @@ void unbind(Session& session, const QueueOptions& o) {
 
 void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
   const auto options = [o](CLI::App* command) {
-    command->add_option("exchange", o->exchange, "Where messages come from")->required();
-    command->add_option("destination", o->name, "The queue (or exchange) they go to")->required();
+    command->add_option("exchange", o->exchange, "Source exchange")->required();
+    command->add_option("destination", o->name, "Destination queue or exchange")->required();
     command->add_option("key", o->key, "Binding key");
-    command->add_option("--to", o->kind, "What the destination is")
+    command->add_option("--to", o->kind, "Kind of destination")
         ->check(CLI::IsMember({"queue", "exchange"}))
         ->capture_default_str();
   };
-  CLI::App* bind =
-      add_command(app, kQueueGroup, "bind", "Binds a queue to an exchange", [=, &session] {
+  CLI::App* bind = add_command(
+      app, kQueueGroup, "bind", "Binds a queue or an exchange to an exchange", [=, &session] {
         const std::string at = path("bindings", session.vhost) + "/e/" +
                                encode(exchange_part(o->exchange)) +
                                (o->kind == "queue" ? "/q/" : "/e/") + encode(o->name);
@@ -128,8 +135,8 @@ void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
       });
   options(bind);
   bind->add_option("--arguments", o->arguments,
-                   "Of a headers exchange: '{\"x-match\": \"all\", ...}'");
-  options(add_command(app, kQueueGroup, "unbind", "Takes a binding away",
+                   "JSON object, such as '{\"x-match\": \"all\", ...}' for a headers exchange");
+  options(add_command(app, kQueueGroup, "unbind", "Removes a binding",
                       [=, &session] { unbind(session, *o); }));
 }
 
@@ -141,7 +148,7 @@ void publish(Session& session, const QueueOptions& o) {
        {"payload_encoding", "string"},
        {"properties", json_object("--properties", o.properties)}});
   if (!answer.value("routed", false))
-    throw Failure{kExitRefused, "published, but no queue took it"};
+    throw Failure{kExitRefused, "the message was published, but it was not routed to any queue"};
   session.say("published");
 }
 
@@ -162,21 +169,23 @@ void get(Session& session, const QueueOptions& o) {
 void add_messages(CLI::App& app, Session& session, const Shared& o) {
   CLI::App* send = add_command(app, kQueueGroup, "publish", "Publishes one message",
                                [=, &session] { publish(session, *o); });
-  send->add_option("key", o->key, "Routing key; with the default exchange the name of a queue")
+  send->add_option("key", o->key, "Routing key; for the default exchange, the name of a queue")
       ->required();
-  send->add_option("payload", o->payload, "Its body; - reads standard input")->required();
-  send->add_option("--exchange", o->exchange, "If not the default exchange");
+  send->add_option("payload", o->payload, "Message body, or - to read it from standard input")
+      ->required();
+  send->add_option("--exchange", o->exchange,
+                   "Exchange to publish to instead of the default exchange");
   send->add_option("--properties", o->properties,
-                   "'{\"delivery_mode\": 2, \"headers\": {\"k\": 1}}'");
-  CLI::App* take =
-      add_command(app, kQueueGroup, "get", "Shows messages of a queue; they stay where they are",
-                  [=, &session] { get(session, *o); });
+                   "JSON object, such as '{\"delivery_mode\": 2, \"headers\": {\"k\": 1}}'");
+  CLI::App* take = add_command(app, kQueueGroup, "get",
+                               "Shows messages of a queue; by default they stay in the queue",
+                               [=, &session] { get(session, *o); });
   take->add_option("queue", o->name)->required();
-  take->add_option("-n,--count", o->count, "How many at most")->capture_default_str();
+  take->add_option("-n,--count", o->count, "Maximum number of messages")->capture_default_str();
   take->add_option(
           "--mode", o->mode,
-          "peek: they stay; take: they are gone; reject: as a consumer's rejection, with its "
-          "delay; dead-letter: rejected for good")
+          "peek leaves the messages in the queue, take removes them, reject rejects them with "
+          "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
       ->check(CLI::IsMember({"peek", "take", "reject", "dead-letter"}))
       ->capture_default_str();
 }

@@ -33,7 +33,7 @@ void follow(Session& session, const std::string& id, uint64_t expected) {
       bar.reset();
       print_object(now, session.format());
       if (state != "completed")
-        throw Failure{kExitRefused, "the redrive is " + state + ": " + now.value("reason", "")};
+        throw Failure{kExitRefused, "the redrive was " + state + ": " + now.value("reason", "")};
       return;
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(200));
@@ -64,38 +64,46 @@ void redrive(Session& session, const RedriveOptions& o) {
 
 void add_redrive_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<RedriveOptions>();
-  CLI::App* start = add_command(app, kRedriveGroup, "redrive",
-                                "Moves dead letters out of a queue, in the background",
-                                [=, &session] { redrive(session, *o); });
+  CLI::App* start = add_command(
+      app, kRedriveGroup, "redrive",
+      "Moves dead letters back to their original queues, or to another queue, in the background",
+      [=, &session] { redrive(session, *o); });
   start->add_option("queue", o->queue, "The queue that holds the dead letters")->required();
-  start->add_option("--target", o->target, "A queue, or origin: each to the queue in which it died")
+  start
+      ->add_option(
+          "--target", o->target,
+          "Target queue, or origin to return each message to the queue that dead-lettered it")
       ->capture_default_str();
-  start->add_option("--limit", o->limit, "How many at most");
-  start->add_option("--rate", o->rate, "How many a second at most");
-  start->add_option("--reason", o->reason,
-                    "Only those that died for this reason (rejected, delivery_limit, ...)");
-  start->add_option("--from", o->from, "Only those that died in this queue");
-  start->add_option("--header", o->header, "Only those with this header");
-  start->add_option("--value", o->value, "... of this value");
+  start->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
+  start->add_option("--rate", o->rate,
+                    "Maximum number of messages to move per second; 0 means no limit");
+  start->add_option(
+      "--reason", o->reason,
+      "Move only messages with this dead-letter reason, such as rejected or delivery_limit");
+  start->add_option("--from", o->from, "Move only messages that this queue dead-lettered");
+  start->add_option("--header", o->header, "Move only messages that have this header");
+  start->add_option("--value", o->value, "Value that the header given by --header must have");
   start->add_flag("--keep-budget", o->keep_budget,
-                  "Their delivery counters stay; else they start afresh");
-  start->add_flag("--dry-run", o->dry_run, "Only count what would be moved");
-  start->add_flag("--wait", o->wait, "Wait until it is over, and show how far it is");
+                  "Keep the delivery counts of the messages instead of resetting them");
+  start->add_flag("--dry-run", o->dry_run, "Count the matching messages without moving them");
+  start->add_flag("--wait", o->wait, "Wait until the redrive ends and show its progress");
   add_example(*start,
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --dry-run\n"
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --wait");
-  add_command(app, kRedriveGroup, "list_redrives", "Redrives, running and over", [&session] {
-    print_rows(session.client().get("/api/redrives"),
-               {"id", "queue", "state", "moved", "skipped", "failed", "reason"}, session.format(),
-               !session.quiet);
-  });
-  add_command(app, kRedriveGroup, "redrive_status", "One redrive",
+  add_command(app, kRedriveGroup, "list_redrives", "Lists running and finished redrives",
+              [&session] {
+                print_rows(session.client().get("/api/redrives"),
+                           {"id", "queue", "state", "moved", "skipped", "failed", "reason"},
+                           session.format(), !session.quiet);
+              });
+  add_command(app, kRedriveGroup, "redrive_status", "Shows the progress or result of a redrive",
               [=, &session] {
                 print_object(session.client().get(path("redrives", o->id)), session.format());
               })
       ->add_option("id", o->id)
       ->required();
-  add_command(app, kRedriveGroup, "cancel_redrive", "Ends a redrive; what is moved stays moved",
+  add_command(app, kRedriveGroup, "cancel_redrive",
+              "Cancels a redrive; messages that were already moved stay in their target",
               [=, &session] { session.client().remove(path("redrives", o->id)); })
       ->add_option("id", o->id)
       ->required();

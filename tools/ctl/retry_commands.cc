@@ -16,11 +16,13 @@ struct Schedule {
   void add_options(CLI::App& command) {
     command.add_option("--min", min, "First delay in ms");
     command.add_option("--multiplier", multiplier,
-                       "Not set: linear; 1: constant; 2 and more: exponential");
-    command.add_option("--max", max, "Longest single delay in ms");
-    command.add_option("--limit", limit, "Most redeliveries");
-    command.add_option("--jitter", jitter, "Percent around each delay");
-    command.add_option("--max-age", max_age, "Age in ms over which a rejection dead-letters");
+                       "Growth of the delay: 1 is constant, 2 or more is exponential; without a "
+                       "multiplier it is linear");
+    command.add_option("--max", max, "Maximum length of one delay in ms");
+    command.add_option("--limit", limit, "Maximum number of redeliveries");
+    command.add_option("--jitter", jitter, "Random variation of each delay, in percent (0 to 100)");
+    command.add_option("--max-age", max_age,
+                       "Dead-letter a rejected message that is older than this many ms");
   }
   std::vector<std::pair<std::string, int64_t>> given() const {
     std::vector<std::pair<std::string, int64_t>> out;
@@ -55,8 +57,8 @@ void print_schedule(const Json& answer) {
   }
   if (answer.value("schedule_truncated", false)) std::cout << "... and so on\n";
   const Json most = answer.value("deliveries_max", Json());
-  std::cout << "deliveries at most: " << (most.is_null() ? "no limit" : cell(most)) << ", over "
-            << in_seconds(answer.value("total_ms", int64_t{0})) << "\n";
+  std::cout << "maximum deliveries: " << (most.is_null() ? "no limit" : cell(most))
+            << ", total delay: " << in_seconds(answer.value("total_ms", int64_t{0})) << "\n";
 }
 
 /// "3 delivery_limit, 1 rejected", or "none".
@@ -71,16 +73,15 @@ std::string by_reason(const Json& counts) {
 void show_so_far(const Json& queue) {
   const Json stats = queue.value("retry_stats", Json::object());
   const auto number = [&](const char* key) { return cell(stats.value(key, Json(0))); };
-  std::cout << "so far: " << number("scheduled") << " began to wait, " << number("redelivered")
+  std::cout << "so far: " << number("scheduled") << " scheduled, " << number("redelivered")
             << " came due, " << number("postponed") << " postponed, "
-            << cell(queue.value("messages_delayed", Json(0))) << " wait now\n"
+            << cell(queue.value("messages_delayed", Json(0))) << " waiting now\n"
             << "dead-lettered: " << by_reason(stats.value("dead_lettered", Json::object()))
             << "; dropped: " << by_reason(stats.value("dropped", Json::object())) << "\n";
   const Json lag = stats.value("lag", Json::object());
   if (lag.value("count", uint64_t{0}) == 0) return;
-  std::cout << "behind the due time: on average " << cell(lag["mean_ms"]) << " ms, 99 % "
-            << (lag["p99_ms"].is_null() ? "not even within 300000"
-                                        : "within " + cell(lag["p99_ms"]))
+  std::cout << "lag behind the due time: mean " << cell(lag["mean_ms"]) << " ms, 99th percentile "
+            << (lag["p99_ms"].is_null() ? "above 300000" : "at most " + cell(lag["p99_ms"]))
             << " ms\n";
 }
 
@@ -106,13 +107,14 @@ void add_schedules(CLI::App& app, Session& session) {
     Schedule schedule;
   };
   auto o = std::make_shared<Options>();
-  add_command(app, kRetryGroup, "retry", "A queue's retry settings and its schedule",
+  add_command(app, kRetryGroup, "retry",
+              "Shows the retry settings, schedule and statistics of a queue",
               [=, &session] { show_retry(session, o->queue); })
       ->add_option("queue", o->queue)
       ->required();
   CLI::App* set = add_command(
       app, kRetryGroup, "retry_set",
-      "Overrides a queue's retry settings, for rejections from now on", [=, &session] {
+      "Overrides the retry settings of a queue for future rejections", [=, &session] {
         Json body = Json::object();
         for (const auto& [name, value] : o->schedule.given()) body[name] = value;
         if (body.empty()) {
@@ -124,24 +126,25 @@ void add_schedules(CLI::App& app, Session& session) {
       });
   set->add_option("queue", o->queue)->required();
   o->schedule.add_options(*set);
-  add_command(app, kRetryGroup, "retry_clear", "Takes the override away: as declared again",
+  add_command(app, kRetryGroup, "retry_clear",
+              "Removes the override, so that the declared retry settings apply again",
               [=, &session] {
                 session.client().remove(path("queues", session.vhost, o->queue) + "/retry");
               })
       ->add_option("queue", o->queue)
       ->required();
-  CLI::App* preview = add_command(app, kRetryGroup, "retry_preview",
-                                  "What a schedule would be, without any queue", [=, &session] {
-                                    Query query;
-                                    for (const auto& [name, value] : o->schedule.given())
-                                      query.emplace_back(name, std::to_string(value));
-                                    const Json answer =
-                                        session.client().get("/api/retry-preview", query);
-                                    if (session.format() == Format::json)
-                                      print_object(answer, Format::json);
-                                    else
-                                      print_schedule(answer);
-                                  });
+  CLI::App* preview =
+      add_command(app, kRetryGroup, "retry_preview",
+                  "Shows the schedule that the given retry settings would produce", [=, &session] {
+                    Query query;
+                    for (const auto& [name, value] : o->schedule.given())
+                      query.emplace_back(name, std::to_string(value));
+                    const Json answer = session.client().get("/api/retry-preview", query);
+                    if (session.format() == Format::json)
+                      print_object(answer, Format::json);
+                    else
+                      print_schedule(answer);
+                  });
   o->schedule.add_options(*preview);
 }
 
@@ -188,43 +191,48 @@ void act_on_delayed(Session& session, const DelayedOptions& o) {
   }
   if (!o.filter.empty()) body["filter"] = json_object("--filter", o.filter);
   if (body.size() != 1)
-    throw Failure{kExitUsage, "say which: ids, or --filter, or --all (one of these)"};
+    throw Failure{kExitUsage,
+                  "select the messages with exactly one of: a list of ids, --filter, --all"};
   const Json answer = session.client().send(
       "POST", path("queues", session.vhost, o.queue) + "/delayed/" + o.action, body);
   if (session.format() == Format::json) return print_object(answer, Format::json);
-  std::cout << cell(answer.value("affected", Json(0))) << " messages\n";
+  const Json affected = answer.value("affected", Json(0));
+  std::cout << cell(affected) << (affected == 1 ? " message\n" : " messages\n");
 }
 
 void add_delayed(CLI::App& app, Session& session) {
   auto o = std::make_shared<DelayedOptions>();
-  CLI::App* list = add_command(app, kRetryGroup, "list_delayed",
-                               "Messages of a queue that wait to be retried, by due time",
-                               [=, &session] { list_delayed(session, *o); });
+  CLI::App* list =
+      add_command(app, kRetryGroup, "list_delayed",
+                  "Lists the messages of a queue that wait for a retry, ordered by due time",
+                  [=, &session] { list_delayed(session, *o); });
   list->add_option("queue", o->queue)->required();
-  list->add_option("-n,--count", o->count, "How many at most")
+  list->add_option("-n,--count", o->count, "Maximum number of messages")
       ->capture_default_str()
       ->check(CLI::Range(1, 10000));
   CLI::App* show = add_command(app, kRetryGroup, "delayed_show",
-                               "One waiting message, with its payload and its last error",
+                               "Shows one waiting message with its payload and last error",
                                [=, &session] { show_delayed(session, *o); });
   show->add_option("queue", o->queue)->required();
-  show->add_option("id", o->ids, "As list_delayed shows it")->required()->expected(1);
+  show->add_option("id", o->ids, "Message id, as list_delayed shows it")->required()->expected(1);
   for (const auto& [name, action, help] :
-       {std::tuple{"delayed_redeliver", "redeliver", "Lets waiting messages go now"},
+       {std::tuple{"delayed_redeliver", "redeliver",
+                   "Makes waiting messages ready for delivery now"},
         std::tuple{"delayed_dead_letter", "dead-letter", "Dead-letters waiting messages now"},
-        std::tuple{"delayed_drop", "drop", "Throws waiting messages away"}}) {
+        std::tuple{"delayed_drop", "drop", "Discards waiting messages"}}) {
     CLI::App* act =
         add_command(app, kRetryGroup, name, help, [=, &session, action = std::string(action)] {
           o->action = action;
           act_on_delayed(session, *o);
         });
     act->add_option("queue", o->queue)->required();
-    act->add_option("ids", o->ids, "As list_delayed shows them");
-    act->add_option("--filter", o->filter,
-                    "As a JSON object; all of its keys must fit: exchange, routing_key, error (a "
-                    "part of the text), header and value, delivery_count_min, delivery_count_max, "
-                    "due_before, due_after (ms since 1970)");
-    act->add_flag("--all", o->all, "All that wait");
+    act->add_option("ids", o->ids, "Message ids, as list_delayed shows them");
+    act->add_option(
+        "--filter", o->filter,
+        "Select the messages that match every key of this JSON object. The keys are exchange, "
+        "routing_key, error (a substring), header with value, delivery_count_min, "
+        "delivery_count_max, due_before and due_after (both in ms since 1970)");
+    act->add_flag("--all", o->all, "Select all waiting messages");
     add_example(*act, std::string("  tarrymqctl list_delayed orders\n  tarrymqctl ") + name +
                           " orders --filter '{\"header\": \"tenant\", \"value\": \"t1\"}'");
   }

@@ -49,8 +49,8 @@ void status(Session& session) {
                      ", " + overview.value("node", ""));
   line("Up for", in_days(number(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
-    line("Listens", listener.value("protocol", "") + " " + listener.value("ip_address", "") + ":" +
-                        std::to_string(listener.value("port", 0)));
+    line("Listener", listener.value("protocol", "") + " " + listener.value("ip_address", "") + ":" +
+                         std::to_string(listener.value("port", 0)));
   }
   for (const char* what : {"connections", "channels", "queues", "exchanges", "consumers"}) {
     line(std::string(1, static_cast<char>(what[0] - 32)) + (what + 1),
@@ -121,7 +121,8 @@ void add_check(CLI::App& app, Session& session) {
   auto options = std::make_shared<Options>();
   CLI::App* check = add_command(
       app, kStatusGroup, "check",
-      "A health check: ends with 0 if all is well, with 1 and the reason if not", [=, &session] {
+      "Runs a health check; exits with 0 if it passes, or prints the reason and exits with 1",
+      [=, &session] {
         const std::string base = "/api/health/checks/";
         if (options->what == "port")
           return health_check(session, base + "port-listener/" + std::to_string(options->argument));
@@ -135,11 +136,12 @@ void add_check(CLI::App& app, Session& session) {
       });
   check
       ->add_option("what", options->what,
-                   "alive, ready, alarms, port (with a number) or retries (with a limit in ms)")
+                   "Check to run; port takes a port number, and retries takes a limit in ms")
       ->required()
       ->check(CLI::IsMember({"alive", "ready", "alarms", "port", "retries"}));
   check->add_option("argument", options->argument,
-                    "Port number, or the most ms that a due message may be late (60000)");
+                    "For port, the port that must have a listener. For retries, how many ms a due "
+                    "message may be late (default 60000)");
 }
 
 /// Without a log-in nothing is refused, and so nothing logged: for who asks every few seconds.
@@ -150,23 +152,25 @@ void ping_broker(Session& session, bool no_login) {
     const Answer answer = session.client().try_call("GET", kAnything);
     if (answer.status >= 500)
       throw Failure{kExitRefused,
-                    "the broker answers with HTTP status " + std::to_string(answer.status)};
+                    "the broker responded with HTTP status " + std::to_string(answer.status)};
   } else {
     (void)session.client().get(kAnything);
   }
-  session.say("the broker answers");
+  session.say("the broker is responding");
 }
 
 }  // namespace
 
 void add_status_commands(CLI::App& app, Session& session) {
-  add_command(app, kStatusGroup, "status",
-              "Version, uptime, listeners, objects, messages, memory, disk",
-              [&session] { status(session); });
+  add_command(
+      app, kStatusGroup, "status",
+      "Shows the version, uptime, listeners, object and message counts, memory and disk space",
+      [&session] { status(session); });
   auto no_login = std::make_shared<bool>(false);
-  CLI::App* ping = add_command(app, kStatusGroup, "ping", "Whether the broker answers",
+  CLI::App* ping = add_command(app, kStatusGroup, "ping", "Checks that the broker responds",
                                [=, &session] { ping_broker(session, *no_login); });
-  ping->add_flag("--no-login", *no_login, "Without a user: \"who are you\" is an answer, too");
+  ping->add_flag("--no-login", *no_login,
+                 "Send no credentials, and count an HTTP 401 response as success");
   add_check(app, session);
   struct LogOptions {
     uint32_t count = 50;
@@ -175,14 +179,14 @@ void add_status_commands(CLI::App& app, Session& session) {
   };
   auto log = std::make_shared<LogOptions>();
   CLI::App* tail =
-      add_command(app, kStatusGroup, "log_tail", "The last lines of the broker's log",
+      add_command(app, kStatusGroup, "log_tail", "Shows the last lines of the broker log",
                   [=, &session] { log_tail(session, log->count, log->level, log->follow); });
-  tail->add_option("-n,--lines", log->count, "How many")
+  tail->add_option("-n,--lines", log->count, "Number of lines")
       ->capture_default_str()
       ->check(CLI::Range(1, 10000));
-  tail->add_option("--level", log->level, "Only lines this grave or graver")
+  tail->add_option("--level", log->level, "Show only lines of this level or a more severe one")
       ->check(CLI::IsMember({"trace", "debug", "info", "warning", "error"}));
-  tail->add_flag("--follow", log->follow, "Go on with lines to come, until interrupted");
+  tail->add_flag("--follow", log->follow, "Keep printing new lines until interrupted");
 }
 
 }  // namespace ctl

@@ -24,14 +24,15 @@ struct UserOptions {
 void add_user(Session& session, const UserOptions& options) {
   if (session.client().try_call("GET", path("users", options.name)).status == 200) {
     throw Failure{kExitRefused,
-                  "user '" + options.name + "' is there already (change_password, set_user_tags)"};
+                  "user '" + options.name +
+                      "' already exists; use change_password or set_user_tags to change it"};
   }
   session.client().send(
       "PUT", path("users", options.name),
       {{"password", password_or_stdin(options.password)}, {"tags", options.tags}});
   session.say("user '" + options.name +
-              "' added. To let him in somewhere: tarrymqctl set_permissions " + options.name +
-              " '.*' '.*' '.*'");
+              "' added. To grant access to a vhost, run: tarrymqctl set_permissions " +
+              options.name + " '.*' '.*' '.*'");
 }
 
 void authenticate(Session& session, const UserOptions& options) {
@@ -41,9 +42,12 @@ void authenticate(Session& session, const UserOptions& options) {
   Client client(target);
   const Answer answer = client.try_call("GET", "/api/whoami");
   if (answer.status == 401)
-    throw Failure{kExitForbidden, "user '" + options.name + "' or his password is wrong"};
-  session.say("the password of user '" + options.name + "' is right" +
-              (answer.status == 403 ? " (he has no tag that lets him use this API)" : ""));
+    throw Failure{kExitForbidden,
+                  "user '" + options.name + "' does not exist, or the password is wrong"};
+  session.say("the password of user '" + options.name + "' is correct" +
+              (answer.status == 403
+                   ? " (but the user has no tag that allows access to the HTTP API)"
+                   : ""));
 }
 
 void add_user_management(CLI::App& app, Session& session) {
@@ -51,26 +55,26 @@ void add_user_management(CLI::App& app, Session& session) {
   const auto command = [&app](const char* name, const char* help, std::function<void()> run) {
     return add_command(app, kUserGroup, name, help, std::move(run));
   };
-  CLI::App* add = command("add_user", "A new user; without --tags one who may not use the HTTP API",
+  CLI::App* add = command("add_user", "Creates a user; only users with --tags can use the HTTP API",
                           [=, &session] { add_user(session, *o); });
   add->add_option("name", o->name)->required();
-  add->add_option("password", o->password, "If it is missing, a line is read from standard input");
+  add->add_option("password", o->password, "Password; if omitted, it is read from standard input");
   add->add_option("--tags", o->tags,
-                  "administrator, monitoring, policymaker, management, impersonator")
+                  "Any of administrator, monitoring, policymaker, management and impersonator")
       ->delimiter(',');
-  command("delete_user", "Takes a user away; his connections are closed",
+  command("delete_user", "Deletes a user and closes the connections of that user",
           [=, &session] { session.client().remove(path("users", o->name)); })
       ->add_option("name", o->name)
       ->required();
-  CLI::App* change = command("change_password", "Gives a user a new password", [=, &session] {
+  CLI::App* change = command("change_password", "Changes the password of a user", [=, &session] {
     Json user = user_as_is(session, o->name);
     session.client().send("PUT", path("users", o->name),
                           {{"password", password_or_stdin(o->password)}, {"tags", user["tags"]}});
   });
   change->add_option("name", o->name)->required();
   change->add_option("password", o->password,
-                     "If it is missing, a line is read from standard input");
-  command("clear_password", "Takes the password away: no log-in by password any more",
+                     "Password; if omitted, it is read from standard input");
+  command("clear_password", "Removes the password of a user, which disables login by password",
           [=, &session] {
             Json user = user_as_is(session, o->name);
             session.client().send("PUT", path("users", o->name),
@@ -79,24 +83,27 @@ void add_user_management(CLI::App& app, Session& session) {
       ->add_option("name", o->name)
       ->required();
   CLI::App* tags =
-      command("set_user_tags", "Sets a user's tags; none: takes them away", [=, &session] {
-        Json user = user_as_is(session, o->name);
-        user["tags"] = o->tags;
-        session.client().send("PUT", path("users", o->name), user);
-      });
+      command("set_user_tags", "Replaces the tags of a user; with no tags, removes them all",
+              [=, &session] {
+                Json user = user_as_is(session, o->name);
+                user["tags"] = o->tags;
+                session.client().send("PUT", path("users", o->name), user);
+              });
   tags->add_option("name", o->name)->required();
   tags->add_option("tags", o->tags,
-                   "administrator, monitoring, policymaker, management, impersonator");
-  CLI::App* check = command("authenticate_user", "Whether a password is right",
+                   "Any of administrator, monitoring, policymaker, management and impersonator");
+  CLI::App* check = command("authenticate_user", "Checks the password of a user",
                             [=, &session] { authenticate(session, *o); });
   check->add_option("name", o->name)->required();
   check->add_option("password", o->password,
-                    "If it is missing, a line is read from standard input");
-  command("hash_password", "A salted hash as definitions hold it", [=, &session] {
-    const Json answer = session.client().send("PUT", "/api/auth/hash_password",
-                                              {{"password", password_or_stdin(o->password)}});
-    std::cout << answer.value("ok", "") << "\n";
-  })->add_option("password", o->password, "If it is missing, a line is read from standard input");
+                    "Password; if omitted, it is read from standard input");
+  command("hash_password", "Prints a salted password hash for use in a definitions file",
+          [=, &session] {
+            const Json answer = session.client().send(
+                "PUT", "/api/auth/hash_password", {{"password", password_or_stdin(o->password)}});
+            std::cout << answer.value("ok", "") << "\n";
+          })
+      ->add_option("password", o->password, "Password; if omitted, it is read from standard input");
 }
 
 struct PermissionOptions {
@@ -112,25 +119,29 @@ void add_permissions(CLI::App& app, Session& session) {
   auto o = std::make_shared<PermissionOptions>();
   CLI::App* set =
       add_command(app, kUserGroup, "set_permissions",
-                  "What a user may do in --vhost: regular expressions over names", [=, &session] {
+                  "Sets the permissions of a user in --vhost, as regular expressions that match "
+                  "names",
+                  [=, &session] {
                     session.client().send(
                         "PUT", path("permissions", session.vhost, o->user),
                         {{"configure", o->configure}, {"write", o->write}, {"read", o->read}});
                   });
   set->add_option("user", o->user)->required();
-  set->add_option("configure", o->configure,
-                  "What he may declare and delete; '' is nothing, '.*' everything")
+  set->add_option(
+         "configure", o->configure,
+         "Names that the user may declare and delete; '' matches nothing and '.*' everything")
       ->required();
-  set->add_option("write", o->write, "What he may publish to")->required();
-  set->add_option("read", o->read, "What he may consume and bind to")->required();
+  set->add_option("write", o->write, "Names that the user may publish to")->required();
+  set->add_option("read", o->read, "Names that the user may consume from and bind to")->required();
   add_command(
-      app, kUserGroup, "clear_permissions", "Shuts a user out of --vhost",
+      app, kUserGroup, "clear_permissions", "Removes the permissions of a user in --vhost",
       [=, &session] { session.client().remove(path("permissions", session.vhost, o->user)); })
       ->add_option("user", o->user)
       ->required();
   CLI::App* topic = add_command(
       app, kUserGroup, "set_topic_permissions",
-      "With which routing keys a user may use a topic exchange of --vhost", [=, &session] {
+      "Restricts the routing keys that a user may use on a topic exchange in --vhost",
+      [=, &session] {
         session.client().send("PUT", path("topic-permissions", session.vhost, o->user),
                               {{"exchange", o->exchange}, {"write", o->write}, {"read", o->read}});
       });
@@ -138,26 +149,31 @@ void add_permissions(CLI::App& app, Session& session) {
   topic->add_option("exchange", o->exchange)->required();
   topic
       ->add_option("write", o->write,
-                   "Expression over keys to publish with; {username} and {vhost} are filled in")
+                   "Regular expression for the keys that the user may publish with; {username} and "
+                   "{vhost} are expanded")
       ->required();
-  topic->add_option("read", o->read, "Expression over keys to bind with")->required();
+  topic->add_option("read", o->read, "Regular expression for the keys that the user may bind with")
+      ->required();
   CLI::App* clear = add_command(
       app, kUserGroup, "clear_topic_permissions",
-      "Takes a user's topic permissions in --vhost away", [=, &session] {
+      "Removes the topic permissions of a user in --vhost", [=, &session] {
         const std::string at = path("topic-permissions", session.vhost, o->user);
         session.client().remove(o->exchange.empty() ? at : at + "/" + encode(o->exchange));
       });
   clear->add_option("user", o->user)->required();
-  clear->add_option("exchange", o->exchange, "Of this exchange alone");
-  CLI::App* limits = add_command(
-      app, kUserGroup, "set_user_limits", "Limits of a user, as a JSON object", [=, &session] {
-        set_limits(session, path("user-limits", o->user), json_object("limits", o->limits));
-      });
+  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange");
+  CLI::App* limits = add_command(app, kUserGroup, "set_user_limits",
+                                 "Sets connection and channel limits for a user", [=, &session] {
+                                   set_limits(session, path("user-limits", o->user),
+                                              json_object("limits", o->limits));
+                                 });
   limits->add_option("user", o->user)->required();
-  limits->add_option("limits", o->limits, "'{\"max-connections\": 10, \"max-channels\": 50}'")
+  limits
+      ->add_option("limits", o->limits,
+                   "JSON object, such as '{\"max-connections\": 10, \"max-channels\": 50}'")
       ->required();
   CLI::App* unlimited = add_command(
-      app, kUserGroup, "clear_user_limits", "Takes a limit of a user away",
+      app, kUserGroup, "clear_user_limits", "Removes one limit of a user",
       [=, &session] { session.client().remove(path("user-limits", o->user, o->limits)); });
   unlimited->add_option("user", o->user)->required();
   unlimited->add_option("limit", o->limits, "max-connections or max-channels")->required();
