@@ -1,9 +1,9 @@
-# The broker as an image: one stage builds the Debian package, the other installs it and nothing else.
+# The first stage builds the Debian package, and the second installs only that package and its dependencies.
 #
 #   docker build -f docker/Dockerfile -t tarrymq .
 #   docker run -p 5672:5672 -p 15672:15672 -v tarrymq-data:/var/lib/tarrymq -e TARRYMQ_DEFAULT_PASSWORD=... tarrymq
 #
-# docker/try_image plays this file in a root of its own, where there is no container engine, and tries what comes out.
+# docker/try_image builds and tests this image in a chroot, on machines without a container engine.
 FROM debian:12 AS build
 WORKDIR /src
 COPY . .
@@ -15,10 +15,12 @@ RUN apt-get update && apt-get install -y --no-install-recommends /tmp/tarrymq_*.
 USER tarrymq
 VOLUME /var/lib/tarrymq
 EXPOSE 5672 5671 15672 15692
-# A container's clients never come from loopback, so the first user may come from afar here: give it a password of your own.
+# Clients reach a container from other addresses, so the default user may log in from anywhere.
+# Always set TARRYMQ_DEFAULT_PASSWORD.
 ENV TARRYMQ_DATA_DIR=/var/lib/tarrymq TARRYMQ_BIND=0.0.0.0 TARRYMQ_METRICS_PORT=15692 TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY=false
-# Alive is who answers, also with "who are you". Alarms are for people and dashboards, not for restarts.
+# The broker is healthy if it responds, even with HTTP 401. The check ignores alarms, because a restart does not fix them.
 HEALTHCHECK --interval=15s --timeout=10s --start-period=60s CMD tarrymqctl --quiet --timeout 5 ping --no-login
-# Clients are told, everything is written; a second one ends it at once. SIGHUP: the log settings and file again.
+# On SIGTERM the broker closes its connections and writes everything to disk. A second SIGTERM ends it at once.
+# SIGHUP reloads the certificates and the log settings, and reopens the log file.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["tarrymq"]

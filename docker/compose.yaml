@@ -1,11 +1,12 @@
-# The broker with Prometheus and Grafana: TARRYMQ_PASSWORD=... docker compose -f docker/compose.yaml up
-# Pages of the broker at http://localhost:15672/, Grafana at http://localhost:3000/ (admin, and the same password).
+# Runs the broker with Prometheus and Grafana: TARRYMQ_PASSWORD=... docker compose -f docker/compose.yaml up
+# The broker's web pages are at http://localhost:15672/ and Grafana is at http://localhost:3000/.
+# Log in to both as admin with that password.
 services:
   tarrymq:
     build: {context: .., dockerfile: docker/Dockerfile}
     environment:
       TARRYMQ_DEFAULT_USER: admin
-      TARRYMQ_DEFAULT_PASSWORD: ${TARRYMQ_PASSWORD:?a password for the first user}
+      TARRYMQ_DEFAULT_PASSWORD: ${TARRYMQ_PASSWORD:?set it to a password for the user admin}
     ports: ["5672:5672", "15672:15672"]
     volumes: ["tarrymq-data:/var/lib/tarrymq"]
     ulimits: {nofile: 1048576}

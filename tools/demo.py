@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The main job with a stock client: one message, rejected until its limit, and the dead letter that is left of it.
+"""Publishes one message with pika, rejects it until it reaches the delivery limit, and shows the dead letter.
 
 Usage: demo.py AMQP_PORT [HOST]
 """
@@ -29,10 +29,10 @@ def main():
         "x-delivery-limit": LIMIT,
         "x-dead-letter-exchange": "",
         "x-dead-letter-routing-key": "failed-messages"})
-    print("queue 'orders': first delay %d ms, doubled each time, %d ms at most, %d redeliveries, then 'failed-messages'"
-          % (MIN_MS, MAX_MS, LIMIT))
+    print("Queue 'orders' retries after %d ms and doubles the delay each time, up to %d ms.\n"
+          "After %d redeliveries, it moves a rejected message to 'failed-messages'." % (MIN_MS, MAX_MS, LIMIT))
     channel.basic_publish("", "orders", b"order 4711", pika.BasicProperties(delivery_mode=2))
-    print("published 'order 4711'; every delivery is rejected:\n")
+    print("The demo publishes 'order 4711' and rejects every delivery:\n")
     print("delivery  x-delivery-count  planned delay  real delay")
 
     rejected_at = None
@@ -68,9 +68,9 @@ def main():
         else:
             connection.process_data_events(time_limit=0.02)
     if dead is None:
-        print("\nno dead letter arrived")
+        print("\nNo dead letter arrived.")
         return 1
-    print("\nover the limit: the dead letter in 'failed-messages'")
+    print("\nThe message exceeded the delivery limit and is now in 'failed-messages':")
     print("  body     %s" % dead[1].decode())
     death = dead[0].headers["x-death"][0]
     for key in sorted(death):

@@ -260,21 +260,28 @@ int recover(const std::string& data_dir) {
 int main(int argc, char** argv) {
   Wanted wanted;
   CLI::App app(
-      "Shows what a TarryMQ data directory holds, and where it is damaged. Without --recover it "
-      "changes nothing and can be used while the broker runs.",
+      "Shows the contents of a TarryMQ data directory and reports any damage.\n"
+      "Without --recover it changes nothing, and you can use it while the broker runs.",
       "tarrymq-dump");
   app.footer(
-      "Times are broker time in ms since 1970. Exit status: 0 all whole, 1 damage was found, 2 not "
-      "readable. With --recover: 0 no file is left aside, 1 some are, 2 an error occurred.");
-  app.add_option("data-dir", wanted.data_dir, "the broker's data directory")->required();
-  app.add_option("--queue", wanted.queue, "only this queue: its name, or its directory's");
-  app.add_flag("--records", wanted.records, "a line for each message that is not gone");
-  app.add_flag("--gone", wanted.gone, "also those that are gone but still there");
-  app.add_flag("--definitions", wanted.definitions, "a line for each definition");
-  app.add_option("--body", wanted.body_bytes, "how many bytes of a body are shown; default 60");
+      "A message is ready, delayed (waiting for its due time), dying (being dead-lettered) or "
+      "gone\n"
+      "(settled, but still in its file). Times are broker time in ms since 1970.\n\n"
+      "The exit status is 0 if everything is intact, 1 if damage was found, and 2 if a file could "
+      "not\n"
+      "be read. With --recover it is 0 if all files were restored, 1 if some were not, and 2 after "
+      "an error.");
+  app.add_option("data-dir", wanted.data_dir, "Data directory of the broker")->required();
+  app.add_option("--queue", wanted.queue,
+                 "Show only this queue, given by its name or the name of its directory");
+  app.add_flag("--records", wanted.records, "Print one line for each message that is not gone");
+  app.add_flag("--gone", wanted.gone, "With --records, also print the messages that are gone");
+  app.add_flag("--definitions", wanted.definitions, "Print one line for each definition");
+  app.add_option("--body", wanted.body_bytes,
+                 "Number of bytes to show of each message body (default 60)");
   bool recovering = false;
   app.add_flag("--recover", recovering,
-               "put *.damaged files back into their queues; the broker must be stopped")
+               "Restore *.damaged files to their queues; the broker must be stopped")
       ->excludes("--queue", "--records", "--gone", "--definitions", "--body");
   CLI11_PARSE(app, argc, argv);
   return recovering ? recover(wanted.data_dir) : run(wanted);

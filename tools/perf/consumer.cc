@@ -56,7 +56,8 @@ void Consumer::on_frame(uint8_t type, std::string_view payload) {
     redelivered_ = payload[tag_at + 8] != 0;
   } else if (type == kHeaderFrame) {
     body_bytes_ = load64(payload.data() + 4);
-    if (body_bytes_ != size_bytes_) die("a body of another size than was sent");
+    if (body_bytes_ != size_bytes_)
+      die("received a body whose size differs from the size that was sent");
     body_left_ = body_bytes_;
     if (body_left_ == 0) on_message();
   } else if (type == kBodyFrame) {

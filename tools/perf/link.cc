@@ -125,7 +125,7 @@ std::string Link::read_method(uint16_t channel, uint16_t class_id, uint16_t meth
   for (;;) {
     std::string head = read_exactly(kFrameHead);
     std::string payload = read_exactly(load32(head.data() + 3) + 1);
-    if (payload.back() != kFrameEnd) die("a frame without its end octet");
+    if (payload.back() != kFrameEnd) die("received a frame without its end octet");
     payload.pop_back();
     if (head[0] != kMethodFrame) continue;  // a heartbeat, or contents that nobody waits for
     uint32_t key = load32(payload.data());

@@ -91,7 +91,7 @@ void each_frame(Link& link, OnFrame&& on_frame) {
   while (input.size() - at >= kFrameOverhead) {
     size_t size = load32(input.data() + at + 3);
     if (input.size() - at < size + kFrameOverhead) break;
-    if (input[at + kFrameHead + size] != kFrameEnd) die("a frame without its end octet");
+    if (input[at + kFrameHead + size] != kFrameEnd) die("received a frame without its end octet");
     on_frame(static_cast<uint8_t>(input[at]), input.substr(at + kFrameHead, size));
     at += size + kFrameOverhead;
   }

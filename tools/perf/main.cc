@@ -53,48 +53,63 @@ void read_uri(std::string uri, Options& options) {
 }
 
 void add_delay(CLI::App* scenario, Options& options) {
-  scenario->add_option("--retry-min", options.retry_min_ms, "x-delayed-retry-min, ms")
+  scenario
+      ->add_option("--retry-min", options.retry_min_ms,
+                   "Value of x-delayed-retry-min in ms (default 100)")
       ->check(CLI::PositiveNumber);
 }
 
 void add_rest(CLI::App* scenario, Options& options) {
-  scenario->add_flag("--fill-only", options.fill_only, "Leave the messages there");
+  scenario->add_flag("--fill-only", options.fill_only,
+                     "Fill the queues and leave the messages in them");
   scenario->add_flag("--drain-only", options.drain_only,
-                     "The messages are there from an earlier run");
+                     "Drain the messages that an earlier run with --fill-only left");
 }
 
 void add_scenarios(CLI::App& app, Options& options) {
-  app.add_subcommand("throughput", "Publishers and consumers at full speed");
-  app.add_subcommand("fanout", "The same, each message to every queue by a fanout exchange");
-  app.add_subcommand("topic", "The same, by a topic exchange with three bindings a queue");
-  app.add_subcommand("latency", "Time from a publish to its delivery, at --rate (1,000/s)");
-  app.add_subcommand("confirm-latency",
-                     "Time from a publish to its confirm, one at a time on each publisher");
+  app.add_subcommand("throughput", "Runs publishers and consumers at full speed");
+  app.add_subcommand("fanout",
+                     "Like throughput, but a fanout exchange copies each message to every queue");
+  app.add_subcommand("topic",
+                     "Like throughput, but through a topic exchange with three bindings per queue");
+  app.add_subcommand(
+      "latency", "Measures the time from publish to delivery at --rate (default 1000 per second)");
+  app.add_subcommand(
+      "confirm-latency",
+      "Measures the time from publish to confirm, one message at a time per publisher");
   auto* churn = app.add_subcommand(
-      "churn", "Makes and ends connections, channels or queues, one after another");
-  churn->add_option("--what", options.churned, "connections, channels or queues")
+      "churn", "Creates and removes connections, channels or queues, one after another");
+  churn->add_option("--what", options.churned, "What to create (default connections)")
       ->check(CLI::IsMember({"connections", "channels", "queues"}));
-  churn->add_option("--hold", options.hold, "Makes so many and holds them, to see what each costs");
+  churn->add_option("--hold", options.hold,
+                    "Create this many and keep them all, to measure the cost of each");
   churn->add_flag("--pipelined", options.pipelined,
-                  "Of held queues: many declarations before the first answer");
-  auto* backlog = app.add_subcommand("backlog", "Fills the queues with --count, then drains them");
-  backlog->add_flag("--purge", options.purge, "Purges them instead");
+                  "With --hold, send many queue declarations without waiting for each reply");
+  auto* backlog =
+      app.add_subcommand("backlog", "Fills the queues with --count messages, then drains them");
+  backlog->add_flag("--purge", options.purge, "Purge the queues instead of draining them");
   add_rest(backlog, options);
   auto* retry =
-      app.add_subcommand("retry", "Each message rejected --rejects times, then acknowledged");
-  auto* dead = app.add_subcommand("dead-letter", "Each message rejected until it is dead-lettered");
+      app.add_subcommand("retry", "Rejects each message --rejects times, then acknowledges it");
+  auto* dead = app.add_subcommand("dead-letter", "Rejects each message until it is dead-lettered");
   auto* park = app.add_subcommand(
-      "park", "Each message rejected once into a long delay; drained when all are due");
-  retry->add_option("--rejects", options.rejects, "Rejections of each message")
+      "park",
+      "Rejects each message once into a long delay, then drains the queues when all are due");
+  retry
+      ->add_option("--rejects", options.rejects,
+                   "Number of times to reject each message (default 1)")
       ->check(CLI::Range(0, 1000));
-  dead->add_option("--rejects", options.rejects, "x-delivery-limit; 0: rejected without requeue")
+  dead->add_option("--rejects", options.rejects,
+                   "Value of x-delivery-limit (default 1); 0 rejects without requeue")
       ->check(CLI::Range(0, 1000));
   for (auto* scenario : {retry, dead, park}) add_delay(scenario, options);
   retry->add_option("--retry-multiplier", options.retry_multiplier,
-                    "x-delayed-retry-multiplier; 0: not set");
-  retry->add_option("--retry-max", options.retry_max_ms, "x-delayed-retry-max, ms; 0: not set");
-  retry->add_flag("--wait-queue", options.wait_queue,
-                  "By a dead-letter queue with a TTL instead, on any broker");
+                    "Value of x-delayed-retry-multiplier; 0 leaves it unset");
+  retry->add_option("--retry-max", options.retry_max_ms,
+                    "Value of x-delayed-retry-max in ms; 0 leaves it unset");
+  retry->add_flag(
+      "--wait-queue", options.wait_queue,
+      "Delay the messages in a wait queue with a TTL instead, which works on any broker");
   add_rest(park, options);
 }
 
@@ -139,42 +154,50 @@ int main(int argc, char** argv) {
   std::string uri;
   std::vector<std::string> queue_arguments;
   CLI::App app(
-      "Loads an AMQP 0-9-1 broker. The last line is JSON. Exit status 1 when a message was lost, "
-      "doubled, out\n"
-      "of order or early.",
+      "Generates load on an AMQP 0-9-1 broker. The last line of output is the result as JSON.\n"
+      "The exit status is 1 if a message was lost, duplicated, out of order or early.",
       "tarrymqperf");
   app.require_subcommand(1);
   app.fallthrough();
-  app.add_option(
-      "--uri", uri,
-      "amqp://user:password@host:port/vhost; amqps:// for TLS (its certificate is not checked)");
-  app.add_option("--publishers", options.publishers, "Publishing connections")
+  app.add_option("--uri", uri,
+                 "Broker address: amqp://user:password@host:port/vhost, or amqps:// for TLS (the "
+                 "certificate is not verified)");
+  app.add_option("--publishers", options.publishers, "Number of publishing connections (default 1)")
       ->check(CLI::Range(0, 10000));
-  app.add_option("--consumers", options.consumers, "Consuming connections")
+  app.add_option("--consumers", options.consumers, "Number of consuming connections (default 1)")
       ->check(CLI::Range(0, 10000));
-  app.add_option("--queues", options.queues, "Queues; connection i uses queue i modulo this")
+  app.add_option("--queues", options.queues,
+                 "Number of queues (default 1); connection i uses queue i modulo this number")
       ->check(CLI::Range(1, 100000));
-  app.add_option("--size", options.size_bytes,
-                 "Body in bytes; from 8 on messages are numbered and checked");
-  app.add_option("--seconds", options.seconds, "How long to publish");
-  app.add_option("--count", options.count, "How many messages in all, over all publishers");
-  app.add_flag("--persistent", options.persistent, "Delivery mode 2");
-  app.add_flag("--durable", options.durable, "Durable queues");
+  app.add_option(
+      "--size", options.size_bytes,
+      "Body size in bytes (default 16); bodies of 8 bytes or more are numbered and checked");
+  app.add_option("--seconds", options.seconds,
+                 "Seconds to publish for (default 5, unless --count is given)");
+  app.add_option("--count", options.count, "Total number of messages from all publishers");
+  app.add_flag("--persistent", options.persistent, "Publish persistent messages (delivery mode 2)");
+  app.add_flag("--durable", options.durable, "Declare durable queues");
   app.add_option("--confirm-window", options.confirm_window,
-                 "Most unconfirmed messages of a publisher; 0: no confirms");
+                 "Maximum number of unconfirmed messages per publisher; 0 turns confirms off");
   app.add_option("--ack-batch", options.ack_batch,
-                 "One multiple ack for so many deliveries; 0: automatic");
-  app.add_option("--prefetch", options.prefetch, "Of each consumer; 0: none")
+                 "Acknowledge this many deliveries at once; 0 uses automatic acknowledgement");
+  app.add_option("--prefetch", options.prefetch,
+                 "Prefetch count of each consumer; 0 means no limit")
       ->check(CLI::Range(0, 65535));
-  app.add_option("--rate", options.rate, "Messages/s of each publisher; 0: as fast as it goes");
-  app.add_option("--queue-args", queue_arguments, "key=value, for each argument of the queues");
+  app.add_option("--rate", options.rate,
+                 "Messages per second for each publisher; 0 means as fast as possible");
+  app.add_option("--queue-args", queue_arguments, "Arguments for the queues, each as key=value");
   app.add_option("--queue-prefix", options.queue_prefix,
-                 "Queues are called PREFIX.0, PREFIX.1, ...");
-  app.add_flag("--keep-queues", options.keep_queues, "Neither declare nor delete them");
-  app.add_option("--drain-seconds", options.drain_seconds,
-                 "Patience without any progress at the end");
-  app.add_option("--broker-pid", options.broker_pid, "Process whose CPU and memory are reported");
-  app.add_flag("--json-only", options.json_only, "No line a second");
+                 "Name the queues PREFIX.0, PREFIX.1 and so on (default tarrymqperf)");
+  app.add_flag("--keep-queues", options.keep_queues,
+               "Use existing queues; do not declare or delete them");
+  app.add_option(
+      "--drain-seconds", options.drain_seconds,
+      "Seconds without progress after which the run stops waiting for messages (default 30)");
+  app.add_option("--broker-pid", options.broker_pid,
+                 "Process id of the broker, to report its CPU time and memory");
+  app.add_flag("--json-only", options.json_only,
+               "Print only the JSON result, without a progress line every second");
   add_scenarios(app, options);
   CLI11_PARSE(app, argc, argv);
 

@@ -105,7 +105,7 @@ void Publisher::read_confirms() {
 void Publisher::settle(uint64_t tag, bool multiple, bool well) {
   uint64_t before = settled_to_ + settled_ahead_.size();
   if (tag <= settled_to_ || tag > sequence_ || settled_ahead_.contains(tag))
-    die("a confirm for a tag that is not open");
+    die("received a confirm for a delivery tag that is not outstanding");
   if (multiple || tag == settled_to_ + 1) {
     settled_to_ = tag;
     settled_ahead_.erase(settled_ahead_.begin(), settled_ahead_.upper_bound(tag));

@@ -108,7 +108,7 @@ class Rejector {
     uint32_t publisher = MessageNumber::publisher(number_);
     uint64_t sequence = MessageNumber::sequence(number_);
     if (publisher >= states_.size() || sequence >= states_[publisher].size())
-      die("a message that was never sent");
+      die("received a message that was never sent");
     MessageState& state = states_[publisher][sequence];
     if (state.due_ns != 0) {
       int64_t lag = arrived_ns_ - state.due_ns;

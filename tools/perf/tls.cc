@@ -15,7 +15,7 @@ SSL_CTX* client_context() {
   static SSL_CTX* const context = [] {
     std::signal(SIGPIPE, SIG_IGN);  // OpenSSL writes as to any file
     SSL_CTX* made = SSL_CTX_new(TLS_client_method());
-    if (made == nullptr) die("TLS is not to be had");
+    if (made == nullptr) die("cannot initialize TLS");
     SSL_CTX_set_mode(made, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_read_ahead(made, 1);
