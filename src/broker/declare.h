@@ -28,8 +28,8 @@ struct ExistingQueue {
   bool durable, auto_delete;
   const FieldTable& arguments;
 };
-/// E-40: flags, and each argument that this broker knows, numbers by value (retry-rules 6).
-/// Exclusiveness is the caller's.
+/// Compares the flags and each argument that this broker knows, numbers by value (retry-rules 6).
+/// The caller checks exclusiveness.
 Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
                                                const QueueDeclare& declare,
                                                const ExistingQueue& existing);

@@ -20,7 +20,7 @@ const char* in_words(bool on) { return on ? "'true'" : "'false'"; }
 
 std::string in_quotes(std::string_view word) { return "'" + std::string(word) + "'"; }
 
-/// E-24. Arguments that have no meaning here are stored and ignored.
+/// Arguments that have no meaning here are stored but not compared (docs/protocol-decisions.md).
 Result<void, PeerError> check_equivalent(const std::string& vhost, const ExchangeDeclare& declare,
                                          const ExchangeSpec& existing) {
   std::string whose = exchange_named(declare.name, vhost);

@@ -72,7 +72,7 @@ TEST_P(Framing, SecondChannelOpenIs504) {
   expect_connection_close(504, "second 'channel.open' seen", method_id::channel_open);
 }
 
-// channel_max limits how many there are (E-13).
+// channel_max limits how many channels are open, not their numbers (docs/protocol-decisions.md).
 TEST_P(Framing, ChannelNumbersMayBeAboveChannelMax) {
   open();
   open_channel(2048);
