@@ -37,9 +37,16 @@ install(FILES ${pages}/tarrymq.toml DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}
 install(FILES ${pages}/tarrymq.service DESTINATION lib/systemd/system)
 install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME tarrymq.conf)
 install(FILES packaging/logrotate DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/logrotate.d RENAME tarrymq)
-install(FILES README.md LIBRARIES.md config/grafana-dashboard.json DESTINATION ${CMAKE_INSTALL_DOCDIR})
-# Where the README's links look for them.
-install(FILES src/COMING-FROM.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/src)
+# The documentation and the files it links to keep their relative paths, so that the links work when installed.
+# conformance/doc_examples.py installs this component and checks them.
+install(FILES README.md LIBRARIES.md LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT docs)
+install(DIRECTORY docs config DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT docs)
+file(GLOB linked_files RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS src/*.md src/*/*.md src/http/pages/vendor/*.md
+  tests/bench/*.md conformance/*.md conformance/skips/*.txt docker/*.yml docker/*.yaml)
+foreach(linked_file ${linked_files})
+  get_filename_component(linked_directory ${linked_file} DIRECTORY)
+  install(FILES ${linked_file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${linked_directory} COMPONENT docs)
+endforeach()
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR} RENAME copyright)
 # What is built in (LIBRARIES.md) asks for its own licence to be passed on (not Boost, in binaries).
 foreach(library htm preact uplot)

@@ -1,15 +1,13 @@
 #!/usr/bin/python3
 """What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-rules 35, 36, 41).
 
-Starts brokers of its own ($TARRYMQ). A line "PASS|FAIL own-word: name" for each check. The examples of the README that
-are marked for this script are what is run here. Every wait is for an event, with a deadline.
+Starts brokers of its own ($TARRYMQ). A line "PASS|FAIL own-word: name" for each check. It runs several examples of
+docs/retries.md and docs/dead-letters.md; doc_examples.py runs the others. Every wait is for an event, with a deadline.
 """
 import base64
 import contextlib
 import json
 import os
-import re
-import subprocess
 import sys
 import time
 import urllib.error
@@ -20,7 +18,8 @@ import pika
 import pika.exceptions
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import ROOT, Broker, scratch  # noqa: E402
+from broker import Broker, scratch  # noqa: E402
+from examples import example, shell  # noqa: E402
 
 DEADLINE_S = 60
 HOUR_MS = 3600000
@@ -33,14 +32,6 @@ class Fail(Exception):
 def check(condition, why):
     if not condition:
         raise Fail(why)
-
-
-def example(name):
-    """The README's block behind `<!-- own-word: name -->`."""
-    with open(os.path.join(ROOT, "README.md")) as page:
-        found = re.search(r"<!-- own-word: %s -->\n+```\w+\n(.*?)```" % re.escape(name), page.read(), re.S)
-    check(found, "the README has no example %s" % name)
-    return found.group(1)
 
 
 @contextlib.contextmanager
@@ -273,7 +264,7 @@ def the_override_of_a_live_queue(broker):
     check(http(broker, "GET", "/queues/%2F/orders/retry")[1]["effective"]["min"] == HOUR_MS, "still overridden")
 
 
-def the_readme_s_queue(broker):
+def the_documented_queue(broker):
     with connect(broker) as connection:
         channel = connection.channel()
         exec(example("queue"), {"channel": channel})
@@ -285,7 +276,7 @@ def the_readme_s_queue(broker):
 
 def the_preview_of_a_schedule(broker):
     shown = json.loads(shell(broker, example("preview")))
-    check(shown == {"schedule": [500, 1000, 2000, 4000, 8000], "total_ms": 15500, "deliveries_max": 6}, "%r" % shown)
+    check(shown == json.loads(example("preview-output")), "%r" % shown)
 
 
 def at_least_once_loses_nothing(broker):
@@ -293,7 +284,7 @@ def at_least_once_loses_nothing(broker):
     count = 50
     with connect(broker) as connection:
         channel = connection.channel()
-        # What the README says, with our names.
+        # The documented arguments, with this test's names.
         arguments = dict(queue_arguments(example("at-least-once")), **{"x-message-ttl": 100})
         check(arguments["x-dead-letter-strategy"] == "at-least-once", "the example")
         for name, target in (("wait-full", "full"), ("wait-none", "none")):
@@ -346,15 +337,7 @@ def queue_arguments(code):
     return channel.arguments
 
 
-def shell(broker, code):
-    """An example's commands, on our port."""
-    done = subprocess.run(["sh", "-ec", code.replace("localhost:15672", "127.0.0.1:%d" % broker.http)],
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=DEADLINE_S)
-    check(done.returncode == 0, "%s: %s" % (code, done.stderr.decode()[-300:]))
-    return done.stdout.decode()
-
-
-def the_readme_s_consumer(broker):
+def the_documented_consumer(broker):
     class Busy(Exception):
         pass
 
@@ -366,29 +349,34 @@ def the_readme_s_consumer(broker):
             raise Busy("try later")
         if body == b"malformed":
             raise Malformed("no such account")
+        if body == b"surprise":
+            raise KeyError("iban")
 
     names = {"pika": pika, "handle": handle, "Busy": Busy, "Malformed": Malformed}
     exec(example("python"), names)
     with connect(broker) as connection:
         channel = connection.channel()
-        declare(channel, "example", x_delayed_retry_min=50, x_dead_letter_exchange="", x_dead_letter_routing_key="failed")
+        declare(channel, "example", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="",
+                x_dead_letter_routing_key="failed")
         declare(channel, "failed")
         began = time.monotonic()
-        for body in ("good", "busy", "malformed"):
+        for body in ("good", "busy", "malformed", "surprise"):
             publish(channel, "example", body)
         channel.basic_consume("example", names["on_message"])
         until("all handled", lambda: connection.process_data_events(0.05) or (
-            figures(broker, "example")["messages"] == 0 and figures(broker, "example")["messages_delayed"] == 1))
+            figures(broker, "example")["messages"] == 0 and figures(broker, "example")["messages_delayed"] == 2))
         (headers, body), = drain(channel, "failed", 1)
         check(body == "malformed" and headers["x-last-error"] == "no such account", "%s %r" % (body, headers))
         due_in_s = figures(broker, "example")["next_due_at"] / 1000 - time.time()
         over = time.monotonic() - began
         check(30 - over - 1 < due_in_s <= 30.5, "due in %.1f s, not 30 less %.1f" % (due_in_s, over))
+        last = http(broker, "GET", "/queues/%2F/example/delayed")[1]["items"][-1]
+        check(last["last_error"] == "KeyError('iban')", "the unexpected exception: %r" % last)
 
 
 CHECKS = [a_delay_for_this_message, a_permanent_failure, errors_settle_nothing, the_exchange_is_not_to_be_changed,
-          confirmed_settlements_survive_kill_9, the_readme_s_queue, the_override_of_a_live_queue, the_preview_of_a_schedule,
-          at_least_once_loses_nothing, the_readme_s_consumer]
+          confirmed_settlements_survive_kill_9, the_documented_queue, the_override_of_a_live_queue, the_preview_of_a_schedule,
+          at_least_once_loses_nothing, the_documented_consumer]
 
 
 def main():

@@ -1,6 +1,6 @@
 'use strict';
-// amq.retry from Node.js (retry-rules 35), as the README shows it. Usage: node own_word.js AMQP_URL. A line "PASS|FAIL
-// amqplib-own-word: name" for each check. Every wait is for an event, with a deadline.
+// amq.retry from Node.js (retry-rules 35), as docs/retries.md shows it. Usage: node own_word.js AMQP_URL. A line
+// "PASS|FAIL amqplib-own-word: name" for each check. Every wait is for an event, with a deadline.
 
 const fs = require('fs');
 const path = require('path');
@@ -28,21 +28,21 @@ function deliveries(channel, queue) {
                                     : within(new Promise((resolve) => waiting.push(resolve)), what);
 }
 
-function readmeExample() {
-  const page = fs.readFileSync(path.join(__dirname, '..', '..', 'README.md'), 'utf8');
-  const found = /<!-- own-word: javascript -->\n+```\w+\n([^]*?)```/.exec(page);
-  check(found, 'the README has no example for JavaScript');
+function documentedExample() {
+  const page = fs.readFileSync(path.join(__dirname, '..', '..', 'docs', 'retries.md'), 'utf8');
+  const found = /<!-- example: javascript -->\n+```\w+\n([^]*?)```/.exec(page);
+  check(found, 'docs/retries.md has no example for JavaScript');
   return new Function('channel', 'message', found[1]);
 }
 
 const checks = {
-  async 'the example of the README: a delay for this message, with the error'(connection) {
+  async 'the documented example: a delay for this message, with the error'(connection) {
     const channel = await connection.createConfirmChannel();
     const queue = 'js-example';
     await channel.assertQueue(queue, {arguments: {'x-delayed-retry-min': 50}});
     channel.sendToQueue(queue, Buffer.from('m'));
     const next = deliveries(channel, queue);
-    readmeExample()(channel, await next('first delivery'));
+    documentedExample()(channel, await next('first delivery'));
     await within(channel.waitForConfirms(), 'the confirm');
     const {messageCount} = await channel.checkQueue(queue);
     check(messageCount === 0, `${messageCount} messages are ready`);

@@ -1,0 +1,268 @@
+#!/usr/bin/python3
+"""Runs the README's worker and the examples of the pages on retries, dead letters and migration, exactly as written.
+
+It starts brokers of its own ($TARRYMQ) and prints "PASS|FAIL doc-examples: name" for each check. own_word.py and
+amqplib/own_word.js run the remaining examples. It also checks the README's table of pages and the installed links.
+"""
+import contextlib
+import functools
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+import time
+from typing import Any, Callable
+
+import pika
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "support"))
+from broker import DEADLINE_S, PROGRAM, ROOT, Broker, scratch  # noqa: E402
+from examples import example, pages, redirected, shell  # noqa: E402
+from report import Report, Skip, check  # noqa: E402
+
+HOUR_MS = 3600000
+TO_FAILED: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed-messages"}
+
+
+def until(what: str, holds: Callable[[], Any]) -> Any:
+    deadline = time.monotonic() + DEADLINE_S
+    while not (value := holds()):
+        check(time.monotonic() < deadline, f"{what}: not within {DEADLINE_S} s")
+        time.sleep(0.02)
+    return value
+
+
+class Session:
+    """A broker and a channel in confirm mode."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+        self.connection = self.connect()
+        self.channel = self.connection.channel()
+        self.channel.confirm_delivery()
+
+    def connect(self) -> Any:
+        return pika.BlockingConnection(pika.URLParameters(self.broker.url + "?heartbeat=0"))
+
+    def python(self, code: str) -> None:
+        exec(code, {"channel": self.channel})
+
+    def shell(self, code: str) -> str:
+        return shell(self.broker, code)
+
+    def api(self, path: str) -> Any:
+        return json.loads(self.shell(f"curl -sf -u guest:guest localhost:15672/api/{path}"))
+
+    def expect(self, queue: str, **figures: int) -> None:
+        until(f"{queue} has {figures}", lambda: figures.items() <= self.api(f"queues/%2F/{queue}").items())
+
+    def ready(self, queue: str) -> int:
+        return self.channel.queue_declare(queue, passive=True).method.message_count
+
+    def publish(self, queue: str, body: str, headers: dict[str, Any] | None = None) -> None:
+        self.channel.basic_publish("", queue, body.encode(), pika.BasicProperties(delivery_mode=2, headers=headers))
+
+    def fail(self, queue: str, body: str, settlement: dict[str, Any], headers: dict[str, Any] | None = None) -> None:
+        """Publishes a message to a queue with nothing ready, takes it and settles it through amq.retry."""
+        self.publish(queue, body, headers)
+        tag = until(f"a message in {queue}", lambda: self.channel.basic_get(queue)[0]).delivery_tag
+        self.channel.basic_publish("amq.retry", str(tag), b"", pika.BasicProperties(headers=settlement))
+
+    def orders_with_waiting_messages(self) -> None:
+        self.python(example("queue"))
+        for body, error, tenant in (("a", "read timeout", "t2"), ("b", "no account", "t1"), ("c", "no stock", "t2")):
+            self.fail("orders", body, {"x-retry-delay": HOUR_MS, "x-retry-error": error}, {"tenant": tenant})
+
+
+def the_worker_of_the_readme(s: Session) -> None:
+    expected = example("worker-output").splitlines()
+    with subprocess.Popen([sys.executable, "-u", "-c", redirected(s.broker, example("worker"))],
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as worker:
+        guard = threading.Timer(DEADLINE_S, worker.kill)
+        guard.start()
+        try:
+            assert worker.stdout is not None
+            for wanted in expected:
+                line = worker.stdout.readline().rstrip("\n")
+                seconds, _, text = line.partition(" s ")
+                wanted_seconds, _, wanted_text = wanted.partition(" s ")
+                check(text == wanted_text, f"the worker printed {line!r}, and the README has {wanted!r}")
+                # A slow machine may be later than the README, but a retry is never earlier.
+                check(float(seconds) >= float(wanted_seconds), f"{line!r} is earlier than {wanted!r}")
+            s.expect("orders", messages=0, messages_delayed=0)
+            check(s.ready("failed-messages") == 0, "the message was dead-lettered")
+        finally:
+            guard.cancel()
+            worker.kill()
+
+
+def override_commands(s: Session) -> None:
+    s.python(example("queue"))
+    for command, override in zip(example("override-commands").splitlines(), [{"min": 1000, "limit": 3}] * 2 + [{}],
+                                 strict=True):
+        s.shell(command)
+        check(s.api("queues/%2F/orders/retry")["override"] == override, f"the override after {command}")
+
+
+def waiting_messages_by_command(s: Session) -> None:
+    s.orders_with_waiting_messages()
+    check("no stock" in s.shell(example("waiting-commands")), "the listing lacks an error text")
+    s.expect("orders", messages_ready=1, messages_delayed=0)
+    s.expect("failed-messages", messages_ready=1)
+    bodies = [s.channel.basic_get(queue)[2] for queue in ("orders", "failed-messages")]
+    check(bodies == [b"a", b"b"], f"the filters chose {bodies}")
+
+
+def waiting_messages_over_http(s: Session) -> None:
+    s.orders_with_waiting_messages()
+    page, outcome = (json.loads(s.shell(line)) for line in example("waiting-http").splitlines())
+    check([item["payload"] for item in page["items"]] == ["a", "b", "c"], f"the page is {page}")
+    check(outcome == {"affected": 1}, f"the outcome is {outcome}")
+
+
+def finding_out_why_messages_fail(s: Session) -> None:
+    s.orders_with_waiting_messages()
+    s.fail("orders", "d", {"x-retry-permanent": True, "x-retry-error": "bad checksum"})
+    until("the dead letter is counted", lambda: s.api("queues/%2F/orders")["retry_stats"]["dead_lettered"])
+    for command, part in zip(example("diagnosis").splitlines(), ("rejected", "read timeout", "bad checksum"),
+                             strict=True):
+        check(part in s.shell(command), f"{command} does not show {part!r}")
+    s.expect("failed-messages", messages_ready=1)
+
+
+def crash_loop(s: Session, queue: str, prefetch: int, count: int) -> int:
+    """Restarts a worker that dies on the message "bad" until all messages are settled. Returns how often it died."""
+    crashes = handled = 0
+    deadline = time.monotonic() + DEADLINE_S
+    while True:
+        with s.connect() as connection:
+            channel = connection.channel()
+            channel.basic_qos(prefetch_count=prefetch)
+            inbox: list[tuple[int, bytes]] = []
+            channel.basic_consume(queue, lambda _, method, __, body: inbox.append((method.delivery_tag, body)))
+            while True:
+                left = count - handled - s.ready("failed-messages")
+                if left == 0:
+                    return crashes
+                check(time.monotonic() < deadline, f"{left} messages are left")
+                connection.process_data_events(0 if inbox else 0.01)
+                if inbox and inbox[0][1] != b"bad":
+                    channel.basic_ack(inbox.pop(0)[0])
+                    handled += 1
+                elif len(inbox) == prefetch:  # Dying only with a full prefetch makes the result independent of speed.
+                    break
+            crashes += 1
+            # An error closes the channel at once. An orderly close would make pika cancel and reject first.
+            with contextlib.suppress(pika.exceptions.ChannelClosedByBroker):
+                channel.queue_declare("missing", passive=True)
+
+
+def the_table_of_crash_loops(s: Session) -> None:
+    s.channel.queue_declare("failed-messages", durable=True)
+    rows = [[cell.strip(" `") for cell in row.split("|")[1:5]] for row in example("crash-loop").splitlines()[2:]]
+    check(rows, "the table is empty")
+    for kind, prefetch, crashes, healthy in rows:
+        queue = f"{kind} {prefetch}"
+        arguments = {"x-delayed-retry-min": 50, "x-delivery-limit": 3, **TO_FAILED}
+        if kind != "Not set":
+            arguments["x-delayed-retry-type"] = kind
+        s.channel.queue_declare(queue, durable=True, arguments=arguments)
+        for body in ["bad"] + ["good"] * 29:
+            s.publish(queue, body)
+        seen = crash_loop(s, queue, int(prefetch), 30), s.channel.queue_purge("failed-messages").method.message_count
+        check(seen == (int(crashes), int(healthy) + 1), f"{queue}: crashes and dead letters are {seen}")
+
+
+def dead_lettering_by_argument_and_policy(s: Session) -> None:
+    s.python(example("dead-letter-queue"))
+    s.channel.queue_declare("reports", durable=True)
+    s.shell(example("dead-letter-policy"))
+    for count, queue in enumerate(("invoices", "reports"), 1):
+        s.fail(queue, "m", {"x-retry-permanent": True})
+        s.expect("failed-messages", messages_ready=count)
+    letters = json.loads(s.shell(example("dead-letter-get")))
+    origins = [letter["properties"]["headers"]["x-death"][0]["queue"] for letter in letters]
+    check(origins == ["invoices", "reports"], f"the letters come from {origins}")
+
+
+def redrives(s: Session) -> None:
+    s.python(example("dead-letter-queue"))
+    s.channel.queue_declare("orders", durable=True, arguments={"x-delivery-limit": 0, **TO_FAILED})
+    s.fail("orders", "over the limit", {})
+    s.fail("invoices", "rejected", {"x-retry-permanent": True})
+    s.expect("failed-messages", messages_ready=2)
+    s.shell(example("redrive-commands"))
+    s.expect("orders", messages_ready=1)
+    s.expect("failed-messages", messages_ready=1)
+    s.shell(example("redrive-http"))
+    s.expect("invoices", messages_ready=1)
+    s.expect("failed-messages", messages=0)
+
+
+def migration(s: Session) -> None:
+    s.python(example("queue"))
+    for queue in ("orders.retry.30s", "orders.retry.5m"):
+        s.channel.queue_declare(queue, durable=True)
+    s.publish("orders.retry.5m", "old", {"x-retry-count": 3})
+    s.shell(example("migrate"))
+    s.expect("orders.retry.5m", messages=0)
+    s.shell(example("add-waiting"))
+    waiting = [(item["payload"], item["delivery_count"]) for item in s.api("queues/%2F/orders/delayed")["items"]]
+    check(waiting == [("old", 3), ("order 4711", 2)], f"{waiting} are waiting")
+
+
+def every_example_is_tested() -> None:
+    scripts = ""
+    for name in ("doc_examples.py", "own_word.py", "amqplib/own_word.js"):
+        with open(os.path.join(HERE, name), encoding="utf-8") as script:
+            scripts += script.read()
+    for line_before in re.findall(r"^(.*)\n```\w+$", pages(), re.M):
+        marker = re.fullmatch(r"<!-- example: (\S+) -->", line_before)
+        check(marker and (f'example("{marker[1]}")' in scripts or marker[0] in scripts),
+              f"no test runs the block after {line_before!r}")
+
+
+def the_readme_lists_every_page() -> None:
+    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as readme:
+        table = readme.read().partition("## Documentation")[2]
+    missing = [name for name in os.listdir(os.path.join(ROOT, "docs")) if f"(docs/{name})" not in table]
+    check(not missing, f"the README's table lacks {missing}")
+
+
+def installed_links_work() -> None:
+    build = os.path.dirname(PROGRAM)
+    if not os.path.exists(os.path.join(build, "cmake_install.cmake")):
+        raise Skip("the broker is not in a build directory")
+    with scratch() as prefix:
+        subprocess.run(["cmake", "--install", build, "--component", "docs", "--prefix", prefix], check=True,
+                       stdout=subprocess.DEVNULL, timeout=DEADLINE_S)
+        installed = os.path.join(prefix, "share", "doc", "tarrymq")
+        check(os.path.exists(os.path.join(installed, "docs", "retries.md")), "the pages are not installed")
+        done = subprocess.run([os.path.join(ROOT, "tools", "check_style"), installed], capture_output=True, text=True)
+        check(done.returncode == 0, done.stdout + done.stderr)
+
+
+def with_broker(test: Callable[[Session], None]) -> None:
+    with scratch() as folder, Broker(folder) as broker:
+        session = Session(broker)
+        with session.connection:
+            test(session)
+        check(broker.stop() == 0, "the broker did not stop cleanly")
+
+
+def main() -> None:
+    tests = [the_worker_of_the_readme, override_commands, waiting_messages_by_command, waiting_messages_over_http,
+             finding_out_why_messages_fail, the_table_of_crash_loops, dead_lettering_by_argument_and_policy, redrives,
+             migration]
+    report = Report("doc-examples")
+    report.run([(test.__name__.replace("_", " "), functools.partial(with_broker, test)) for test in tests])
+    report.run([(test.__name__.replace("_", " "), test)
+                for test in (every_example_is_tested, the_readme_lists_every_page, installed_links_work)])
+    report.end()
+
+
+if __name__ == "__main__":
+    main()
