@@ -47,6 +47,8 @@ foreach(linked_file ${linked_files})
   get_filename_component(linked_directory ${linked_file} DIRECTORY)
   install(FILES ${linked_file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${linked_directory} COMPONENT docs)
 endforeach()
+# Earlier packages had the dashboard here, and Grafana may be set up to read it.
+install(FILES config/grafana-dashboard.json DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR} RENAME copyright)
 # What is built in (LIBRARIES.md) asks for its own licence to be passed on (not Boost, in binaries).
 foreach(library htm preact uplot)

@@ -282,7 +282,7 @@ Model::Place Model::after_return(const CopyKey& key, const Copy& copy, const Set
   return place;
 }
 
-/// What a return makes of it (retry-rules 2, 3, 34 and 39).
+/// What a return makes of it (retry-rules 34 and 39, sections 2 and 3).
 Model::Place Model::after_counted_return(const CopyKey& key, const Copy& copy,
                                          const Settlement& how, uint64_t now_ms) const {
   const QueueSpec& spec = queues_[key.queue];

@@ -40,7 +40,7 @@ struct QueueSpec {
   /// With jitter (retry-rules 33).
   uint64_t shortest_ms(uint64_t n) const;
   uint64_t longest_ms(uint64_t n) const;
-  /// Whether such a return is delayed (retry-rules 2 and 39).
+  /// Whether such a return is delayed (retry-rules 39 and section 2).
   bool waits(Return how) const;
   uint64_t capped(double delay) const;
 };
