@@ -169,8 +169,8 @@ def backup_refused(folder):
     with Broker(folder) as broker:
         there = os.path.join(folder, "there")
         os.mkdir(there)
-        check("is there already" in ctl(broker, "backup", there, status=1), "an existing directory")
-        check("inside of the data directory" in ctl(broker, "backup", os.path.join(folder, "data", "x"), status=1), "in itself")
+        check("already exists" in ctl(broker, "backup", there, status=1), "an existing directory")
+        check("inside the data directory" in ctl(broker, "backup", os.path.join(folder, "data", "x"), status=1), "in itself")
         status, answer = api(broker, "/api/backup", "POST", {"directory": "relative"})
         check(status == 400 and "absolute" in answer["reason"], (status, answer))
         status, answer = api(broker, "/api/backup", "POST", {})

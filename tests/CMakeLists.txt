@@ -54,6 +54,7 @@ target_precompile_headers(tarry_faults REUSE_FROM tarry_pch)
 target_link_libraries(storage_test PRIVATE tarry_faults)
 target_link_libraries(broker_test PRIVATE tarry_faults)
 tarry_tests(fault_test fault LABEL fault MODULES storage LINK tarry_faults)
+target_sources(fault_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc)
 if(TARRY_BENCH)
   add_executable(storage_bench bench/storage_bench.cc)
   target_link_libraries(storage_bench PRIVATE tarry_storage)
@@ -81,7 +82,7 @@ tarry_tests(scenario_test sim/scenario OPTIMISED LABEL sim MODULES broker LINK t
 file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
 list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
 target_sources(scenario_test PRIVATE ${scenario_sources} sim/sim_link.cc)
-tarry_tests(main_test unit/main LABEL unit MODULES runtime LINK CLI11::CLI11)
+tarry_tests(main_test unit/main LABEL unit MODULES runtime storage LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.
 target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc
   ${PROJECT_SOURCE_DIR}/src/main/command_line.cc ${PROJECT_SOURCE_DIR}/src/main/machine_memory.cc

@@ -1,10 +1,6 @@
 #include "main/broker_time.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include <cinttypes>
 #include <cstdio>
@@ -15,6 +11,7 @@
 #include <utility>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
 namespace {
@@ -39,7 +36,7 @@ std::string time_line(const StoredTime& time, int version) {
   return text + line;
 }
 
-/// Nothing unless it is a line as it was written.
+/// Returns nothing unless `text` is exactly a line that some version has written.
 std::optional<StoredTime> parse_time(const std::string& text) {
   std::istringstream in(text);
   std::string word, rest;
@@ -55,14 +52,6 @@ std::optional<StoredTime> parse_time(const std::string& text) {
   }
   if (version == 1 && !(in >> rest)) return time;
   return std::nullopt;
-}
-
-bool sync_directory(const std::string& path) {
-  int fd = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) return false;
-  bool well = ::fsync(fd) == 0;
-  ::close(fd);
-  return well;
 }
 
 }  // namespace
@@ -84,29 +73,25 @@ int64_t offset_at_start(const StoredTime& stored, const BootTime& boot_now, Wall
 }
 
 Result<std::optional<StoredTime>, std::string> BrokerTimeFile::read() const {
-  const std::string path = directory_ + "/clock";
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0 && errno == ENOENT) return std::optional<StoredTime>();
-  if (fd < 0) return "cannot read " + path + ": " + ::strerror(errno);
+  const auto file = files_.open(path_, FileSystem::Open::read);
+  if (file.error() == boost::system::errc::no_such_file_or_directory)
+    return std::optional<StoredTime>();
+  if (!file) return "cannot read " + path_ + ": " + file.error().message();
   std::string text(1024, '\0');  // longer than any valid line
-  size_t size = 0;
-  ssize_t got = 0;
-  while ((got = TEMP_FAILURE_RETRY(::read(fd, text.data() + size, text.size() - size))) > 0)
-    size += static_cast<size_t>(got);
-  const int cause = errno;
-  ::close(fd);
-  if (got < 0) return "cannot read " + path + ": " + ::strerror(cause);
-  text.resize(size);
+  const auto size = (*file)->pread(std::as_writable_bytes(std::span(text)), 0);
+  if (!size) return "cannot read " + path_ + ": " + size.error().message();
+  text.resize(*size);
   auto time = parse_time(text);
-  if (!time)
-    log_for("main")->error("{} is damaged or was written by another version: \"{}\"", path,
+  if (!time) {
+    log_for("main")->error("{} is damaged or was written by another version: \"{}\"", path_,
                            text.substr(0, 80));
+  }
   return time;
 }
 
-void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
+void BrokerTimeFile::keep(const SystemClock& clock, bool force) {
   StoredTime time{clock.offset_ns(), clock.wall_now().ns, boot_time_now()};
-  if (last_ && !now_at_any_rate && !failing_) {
+  if (last_ && !force && !failing_) {
     bool stepped = std::abs(time.offset_ns - last_->offset_ns) > kStepNs;
     if (stepped) {
       log_for("main")->warn(
@@ -116,27 +101,13 @@ void BrokerTimeFile::keep(const SystemClock& clock, bool now_at_any_rate) {
       return;
     }
   }
-  if (write(time)) {
+  const FileError error = replace_file(files_, path_, as_bytes(time_line(time, 3)));
+  if (!error) {
     last_ = time;
     failing_ = false;
   } else if (!std::exchange(failing_, true)) {
-    log_for("main")->warn("cannot write {}/clock: {}; the broker will try again", directory_,
-                          ::strerror(errno));
+    log_for("main")->warn("cannot write {}: {}; the broker will try again", path_, error.message());
   }
-}
-
-bool BrokerTimeFile::write(const StoredTime& time) const {
-  std::string path = directory_ + "/clock", fresh = path + ".new";
-  const std::string line = time_line(time, 3);
-  const auto size = static_cast<ssize_t>(line.size());
-  int fd = ::open(fresh.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  if (fd < 0) return false;
-  errno = ENOSPC;  // a short write sets none
-  bool well = ::write(fd, line.data(), line.size()) == size && ::fsync(fd) == 0;
-  int cause = errno;
-  ::close(fd);
-  errno = cause;
-  return well && ::rename(fresh.c_str(), path.c_str()) == 0 && sync_directory(directory_);
 }
 
 }  // namespace tarry

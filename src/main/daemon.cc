@@ -196,7 +196,7 @@ std::string Daemon::open() {
       return "cannot listen on " + host_and_port(settings_.bind, port) + " (" + name + "): " + line;
   }
 
-  time_file_ = std::make_unique<BrokerTimeFile>(settings_.data_dir);
+  time_file_ = std::make_unique<BrokerTimeFile>(store_->files(), settings_.data_dir);
   auto known = time_file_->read();
   if (!known) return known.error();
   if (!*known && !store_->definitions().created()) {

@@ -1,8 +1,5 @@
 #include "storage/backup_copy.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <array>
 #include <cstring>
@@ -27,14 +24,6 @@ FileError write_sparsely(File& file, ByteSpan piece, uint64_t offset) {
     if (FileError error = file.pwritev({&run, 1}, offset + begin)) return error;
   }
   return {};
-}
-
-/// Asks the kernel to serve the next read from the disk. This is only advice, so it may fail.
-void drop_from_page_cache(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return;
-  (void)::posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-  ::close(fd);
 }
 
 }  // namespace
@@ -75,8 +64,8 @@ std::string BackupCopier::copy(const std::string& from, const std::string& to,
   if (!original) return original.error();
   if (FileError error = (*out)->truncate(original->bytes)) return write_failure(error);
   if (FileError error = (*out)->sync_data()) return write_failure(error);
+  (*out)->drop_cached_pages();
   out->reset();
-  drop_from_page_cache(to);
   const auto copied = read(to, std::nullopt, [](ByteSpan, uint64_t) { return std::string(); });
   if (!copied) return copied.error();
   if (*copied != *original) return to + " differs from " + from + " after it was copied";

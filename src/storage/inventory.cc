@@ -7,6 +7,7 @@
 
 #include "storage/record_codec.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
 namespace {
@@ -48,16 +49,7 @@ FileError Inventory::write(FileSystem& files, const std::string& data_dir,
   char head[64];
   std::snprintf(head, sizeof head, "%s %d %08" PRIx32 "\n", kInventoryWord, kInventoryVersion,
                 text_checksum(lines));
-  const std::string text = head + lines, path = data_dir + kInventoryName, fresh = path + ".new";
-  auto file = files.open(fresh, FileSystem::Open::create);
-  if (!file) return file.error();
-  const ByteSpan piece = as_bytes(text);
-  FileError error = (*file)->truncate(0);
-  if (!error) error = (*file)->pwritev({&piece, 1}, 0);
-  if (!error) error = (*file)->sync_data();
-  if (!error) error = files.rename(fresh, path);
-  if (!error) error = files.sync_directory(data_dir);
-  return error;
+  return replace_file(files, data_dir + kInventoryName, as_bytes(head + lines));
 }
 
 FileError Inventory::remove(FileSystem& files, const std::string& data_dir) {

@@ -83,6 +83,7 @@ class PosixFile final : public File {
   }
 
   void start_sync() override { (void)::sync_file_range(fd_, 0, 0, SYNC_FILE_RANGE_WRITE); }
+  void drop_cached_pages() override { (void)::posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED); }
 
   FileError sync_data() override {
     if (::fdatasync(fd_) != 0) return last_error();
@@ -140,6 +141,15 @@ class PosixFileSystem final : public FileSystem {
   FileError unlink(const std::string& path) override { return result_of(::unlink(path.c_str())); }
   FileError rename(const std::string& from, const std::string& to) override {
     return result_of(::rename(from.c_str(), to.c_str()));
+  }
+  FileError link(const std::string& from, const std::string& to) override {
+    return result_of(::link(from.c_str(), to.c_str()));
+  }
+  Result<FileStatus> status(const std::string& path) override {
+    struct stat st;
+    if (::stat(path.c_str(), &st) != 0 && (errno != ENOENT || ::lstat(path.c_str(), &st) != 0))
+      return last_error();
+    return FileStatus{S_ISDIR(st.st_mode), static_cast<uint64_t>(st.st_size)};
   }
   FileError make_directory(const std::string& path) override {
     return result_of(::mkdir(path.c_str(), 0750));

@@ -14,6 +14,7 @@
 #include "storage/salvage.h"
 #include "storage/segment_files.h"
 #include "storage/unknown_content.h"
+#include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
 namespace {
@@ -227,10 +228,10 @@ class SegmentRestorer {
     if (!error) error = (*file)->sync_data();
     return succeeded(error, "write " + path);
   }
-  bool write_header(const std::string& path, const FileHeader& header, bool cut) {
+  bool write_header(const std::string& path, const FileHeader& header) {
     std::byte bytes[kFileHeaderBytes];
     encode_file_header(bytes, header);
-    return write(path, 0, bytes, cut);
+    return write(path, 0, bytes, false);
   }
   bool sync(const std::string& directory) {
     return succeeded(files_.sync_directory(directory), "sync " + directory);
@@ -267,7 +268,7 @@ class SegmentRestorer {
               " bytes behind its last whole record were cut off";
     }
     if ((member.header_lost || cut) && !keep_original(member, text)) return false;
-    if (member.header_lost && !write_header(member.path(), member.header, false)) return false;
+    if (member.header_lost && !write_header(member.path(), member.header)) return false;
     if (footer && !write(member.path(), footer->offset, footer->bytes, true)) return false;
     if (!rename(member.path(), member.proper_path)) return false;
     report(member, RestoreOutcome::restored, text);
@@ -313,10 +314,16 @@ class SegmentRestorer {
     // The draft lies outside the log's directory, so that no inventory ever lists it.
     const std::string draft = run_.data_dir + "/merged-acks.new";
     const std::string merged = LogStream::part_name(base_, true, header.part);
-    if (!write_header(draft, header, true) || !write(draft, header.start, events, true) ||
-        !rename(draft, merged) || !sync(run_.data_dir)) {
-      return false;
-    }
+    std::byte head[kFileHeaderBytes];
+    encode_file_header(head, header);
+    const FileError error = replace_file(files_, merged, draft, [&](File& file) {
+      const ByteSpan first = head, rest = events;
+      const FileError failed = file.pwritev({&first, 1}, 0);
+      if (failed) return failed;
+      // The file has to reach its start offset even if there are no events.
+      return rest.empty() ? file.truncate(header.start) : file.pwritev({&rest, 1}, header.start);
+    });
+    if (!succeeded(error, "write " + merged)) return false;
     for (SegmentMember* part : acks_) {
       if (!part->pending()) continue;
       std::string text = "its events were merged into " + merged.substr(directory_.size() + 1);

@@ -81,6 +81,18 @@ class ContinueOnErrors final : public rocksdb::EventListener {
   RocksDb& db_;
 };
 
+/// Answers the question for the archive of write-ahead logs, which is never used, without asking
+/// the disk. Each checkpoint asks it, and RocksDB 7.8 fails an assertion if that call fails.
+class WithoutLogArchive final : public rocksdb::EnvWrapper {
+ public:
+  explicit WithoutLogArchive(rocksdb::Env* env) : EnvWrapper(env) {
+    file_system_ = env->GetFileSystem();  // reads and writes bypass this wrapper
+  }
+  rocksdb::Status FileExists(const std::string& path) override {
+    return path.ends_with("/archive") ? rocksdb::Status::NotFound() : EnvWrapper::FileExists(path);
+  }
+};
+
 /// Ends the replay of a log at its hole. RocksDB mostly does so itself, but it skips zeros that
 /// reach from the start of a record to a block that starts with another one.
 class StopAtHoles final : public rocksdb::WalFilter {
@@ -300,6 +312,8 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   database.listeners = {std::make_shared<StopOnErrors>()};
   limit_descriptors(database, options.files_max);
   auto result = prepare_replay(*files, database);
+  result->env = std::make_unique<WithoutLogArchive>(database.env);
+  database.env = result->env.get();
   auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
   rocksdb::DB* opened = nullptr;
   if (status.ok()) status = open_without_leftovers(database, directory, &opened);

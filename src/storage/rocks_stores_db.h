@@ -1,6 +1,7 @@
 #pragma once
 
 #include <rocksdb/db.h>
+#include <rocksdb/env.h>
 
 #include <functional>
 #include <memory>
@@ -27,6 +28,7 @@ struct RocksDb {
   std::function<void(const rocksdb::Status&)> on_failure;
   std::mutex on_failure_mutex;                     // held while it is set or called
   std::shared_ptr<rocksdb::WalFilter> log_filter;  // the database points to it
+  std::unique_ptr<rocksdb::Env> env;               // and to this, if it is set
   std::unique_ptr<rocksdb::DB> db;
 };
 

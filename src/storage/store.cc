@@ -4,11 +4,13 @@
 #include <cstdlib>
 #include <future>
 
+#include "storage/backup_target.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores.h"
 #include "storage/store_impl.h"
 #include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
@@ -141,10 +143,7 @@ FileError make_directory(FileSystem& files, const std::string& path) {
   FileError error = files.make_directory(path);
   if (error == boost::system::errc::file_exists) return {};
   if (error) return error;
-  size_t slash = path.rfind('/');
-  return files.sync_directory(slash == std::string::npos ? "."
-                              : slash == 0               ? "/"
-                                                         : path.substr(0, slash));
+  return files.sync_directory(parent_directory(path));
 }
 
 /// `why`: what of it cannot be had, where that is not the directory itself.
@@ -165,6 +164,13 @@ Result<std::unique_ptr<FileLock>> take_directory(const StoreOptions& options, Fi
     return make_error_code(StoreError::locked);
   }
   if (!lock) return failed("/lock", lock.error());
+  const std::string mark = std::string("/") + kIncompleteBackupName;
+  if (const auto found = files.status(options.data_dir + mark)) {
+    if (why) *why = "it is an incomplete backup (" + options.data_dir + mark + " exists)";
+    return make_error_code(StoreError::damaged);
+  } else if (found.error() != boost::system::errc::no_such_file_or_directory) {
+    return failed(mark.c_str(), found.error());
+  }
   if (FileError error = make_directory(files, options.data_dir + "/queues"))
     return failed("/queues", error);
   // What a crashed process left in the kernel alone is made durable before anything is built on it.

@@ -91,6 +91,7 @@ class FaultyFile final : public File {
     }
     files_.durable_names_ = files_.names_;
     files_.renames_.clear();
+    files_.directory_renames_.clear();
     return {};
   }
   FileError truncate(uint64_t size_bytes) override {
@@ -149,6 +150,7 @@ FaultyFileSystem::~FaultyFileSystem() = default;
 
 FileError FaultyFileSystem::begin(const char* kind, const std::string& path, bool* torn) {
   if (crashed_) return io_error();
+  if (keep_clone_) keep_clone_(clone_locked());
   ++calls_;
   if (crash_at_ && calls_ == crash_at_) {
     crashed_ = true;
@@ -251,6 +253,10 @@ void FaultyFileSystem::reboot(Survives how, uint32_t seed) {
       std::string above = parent(e.first);
       return !above.empty() && !names_.contains(above);
     });
+    for (auto r = directory_renames_.rbegin(); r != directory_renames_.rend(); ++r) {
+      if (survives(r->to + " renamed")) break;
+      move_tree(r->to, r->from);
+    }
   }
   for (auto& [name, inode] : names_) {
     if (!inode) continue;
@@ -264,10 +270,33 @@ void FaultyFileSystem::reboot(Survives how, uint32_t seed) {
   if (how == Survives::everything) return;
   durable_names_ = names_;
   renames_.clear();
+  directory_renames_.clear();
+}
+
+void FaultyFileSystem::move_tree(const std::string& from, const std::string& to) {
+  const auto moved = [&](const std::string& path) {
+    return path == from || path.starts_with(from + "/") ? to + path.substr(from.size()) : path;
+  };
+  for (Names* names : {&names_, &durable_names_}) {
+    Names result;
+    for (auto& [name, inode] : *names) result[moved(name)] = inode;
+    *names = std::move(result);
+  }
+  for (Rename& r : renames_) r = {moved(r.from), moved(r.to), r.inode};
+}
+
+void FaultyFileSystem::clone_before_each_call(
+    std::function<void(std::unique_ptr<FaultyFileSystem>)> keep) {
+  std::lock_guard lock(mutex_);
+  keep_clone_ = std::move(keep);
 }
 
 std::unique_ptr<FaultyFileSystem> FaultyFileSystem::clone() const {
   std::lock_guard lock(mutex_);
+  return clone_locked();
+}
+
+std::unique_ptr<FaultyFileSystem> FaultyFileSystem::clone_locked() const {
   auto copy = std::make_unique<FaultyFileSystem>();
   std::map<const Inode*, std::shared_ptr<Inode>> copied;
   auto copy_names = [&](const Names& from, Names& to) {
@@ -279,6 +308,7 @@ std::unique_ptr<FaultyFileSystem> FaultyFileSystem::clone() const {
   copy_names(names_, copy->names_);
   copy_names(durable_names_, copy->durable_names_);
   for (const Rename& r : renames_) copy->renames_.push_back({r.from, r.to, copied[r.inode.get()]});
+  copy->directory_renames_ = directory_renames_;
   copy->free_bytes_ = free_bytes_;
   return copy;
 }
@@ -320,6 +350,7 @@ void FaultyFileSystem::copy_to(FaultyFileSystem& other) const {
   other.names_ = copy->names_;
   other.durable_names_ = copy->durable_names_;
   other.renames_ = copy->renames_;
+  other.directory_renames_ = copy->directory_renames_;
   other.locks_ = std::make_shared<std::set<std::string>>();
   ++other.generation_;
 }
@@ -379,10 +410,34 @@ FileError FaultyFileSystem::rename(const std::string& from, const std::string& t
   auto it = names_.find(from);
   if (it == names_.end() || !names_.contains(parent(to))) return no_such_file();
   if (FileError error = begin("rename", from)) return error;
+  if (!it->second) {
+    move_tree(from, to);
+    directory_renames_.push_back({from, to, nullptr});
+    return {};
+  }
   renames_.push_back({from, to, it->second});
   names_[to] = it->second;
   names_.erase(from);
   return {};
+}
+
+FileError FaultyFileSystem::link(const std::string& from, const std::string& to) {
+  std::lock_guard lock(mutex_);
+  if (crashed_) return io_error();
+  if (!names_.contains(from) || !names_.contains(parent(to))) return no_such_file();
+  if (names_.contains(to)) return errc::make_error_code(errc::file_exists);
+  if (FileError error = begin("link", to)) return error;
+  names_[to] = names_.at(from);
+  return {};
+}
+
+Result<FileStatus> FaultyFileSystem::status(const std::string& path) {
+  std::lock_guard lock(mutex_);
+  if (crashed_) return io_error();
+  if (FileError error = begin_read("status", path)) return error;
+  const auto it = names_.find(path);
+  if (it == names_.end()) return no_such_file();
+  return FileStatus{!it->second, it->second ? it->second->now.size() : 0};
 }
 
 FileError FaultyFileSystem::make_directory(const std::string& path) {
@@ -428,8 +483,10 @@ FileError FaultyFileSystem::sync_directory(const std::string& path) {
   for (auto& entry : names_) {
     if (in_directory(entry)) durable_names_[entry.first] = entry.second;
   }
-  std::erase_if(renames_,
-                [&](const Rename& r) { return parent(r.to) == (path == "/" ? "" : path); });
+  for (auto* pending : {&renames_, &directory_renames_}) {
+    std::erase_if(*pending,
+                  [&](const Rename& r) { return parent(r.to) == (path == "/" ? "" : path); });
+  }
   return {};
 }
 

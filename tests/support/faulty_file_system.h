@@ -14,8 +14,8 @@
 namespace tarry {
 
 /// A file system in memory that a test can crash at any mutating call (write, sync, truncate,
-/// unlink, rename, punch, make or remove directory, directory sync, creation of a file), and that
-/// then forgets what was not synced in one of the ways that a disk may. Fault model: what was
+/// unlink, rename, link, punch, make or remove directory, directory sync, creation of a file), and
+/// that then forgets what was not synced in one of the ways that a disk may. Fault model: what was
 /// synced (and whose directory was) is kept to the byte. Of the rest, in each file, any of: all,
 /// none, the first writes, all but the last one torn at a byte, or garbage. Any thread; a crash
 /// ends all calls with io_error until reboot().
@@ -51,6 +51,9 @@ class FaultyFileSystem final : public FileSystem {
   void reboot(Survives how, uint32_t seed);
   /// A copy of the present state, crash rules cleared.
   std::unique_ptr<FaultyFileSystem> clone() const;
+  /// Passes a clone to `keep` before each mutating call. One run then yields all its crash points,
+  /// and threads need not survive a crash. `keep` must not call this file system.
+  void clone_before_each_call(std::function<void(std::unique_ptr<FaultyFileSystem>)> keep);
 
   // -- Faults without a crash
 
@@ -58,7 +61,7 @@ class FaultyFileSystem final : public FileSystem {
   /// path; an error is returned to the caller. A failed sync drops the unsynced bytes, as a kernel
   /// may.
   void set_fault(std::function<FileError(const std::string& kind, const std::string& path)> fault);
-  /// The same for the calls that change nothing: "open", "read", "size" and "list".
+  /// The same for the calls that change nothing: "open", "read", "size", "status" and "list".
   void set_read_fault(
       std::function<FileError(const std::string& kind, const std::string& path)> fault);
   /// Makes an open fail with EMFILE while this many files are open.
@@ -86,6 +89,8 @@ class FaultyFileSystem final : public FileSystem {
   Result<std::unique_ptr<File>> open(const std::string& path, Open how) override;
   FileError unlink(const std::string& path) override;
   FileError rename(const std::string& from, const std::string& to) override;
+  FileError link(const std::string& from, const std::string& to) override;
+  Result<FileStatus> status(const std::string& path) override;
   FileError make_directory(const std::string& path) override;
   FileError remove_directory(const std::string& path) override;
   Result<std::vector<DirectoryEntry>> list(const std::string& path) override;
@@ -114,6 +119,8 @@ class FaultyFileSystem final : public FileSystem {
   FileError begin_read(const char* kind, const std::string& path) const {
     return read_fault_ ? read_fault_(kind, path) : FileError{};
   }
+  std::unique_ptr<FaultyFileSystem> clone_locked() const;
+  void move_tree(const std::string& from, const std::string& to);
   static void apply(std::vector<std::byte>& bytes, const Write& write);
   void sync_inode(Inode& inode);
   void forget_unsynced(Inode& inode, Survives how, uint32_t seed);
@@ -125,6 +132,10 @@ class FaultyFileSystem final : public FileSystem {
   };
   Names names_, durable_names_;
   std::vector<Rename> renames_;  // not durable yet: each takes place as a whole or not at all
+  /// Renames of directories that are not durable yet. The members above use the new paths already,
+  /// and reboot() moves the trees back.
+  std::vector<Rename> directory_renames_;
+  std::function<void(std::unique_ptr<FaultyFileSystem>)> keep_clone_;
   uint64_t calls_ = 0, crash_at_ = 0, generation_ = 0, bytes_written_ = 0, bytes_punched_ = 0;
   bool crashed_ = false, cold_ = false;
   uint64_t free_bytes_ = 1ull << 40;

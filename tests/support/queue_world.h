@@ -49,6 +49,10 @@ class ScarceFiles final : public FileSystem {
   FileError rename(const std::string& from, const std::string& to) override {
     return real_.rename(from, to);
   }
+  FileError link(const std::string& from, const std::string& to) override {
+    return real_.link(from, to);
+  }
+  Result<FileStatus> status(const std::string& path) override { return real_.status(path); }
   FileError make_directory(const std::string& path) override { return real_.make_directory(path); }
   FileError remove_directory(const std::string& path) override {
     return real_.remove_directory(path);

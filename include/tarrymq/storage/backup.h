@@ -10,20 +10,21 @@ namespace tarry {
 
 class Store;
 
-/// How far a backup is; written by the one who makes it, read by any thread.
+/// The thread that runs the backup writes these figures, and any thread may read them.
 struct BackupProgress {
   std::atomic<uint64_t> files{0}, bytes{0}, bytes_total{0};
 };
 
-/// Makes `directory` a data directory of its own with what `store` holds now, while the store goes
-/// on: everything that was confirmed before the call is in it, and it is what a crash at one
-/// instant of the call would have left, so that a broker can be started on it. What was
-/// acknowledged shortly before may be ready again there. The store stands still for the time of a
-/// hard link a file; the bytes are copied behind its back afterwards. `directory`: an absolute path
-/// on this machine that must not exist, in a folder that does. It appears under its name when
-/// everything is on the disk, a failed or cancelled backup leaves nothing. One backup at a time.
-/// Blocks; not from a shard or a thread of the store. `cancel`: looked at now and then; true ends
-/// it. The error is one clear line. Layout: storage/FORMAT.md "Backup".
+/// Copies a running store to `directory`, on which a broker can then be started. The copy is what a
+/// crash at one instant during the call would have left. It contains everything that was confirmed
+/// before the call, and messages that were acknowledged shortly before may be ready again in it.
+/// The store pauses only while one hard link per file is made. FORMAT.md "Backup" has the details.
+///
+/// `directory` is an absolute path that must not exist, in a directory that does. It appears only
+/// when the whole backup is durable. A backup that fails, or that is ended by setting `cancel`,
+/// removes what it wrote and returns an error line. Only one backup can run at a time.
+///
+/// The call blocks. It must not be made on a shard or on one of the store's threads.
 Result<void, std::string> back_up(Store& store, const std::string& directory,
                                   BackupProgress& progress, const std::atomic<bool>& cancel);
 

@@ -29,6 +29,8 @@ class File {
   [[nodiscard]] virtual FileError pwritev(std::span<const ByteSpan> pieces, uint64_t offset) = 0;
   /// Asks the kernel to begin writing, without waiting. A later sync_data() reports any error.
   virtual void start_sync() {}
+  /// Asks the kernel to serve the next reads from the disk. This is only advice.
+  virtual void drop_cached_pages() {}
   /// fdatasync. After an error nothing is known about what was written since the last good one:
   /// never ask again.
   [[nodiscard]] virtual FileError sync_data() = 0;
@@ -52,9 +54,14 @@ struct DirectoryEntry {
   bool directory = false;
 };
 
-/// All of the operating system that storage uses (RocksDB apart), so that tests can crash it at any
-/// call. Names are paths; a change of names is durable after sync_directory() of the directory that
-/// holds them. Any thread.
+struct FileStatus {
+  bool directory = false;
+  uint64_t size_bytes = 0;
+};
+
+/// The calls through which the data directory and backups are read and written, so that tests can
+/// fail or crash any of them. Only RocksDB makes its own. A new, changed or removed name is durable
+/// after sync_directory() of the directory that holds it. Any thread may call.
 class FileSystem {
  public:
   enum class Open { read, write, create };  // create: for reading and writing, made if missing
@@ -63,6 +70,10 @@ class FileSystem {
   /// A missing file is an error: no_such_file_or_directory.
   [[nodiscard]] virtual FileError unlink(const std::string& path) = 0;
   [[nodiscard]] virtual FileError rename(const std::string& from, const std::string& to) = 0;
+  /// Makes `to` a hard link to the file `from`.
+  [[nodiscard]] virtual FileError link(const std::string& from, const std::string& to) = 0;
+  /// Follows a symbolic link, unless its target is missing. It needs no descriptor.
+  virtual Result<FileStatus> status(const std::string& path) = 0;
   /// Error file_exists if it is there.
   [[nodiscard]] virtual FileError make_directory(const std::string& path) = 0;
   [[nodiscard]] virtual FileError remove_directory(const std::string& path) = 0;

@@ -8,6 +8,8 @@
 #include <fstream>
 #include <sstream>
 
+#include "tarrymq/storage/file_system.h"
+
 namespace tarry {
 namespace {
 
@@ -21,6 +23,7 @@ class BrokerTime : public testing::Test {
     directory_ = name;
   }
   void TearDown() override { std::filesystem::remove_all(directory_); }
+  BrokerTimeFile time_file() const { return {posix_file_system(), directory_}; }
   std::string text() const {
     std::ifstream file(directory_ + "/clock");
     std::ostringstream out;
@@ -28,7 +31,7 @@ class BrokerTime : public testing::Test {
     return out.str();
   }
   std::optional<StoredTime> read() const {
-    const auto stored = BrokerTimeFile(directory_).read();
+    const auto stored = time_file().read();
     EXPECT_TRUE(stored) << stored.error();
     return stored ? *stored : std::nullopt;
   }
@@ -42,15 +45,15 @@ TEST_F(BrokerTime, WithoutAFileThereIsNoOffset) { EXPECT_FALSE(read().has_value(
 TEST_F(BrokerTime, AFileThatCannotBeOpenedOrReadIsAnError) {
   const std::string path = directory_ + "/clock";
   std::filesystem::create_directory(path);
-  EXPECT_EQ(BrokerTimeFile(directory_).read().error(), "cannot read " + path + ": Is a directory");
+  EXPECT_EQ(time_file().read().error(), "cannot read " + path + ": Is a directory");
   std::filesystem::remove(path);
   std::filesystem::create_symlink(path, path);
-  EXPECT_TRUE(BrokerTimeFile(directory_).read().has_error());
+  EXPECT_TRUE(time_file().read().has_error());
 }
 
 TEST_F(BrokerTime, Rule29_TheOffsetSurvivesARestart) {
   SystemClock before(2 * kHourNs);
-  BrokerTimeFile(directory_).keep(before, true);
+  time_file().keep(before, true);
   auto stored = read();
   ASSERT_TRUE(stored.has_value());
   EXPECT_NEAR(static_cast<double>(stored->offset_ns), 2.0 * kHourNs, 1e9);
@@ -62,7 +65,7 @@ TEST_F(BrokerTime, Rule29_TheOffsetSurvivesARestart) {
 TEST_F(BrokerTime, Rule29_ASystemClockSetBackBetweenRunsDoesNotSetBrokerTimeBack) {
   // As if the last run had ended an hour ahead of what the system's clock shows now.
   SystemClock last(kHourNs);
-  BrokerTimeFile(directory_).keep(last, true);
+  time_file().keep(last, true);
   auto stored = read();
   ASSERT_TRUE(stored.has_value());
   SystemClock next(0, WallTime{stored->broker_ns});
@@ -91,7 +94,7 @@ TEST_F(BrokerTime, AfterAStartOfTheMachineTheStoredOffsetIsAllThereIs) {
 
 TEST_F(BrokerTime, TheMachinesOwnTimeIsStored) {
   const BootTime before = boot_time_now();
-  BrokerTimeFile(directory_).keep(SystemClock(), true);
+  time_file().keep(SystemClock(), true);
   const auto stored = read();
   ASSERT_TRUE(stored.has_value());
   EXPECT_EQ(stored->boot.id, before.id);
@@ -101,7 +104,7 @@ TEST_F(BrokerTime, TheMachinesOwnTimeIsStored) {
 
 TEST_F(BrokerTime, NothingIsWrittenWhileNothingHasChanged) {
   SystemClock clock;
-  BrokerTimeFile file(directory_);
+  BrokerTimeFile file = time_file();
   file.keep(clock);
   std::string first = text();
   EXPECT_FALSE(first.empty());
@@ -113,7 +116,7 @@ TEST_F(BrokerTime, NothingIsWrittenWhileNothingHasChanged) {
 }
 
 TEST_F(BrokerTime, AnyByteThatChangedIsNoticed) {
-  BrokerTimeFile(directory_).keep(SystemClock(kHourNs), true);
+  time_file().keep(SystemClock(kHourNs), true);
   const std::string whole = text();
   ASSERT_TRUE(read().has_value());
   for (size_t at = 0; at < whole.size(); ++at) {

@@ -176,8 +176,8 @@ TEST_F(BackupTest, LeavesNoNamesBehindInTheStore) {
 TEST_F(BackupTest, WantsANewAbsolutePlaceOutsideOfTheStore) {
   open(data());
   std::filesystem::create_directory(directory_ + "/there");
-  EXPECT_NE(back_up_to("there").find("is there already"), std::string::npos);
-  EXPECT_NE(back_up_to("data/copy").find("inside of the data directory"), std::string::npos);
+  EXPECT_NE(back_up_to("there").find("already exists"), std::string::npos);
+  EXPECT_NE(back_up_to("data/copy").find("inside the data directory"), std::string::npos);
   EXPECT_NE(back_up_to("missing/copy").find("No such file"), std::string::npos);
   BackupProgress progress;
   EXPECT_FALSE(back_up(*store_, "relative", progress, cancel_));
