@@ -9,8 +9,9 @@ namespace tarry {
 
 // A content header's payload, all integers big-endian:
 //
-//     class 60 (2) | weight 0 (2) | body size (8) | flags (2) | properties that the flags name,
-//     from bit 15 down
+//     class 60 (2) | weight 0 (2) | body size (8) | flags (2) | properties
+//
+// The properties are those that the flags name, from bit 15 down.
 //
 // A property: content-type, content-encoding, correlation-id, reply-to, expiration, message-id,
 // type, user-id, app-id, cluster-id: short string; headers: table; delivery-mode, priority: 1

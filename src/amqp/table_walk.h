@@ -13,11 +13,19 @@ namespace tarry::table_walk {
 ///
 ///     table:  size in bytes of what follows (4) | entry ...
 ///     entry:  name as short string | value
-///     value:  type letter (1) | what the letter says:
-///       t bool, b int8, B uint8 (1)    s, U int16, u uint16 (2)    I int32, i uint32, f float (4)
-///       l int64, L uint64, d double, T timestamp in s (8)          D scale (1), unscaled (4)    V
-///       nothing S text, x bytes: size (4), content     A array: size in bytes (4), value ...    F
-///       table
+///     value:  type letter (1) | content
+///
+/// | Letter  | Type                          | Content                       |
+/// |---------|-------------------------------|-------------------------------|
+/// | t b B   | bool, int8, uint8             | 1 byte                        |
+/// | s U u   | int16, int16, uint16          | 2 bytes                       |
+/// | I i f   | int32, uint32, float          | 4 bytes                       |
+/// | l L d T | int64, uint64, double, time   | 8 bytes; a time is in seconds |
+/// | D       | decimal                       | scale (1), unscaled (4)       |
+/// | V       | void                          | nothing                       |
+/// | S x     | text, bytes                   | size (4), content             |
+/// | A       | array                         | size in bytes (4), value ...  |
+/// | F       | table                         | a table                       |
 ///
 /// A bool octet other than 0 or 1 reads as true, as RabbitMQ does, and is written as 1.
 

@@ -17,22 +17,21 @@
 
 namespace tarry {
 
-/// Entries lie in one of five places: lanes (a FIFO per distinct delay, so in order by itself), the
-/// heap (the rest), the table on disk, the page (read back from it), and where cold ones are
-/// stored. Invariants:
-/// - No cold entry is due before `cold_min_ms_`, so what is in memory may be taken if it is due
-/// before that. What is read of them goes to memory like what is added.
-/// - Every entry in the table, or on its way there, is at or behind `cursor_`; every entry of the
-/// page is before it.
-/// - Nothing in the table is due before `table_min_ms_`. So an entry in memory may be taken if it
-/// is due before that,
-///   or if it is before `cursor_`: then nothing on disk can come first.
-/// - What is put into the table is due later than `read_until_ms_`, so it never falls into what was
-/// read already;
-///   while a page is being read, later than what that read may return.
-/// - What is erased in memory stays in its place, dead, until it would be taken; the first of each
-/// place is alive. Tasks for the store thread run in order, so a read sees every put that was given
-/// before it.
+/// An entry is in one of five places: a lane (a FIFO for one delay, and so sorted by itself), the
+/// heap (other entries in memory), the table on disk, the page that was read back from the table,
+/// or wherever cold entries are stored. These invariants hold:
+///
+/// - No cold entry is due before `cold_min_ms_`, so an entry in memory that is due earlier may be
+///   taken. Cold entries that are read back enter memory like new ones.
+/// - Every entry in the table, or on its way there, is at or after `cursor_`. Every entry of the
+///   page is before it.
+/// - Nothing in the table is due before `table_min_ms_`. An entry in memory may be taken if it is
+///   due earlier, or if it is before `cursor_`, because nothing on disk can then come first.
+/// - An entry that is put into the table is due after `read_until_ms_`, so it never falls into a
+///   range that was already read. During a read it is also due after what that read may return.
+/// - An entry that is erased in memory stays in its place, marked dead, until it would be taken.
+///   The first entry of each place is alive.
+/// - Tasks run in order on the store thread, so a read sees every put that was queued before it.
 class DueIndexImpl final : public DueIndex {
  public:
   DueIndexImpl(std::shared_ptr<DueStoreCore> core, Shard& shard);

@@ -15,7 +15,7 @@
 namespace tarry {
 namespace {
 
-// Layout: FORMAT_ROCKSDB.md "due".
+// Layout: FORMAT_ROCKSDB.md "Due index".
 constexpr size_t kKeyBytes = 24;
 constexpr size_t kValueBytes = 26;
 // So many range deletions since the last flush slow reads down.

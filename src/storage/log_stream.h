@@ -29,9 +29,9 @@ class LogStream {
   LogStream(const LogStream&) = delete;
   LogStream& operator=(const LogStream&) = delete;
 
-  // -- Before use: a stream that is on disk already. `parts` are those that rule, `clean_end` where
-  // it goes on;
-  //    with `cut`, something else follows there and the stream goes on in a new part.
+  /// Takes over a stream that is already on disk. Call it before any other use. `parts` are the
+  /// valid parts, and `clean_end` is where the stream continues. With `cut`, other bytes follow
+  /// there, so the stream continues in a new part.
   void restore(std::vector<Part> parts, uint64_t clean_end, bool cut);
 
   /// Its file may be one that was written before, and go to the pool in the end. Before use.

@@ -3,9 +3,9 @@
 // read and forgotten. No checks, no order promised, one thread. It is there to be compared with
 // (tools/bench), never to be used.
 //   ceiling PORT [none|map|sync DIR]
-//     none  nothing is stored        map   each message is copied into a mapped segment in DIR
-//     sync  messages are written and fdatasync'ed once for all that one round of reads brought,
-//     before they go on
+//     none  Nothing is stored.
+//     map   Each message is copied into a mapped segment in DIR.
+//     sync  The messages of one round of reads are written and synced before they are delivered.
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>

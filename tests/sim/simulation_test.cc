@@ -4,10 +4,11 @@
 // waits; queues are durable or not, with every kind of retry (sim_topology.cc); the broker crashes
 // and restarts. A model (sim_model.h) says what may be seen.
 //
-//     sim_test                              the seeds of the test run (200), by GoogleTest
-//     sim_test --seed N                     one seed, with all that its clients see
-//     sim_test --seeds N [--from M]         seeds M .. M+N-1, one line each hundred; stops at the
-//     first that fails
+//     sim_test                        runs the 200 seeds of the test run, through GoogleTest
+//     sim_test --seed N               runs one seed and prints all that its clients see
+//     sim_test --seeds N [--from M]   runs seeds M to M+N-1, and stops at the first that fails
+//
+// With --seeds it prints one line for each hundred seeds.
 //
 // A failing seed prints itself; the same seed does the same again.
 #include <gtest/gtest.h>

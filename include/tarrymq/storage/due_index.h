@@ -119,7 +119,7 @@ class DueIndex {
   virtual void erase(std::span<DueFound> found) = 0;
 };
 
-/// The RocksDB column family behind all due indexes of the process (keys: FORMAT.md "due index"),
+/// The RocksDB column family behind all due indexes of the process (keys: FORMAT_ROCKSDB.md),
 /// its budget and its background writer on the store thread. Emptied when opened.
 class DueStore {
  public:

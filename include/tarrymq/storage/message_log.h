@@ -114,18 +114,24 @@ struct TtlSearch {
   uint64_t greatest_expiry_ms = 0;  // of the fresh records before `from`; UINT64_MAX means never
 };
 
-/// One ordered, durable log of records: a queue's, or one priority's of it ("lane"). Owned and
-/// called by one shard. A record is in exactly one state:
-///   fresh    at or behind the cursor; served in order by peek/take
-///   out      with a consumer, or in a move; only in memory: after a crash it is fresh again
-///   waiting  requeued at once; served by read(); in memory (its raised counter is an event on
-///   disk) parked   rejected with a delay; due and counter are an event on disk. Out again while
-///   delivered dying    out, and an event on disk says that it goes through the dead-letter stage
-///   gone     settled for good
-/// Nothing here blocks. On return a change is in memory, in order; it is durable when the shard's
-/// ticket taken after it has passed (store_shard.h). Appends to a non-durable log and
-/// non-persistent records owe no durability. Bytes on disk: storage/FORMAT.md. Crash rules:
-/// docs/crash-safety.md.
+/// An ordered, durable log of the records of one queue, or of one of its priorities (a "lane"). One
+/// shard owns and calls it. Each record is in exactly one of these states:
+///
+/// | State   | Meaning                                    | What the ack log says about it |
+/// |---------|--------------------------------------------|--------------------------------|
+/// | fresh   | at or after the cursor; see peek(), take() | nothing                        |
+/// | out     | with a consumer, or in a move              | nothing                        |
+/// | waiting | requeued without a delay; see read()       | its raised counter             |
+/// | parked  | rejected with a delay                      | its due time and counter       |
+/// | dying   | out, in the dead-letter stage              | that it is dying, and why      |
+/// | gone    | settled for good                           | that it is gone                |
+///
+/// Since "out" is not stored, a crash undoes it. A parked record is out while it is redelivered.
+///
+/// No call on an open log blocks. A change is in memory, in order, when its call returns. It is
+/// durable once a ticket that the shard took after it has passed (store_shard.h). Non-durable logs
+/// and non-persistent records promise no durability. storage/FORMAT.md describes the bytes on disk,
+/// and docs/crash-safety.md says what a crash leaves.
 class MessageLog {
  public:
   struct Options {
