@@ -34,6 +34,7 @@ CommandLine read_command_line(int argc, const char* const* argv) {
                "tarrymq");
   app.set_help_flag("--help", "Print this help and exit");
   app.set_version_flag("--version", "tarrymq " TARRYMQ_VERSION);
+  app.get_formatter()->column_width(32);  // help2man needs two spaces before a description
   app.footer(
       "Every setting can also be given as an environment variable (TARRYMQ_DATA_DIR for "
       "--data-dir)\n"

@@ -9,11 +9,11 @@ namespace {
 
 constexpr const char* kFooter =
     "Examples:\n"
-    "  tarrymqctl status\n"
-    "  tarrymqctl list_queues name messages consumers\n"
-    "  tarrymqctl list_queues --help\n"
-    "  tarrymqctl -p myvhost set_policy short '^tmp\\.' '{\"max-length\": 1000}'\n"
-    "  tarrymqctl --uri https://ops:secret@mq.example:15671 list_connections\n\n"
+    "  $ tarrymqctl status\n"
+    "  $ tarrymqctl list_queues name messages consumers\n"
+    "  $ tarrymqctl list_queues --help\n"
+    "  $ tarrymqctl -p myvhost set_policy short '^tmp\\.' '{\"max-length\": 1000}'\n"
+    "  $ tarrymqctl --uri https://ops:secret@mq.example:15671 list_connections\n\n"
     "By default, tarrymqctl connects to 127.0.0.1:15672 as guest. You can set TARRYMQCTL_URI "
     "instead of\n"
     "--uri, and TARRYMQCTL_PASSWORD instead of --password to keep the password out of the process "
