@@ -1,4 +1,4 @@
-# Programs beside the daemon: a folder each. They know no module of the broker.
+# Programs beside the daemon: a folder each. Only tarrymq-dump links modules of the broker.
 file(GLOB perf_sources CONFIGURE_DEPENDS perf/*.cc)
 add_executable(tarrymqperf ${perf_sources})
 target_link_libraries(tarrymqperf PRIVATE tarry_flags CLI11::CLI11 Threads::Threads OpenSSL::SSL)

@@ -98,15 +98,13 @@ Complaint boolean(const FieldValue& value, Subject) {
 }
 
 Complaint queue_type(const FieldValue& value, Subject s) {
-  const std::string* word = value.text();
-  if (word && *word == "classic") return std::nullopt;
-  if (word && *word == "quorum") {
-    if (!s.declare.durable) return "a queue of type quorum must be durable, got durable = false";
-    s.out.identity.quorum_type = true;
-    return std::nullopt;
-  }
-  if (word && *word == "stream") return std::nullopt;  // refused by check_queue: not as a bad value
-  return "expected classic or quorum" + got(value);
+  if (asks_for_stream(s.declare.arguments)) return std::nullopt;  // check_queue answers with 540.
+  const auto type = value.text() ? declarable_queue_type(*value.text()) : std::nullopt;
+  if (!type) return "expected classic or quorum" + got(value);
+  if (type == QueueType::quorum && !s.declare.durable)
+    return "a queue of type quorum must be durable, got durable = false";
+  s.out.identity.type = *type;
+  return std::nullopt;
 }
 
 /// The retry arguments and x-delivery-limit are checked together by the retry module.
@@ -158,11 +156,6 @@ ArgumentValue as_argument(std::string_view name, const FieldValue& value) {
   return other;
 }
 
-bool is_stream(const FieldTable& arguments) {
-  const FieldValue* type = arguments.find("x-queue-type");
-  return type && type->text() && *type->text() == "stream";
-}
-
 /// No x-queue-type is classic.
 bool same_queue_type(const FieldValue* a, const FieldValue* b) {
   static const FieldValue classic = FieldValue::text("classic");
@@ -173,6 +166,17 @@ const char* flag(bool on) { return on ? "'true'" : "'false'"; }
 
 }  // namespace
 
+QueueType queue_type_of(const FieldTable& arguments) {
+  const FieldValue* name = arguments.find("x-queue-type");
+  if (!name || !name->text()) return QueueType::classic;
+  return declarable_queue_type(*name->text()).value_or(QueueType::classic);
+}
+
+bool asks_for_stream(const FieldTable& arguments) {
+  const FieldValue* name = arguments.find("x-queue-type");
+  return name && name->text() && *name->text() == "stream";
+}
+
 Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare) {
   if (declare.name.size() > kNameBytesMax) return name_too_long("queue name", declare.name);
   CheckedQueue out;
@@ -182,8 +186,6 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   out.identity.durable = declare.durable && !declare.exclusive;
   out.identity.exclusive = declare.exclusive;
   out.identity.auto_delete = declare.auto_delete;
-  if (is_holding_name(declare.name))
-    out.identity.holds_for = declare.name.substr(kHoldingPrefix.size());
   std::string whose = " for " + queue_named(declare.name, vhost) + ": ";
   for (const ArgumentRule& rule : kRules) {
     const FieldValue* value = declare.arguments.find(rule.name);
@@ -209,9 +211,13 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
                                           complaint.text);
   }
   out.identity.deduplication = std::move(*deduplication);
-  if (is_stream(declare.arguments)) {
+  if (asks_for_stream(declare.arguments)) {
     return PeerError::connection(
         540, "x-queue-type 'stream' is not implemented" + whose + "expected classic or quorum");
+  }
+  if (is_holding_name(declare.name)) {
+    out.identity.type = QueueType::holding;
+    out.identity.holds_for = declare.name.substr(kHoldingPrefix.size());
   }
   out.identity.retry_enabled = retry->enabled;
   out.settings.retry = retry->settings;

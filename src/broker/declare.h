@@ -19,6 +19,11 @@ struct CheckedQueue {
   QueueSettings settings;
 };
 
+/// Returns the type that x-queue-type names, or classic if it is missing or invalid.
+QueueType queue_type_of(const FieldTable& arguments);
+/// Streams are not implemented, so they have no QueueType.
+bool asks_for_stream(const FieldTable& arguments);
+
 /// Checks every argument of a declaration before anything is created. Errors: 406 that names the
 /// argument, what it was and what is allowed; 540 for streams.
 Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare);

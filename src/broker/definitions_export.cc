@@ -95,7 +95,7 @@ struct Lists {
     }
     for (const auto& [name, exchange] : vhost.exchanges) add(vhost, *exchange);
     for (const auto& [name, queue] : vhost.queues) {
-      if (!queue->stored() || !queue->identity().holds_for.empty()) continue;
+      if (!queue->stored() || queue->identity().type == QueueType::holding) continue;
       json out = entry(vhost.name, name);
       out["durable"] = true;
       out["auto_delete"] = queue->identity().auto_delete;

@@ -1,5 +1,6 @@
 #include <nlohmann/json.hpp>
 
+#include "broker/declare.h"
 #include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/foreign_arguments.h"
@@ -402,8 +403,8 @@ class Import : public std::enable_shared_from_this<Import> {
   /// A queue is not left behind for an argument that has no effect here: it comes without it.
   /// LavinMQ and older RabbitMQ keep any.
   void leave_out_refused(FieldTable& arguments, const std::string& what) {
-    const std::string type(queue_type_of(arguments));
-    if (type == "stream") return;  // refused as a whole
+    if (asks_for_stream(arguments)) return;  // The whole queue is refused.
+    const QueueType type = queue_type_of(arguments);
     std::erase_if(arguments.entries, [&](const auto& entry) {
       const auto complaint = foreign_complaint(entry.first, entry.second, type);
       if (complaint)

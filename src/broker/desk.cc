@@ -115,7 +115,7 @@ void ShardDesk::finish(Pending& pending) {
                                   : pending.stored ? DeadLetterResult::stored
                                                    : DeadLetterResult::refused;
   if (result != DeadLetterResult::stored) moves_.erase({pending.source->id.value, pending.token});
-  home_.dead_letter_done(*pending.source, pending.token, result);
+  pending.source->dead_letter_done(pending.token, result);
 }
 
 // -- The dead-letter router
@@ -174,12 +174,12 @@ void ShardDesk::route(const DeadLetter& letter) {
     DeadLetterResult result = targets.exchange_missing ? DeadLetterResult::no_exchange
                               : targets.cycle          ? DeadLetterResult::cycle
                                                        : DeadLetterResult::no_route;
-    home_.dead_letter_done(*letter.source, letter.token, result);
+    letter.source->dead_letter_done(letter.token, result);
     return;
   }
   // A queue that the cycle rule cuts off counts too, because a guessed reason could let it in.
   if (letter.one_target_only && (targets.all.size() > 1 || targets.cycle))
-    return home_.dead_letter_done(*letter.source, letter.token, DeadLetterResult::several_targets);
+    return letter.source->dead_letter_done(letter.token, DeadLetterResult::several_targets);
   bool has_source_record = letter.origin.queue != QueueId{};
   if (has_source_record) {
     Move& move = moves_[{letter.source->id.value, letter.token}];
@@ -188,7 +188,7 @@ void ShardDesk::route(const DeadLetter& letter) {
     move.targets = targets.all;
   }
   if (targets.to_publish.empty()) {
-    home_.dead_letter_done(*letter.source, letter.token, DeadLetterResult::stored);
+    letter.source->dead_letter_done(letter.token, DeadLetterResult::stored);
     return;
   }
   Pending pending;

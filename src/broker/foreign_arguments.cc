@@ -4,6 +4,7 @@
 #include <array>
 #include <span>
 
+#include "broker/declare.h"
 #include "broker/wording.h"
 
 namespace tarry {
@@ -62,16 +63,11 @@ std::string allowed_instead(const ForeignRule& rule, const FieldValue& value) {
 
 }  // namespace
 
-std::string_view queue_type_of(const FieldTable& arguments) {
-  const FieldValue* type = arguments.find("x-queue-type");
-  return type && type->text() ? std::string_view(*type->text()) : "classic";
-}
-
 std::optional<std::string> foreign_complaint(std::string_view argument, const FieldValue& value,
-                                             std::string_view queue_type) {
+                                             QueueType type) {
   const auto* rule = std::ranges::find(kForeignRules, argument, &ForeignRule::name);
   if (rule == kForeignRules.end()) return std::nullopt;
-  const bool quorum = queue_type == "quorum";
+  const bool quorum = type == QueueType::quorum;
   if (!(quorum ? rule->quorum : rule->classic)) {
     return " of queue type " + std::string(quorum ? "rabbit_quorum_queue" : "rabbit_classic_queue");
   }
@@ -82,7 +78,7 @@ std::optional<std::string> foreign_complaint(std::string_view argument, const Fi
 
 Result<void, PeerError> check_foreign_arguments(const std::string& vhost,
                                                 const QueueDeclare& declare) {
-  const std::string_view type = queue_type_of(declare.arguments);
+  const QueueType type = queue_type_of(declare.arguments);
   for (const auto& [argument, value] : declare.arguments.entries) {
     if (auto complaint = foreign_complaint(argument, value, type)) {
       return PeerError::precondition_failed("invalid arg '" + argument + "' for " +

@@ -6,6 +6,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/queue/queue_type.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -19,10 +20,7 @@ namespace tarry {
 /// What is wrong with this argument on a queue of that type (classic, quorum), to be put behind
 /// "invalid arg '...' for queue '...' in vhost '...'"; none: nothing, or it is none of these.
 std::optional<std::string> foreign_complaint(std::string_view argument, const FieldValue& value,
-                                             std::string_view queue_type);
-
-/// "classic" if there is no x-queue-type.
-std::string_view queue_type_of(const FieldTable& arguments);
+                                             QueueType type);
 
 /// 406 for the first of `declare.arguments` with a complaint.
 Result<void, PeerError> check_foreign_arguments(const std::string& vhost,

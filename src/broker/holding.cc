@@ -17,6 +17,7 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
   identity.vhost = vhost.name;
   identity.name = holding_name(exchange.name());
   identity.durable = entry->durable;
+  identity.type = QueueType::holding;
   identity.holds_for = exchange.name();
   QueueShard& home = *core.queue_shards[core.shard_index_of(id)];
   entry->handle = home.create(id, identity, QueueSettings{});

@@ -196,8 +196,7 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
   const std::string name = info.name;
   if (name.empty() || name.size() > 255)
     return answer(bad_request("a vhost's name has 1 to 255 bytes"));
-  if (info.default_queue_type != "" && info.default_queue_type != "classic" &&
-      info.default_queue_type != "quorum") {
+  if (!info.default_queue_type.empty() && !declarable_queue_type(info.default_queue_type)) {
     return answer(bad_request("default_queue_type: expected classic or quorum, got '" +
                               info.default_queue_type + "'"));
   }
@@ -255,7 +254,7 @@ void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
       return true;
     });
     batch.erases.push_back(definition::vhost_key(name));
-    add_numbers(core_.registry.past, vhost->past);
+    core_.registry.past.add(vhost->past);
     core_.registry.vhosts.erase(name);
     // Its connections would find nothing any more.
     for (const auto& connection : core_.connections.all()) {

@@ -124,8 +124,6 @@ class ManagementFace final : public Management {
 /// RabbitMQ's name of a binding among those of its pair: the routing key, and a hash of the
 /// arguments if there are any.
 std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments);
-/// Adds the counters of a queue that ends to those of its vhost.
-void add_past(QueueNumbers& past, const QueueFigures& figures);
 BindingInfo binding_info(const std::string& vhost, const std::string& source,
                          const Binding& binding);
 

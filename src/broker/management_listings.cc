@@ -1,5 +1,7 @@
 #include <openssl/evp.h>
 
+#include <algorithm>
+
 #include "broker/definition_codec.h"
 #include "broker/management_face.h"
 #include "broker/passwords.h"
@@ -11,105 +13,20 @@
 namespace tarry {
 namespace {
 
-constexpr size_t kReasons = 5;  // DeathReason without `unused`
-
-std::map<std::string, uint64_t> by_reason(const std::atomic<uint64_t>* counts) {
-  std::map<std::string, uint64_t> out;
-  for (size_t i = 0; i < kReasons; ++i) {
-    uint64_t count = counts[i].load(std::memory_order_relaxed);
-    if (count > 0) out[death_reason_name(static_cast<DeathReason>(i))] = count;
-  }
-  return out;
+/// An internal queue shows the messages that wait in it as ready.
+void show_delayed_as_ready(const QueueNumbers& from, QueueNumbers& to) {
+  to.set(Figure::ready, from[Figure::delayed]);
+  to.set(Figure::ready_bytes, from[Figure::delayed_bytes]);
+  to.set(Figure::delayed, 0);
+  to.set(Figure::delayed_bytes, 0);
 }
-
-QueueNumbers numbers_of(const QueueFigures& f) {
-  auto get = [](const std::atomic<uint64_t>& v) { return v.load(std::memory_order_relaxed); };
-  QueueNumbers n;
-  n.ready = get(f.ready);
-  n.ready_bytes = get(f.ready_bytes);
-  n.unacked = get(f.unacked);
-  n.unacked_bytes = get(f.unacked_bytes);
-  n.persistent = get(f.persistent);
-  n.delayed = get(f.delayed);
-  n.delayed_bytes = get(f.delayed_bytes);
-  n.next_due_ms = get(f.next_due_ms);
-  n.last_due_ms = get(f.last_due_ms);
-  n.owed_since_ms = get(f.owed_since_ms);
-  n.consumers = get(f.consumers);
-  n.consumer_use = {f.consumers_able.load(std::memory_order_relaxed),
-                    f.consumers_able_since_ns.load(std::memory_order_relaxed),
-                    f.consumers_able_share.load(std::memory_order_relaxed)};
-  n.active_at_ns = f.active_at_ns.load(std::memory_order_relaxed);
-  n.published = get(f.published);
-  n.delivered = get(f.delivered);
-  n.delivered_no_ack = get(f.delivered_no_ack);
-  n.got = get(f.got);
-  n.got_no_ack = get(f.got_no_ack);
-  n.acked = get(f.acked);
-  n.redelivered = get(f.redelivered);
-  n.rejected = get(f.rejected);
-  n.confirmed = get(f.confirmed);
-  n.retries_scheduled = get(f.retries_scheduled);
-  n.retries_redelivered = get(f.retries_redelivered);
-  n.retries_postponed = get(f.retries_postponed);
-  n.dead_lettered = by_reason(f.dead_lettered);
-  n.dropped = by_reason(f.dropped);
-  n.dead_lettering = get(f.dead_lettering);
-  for (size_t i = 0; i < n.retry_lag.size(); ++i) n.retry_lag[i] = get(f.retry_lag[i]);
-  n.retry_lag_sum_ms = get(f.retry_lag_sum_ms);
-  n.disk_bytes = get(f.disk_bytes);
-  n.memory_bytes = get(f.memory_bytes);
-  n.segments = get(f.segments);
-  return n;
-}
-
-}  // namespace
-
-void add_numbers(QueueNumbers& sum, const QueueNumbers& n) {
-  for (auto member : {&QueueNumbers::ready,
-                      &QueueNumbers::ready_bytes,
-                      &QueueNumbers::unacked,
-                      &QueueNumbers::unacked_bytes,
-                      &QueueNumbers::persistent,
-                      &QueueNumbers::delayed,
-                      &QueueNumbers::delayed_bytes,
-                      &QueueNumbers::consumers,
-                      &QueueNumbers::published,
-                      &QueueNumbers::delivered,
-                      &QueueNumbers::delivered_no_ack,
-                      &QueueNumbers::got,
-                      &QueueNumbers::got_no_ack,
-                      &QueueNumbers::acked,
-                      &QueueNumbers::redelivered,
-                      &QueueNumbers::rejected,
-                      &QueueNumbers::confirmed,
-                      &QueueNumbers::retries_scheduled,
-                      &QueueNumbers::retries_redelivered,
-                      &QueueNumbers::retries_postponed,
-                      &QueueNumbers::dead_lettering,
-                      &QueueNumbers::retry_lag_sum_ms,
-                      &QueueNumbers::disk_bytes,
-                      &QueueNumbers::memory_bytes,
-                      &QueueNumbers::segments}) {
-    sum.*member += n.*member;
-  }
-  for (const auto& [reason, count] : n.dead_lettered) sum.dead_lettered[reason] += count;
-  for (const auto& [reason, count] : n.dropped) sum.dropped[reason] += count;
-  for (size_t i = 0; i < n.retry_lag.size(); ++i) sum.retry_lag[i] += n.retry_lag[i];
-  if (n.next_due_ms && (!sum.next_due_ms || n.next_due_ms < sum.next_due_ms))
-    sum.next_due_ms = n.next_due_ms;
-  sum.last_due_ms = std::max(sum.last_due_ms, n.last_due_ms);
-  sum.active_at_ns = std::max(sum.active_at_ns, n.active_at_ns);
-}
-
-namespace {
 
 QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   QueueInfo info;
   info.vhost = identity.vhost;
   info.name = identity.name;
-  info.type = identity.quorum_type ? "quorum" : "classic";
+  info.type = identity.type;
   info.durable = entry.durable;
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
@@ -120,32 +37,30 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.effective_policy_definition = entry.definition;
   info.delivery_limit = registry.effective(identity, entry).delivery_limit;
   info.exclusive_owner = entry.exclusive_owner;
-  info.numbers = numbers_of(entry.handle->figures());
+  info.numbers = entry.handle->figures().read();
   info.id = entry.handle->id.value;
-  if (!identity.holds_for.empty()) {  // like a companion: what waits is what it has
+  if (identity.type == QueueType::holding) {
     info.internal = true;
     info.owner = identity.holds_for;
-    info.numbers.ready = std::exchange(info.numbers.delayed, 0);
-    info.numbers.ready_bytes = std::exchange(info.numbers.delayed_bytes, 0);
+    show_delayed_as_ready(info.numbers, info.numbers);
   }
   return info;
 }
 
 bool has_companion(const QueueEntry& entry) {
   if (!entry.identity().retry_enabled) return false;
-  if (entry.handle->figures().delayed.load(std::memory_order_relaxed) > 0) return true;
-  return !entry.companion_gone_at || entry.handle->figures().retries_scheduled.load(
-                                         std::memory_order_relaxed) != *entry.companion_gone_at;
+  const QueueFigures& figures = entry.handle->figures();
+  return figures[Figure::delayed] > 0 ||
+         entry.companion_gone_at != figures[Figure::retries_scheduled];
 }
 
-/// retry-rules 21: like any queue, but internal.
+/// A companion is listed like any other queue, but as an internal one (retry-rules 21).
 QueueInfo companion_info(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
-  QueueNumbers owner = numbers_of(entry.handle->figures());
+  const QueueNumbers owner = entry.handle->figures().read();
   QueueInfo info;
   info.vhost = identity.vhost;
   info.name = companion_name(identity.name);
-  info.type = "classic";
   info.durable = entry.durable;
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
@@ -153,15 +68,11 @@ QueueInfo companion_info(const QueueEntry& entry) {
   info.owner = identity.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.id = entry.handle->id.value;
-  info.numbers.ready = owner.delayed;
-  info.numbers.ready_bytes = owner.delayed_bytes;
-  info.numbers.next_due_ms = owner.next_due_ms;
-  info.numbers.owed_since_ms = owner.owed_since_ms;
-  info.numbers.last_due_ms = owner.last_due_ms;
-  info.numbers.retries_scheduled = owner.retries_scheduled;
-  info.numbers.retries_redelivered = owner.retries_redelivered;
-  info.numbers.retries_postponed = owner.retries_postponed;
-  info.numbers.active_at_ns = owner.active_at_ns;
+  for (const FigureRow& row : kFigureTable) {
+    if (row.in_companion)
+      std::ranges::copy(owner.cells(row.figure), info.numbers.cells(row.figure).begin());
+  }
+  show_delayed_as_ready(owner, info.numbers);
   return info;
 }
 
@@ -201,25 +112,7 @@ ExchangeInfo default_exchange(const Vhost& vhost) {
           vhost.default_exchange->out.load(std::memory_order_relaxed)};
 }
 
-/// What is a state and not a count: of queues that are gone nothing is left of it.
-void clear_gauges(QueueNumbers& n) {
-  for (auto member :
-       {&QueueNumbers::ready, &QueueNumbers::ready_bytes, &QueueNumbers::unacked,
-        &QueueNumbers::unacked_bytes, &QueueNumbers::persistent, &QueueNumbers::delayed,
-        &QueueNumbers::delayed_bytes, &QueueNumbers::owed_since_ms, &QueueNumbers::next_due_ms,
-        &QueueNumbers::last_due_ms, &QueueNumbers::consumers, &QueueNumbers::disk_bytes,
-        &QueueNumbers::memory_bytes, &QueueNumbers::segments, &QueueNumbers::dead_lettering}) {
-    n.*member = 0;
-  }
-}
-
 }  // namespace
-
-void add_past(QueueNumbers& past, const QueueFigures& figures) {
-  QueueNumbers numbers = numbers_of(figures);
-  clear_gauges(numbers);
-  add_numbers(past, numbers);
-}
 
 std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments) {
   if (arguments.empty()) return routing_key.empty() ? "~" : std::string(routing_key);
@@ -259,16 +152,16 @@ OverviewInfo ManagementFace::overview(const Scope& scope) {
       static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);
   {
     std::shared_lock lock(core_.registry.mutex);
-    if (scope.vhost.empty()) add_numbers(info.totals, core_.registry.past);
+    if (scope.vhost.empty()) info.totals.add(core_.registry.past);
     for (const auto& vhost : in_scope(scope)) {
       info.exchanges += vhost->exchanges.size() + 1;
       info.queues += vhost->queues.size();
-      add_numbers(info.totals, vhost->past);
+      info.totals.add(vhost->past);
       for (const auto& [name, entry] : vhost->queues)
-        add_numbers(info.totals, numbers_of(entry->handle->figures()));
+        info.totals.add(entry->handle->figures().read());
     }
   }
-  info.consumers = info.totals.consumers;
+  info.consumers = info.totals[Figure::consumers];
   for (const auto& connection : connections(scope)) {
     ++info.connections;
     info.channels += connection->channel_count.load(std::memory_order_relaxed);
@@ -307,7 +200,7 @@ std::vector<VhostInfo> ManagementFace::vhosts() {
     info.totals = vhost->past;
     info.queues = vhost->queues.size();
     for (const auto& [queue, entry] : vhost->queues)
-      add_numbers(info.totals, numbers_of(entry->handle->figures()));
+      info.totals.add(entry->handle->figures().read());
     out.push_back(std::move(info));
   }
   return out;
@@ -366,7 +259,7 @@ void ManagementFace::each_queue(
   std::shared_lock lock(core_.registry.mutex);
   for (const auto& [vhost_name, vhost] : core_.registry.vhosts) {
     for (const auto& [name, entry] : vhost->queues)
-      visit(entry->handle->id.value, numbers_of(entry->handle->figures()));
+      visit(entry->handle->id.value, entry->handle->figures().read());
   }
 }
 
@@ -376,7 +269,7 @@ std::vector<BindingInfo> ManagementFace::bindings(const Scope& scope) {
   for (const auto& vhost : in_scope(scope)) {
     for (const auto& [name, entry] : vhost->queues) {
       // Nobody reaches a holding queue by its name.
-      if (entry->identity().holds_for.empty())
+      if (entry->identity().type != QueueType::holding)
         out.push_back({vhost->name, "", name, name, true, {}, name});
     }
     for (const auto& [name, exchange] : vhost->exchanges) {
@@ -441,8 +334,7 @@ void ManagementFace::consumers(const Scope& scope,
     std::shared_lock lock(core_.registry.mutex);
     for (const auto& vhost : in_scope(scope)) {
       for (const auto& [name, entry] : vhost->queues) {
-        if (entry->handle->figures().consumers.load(std::memory_order_relaxed) > 0)
-          with_some.push_back(entry->handle);
+        if (entry->handle->figures()[Figure::consumers] > 0) with_some.push_back(entry->handle);
       }
     }
   }

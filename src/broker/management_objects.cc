@@ -42,8 +42,9 @@ void publish_to(ShardDesk& desk, PublishRequest request, ByteSpan whole_header,
                 std::vector<std::shared_ptr<QueueHandle>> targets, Answer<bool> done) {
   std::vector<std::shared_ptr<QueueHandle>> holding;
   std::copy_if(targets.begin(), targets.end(), std::back_inserter(holding),
-               [](const auto& queue) { return !queue->identity.holds_for.empty(); });
-  std::erase_if(targets, [](const auto& queue) { return !queue->identity.holds_for.empty(); });
+               [](const auto& queue) { return queue->identity.type == QueueType::holding; });
+  std::erase_if(targets,
+                [](const auto& queue) { return queue->identity.type == QueueType::holding; });
   auto left = std::make_shared<int>(2);
   auto any = std::make_shared<bool>(false);
   const auto joined = [left, any, done = std::move(done)](bool stored) {
@@ -152,7 +153,7 @@ void ManagementFace::drop_companion(const Login& login, std::string vhost, std::
     WaitingOrder order{.act = WaitingAct::drop};
     // This filter matches nothing, so a message that is rejected meanwhile is kept.
     if (if_empty) order.filter.emplace().due_before_ms = 0;
-    const bool refused = if_empty && info->numbers.ready > 0;
+    const bool refused = if_empty && info->numbers[Figure::ready] > 0;
     retry_operations()->act_on_waiting(
         login, vhost, is_holding_name(name) ? name : info->owner, std::move(order),
         [=](Result<WaitingOutcome, PeerError> outcome) {
@@ -173,9 +174,9 @@ void ManagementFace::hide_companion(const std::string& vhost, const std::string&
   auto owner = found ? found->find_queue(companion_owner(name)) : nullptr;
   if (!owner) return;
   const QueueFigures& figures = owner->handle->figures();
-  const uint64_t scheduled = figures.retries_scheduled;
+  const uint64_t scheduled = figures[Figure::retries_scheduled];
   // A rejection during the deletion has already recreated the companion.
-  if (figures.delayed == 0) owner->companion_gone_at = scheduled;
+  if (figures[Figure::delayed] == 0) owner->companion_gone_at = scheduled;
 }
 
 void ManagementFace::delete_queue(const Login& login, std::string vhost, std::string name,

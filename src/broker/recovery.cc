@@ -305,8 +305,8 @@ void Recovery::finish_moves_from(size_t shard) const {
     bool known = source != handles_.end();
     // A source that was deleted has nothing to drop; the first shard tells its holders.
     if (shard != (known ? core_.shard_index_of(origin.queue) : 0)) continue;
+    if (known && source->second->finish_move(origin, in)) continue;
     QueueShard& home = *core_.queue_shards[shard];
-    if (known && home.finish_move(*source->second, origin, in)) continue;
     std::vector<std::shared_ptr<QueueHandle>> holders;
     for (QueueId holder : in) holders.push_back(handles_.at(holder));
     // The source may have dropped its copy just now, for want of a dead-letter exchange: after a

@@ -93,7 +93,7 @@ void Registry::remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& ent
     batch.erases.push_back(definition::queue_key(vhost.name, identity.name));
     batch.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
   }
-  add_past(vhost.past, entry->handle->figures());
+  vhost.past.add_counters(entry->handle->figures().read());
   vhost.by_id.erase(id);
   if (auto owned = vhost.exclusive.find(entry->exclusive_owner); owned != vhost.exclusive.end()) {
     std::erase(owned->second, entry->handle);
@@ -235,9 +235,9 @@ bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& ba
 
 bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
                               QueueEntry& entry) const {
-  if (!identity.holds_for.empty()) return false;
+  if (identity.type == QueueType::holding) return false;
   PolicyTarget target =
-      identity.quorum_type ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
+      identity.type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
   const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
   const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
   entry.policy = policy ? policy->info.name : std::string();

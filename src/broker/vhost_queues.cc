@@ -120,7 +120,7 @@ void VhostFace::give_default_type(QueueDeclare& declare, const QueueEntry* exist
   if (existing) {
     if (const FieldValue* type = existing->arguments.find("x-queue-type"))
       declare.arguments.set("x-queue-type", *type);
-  } else if (vhost_->about.default_queue_type != "classic") {
+  } else if (declarable_queue_type(vhost_->about.default_queue_type) != QueueType::classic) {
     declare.arguments.set("x-queue-type", FieldValue::text(vhost_->about.default_queue_type));
   }
 }
@@ -241,7 +241,9 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     return;
   }
   const int64_t limit = vhost_->limit("max-queues");
-  auto counts = [](const auto& queue) { return queue.second->identity().holds_for.empty(); };
+  auto counts = [](const auto& queue) {
+    return queue.second->identity().type != QueueType::holding;
+  };
   if (limit >= 0 && std::ranges::count_if(vhost_->queues, counts) >= limit) {
     lock.unlock();
     answer(PeerError::precondition_failed("cannot declare " + queue_named(declare.name, name()) +

@@ -35,8 +35,8 @@ class ObjectWriter {
  public:
   explicit ObjectWriter(const Fields& fields) : fields_(fields) {}
   template <class Make>
-  void lazy(const char* name, Make make) {
-    if (fields_.wants(name)) object_[name] = make();
+  void lazy(std::string_view name, Make make) {
+    if (fields_.wants(name)) object_[std::string(name)] = make();
   }
   template <class Value>
   void put(const char* name, Value&& value) {

@@ -13,12 +13,6 @@ const SystemClock& stats_clock() {
   return clock;
 }
 
-uint64_t sum_of(const std::map<std::string, uint64_t>& counts) {
-  uint64_t sum = 0;
-  for (const auto& [reason, count] : counts) sum += count;
-  return sum;
-}
-
 int64_t as_value(uint64_t v) { return static_cast<int64_t>(v); }
 
 /// Most samples of one answer: a page draws some hundred.
@@ -50,27 +44,13 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
 
 SteadyTime stats_now() { return stats_clock().steady_now(); }
 
-QueueValues queue_values(const QueueNumbers& n) {
-  QueueValues v{};
-  v[kReady] = as_value(n.ready);
-  v[kUnacked] = as_value(n.unacked);
-  v[kMessages] = as_value(n.ready + n.unacked);
-  v[kDelayed] = as_value(n.delayed);
-  v[kPublish] = as_value(n.published);
-  v[kConfirm] = as_value(n.confirmed);
-  v[kDeliver] = as_value(n.delivered);
-  v[kDeliverNoAck] = as_value(n.delivered_no_ack);
-  v[kGet] = as_value(n.got);
-  v[kGetNoAck] = as_value(n.got_no_ack);
-  v[kDeliverGet] = as_value(n.delivered + n.delivered_no_ack + n.got + n.got_no_ack);
-  v[kAck] = as_value(n.acked);
-  v[kRedeliver] = as_value(n.redelivered);
-  v[kReject] = as_value(n.rejected);
-  v[kRetryScheduled] = as_value(n.retries_scheduled);
-  v[kRetryRedelivered] = as_value(n.retries_redelivered);
-  v[kDeadLettered] = as_value(sum_of(n.dead_lettered));
-  v[kDropped] = as_value(sum_of(n.dropped));
-  return v;
+QueueValues queue_values(const QueueNumbers& numbers) {
+  QueueValues values{};
+  size_t next = 0;
+  for (const FigureRow& row : kFigureTable) {
+    if (has_history(row)) values[next++] = as_value(numbers[row.figure]);
+  }
+  return values;
 }
 
 std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info) {
@@ -165,28 +145,23 @@ Json details_json(const HistoryBook::View& view, size_t value, HistoryRange rang
   return out;
 }
 
-Json message_stats_json(const QueueValues& values, const HistoryBook::View& view,
-                        HistoryRange range, const Fields& fields) {
-  static constexpr std::pair<const char*, QueueValue> kNames[] = {
-      {"publish", kPublish},
-      {"confirm", kConfirm},
-      {"deliver", kDeliver},
-      {"deliver_no_ack", kDeliverNoAck},
-      {"get", kGet},
-      {"get_no_ack", kGetNoAck},
-      {"deliver_get", kDeliverGet},
-      {"ack", kAck},
-      {"redeliver", kRedeliver},
-      {"reject", kReject},
-      {"retry_scheduled", kRetryScheduled},
-      {"retry_redelivered", kRetryRedelivered},
-      {"dead_lettered", kDeadLettered},
-      {"dropped", kDropped}};
+Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range) {
+  const auto earlier_rows = std::span(kFigureTable).first(static_cast<size_t>(figure));
+  return details_json(view, static_cast<size_t>(std::ranges::count_if(earlier_rows, has_history)),
+                      range);
+}
+
+std::string details_name(std::string_view field) { return std::string(field) + "_details"; }
+
+Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& view,
+                        HistoryRange range, const Fields& fields, bool internal) {
   Json out = Json::object();
-  for (const auto& [name, value] : kNames) {
-    const std::string details = std::string(name) + "_details";
-    if (fields.wants("message_stats", name)) out[name] = values[value];
-    if (fields.wants("message_stats", details)) out[details] = details_json(view, value, range);
+  for (const FigureRow& row : kFigureTable) {
+    if (row.message_stat.empty() || (internal && !row.in_companion)) continue;
+    const std::string name(row.message_stat), details = details_name(name);
+    if (fields.wants("message_stats", name)) out[name] = numbers[row.figure];
+    if (fields.wants("message_stats", details))
+      out[details] = details_json(view, row.figure, range);
   }
   return out;
 }

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <string>
 #include <string_view>
@@ -8,34 +9,19 @@
 #include "http/listing.h"
 #include "http/message.h"
 #include "tarrymq/broker/management.h"
+#include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry::http {
 
 struct Context;
 
-/// The values of a queue, of a vhost or of all queues together, as HistoryBook keeps them.
-enum QueueValue : size_t {
-  kReady,
-  kUnacked,
-  kMessages,
-  kDelayed,  // gauges; the rest counters
-  kPublish,
-  kConfirm,
-  kDeliver,
-  kDeliverNoAck,
-  kGet,
-  kGetNoAck,
-  kDeliverGet,
-  kAck,
-  kRedeliver,
-  kReject,
-  kRetryScheduled,
-  kRetryRedelivered,
-  kDeadLettered,
-  kDropped,
-  kQueueValues
-};
+/// HistoryBook keeps the figures that the API shows with `_details`.
+constexpr bool has_history(const FigureRow& row) {
+  return row.details || !row.message_stat.empty();
+}
+inline constexpr size_t kQueueValues = std::ranges::count_if(kFigureTable, has_history);
+/// The figures with a history of a queue, a vhost or all queues, in the order of the table.
 using QueueValues = std::array<int64_t, kQueueValues>;
 QueueValues queue_values(const QueueNumbers& numbers);
 
@@ -100,10 +86,14 @@ struct StatsRange {
 /// `{"rate": 2.0}`, and with a range `samples` (newest first: {"sample", "timestamp"} with ms since
 /// 1970), `avg`, `avg_rate`.
 Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range);
-/// message_stats of a queue, a vhost or all queues: each count, and its `_details`; of these what
-/// `fields` wants.
-Json message_stats_json(const QueueValues& values, const HistoryBook::View& view,
-                        HistoryRange range, const Fields& fields = {});
+/// Returns the details of a queue figure that has a history.
+Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range);
+/// Returns "<field>_details".
+std::string details_name(std::string_view field);
+/// Returns the wanted part of message_stats of a queue, a vhost or all queues. An `internal` queue
+/// has only the counters of a companion.
+Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& view,
+                        HistoryRange range, const Fields& fields = {}, bool internal = false);
 /// The time by which rates are reckoned.
 SteadyTime stats_now();
 

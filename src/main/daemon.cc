@@ -337,7 +337,7 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   add(settings_.amqp_port, "amqp", nullptr);
   add(settings_.amqps_port, "amqp/ssl", amqps_tls_.get());
   if (addresses.empty()) return {};
-  std::vector<QueueShard*> homes;
+  std::vector<ConnectionHome*> homes;
   for (size_t i = 0; i < broker_->shard_count(); ++i) homes.push_back(&broker_->queue_shard(i));
   std::string failed;
   auto listener = AmqpListener::open(homes, broker_->access(), broker_->connections(),

@@ -28,7 +28,7 @@ Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket) {
   return peer;
 }
 
-LinkShard::LinkShard(QueueShard& home, AccessPort& access, ConnectionList& list,
+LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
                      const SessionSettings& settings, std::atomic<size_t>& open_links)
     : home_(home),
       access_(access),

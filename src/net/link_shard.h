@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "net/tls_session.h"
-#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"
@@ -44,7 +44,7 @@ class LinkShard {
   /// into its own.
   static constexpr size_t kCopiedBytes = 64 << 10;
 
-  LinkShard(QueueShard& home, AccessPort& access, ConnectionList& list,
+  LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
             const SessionSettings& settings, std::atomic<size_t>& open_links);
   ~LinkShard();
 
@@ -59,7 +59,7 @@ class LinkShard {
   /// turn has come.
   bool may_shake_hands(Greeting& greeting);
 
-  QueueShard& home() { return home_; }
+  ConnectionHome& home() { return home_; }
   Shard& shard() { return home_.shard(); }
   AccessPort& access() { return access_; }
   ConnectionList& list() { return list_; }
@@ -72,7 +72,7 @@ class LinkShard {
  private:
   void next_of_the_crowd();
 
-  QueueShard& home_;
+  ConnectionHome& home_;
   AccessPort& access_;
   ConnectionList& list_;
   const SessionSettings& settings_;

@@ -102,14 +102,14 @@ AmqpListener::AmqpListener(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) 
 AmqpListener::~AmqpListener() = default;
 
 Result<std::unique_ptr<AmqpListener>> AmqpListener::open(
-    std::vector<QueueShard*> homes, AccessPort& access, ConnectionList& list,
+    std::vector<ConnectionHome*> homes, AccessPort& access, ConnectionList& list,
     const SessionSettings& settings, const std::vector<ListenAddress>& addresses,
     std::string* failed) {
   TARRY_INVARIANT(!homes.empty());
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
   impl->settings.stopped_publishers = &impl->stopped;
-  for (QueueShard* home : homes) {
+  for (ConnectionHome* home : homes) {
     impl->shards.push_back(
         std::make_unique<LinkShard>(*home, access, list, impl->settings, impl->open_links));
   }

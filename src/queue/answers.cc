@@ -151,8 +151,11 @@ bool QueueActor::run_get(const Op& op) {
     hand_out(*lane, head, op.peek);
     ++unacked_;
     unacked_bytes_ += head.fetched.record.body.size();
-    ++(op.no_ack ? counts_.got_no_ack : counts_.got);
-    counts_.redelivered += head.redelivered;
+    if (op.no_ack)
+      counts_.add(Figure::got_no_ack);
+    else
+      counts_.add(Figure::got);
+    counts_.add(Figure::redelivered, head.redelivered);
     const std::string error =
         head.fetched.has_error ? lane->log->park_error(head.fetched.position) : std::string();
     const Delivery delivery{head.fetched.record,
@@ -247,7 +250,7 @@ void QueueActor::send_confirms(std::span<const PendingConfirm> confirms) {
     for (; i < confirms.size() && confirms[i].from == to; ++i) {
       const ConfirmRange& range = confirms[i].range;
       ranges.push_back(range);
-      if (!range.refused) counts_.confirmed += range.last - range.first + 1;
+      if (!range.refused) counts_.add(Figure::confirmed, range.last - range.first + 1);
     }
     if (to.home != &home_) {
       home_.impl().batches.to(*to.home).confirm(to.connection, ranges);

@@ -137,8 +137,11 @@ uint32_t QueueActor::deliver_fresh(Lane& lane, Consumer& consumer, uint32_t most
   }
   unacked_ += count;
   unacked_bytes_ += bytes;
-  (consumer.request.no_ack ? counts_.delivered_no_ack : counts_.delivered) += count;
-  counts_.redelivered += redelivered;
+  if (consumer.request.no_ack)
+    counts_.add(Figure::delivered_no_ack, count);
+  else
+    counts_.add(Figure::delivered, count);
+  counts_.add(Figure::redelivered, redelivered);
   return count;
 }
 
@@ -165,8 +168,11 @@ bool QueueActor::deliver_one(Lane& lane, Consumer& consumer) {
   consumer.batch_bytes += cost_of(record);
   ++unacked_;
   unacked_bytes_ += record.body.size();
-  ++(consumer.request.no_ack ? counts_.delivered_no_ack : counts_.delivered);
-  counts_.redelivered += head.redelivered;
+  if (consumer.request.no_ack)
+    counts_.add(Figure::delivered_no_ack);
+  else
+    counts_.add(Figure::delivered);
+  counts_.add(Figure::redelivered, head.redelivered);
   return true;
 }
 

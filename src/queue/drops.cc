@@ -13,7 +13,7 @@ constexpr uint64_t kDropLogMs = 1000;  // A queue logs at most one line in this 
 }  // namespace
 
 void QueueActor::count_drop(DeathReason reason, uint64_t count, const char* why) {
-  counts_.dropped[static_cast<size_t>(reason)] += count;
+  counts_.add(Figure::dropped, reason, count);
   report_drops(count, {why, reason, settings_.dead_letter_exchange.has_value()});
 }
 

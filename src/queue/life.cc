@@ -99,7 +99,7 @@ PeerError QueueActor::gone_error() const { return PeerError::not_found("no " + t
 void QueueActor::end_of_life() {
   while (!delayed_replies_.empty()) release_delayed_replies();
   gone_ = true;
-  handle_->gone_.store(true, std::memory_order_release);
+  figures_->gone.store(true, std::memory_order_release);
   std::vector<std::pair<Requester, ConsumerId>> cancelled;
   for (const auto& consumer : consumers_.all()) {
     cancelled.emplace_back(consumer->request.from, consumer->id());

@@ -254,7 +254,7 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
   if (is_holding()) {
     count_released(result);
   } else if (result == DeadLetterResult::stored) {
-    ++counts_.dead_lettered[static_cast<size_t>(move.reason)];
+    counts_.add(Figure::dead_lettered, move.reason);
   } else {
     count_drop(move.reason, 1, dead_letter_failure(result));
   }

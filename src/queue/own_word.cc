@@ -13,7 +13,7 @@ void QueueActor::settle_by_word(OwnWord word) {
   const SettleRun& settled = word.delivery;
   Lane& lane = take_settled(settled);
   forget_returns_out(lane, settled);
-  ++counts_.rejected;
+  counts_.add(Figure::rejected);
   schedule();
   if (word.permanent) {
     mark_dying(lane, settled.run.first, DeathReason::rejected, counting_ ? settled.counter : 0,

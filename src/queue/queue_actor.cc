@@ -93,7 +93,8 @@ uint64_t QueueActor::delayed() const {
 }
 
 void QueueActor::adopt_settings() {
-  counting_ = identity_.retry_enabled || identity_.quorum_type || settings_.delivery_limit;
+  counting_ =
+      identity_.retry_enabled || identity_.type == QueueType::quorum || settings_.delivery_limit;
   limited_ = settings_.max_length || settings_.max_length_bytes;
   rejecting_ = limited_ && settings_.overflow != Overflow::drop_head;
   queue_ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
@@ -165,7 +166,7 @@ void QueueActor::publish(const PublishRequest& request) {
     note_arrival(*lane, *position, request);
     ++published_before_;
   }
-  ++counts_.published;
+  counts_.add(Figure::published);
   ++(request.persistent ? persistent_seen_ : transient_seen_);
   if (parts.ttl_ms == kNoTtl) [[likely]] {
     lane->greatest_own_expiry = UINT64_MAX;
@@ -228,7 +229,8 @@ void QueueActor::on_turn_end() {
   refresh_time();
   if (ending()) return continue_ending();
   // Limits and TTLs have to keep pace with publishers, however busy the shard is.
-  arrivals_ = counts_.published - std::exchange(published_before_, counts_.published);
+  arrivals_ =
+      counts_[Figure::published] - std::exchange(published_before_, counts_[Figure::published]);
   free_steps_ = 2 * arrivals_;
   if (!found_dying_.empty()) adopt_found_dying();
   if (is_holding()) park_delayed();
@@ -280,65 +282,41 @@ namespace {
 
 constexpr uint64_t kSizesMs = 100;
 
-void put(std::atomic<uint64_t>& figure, uint64_t value) {
-  figure.store(value, std::memory_order_relaxed);
-}
-
 }  // namespace
 
 void QueueActor::publish_figures() {
   QueueFigures& f = *figures_;
-  put(f.ready, ready());
-  put(f.ready_bytes, ready_bytes());
-  put(f.unacked, unacked_);
-  put(f.unacked_bytes, unacked_bytes_);
+  f.set(Figure::ready, ready());
+  f.set(Figure::ready_bytes, ready_bytes());
+  f.set(Figure::unacked, unacked_);
+  f.set(Figure::unacked_bytes, unacked_bytes_);
   const uint64_t all = ready() + unacked_ + delayed(), seen = persistent_seen_ + transient_seen_;
-  put(f.persistent, transient_seen_ == 0 ? all : all * persistent_seen_ / seen);
-  put(f.delayed, delayed());
-  put(f.delayed_bytes, companion_ ? companion_->body_bytes() : 0);
+  f.set(Figure::persistent, transient_seen_ == 0 ? all : all * persistent_seen_ / seen);
+  f.set(Figure::delayed, delayed());
+  f.set(Figure::delayed_bytes, companion_ ? companion_->body_bytes() : 0);
   const uint64_t next_due_ms = companion_ ? companion_->next_due_ms().value_or(0) : 0;
-  put(f.next_due_ms, next_due_ms);
-  put(f.owed_since_ms,
-      next_due_ms == 0 || returns_full_ ? 0 : std::max(next_due_ms, room_since_ms_));
-  put(f.last_due_ms, companion_ ? companion_->last_due_ms().value_or(0) : 0);
-  put(f.consumers, consumers_.count());
+  f.set(Figure::next_due_ms, next_due_ms);
+  f.set(Figure::owed_since_ms,
+        next_due_ms == 0 || returns_full_ ? 0 : std::max(next_due_ms, room_since_ms_));
+  f.set(Figure::last_due_ms, companion_ ? companion_->last_due_ms().value_or(0) : 0);
+  f.set(Figure::consumers, consumers_.count());
   if (const uint64_t steps = steps_taken(); steps != steps_published_) {
     steps_published_ = steps;
-    f.active_at_ns.store(time_.ns, std::memory_order_relaxed);
+    f.set(Figure::active_at_ns, static_cast<uint64_t>(time_.ns));
   }
   publish_consumer_use();
-  put(f.published, counts_.published);
-  put(f.delivered, counts_.delivered);
-  put(f.delivered_no_ack, counts_.delivered_no_ack);
-  put(f.got, counts_.got);
-  put(f.got_no_ack, counts_.got_no_ack);
-  put(f.acked, counts_.acked);
-  put(f.redelivered, counts_.redelivered);
-  put(f.rejected, counts_.rejected);
-  put(f.confirmed, counts_.confirmed);
-  put(f.retries_scheduled, counts_.retries_scheduled);
-  put(f.retries_redelivered, counts_.retries_redelivered);
-  put(f.retries_postponed, counts_.retries_postponed);
-  put(f.dead_lettering, dead_lettering());
-  if (counts_.lag_sum_ms != f.retry_lag_sum_ms.load(std::memory_order_relaxed) ||
-      counts_.retries_redelivered != retries_published_) {
-    retries_published_ = counts_.retries_redelivered;
-    put(f.retry_lag_sum_ms, counts_.lag_sum_ms);
-    for (size_t i = 0; i <= kRetryLagBoundsMs.size(); ++i) put(f.retry_lag[i], counts_.lag[i]);
-  }
-  for (size_t i = 0; i < 6; ++i) {
-    put(f.dead_lettered[i], counts_.dead_lettered[i]);
-    put(f.dropped[i], counts_.dropped[i]);
-  }
+  f.set(Figure::dead_lettering, dead_lettering());
+  f.publish(counts_);
   if (now_floor_ms_ >= sizes_published_ms_ + kSizesMs) publish_sizes();
 }
 
 /// Differs after whatever a client, an operator or time does to the queue; the same after a turn in
 /// which it was only woken.
 uint64_t QueueActor::steps_taken() const {
-  const Counts& c = counts_;
-  const uint64_t counted = c.published + c.delivered + c.delivered_no_ack + c.got + c.got_no_ack +
-                           c.acked + c.rejected + c.retries_redelivered;
+  const QueueCounters& c = counts_;
+  const uint64_t counted = c[Figure::published] + c[Figure::delivered] +
+                           c[Figure::delivered_no_ack] + c[Figure::got] + c[Figure::got_no_ack] +
+                           c[Figure::acked] + c[Figure::rejected] + c[Figure::retries_redelivered];
   return 1 + counted + ((ready() + delayed()) << 24) + (consumers_.count() << 48);
 }
 
@@ -347,9 +325,7 @@ void QueueActor::publish_consumer_use() {
   if (some == had_consumers_ && able == use_.able) return;
   use_ = had_consumers_ ? use_.changed_to(able, time_.ns) : ConsumerUse::begun(able, time_.ns);
   had_consumers_ = some;
-  figures_->consumers_able.store(use_.able, std::memory_order_relaxed);
-  figures_->consumers_able_since_ns.store(use_.since_ns, std::memory_order_relaxed);
-  figures_->consumers_able_share.store(use_.share, std::memory_order_relaxed);
+  figures_->publish(use_);
 }
 
 /// Costs a look at every segment. The logs call for it, too, when they have written or removed
@@ -363,9 +339,9 @@ void QueueActor::publish_sizes() {
     memory += lane->log->memory_bytes();
     segments += lane->log->segment_count();
   }
-  put(figures_->disk_bytes, disk);
-  put(figures_->memory_bytes, memory);
-  put(figures_->segments, segments);
+  figures_->set(Figure::disk_bytes, disk);
+  figures_->set(Figure::memory_bytes, memory);
+  figures_->set(Figure::segments, segments);
 }
 
 }  // namespace tarry

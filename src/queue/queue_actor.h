@@ -184,13 +184,6 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
     uint32_t counter;
     bool redelivered;
   };
-  struct Counts {
-    uint64_t published = 0, delivered = 0, delivered_no_ack = 0, got = 0, got_no_ack = 0, acked = 0,
-             redelivered = 0, rejected = 0, confirmed = 0;
-    uint64_t retries_scheduled = 0, retries_redelivered = 0, retries_postponed = 0;
-    uint64_t dead_lettered[6] = {}, dropped[6] = {};
-    uint64_t lag[kRetryLagBoundsMs.size() + 1] = {}, lag_sum_ms = 0;
-  };
 
   // recover.cc
   void recover_lane(uint8_t number, std::unique_ptr<MessageLog> opened,
@@ -397,7 +390,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void release_delayed_replies();
 
   // delayed.cc
-  bool is_holding() const { return !identity_.holds_for.empty(); }
+  bool is_holding() const { return identity_.type == QueueType::holding; }
   void park_delayed();
   void release(Lane& lane, const DueEntry& entry);
   void send_delayed(Lane& lane, Move move, const RecordView& record, std::vector<QueueId> holders);
@@ -469,7 +462,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   uint64_t now_floor_ms_ = 0, now_ceil_ms_ = 0;
 
   std::array<bool, 2> in_line_{};  // by BackgroundWork::Kind
-  uint64_t published_before_ = 0;  // counts_.published at the last turn's end, plus moves since
+  uint64_t published_before_ = 0;  // Figure::published at the last turn's end, plus moves since
   uint64_t arrivals_ = 0;          // clients' publishes in this turn
   uint64_t free_steps_ = 0;        // what those allow beyond the shard's budget
   size_t returns_reported_ = 0;
@@ -554,11 +547,11 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
 
   std::unique_ptr<Timer> expiry_timer_, unused_timer_, disk_timer_;
   SteadyTime last_use_;
-  Counts counts_;
+  QueueCounters counts_;
   bool had_consumers_ = false;
   ConsumerUse use_;
   uint64_t steps_published_ = 0;
-  uint64_t sizes_published_ms_ = 0, retries_published_ = 0;
+  uint64_t sizes_published_ms_ = 0;
   std::string scratch_;
 };
 

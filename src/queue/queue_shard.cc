@@ -3,6 +3,7 @@
 #include <atomic>
 #include <mutex>
 
+#include "queue/actor_handle.h"
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
@@ -10,8 +11,7 @@
 namespace tarry {
 namespace {
 
-/// Which queue-shard belongs to which shard, for QueueShard::current(). Changes at start and stop
-/// only.
+/// Maps shards to their QueueShard for current(). It changes only at a start and a stop.
 struct Registry {
   std::mutex mutex;
   std::unordered_map<const Shard*, QueueShard*> by_shard;  // guarded by mutex
@@ -23,8 +23,8 @@ Registry& registry() {
   return instance;
 }
 
-/// Ends an actor where it lives: on its shard while that works, else here. Later, as its last
-/// holder may be told by itself to let go.
+/// Destroys an actor on its own shard, or at once if that shard has closed. It always posts a task,
+/// because the last holder may let go inside a call from the actor itself.
 struct EndActor {
   std::shared_ptr<std::atomic<bool>> open;
   Shard* shard;
@@ -37,10 +37,24 @@ struct EndActor {
   }
 };
 
+/// A QueueActor serves every QueueType so far. A type with another implementation of QueueHandle
+/// needs a function like this one, which create() and recover() choose by `identity.type`.
+std::shared_ptr<ActorHandle> make_actor_queue(QueueShard& home, QueueId id, QueueIdentity identity,
+                                              QueueSettings settings) {
+  auto figures = std::make_shared<QueueFigures>();
+  std::shared_ptr<QueueActor> actor(
+      new QueueActor(home, id, identity, std::move(settings), figures),
+      EndActor{home.impl().open, &home.shard()});
+  auto handle = std::make_shared<ActorHandle>(id, std::move(identity), home, std::move(figures),
+                                              std::move(actor));
+  handle->actor()->attach(handle);
+  return handle;
+}
+
 }  // namespace
 
 QueueShard::QueueShard(Shard& shard, Store& store)
-    : impl_(std::make_unique<Impl>(*this, shard, store)) {
+    : ConnectionHome(shard), impl_(std::make_unique<Impl>(*this, shard, store)) {
   Registry& all = registry();
   std::lock_guard lock(all.mutex);
   all.by_shard[&shard] = this;
@@ -93,37 +107,18 @@ uint64_t QueueShard::begin_letter(QueueId source, uint64_t bytes, uint64_t copie
 void QueueShard::end_letter(uint64_t weight) { impl_->background.end_letter(weight); }
 bool QueueShard::letters_held_up() const { return impl_->background.window_full(); }
 
-Shard& QueueShard::shard() { return impl_->shard; }
 StoreShard& QueueShard::store() { return impl_->store_shard; }
 
 void QueueShard::set_dead_letter_sink(DeadLetterSink& sink) { impl_->dead_letters = &sink; }
 
-void QueueShard::add_sink(ConnectionId id, DeliverySink& sink) { impl_->sinks[id] = &sink; }
-void QueueShard::remove_sink(ConnectionId id) { impl_->sinks.erase(id); }
-
-DeliverySink* QueueShard::find_sink(ConnectionId id) {
-  auto it = impl_->sinks.find(id);
-  return it == impl_->sinks.end() ? nullptr : it->second;
-}
-
-std::shared_ptr<QueueHandle> QueueShard::make(QueueId id, QueueIdentity identity,
-                                              QueueSettings settings) {
-  std::shared_ptr<QueueHandle> handle(new QueueHandle(id, std::move(identity), *this));
-  handle->actor_ = std::shared_ptr<QueueActor>(
-      new QueueActor(*this, id, handle->identity, std::move(settings), handle->figures_),
-      EndActor{impl_->open, &impl_->shard});
-  handle->actor_->attach(handle);
-  return handle;
-}
-
 std::shared_ptr<QueueHandle> QueueShard::create(QueueId id, QueueIdentity identity,
                                                 QueueSettings settings) {
-  auto handle = make(id, std::move(identity), std::move(settings));
-  handle->actor_->owe_definition();
+  auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
+  handle->actor()->owe_definition();
   if (Shard::current() == &impl_->shard) {
-    handle->actor_->start();
+    handle->actor()->start();
   } else {
-    impl_->shard.post([weak = std::weak_ptr(handle->actor_)] {
+    impl_->shard.post([weak = std::weak_ptr(handle->actor())] {
       if (auto actor = weak.lock()) actor->start();
     });
   }
@@ -134,26 +129,17 @@ std::shared_ptr<QueueHandle> QueueShard::recover(QueueId id, QueueIdentity ident
                                                  QueueSettings settings,
                                                  std::vector<std::pair<Origin, QueueId>>& origins) {
   const bool expires = settings.expires_ms.has_value();
-  auto handle = make(id, std::move(identity), std::move(settings));
-  handle->actor_->recover(origins);
-  handle->actor_->start();
+  auto handle = make_actor_queue(*this, id, std::move(identity), std::move(settings));
+  handle->actor()->recover(origins);
+  handle->actor()->start();
   // Nobody can use the queue until all queues are recovered, so x-expires starts again then.
   if (expires) {
-    impl_->shard.post([shard = &impl_->shard, weak = std::weak_ptr(handle->actor_)] {
+    impl_->shard.post([shard = &impl_->shard, weak = std::weak_ptr(handle->actor())] {
       shard->refresh_now();
       if (auto actor = weak.lock()) actor->start();
     });
   }
   return handle;
-}
-
-bool QueueShard::finish_move(QueueHandle& source, const Origin& origin,
-                             std::vector<QueueId> holders) {
-  return source.actor_->finish_move(origin, std::move(holders));
-}
-
-void QueueShard::dead_letter_done(QueueHandle& source, uint64_t token, DeadLetterResult result) {
-  source.actor_->dead_letter_done(token, result);
 }
 
 void QueueShard::flush(std::function<void()> done) {

@@ -40,7 +40,6 @@ struct QueueShard::Impl {
     if (paused_stop) shard.post(std::exchange(paused_stop, {}));
   }
   DeadLetterSink* dead_letters = nullptr;
-  std::unordered_map<ConnectionId, DeliverySink*> sinks;
   const std::shared_ptr<spdlog::logger> log;
   std::vector<std::shared_ptr<void>> ended;  // logs of queues that ended in this turn
 

@@ -18,6 +18,8 @@ namespace tarry {
 
 class QueueActor;
 
+class QueueActor;
+
 /// Bytes that stay where they are until the whole is destroyed or reset.
 class Arena {
  public:
@@ -172,6 +174,8 @@ class RemoteBatches final : public TurnHook {
  public:
   RemoteBatches(Shard& shard, QueueShard& home) : shard_(shard), home_(home) {}
   RemoteBatch& to(QueueShard& target);
+  /// Takes the home of a Requester. Where real queues run, every home is a QueueShard.
+  RemoteBatch& to(ConnectionHome& home) { return to(static_cast<QueueShard&>(home)); }
   void publish(QueueShard& target, const std::shared_ptr<QueueActor>& actor,
                const PublishRequest& request);
   /// One that ran here, to be used again.

@@ -106,7 +106,7 @@ void QueueActor::park(Lane& lane, const LateReject& rejected, const RecordView* 
   // message there may be none.
   entry.stored = identity_.durable && !record && !may_expire(lane) && transient_seen_ == 0;
   add_parked(entry);
-  ++counts_.retries_scheduled;
+  counts_.add(Figure::retries_scheduled);
   if (rejected.word) owe_confirm(*rejected.word);
 }
 
@@ -211,7 +211,7 @@ void QueueActor::drain_entry(DueEntry entry) {
   }
   lane->returns.add(entry.due_ms, {entry.position, entry.counter, entry.body_bytes});
   check_expiry_later(*lane, {entry.position, 1}, kExpiresReturned, entry.due_ms);
-  ++counts_.retries_redelivered;
+  counts_.add(Figure::retries_redelivered);
   count_lag(entry.due_ms);
 }
 
@@ -229,9 +229,7 @@ void QueueActor::note_all_admitted() {
 void QueueActor::count_lag(uint64_t due_ms) {
   const uint64_t owed_ms = std::max(due_ms, room_since_ms_);
   const uint64_t lag_ms = now_floor_ms_ - std::min(now_floor_ms_, owed_ms);
-  const auto bound = std::lower_bound(kRetryLagBoundsMs.begin(), kRetryLagBoundsMs.end(), lag_ms);
-  ++counts_.lag[bound - kRetryLagBoundsMs.begin()];
-  counts_.lag_sum_ms += lag_ms;
+  counts_.observe(Figure::retry_lag, lag_ms);
 }
 
 void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
@@ -241,7 +239,7 @@ void QueueActor::postpone(Lane& lane, const DueEntry& entry) {
   const uint64_t due_ms = due_after(entry.due_ms, period * periods);
   ParkEvent event{due_ms, entry.due_ms, entry.counter, entry.delay_ms, {}};
   event.no_ttl = !lane.own_ttl_seen;
-  ++counts_.retries_postponed;
+  counts_.add(Figure::retries_postponed);
   DueEntry again = entry;
   again.due_ms = due_ms;
   again.stored = false;  // not durable yet

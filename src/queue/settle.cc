@@ -55,16 +55,16 @@ void QueueActor::settle_run(Outcome outcome, const SettleRun& settled) {
   forget_returns_out(*lane, settled);
   switch (outcome) {
     case Outcome::ack:
-      counts_.acked += count;
+      counts_.add(Figure::acked, count);
       lane->log->settle(settled.run);
       return;
     case Outcome::drop:
-      counts_.rejected += count;
+      counts_.add(Figure::rejected, count);
       kill(*lane, settled.run, DeathReason::rejected, counting_ ? settled.counter : 0);
       return;
     case Outcome::reject_requeue:
     case Outcome::nack_requeue:
-      counts_.rejected += count;
+      counts_.add(Figure::rejected, count);
       [[fallthrough]];
     case Outcome::channel_closed:
     case Outcome::recovered:

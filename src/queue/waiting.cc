@@ -243,7 +243,7 @@ void QueueActor::park_given(std::span<const GivenMessage> messages,
           PeerError::soft(506, text_of(": cannot store more: ") + position.error().message());
       break;  // those before it wait
     }
-    ++counts_.published;
+    counts_.add(Figure::published);
     ++(message.persistent ? persistent_seen_ : transient_seen_);
     const auto body_bytes = static_cast<uint32_t>(message.body.size());
     (void)lane->log->take_fresh(*position, body_bytes);  // it was appended just now

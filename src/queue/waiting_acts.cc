@@ -368,7 +368,7 @@ void WaitingActing::move_done(uint64_t token, DeadLetterResult result) {
   moving_bytes_ -= entry.body_bytes;
   if (result == DeadLetterResult::stored) {
     ++outcome_.affected;
-    ++queue_.counts_.dead_lettered[static_cast<size_t>(DeathReason::rejected)];
+    queue_.counts_.add(Figure::dead_lettered, DeathReason::rejected);
     return drop_source(token, entry.lane, entry.position);
   }
   if (result == DeadLetterResult::no_room) {

@@ -8,7 +8,7 @@
 
 namespace tarry {
 
-void StoppedPublishers::add(ConnectionId id, QueueShard& home) {
+void StoppedPublishers::add(ConnectionId id, ConnectionHome& home) {
   const std::lock_guard lock(mutex_);
   homes_.emplace(id, &home);
 }

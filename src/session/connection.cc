@@ -22,13 +22,13 @@ ConsumerId next_consumer_id() {
 
 }  // namespace
 
-std::unique_ptr<Connection> Connection::create(QueueShard& home, AccessPort& access,
+std::unique_ptr<Connection> Connection::create(ConnectionHome& home, AccessPort& access,
                                                const SessionSettings& settings, Peer peer,
                                                OutboundPort& port, ConnectionList* list) {
   return std::make_unique<ConnectionImpl>(home, access, settings, std::move(peer), port, list);
 }
 
-ConnectionImpl::ConnectionImpl(QueueShard& home, AccessPort& access,
+ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
                                const SessionSettings& settings, Peer peer, OutboundPort& port,
                                ConnectionList* list)
     : home_(home),
@@ -60,7 +60,7 @@ ConnectionImpl::ConnectionImpl(QueueShard& home, AccessPort& access,
 
 ConnectionImpl::~ConnectionImpl() { on_closed(); }
 
-ConnectionImpl* ConnectionImpl::find(QueueShard& home, ConnectionId id) {
+ConnectionImpl* ConnectionImpl::find(ConnectionHome& home, ConnectionId id) {
   TARRY_INVARIANT(id.value != 0);  // that one is the dead-letter router
   return static_cast<ConnectionImpl*>(home.find_sink(id));
 }

@@ -24,16 +24,16 @@
 namespace tarry {
 
 /// The connection's state machine. Answers of the vhost and of queues find it by its id at the
-/// QueueShard, so that one that comes too late finds nothing.
+/// ConnectionHome, so that one that comes too late finds nothing.
 class ConnectionImpl final : public Connection, public DeliverySink, public TurnHook {
  public:
   using Consumer = ChannelConsumer;
-  ConnectionImpl(QueueShard& home, AccessPort& access, const SessionSettings& settings, Peer peer,
-                 OutboundPort& port, ConnectionList* list);
+  ConnectionImpl(ConnectionHome& home, AccessPort& access, const SessionSettings& settings,
+                 Peer peer, OutboundPort& port, ConnectionList* list);
   ~ConnectionImpl() override;
 
   /// Null when it is gone. On the home shard; `id` must be a connection's.
-  static ConnectionImpl* find(QueueShard& home, ConnectionId id);
+  static ConnectionImpl* find(ConnectionHome& home, ConnectionId id);
 
   // -- Connection
   ConnectionId id() const override { return id_; }
@@ -61,7 +61,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // -- For channels
 
-  QueueShard& home() { return home_; }
+  ConnectionHome& home() { return home_; }
   Shard& shard() { return home_.shard(); }
   VhostPort& vhost() { return *vhost_; }
   const Login& login() const { return *login_; }
@@ -270,7 +270,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // timeouts.cc
   void check_timeouts();
 
-  QueueShard& home_;
+  ConnectionHome& home_;
   AccessPort& access_;
   const SessionSettings& settings_;
   const Peer peer_;

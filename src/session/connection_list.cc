@@ -99,7 +99,7 @@ std::vector<std::string> ConnectionList::alarms() const {
 }
 
 bool ConnectionList::close(ConnectionId id, uint16_t code, const std::string& text) {
-  QueueShard* home = nullptr;
+  ConnectionHome* home = nullptr;
   {
     std::lock_guard lock(mutex_);
     auto it = entries_.find(id);
@@ -117,7 +117,7 @@ void ConnectionList::close_all(uint16_t code, const std::string& text) {
   for (const auto& figures : all()) close(figures->info.id, code, text);
 }
 
-void ConnectionList::tell_alarms(ConnectionId id, QueueShard& home) const {
+void ConnectionList::tell_alarms(ConnectionId id, ConnectionHome& home) const {
   std::string reason = alarms_.empty() ? std::string() : alarms_.front();
   home.shard().post([&home, id, blocked = !alarms_.empty(), reason = std::move(reason)] {
     if (auto* connection = ConnectionImpl::find(home, id)) connection->set_blocked(blocked, reason);
@@ -133,14 +133,14 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
   for (const auto& [id, entry] : entries_) tell_alarms(id, *entry.home);
 }
 
-void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, QueueShard& home) {
+void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home) {
   std::lock_guard lock(mutex_);
   ConnectionId id = figures->info.id;
   entries_[id] = Entry{std::move(figures), &home};
   if (!alarms_.empty()) tell_alarms(id, home);
 }
 
-QueueShard* ConnectionList::home_of(ConnectionId id) const {
+ConnectionHome* ConnectionList::home_of(ConnectionId id) const {
   std::lock_guard lock(mutex_);
   auto it = entries_.find(id);
   return it == entries_.end() ? nullptr : it->second.home;

@@ -128,7 +128,7 @@ bool ConnectionImpl::send_reply(ByteSpan route, ByteSpan header, Body body) {
   if (!ReplyAddress::parse(split_route(route).routing_key, address)) return false;
   if (ConnectionImpl* near = find(home_, address.connection))
     return near->take_reply(address, route, header, body);
-  QueueShard* far = list_ ? list_->home_of(address.connection) : nullptr;
+  ConnectionHome* far = list_ ? list_->home_of(address.connection) : nullptr;
   if (!far || far == &home_ || !list_->has_reply_consumer(address.key())) return false;
   struct Mail {
     ReplyAddress address;

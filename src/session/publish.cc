@@ -286,7 +286,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   }
   const ByteSpan shown = request.header;
   for (const auto& queue : targets) {
-    request.header = queue->identity.holds_for.empty() ? shown : whole_header;
+    request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
     queue->publish(request);
   }
 }

@@ -3,7 +3,6 @@
 #include "fuzz/fuzz_support.h"
 #include "fuzz/routing_vhost.h"
 #include "support/odd_tables.h"
-#include "unit/session/fake_queues.inc"
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -50,7 +49,7 @@ class FuzzedSession final : public SessionTest {
     one_byte_at_a_time = flags & 1 && rest.size() < 300;
     settings.outbound_high_bytes = 2000;
     access.vhost = std::make_shared<RoutingVhost>(home);
-    home_queue_ = make_fake_queue(home, "q", flags & 64);
+    home_queue_ = home.make_queue("q", flags & 64);
     access.vhost->queues["q"] = home_queue_;
     access.vhost->exchanges["f"] = {"q"};
     connect();
@@ -104,7 +103,7 @@ class FuzzedSession final : public SessionTest {
       pump();
     }
   }
-  QueueActor& q() { return fake(*home_queue_); }
+  FakeQueue& q() { return fake(*home_queue_); }
   void happen(Event event, uint8_t a, uint8_t b, uint8_t c) {
     const bool on = a & 1;
     switch (event) {
@@ -126,7 +125,7 @@ class FuzzedSession final : public SessionTest {
       case Event::time:
         return clock.advance_ms(a * 1000 + b * 10);
       case Event::room:
-        return hold_publishes_up(home, on);
+        return home.hold_publishes_up(on);
       case Event::alarm:
         return pipe.closing ? void() : connection->set_blocked(on, "disk");
       case Event::close:
@@ -184,7 +183,7 @@ class FuzzedSession final : public SessionTest {
     if (!sink) return;
     switch (event) {
       case Event::deliver: {
-        QueueActor::Extra extra;
+        FakeQueue::Extra extra;
         if (c & 1) extra.counter = 1 + b, extra.show_counter = true;
         if (c & 2) extra.last_error = std::string(b, 'e');
         return q().deliver(n, std::vector<std::string>(1 + b % 8, std::string(c, 'b')), extra);
@@ -212,18 +211,18 @@ class FuzzedSession final : public SessionTest {
     }
   }
   void let_all_answers_go() {
-    for_each_queue([](QueueActor& actor) {
+    for_each_queue([](FakeQueue& actor) {
       actor.hold_replies = false;
       actor.release_held();
     });
     access.vhost->release();
   }
-  void for_each_queue(const std::function<void(QueueActor&)>& call) {
+  void for_each_queue(const std::function<void(FakeQueue&)>& call) {
     for (auto& actor : all_actors()) call(*actor);
   }
   /// Each message that a queue handed over came back exactly once.
   void check_settled() {
-    for_each_queue([](QueueActor& actor) {
+    for_each_queue([](FakeQueue& actor) {
       std::vector<int> times(actor.next_ordinal, 0);
       const auto count = [&times](const SettleRun& settled) {
         for (uint32_t i = 0; i < settled.run.count; ++i) {
@@ -249,10 +248,7 @@ class FuzzedSession final : public SessionTest {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   static const bool quiet = tarry::set_log_level("off");
   FUZZ_CHECK(quiet);
-  {
-    tarry::testing::FuzzedSession session;
-    session.run(data, size);
-  }
-  tarry::forget_fake_queues();
+  tarry::testing::FuzzedSession session;
+  session.run(data, size);
   return 0;
 }

@@ -52,7 +52,7 @@ bool crash_while_moving(const MachineDisk& before, const Arrangement& arrangemen
 /// source then drops the message and counts that.
 uint64_t counted_drops(Machine& machine) {
   auto source = machine.management().queue("/", "source");
-  return source ? source->numbers.dropped["rejected"] : 0;
+  return source ? source->numbers.of_reason(Figure::dropped, DeathReason::rejected) : 0;
 }
 
 /// The start at which the source finds no dead-letter exchange, with a crash at its m-th call, and

@@ -138,7 +138,7 @@ TEST(OpenMoves, DeletingTheSourceNeitherLosesNorDoublesALetter) {
     bool asked = false;
     machine.run([&] {
       const auto source = machine.management().queue("/", "source");
-      if (source && source->numbers.dead_lettering == 1 && !std::exchange(asked, true))
+      if (source && source->numbers[Figure::dead_lettering] == 1 && !std::exchange(asked, true))
         machine.management().delete_queue(machine.login(), "/", "source", false, false, kIgnore);
     });
   };

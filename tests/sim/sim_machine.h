@@ -142,12 +142,14 @@ class Machine {
   }
   uint64_t ready(const std::string& queue) const {
     auto info = broker_->management().queue("/", queue);
-    return info ? info->numbers.ready : 1000;
+    return info ? info->numbers[Figure::ready] : 1000;
   }
   /// Of a queue that holds for an exchange: waiting for their delay, or on their way out.
   uint64_t left_in(const std::string& queue) const {
     auto info = broker_->management().queue("/", queue);
-    return info ? info->numbers.ready + info->numbers.delayed + info->numbers.dead_lettering : 1000;
+    return info ? info->numbers[Figure::ready] + info->numbers[Figure::delayed] +
+                      info->numbers[Figure::dead_lettering]
+                : 1000;
   }
 
  private:

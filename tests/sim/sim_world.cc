@@ -294,10 +294,12 @@ void SimWorld::trace_queues() {
   if (!verbose_ || !broker_) return;
   for (const QueueInfo& info : broker_->management().queues({})) {
     const QueueNumbers& n = info.numbers;
-    trace(info.name + ": " + std::to_string(n.ready) + " ready, " + std::to_string(n.unacked) +
-          " unacknowledged, " + std::to_string(n.delayed) + " delayed to " +
-          std::to_string(n.next_due_ms) + " and on, " + std::to_string(n.dead_lettering) +
-          " dying; " + describe_arguments(info.arguments));
+    trace(info.name + ": " + std::to_string(n[Figure::ready]) + " ready, " +
+          std::to_string(n[Figure::unacked]) + " unacknowledged, " +
+          std::to_string(n[Figure::delayed]) + " delayed to " +
+          std::to_string(n[Figure::next_due_ms]) + " and on, " +
+          std::to_string(n[Figure::dead_lettering]) + " dying; " +
+          describe_arguments(info.arguments));
   }
 }
 

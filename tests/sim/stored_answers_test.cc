@@ -63,9 +63,9 @@ class StoredAnswers : public testing::TestWithParam<bool> {
   void expect_lasting(uint64_t ready, uint64_t delayed) {
     cut_power_at_answer();
     for (const QueueNumbers& seen : {numbers_at_answer_, numbers()}) {
-      EXPECT_EQ(seen.ready, ready);
-      EXPECT_EQ(seen.delayed, delayed);
-      EXPECT_EQ(seen.unacked, 0U);
+      EXPECT_EQ(seen[Figure::ready], ready);
+      EXPECT_EQ(seen[Figure::delayed], delayed);
+      EXPECT_EQ(seen[Figure::unacked], 0U);
     }
   }
   void get(GetMode mode) { api().get_messages(guest_, "/", "work", 1, mode, UINT64_MAX, answer()); }

@@ -186,16 +186,16 @@ struct RecordingLetters final : DeadLetterSink {
                        std::string(as_text(l.body.bytes())), l.routing_keys, l.cycle_queues, l.hops,
                        l.priority, l.persistent, l.has_delivery_count, l.origin, l.already_in,
                        std::string(as_text(l.shown_route)), l.counter});
-    if (answer) queues_.dead_letter_done(*l.source, l.token, *answer);
+    if (answer) l.source->dead_letter_done(l.token, *answer);
   }
   /// Answers by hand, and forgets, all that came: the first `room` are stored, which is told last,
   /// since it has to be durable. On the shard.
   void answer_all(size_t room) {
     const std::vector<Letter> came = std::exchange(letters, {});
     for (size_t i = std::min(room, came.size()); i < came.size(); ++i)
-      queues_.dead_letter_done(*came[i].source, came[i].token, DeadLetterResult::refused);
+      came[i].source->dead_letter_done(came[i].token, DeadLetterResult::refused);
     for (size_t i = 0; i < std::min(room, came.size()); ++i)
-      queues_.dead_letter_done(*came[i].source, came[i].token, DeadLetterResult::stored);
+      came[i].source->dead_letter_done(came[i].token, DeadLetterResult::stored);
   }
   void source_dropped(QueueHandle&, uint64_t token) override { dropped.push_back(token); }
   void queue_removed(QueueHandle& queue) override { removed.push_back(queue.id); }
@@ -417,11 +417,9 @@ class QueueWorld : public ::testing::Test {
     on_shard([&] { queue_->remove(if_unused, if_empty, here(), ++token_); });
     return last_reply();
   }
-  uint64_t figure(std::atomic<uint64_t> QueueFigures::*which) {
-    return (queue_->figures().*which).load();
-  }
-  uint64_t ready() { return figure(&QueueFigures::ready); }
-  uint64_t delayed() { return figure(&QueueFigures::delayed); }
+  uint64_t figure(Figure which) { return queue_->figures()[which]; }
+  uint64_t ready() { return figure(Figure::ready); }
+  uint64_t delayed() { return figure(Figure::delayed); }
 
   TemporaryDirectory directory_;
   ScarceFiles files_;

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "ctl/command.h"
+#include "tarrymq/queue/figure_table.h"
 
 namespace ctl {
 namespace {
@@ -14,12 +15,17 @@ struct List {
   std::vector<std::string> columns;
 };
 
+std::vector<std::string> default_queue_columns() {
+  std::vector<std::string> columns{"name"};
+  for (const tarry::FigureRow& row : tarry::kFigureTable) {
+    if (row.default_column) columns.emplace_back(row.field);
+  }
+  return columns;
+}
+
 const List kLists[] = {
-    {"list_queues",
-     "Queues, and the companions in which retries wait",
-     "queues",
-     true,
-     {"name", "messages_ready", "messages_unacknowledged", "messages_delayed", "consumers"}},
+    {"list_queues", "Queues, and the companions in which retries wait", "queues", true,
+     default_queue_columns()},
     {"list_exchanges", "Exchanges", "exchanges", true, {"name", "type", "durable", "internal"}},
     {"list_bindings",
      "Bindings",

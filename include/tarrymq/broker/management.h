@@ -12,7 +12,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/peer_error.h"
-#include "tarrymq/queue/consumer_use.h"
+#include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/retry/retry_override.h"
 #include "tarrymq/runtime/clock.h"
@@ -52,29 +52,6 @@ struct LoginAttempts {
   std::string protocol{}, address{}, user{};  // protocol: amqp091 or http
   uint64_t succeeded = 0, failed = 0;
 };
-/// Figures of a queue as last written by its shard (a turn old at most).
-struct QueueNumbers {
-  uint64_t ready = 0, ready_bytes = 0, unacked = 0, unacked_bytes = 0, persistent = 0;
-  uint64_t delayed = 0, delayed_bytes = 0, next_due_ms = 0,
-           last_due_ms = 0;  // broker time; 0: nothing waits
-  // Of what waits, since when the first is to be handed back; later than next_due_ms where it had
-  // to wait for consumers to make room, and 0 while it does.
-  uint64_t owed_since_ms = 0;
-  uint64_t consumers = 0;
-  ConsumerUse consumer_use{};  // nothing without consumers, nor of several queues together
-  int64_t active_at_ns = 0;    // broker time of the last turn; of several queues: the latest
-  uint64_t published = 0, delivered = 0, delivered_no_ack = 0, got = 0, got_no_ack = 0, acked = 0,
-           redelivered = 0, rejected = 0, confirmed = 0;
-  uint64_t retries_scheduled = 0, retries_redelivered = 0, retries_postponed = 0;
-  std::map<std::string, uint64_t> dead_lettered, dropped;  // by reason; only those above 0
-  uint64_t dead_lettering =
-      0;  // in the dead-letter stage now: on their way, or held (retry-rules 41)
-  // How long after its due time each return was let in: counts by class of kRetryLagBoundsMs, the
-  // last class above its last bound, and the sum of all lags (retry-rules 40).
-  std::array<uint64_t, kRetryLagBoundsMs.size() + 1> retry_lag{};
-  uint64_t retry_lag_sum_ms = 0;
-  uint64_t disk_bytes = 0, memory_bytes = 0, segments = 0;
-};
 struct VhostInfo {
   std::string name, description{};
   std::vector<std::string> tags{};  // free words
@@ -111,15 +88,11 @@ struct ParameterInfo {
   std::string value_json;
 };
 
-/// Adds `more` to `sum`: counts and gauges alike; next_due_ms is the earlier, last_due_ms the later
-/// one.
-void add_numbers(QueueNumbers& sum, const QueueNumbers& more);
-
-/// A queue, or the companion of a retry-enabled one (retry-rules 21): that one has `internal` and
-/// `owner`, no arguments, and its waiting messages as numbers.ready and ready_bytes, with
-/// next_due_ms; delayed is 0 there.
+/// A queue, or the companion of a queue with retries (retry-rules 21). A companion has `internal`
+/// and `owner` set and no arguments. Its waiting messages count as ready, not as delayed.
 struct QueueInfo {
-  std::string vhost, name, type;  // type: classic or quorum, as declared
+  std::string vhost, name;
+  QueueType type = QueueType::classic;
   bool durable = false, exclusive = false, auto_delete = false, internal = false,
        retry_enabled = false;
   std::string owner;                       // of a companion

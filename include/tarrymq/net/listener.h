@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/tls.h"
@@ -31,7 +31,7 @@ class AmqpListener {
  public:
   /// What is not owned outlives the listener. Errors: those of bind and listen, for the address in
   /// `failed`.
-  static Result<std::unique_ptr<AmqpListener>> open(std::vector<QueueShard*> homes,
+  static Result<std::unique_ptr<AmqpListener>> open(std::vector<ConnectionHome*> homes,
                                                     AccessPort& access, ConnectionList& list,
                                                     const SessionSettings& settings,
                                                     const std::vector<ListenAddress>& addresses,

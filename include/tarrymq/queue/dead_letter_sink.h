@@ -52,8 +52,8 @@ enum class DeadLetterResult : uint8_t {
 class DeadLetterSink {
  public:
   virtual ~DeadLetterSink() = default;
-  /// Answers exactly once, on this shard, later or at once, by QueueShard::dead_letter_done(source,
-  /// token, result).
+  /// Answers exactly once, on this shard, later or at once, by QueueHandle::dead_letter_done on
+  /// the source.
   virtual void route(const DeadLetter& letter) = 0;
   virtual void source_dropped(QueueHandle& source, uint64_t token) = 0;
   /// The queue is gone for good (deleted, auto-delete, expired): forget its name and definition. On

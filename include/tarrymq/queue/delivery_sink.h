@@ -64,7 +64,7 @@ class DeliverySink {
   virtual void on_credit_wanted(ConsumerId consumer) = 0;
   /// The queue has run empty: `count` granted credits come back unused.
   virtual void on_credit_returned(ConsumerId consumer, uint32_t count) = 0;
-  /// After QueueShard::tell_of_room: publishes may go on.
+  /// After ConnectionHome::tell_of_room: publishes may go on.
   virtual void on_room() {}
 };
 

@@ -5,32 +5,31 @@
 #include <string>
 
 #include "tarrymq/amqp/deduplication.h"
+#include "tarrymq/queue/queue_type.h"
 #include "tarrymq/retry/policy.h"
 
 namespace tarry {
 
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx };
 
-/// What a queue is for good: fixed at declaration.
+/// The properties of a queue that are fixed when it is declared.
 struct QueueIdentity {
   std::string vhost;
   std::string name;
+  QueueType type = QueueType::classic;
   bool durable = true;
   bool exclusive = false;
   bool auto_delete = false;
   uint16_t max_priority = 0;  // 0: no priorities; else lanes 0..max_priority (<= 255)
   bool single_active_consumer = false;
   bool retry_enabled = false;  // it has a companion amq.retry-<name>
-  bool quorum_type =
-      false;  // declared x-queue-type quorum: carries x-delivery-count (retry-rules 14)
   std::optional<Deduplication> deduplication{};
-  /// Not empty: the holding queue of that x-delayed-message exchange. What is published into it
-  /// waits for its x-delay and is then sent through the exchange; nobody consumes from it.
+  /// The name of the delayed exchange, if the type is `holding`.
   std::string holds_for{};
 };
 
-/// What may change while it lives: arguments merged with policies and the retry override, by the
-/// broker.
+/// The settings that may change while a queue exists. The broker merges them from the arguments,
+/// the policies and the retry override.
 struct QueueSettings {
   std::optional<uint64_t> message_ttl_ms;
   std::optional<uint64_t> expires_ms;        // >= 1

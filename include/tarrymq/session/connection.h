@@ -5,7 +5,7 @@
 #include <memory>
 #include <string>
 
-#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/session/outbound_port.h"
 #include "tarrymq/session/stopped_publishers.h"
@@ -45,7 +45,7 @@ class Connection {
   };
 
   /// All references outlive the connection. `list`: where it is listed while open; may be null.
-  static std::unique_ptr<Connection> create(QueueShard& home, AccessPort& access,
+  static std::unique_ptr<Connection> create(ConnectionHome& home, AccessPort& access,
                                             const SessionSettings& settings, Peer peer,
                                             OutboundPort& port, ConnectionList* list = nullptr);
   virtual ~Connection() = default;  // gives everything unacknowledged back

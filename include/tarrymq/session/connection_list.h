@@ -10,7 +10,7 @@
 #include <unordered_set>
 #include <vector>
 
-#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/queue/connection_home.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -88,20 +88,20 @@ class ConnectionList {
   std::atomic<uint32_t> commits{0};
 
   // -- For the session module
-  void add(std::shared_ptr<ConnectionFigures> figures, QueueShard& home);
+  void add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home);
   void remove(ConnectionId id);
   /// Who hears replies (direct reply-to), by the secret of the address. Any thread.
   void add_reply_consumer(uint64_t secret);
   void remove_reply_consumer(uint64_t secret);
   bool has_reply_consumer(uint64_t secret) const;
-  QueueShard* home_of(ConnectionId id) const;  // null: not there
+  ConnectionHome* home_of(ConnectionId id) const;  // null: not there
 
  private:
-  void tell_alarms(ConnectionId id, QueueShard& home) const;  // under the lock
+  void tell_alarms(ConnectionId id, ConnectionHome& home) const;  // under the lock
   static void add_up(ConnectionTotals& sum, const ConnectionFigures& figures);
   struct Entry {
     std::shared_ptr<ConnectionFigures> figures;
-    QueueShard* home;
+    ConnectionHome* home;
   };
   mutable std::mutex mutex_;
   std::unordered_map<ConnectionId, Entry> entries_;

@@ -7,12 +7,12 @@
 
 namespace tarry {
 
-class QueueShard;
+class ConnectionHome;
 
 /// The connections that are not read because of an alarm. Any thread may use it.
 class StoppedPublishers {
  public:
-  void add(ConnectionId id, QueueShard& home);
+  void add(ConnectionId id, ConnectionHome& home);
   void remove(ConnectionId id);
   /// Closes the newest, so that a new client can take its place. It is asynchronous, and repeating
   /// it meanwhile closes no other. Returns false if there is none.
@@ -20,7 +20,7 @@ class StoppedPublishers {
 
  private:
   std::mutex mutex_;
-  std::map<ConnectionId, QueueShard*> homes_;
+  std::map<ConnectionId, ConnectionHome*> homes_;
 };
 
 }  // namespace tarry

@@ -91,7 +91,7 @@ Response retries_on_time(Context& context, const Request& request) {
   uint64_t worst_ms = 0;
   VhostFilter visible(context, request.caller);
   for (const QueueInfo& queue : context.broker.queues({})) {
-    const uint64_t owed_ms = queue.numbers.owed_since_ms;
+    const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
     if (!queue.internal || owed_ms == 0 || owed_ms + limit_ms >= now_ms || !visible(queue.vhost))
       continue;
     worst_ms = std::max(worst_ms, now_ms - owed_ms);

@@ -1,5 +1,5 @@
-// Figures for Prometheus (http-api 5.5, retry-rules 8): our own names, and RabbitMQ's where
-// dashboards rely on them.
+// The Prometheus endpoints (retry-rules 8). Metrics have our own names, and also RabbitMQ's where
+// dashboards rely on those.
 #include <algorithm>
 #include <set>
 
@@ -11,10 +11,10 @@
 namespace tarry::http {
 namespace {
 
-/// What kept one client from taking what others need (README "Limits").
+/// Counts how often each limit of docs/limits.md was reached.
 void put_limits(MetricsText& out) {
   for (const LimitHits& limit : limit_hits()) {
-    out.counter("tarrymq_limit_hits_total", "Times that a limit bit", as_double(limit.hits),
+    out.counter("tarrymq_limit_hits_total", "Times that a limit was reached", as_double(limit.hits),
                 {{"limit", limit.name}});
   }
 }
@@ -23,19 +23,18 @@ void put_log_ins(MetricsText& out, Context& context) {
   for (const LoginAttempts& attempts : context.broker.login_attempts(false)) {
     const MetricsText::Labels labels{{"protocol", attempts.protocol}};
     for (const std::string prefix : {"tarrymq_", "rabbitmq_"}) {
-      out.counter(prefix + "auth_attempts_total", "Log-ins that were tried",
+      out.counter(prefix + "auth_attempts_total", "Login attempts",
                   as_double(attempts.succeeded + attempts.failed), labels);
-      out.counter(prefix + "auth_attempts_succeeded_total", "Log-ins that succeeded",
+      out.counter(prefix + "auth_attempts_succeeded_total", "Login attempts that succeeded",
                   as_double(attempts.succeeded), labels);
-      out.counter(prefix + "auth_attempts_failed_total", "Log-ins that failed",
+      out.counter(prefix + "auth_attempts_failed_total", "Login attempts that failed",
                   as_double(attempts.failed), labels);
     }
   }
 }
 
-/// What RabbitMQ's overview dashboard draws.
+/// Writes the counters that RabbitMQ's overview dashboard reads.
 void put_global(MetricsText& out, const OverviewInfo& info) {
-  const QueueNumbers& n = info.totals;
   const MetricsText::Labels labels{{"protocol", "amqp091"}};
   const auto put = [&](const char* name, const char* help, uint64_t value) {
     out.counter("rabbitmq_global_messages_" + std::string(name) + "_total", help, as_double(value),
@@ -45,31 +44,15 @@ void put_global(MetricsText& out, const OverviewInfo& info) {
   put("received_confirm", "Messages received from publishers that use confirms",
       info.received_confirmed);
   put("confirmed", "Messages confirmed to publishers", info.received_confirmed);
-  put("routed", "Messages routed to queues", n.published);
-  put("unroutable_dropped", "Messages that went to no queue and were dropped",
-      info.unroutable_dropped);
-  put("unroutable_returned", "Messages that went to no queue and were returned",
+  put("unroutable_dropped", "Unroutable messages that were dropped", info.unroutable_dropped);
+  put("unroutable_returned", "Unroutable messages that were returned to their publisher",
       info.unroutable_returned);
-  put("delivered", "Messages delivered or got",
-      n.delivered + n.delivered_no_ack + n.got + n.got_no_ack);
-  put("delivered_consume_manual_ack", "Messages delivered with manual acknowledgement",
-      n.delivered);
-  put("delivered_consume_auto_ack", "Messages delivered with automatic acknowledgement",
-      n.delivered_no_ack);
-  put("delivered_get_manual_ack", "Messages got with manual acknowledgement", n.got);
-  put("delivered_get_auto_ack", "Messages got with automatic acknowledgement", n.got_no_ack);
-  put("redelivered", "Messages delivered again", n.redelivered);
-  put("acknowledged", "Messages acknowledged by consumers", n.acked);
-  for (const char* reason : {"rejected", "expired", "maxlen", "delivery_limit"}) {
-    out.counter("rabbitmq_global_messages_dead_lettered_" + std::string(reason) + "_total",
-                "Messages dead-lettered for this reason",
-                as_double(count_of(n.dead_lettered, reason)),
-                {{"queue_type", "rabbit_classic_queue"}, {"dead_letter_strategy", "at_most_once"}});
-  }
-  out.gauge("rabbitmq_global_consumers", "Consumers", as_double(info.consumers), labels);
+  put_global_queue_counters(out, info.totals);
+  out.gauge("rabbitmq_global_consumers", "Consumers on all queues", as_double(info.consumers),
+            labels);
 }
 
-/// The same value under our name and under RabbitMQ's.
+/// Writes one value under our name and under RabbitMQ's.
 void put_both(MetricsText& out, const std::string& name, const char* help, uint64_t value,
               bool is_counter) {
   for (const std::string prefix : {"tarrymq_", "rabbitmq_"}) {
@@ -82,22 +65,25 @@ void put_both(MetricsText& out, const std::string& name, const char* help, uint6
 
 void put_node(MetricsText& out, Context& context, const OverviewInfo& info) {
   const NodeFigures f = node_figures(context);
-  out.gauge("tarrymq_build_info", "Version", 1, {{"version", info.version}});
-  out.gauge("rabbitmq_build_info", "Version, as dashboards ask for it", 1,
+  out.gauge("tarrymq_build_info", "The version of TarryMQ, as a label", 1,
+            {{"version", info.version}});
+  out.gauge("rabbitmq_build_info",
+            "The product and its version, in the labels that RabbitMQ dashboards read", 1,
             {{"rabbitmq_version", kCompatibleVersion},
              {"product_name", "TarryMQ"},
              {"product_version", info.version}});
-  out.gauge("tarrymq_identity_info", "Name of node and cluster", 1,
+  out.gauge("tarrymq_identity_info", "The names of the node and the cluster, as labels", 1,
             {{"node", info.node}, {"cluster", info.cluster_name}});
-  out.gauge("rabbitmq_identity_info", "Name of node and cluster", 1,
+  out.gauge("rabbitmq_identity_info", "The names of the node and the cluster, as labels", 1,
             {{"rabbitmq_node", info.node},
              {"rabbitmq_cluster", info.cluster_name},
              {"rabbitmq_cluster_permanent_id", info.cluster_name}});
-  out.gauge("tarrymq_uptime_seconds", "Time since the start", as_double(info.uptime_ms) / 1000);
+  out.gauge("tarrymq_uptime_seconds", "Seconds since the broker started",
+            as_double(info.uptime_ms) / 1000);
   put_both(out, "connections", "Open connections", info.connections, false);
   put_both(out, "channels", "Open channels", info.channels, false);
-  put_both(out, "consumers", "Consumers", info.consumers, false);
-  put_both(out, "queues", "Queues", info.queues, false);
+  put_both(out, "consumers", "Consumers on all queues", info.consumers, false);
+  put_both(out, "queues", "Queues in all virtual hosts", info.queues, false);
   put_both(out, "connections_opened_total", "Connections opened", info.connections_opened, true);
   put_both(out, "connections_closed_total", "Connections closed", info.connections_closed, true);
   put_both(out, "channels_opened_total", "Channels opened", info.channels_opened, true);
@@ -108,24 +94,29 @@ void put_node(MetricsText& out, Context& context, const OverviewInfo& info) {
   put_both(out, "connection_incoming_bytes_total", "Bytes received from clients", info.bytes_in,
            true);
   put_both(out, "connection_outgoing_bytes_total", "Bytes sent to clients", info.bytes_out, true);
-  put_both(out, "process_resident_memory_bytes", "Memory used", f.memory_bytes, false);
-  put_both(out, "resident_memory_limit_bytes", "Memory beyond which publishers are blocked",
-           f.memory_limit, false);
-  put_both(out, "disk_space_available_bytes", "Free disk space", f.disk_free, false);
+  put_both(out, "process_resident_memory_bytes", "Resident memory of the broker process in bytes",
+           f.memory_bytes, false);
+  put_both(out, "resident_memory_limit_bytes",
+           "Memory use in bytes above which publishers are blocked", f.memory_limit, false);
+  put_both(out, "disk_space_available_bytes", "Free disk space in bytes", f.disk_free, false);
   put_both(out, "disk_space_available_limit_bytes",
-           "Free disk space below which publishers are blocked", info.facts.disk_free_min_bytes,
-           false);
+           "Free disk space in bytes below which publishers are blocked",
+           info.facts.disk_free_min_bytes, false);
   put_both(out, "process_open_fds", "Open file descriptors", f.descriptors, false);
-  put_both(out, "process_max_fds", "Most file descriptors", f.descriptors_max, false);
+  put_both(out, "process_max_fds", "Maximum number of open file descriptors", f.descriptors_max,
+           false);
   put_both(out, "process_open_tcp_sockets", "Open client sockets", f.connections, false);
-  put_both(out, "process_max_tcp_sockets", "Most client sockets", f.descriptors_max, false);
-  put_both(out, "alarms_memory_used_watermark", "1 while publishers are blocked for memory",
-           info.memory_alarm ? 1 : 0, false);
-  put_both(out, "alarms_free_disk_space_watermark", "1 while publishers are blocked for disk space",
-           info.disk_alarm ? 1 : 0, false);
-  out.gauge("tarrymq_alarms_read", "1 while stored messages cannot be read",
+  put_both(out, "process_max_tcp_sockets", "Maximum number of client sockets", f.descriptors_max,
+           false);
+  put_both(out, "alarms_memory_used_watermark",
+           "1 if the memory alarm blocks publishers, otherwise 0", info.memory_alarm ? 1 : 0,
+           false);
+  put_both(out, "alarms_free_disk_space_watermark",
+           "1 if the disk alarm blocks publishers, otherwise 0", info.disk_alarm ? 1 : 0, false);
+  out.gauge("tarrymq_alarms_read", "1 if stored messages cannot be read, otherwise 0",
             info.read_alarm.empty() ? 0 : 1);
-  out.counter("tarrymq_cpu_seconds_total", "CPU time used",
+  out.counter("tarrymq_cpu_seconds_total",
+              "User and system CPU time of the broker process in seconds",
               as_double(f.cpu_user_ms + f.cpu_system_ms) / 1000);
 }
 
@@ -144,7 +135,7 @@ Response aggregated(Context& context) {
   return metrics_response(out.text());
 }
 
-/// What stands before the figures of single objects: of the broker as a whole.
+/// Returns the metrics of the whole broker, which come before those of single objects.
 std::string metrics_head(Context& context, const OverviewInfo& info) {
   MetricsText out;
   put_whole(out, context, info);
@@ -157,7 +148,7 @@ using prometheus::ClientMetric;
 using prometheus::MetricType;
 using Names = std::set<std::string>;
 
-/// Of these vhosts; of none in particular, of all.
+/// An empty set selects all vhosts.
 bool chosen(const Names& vhosts, const std::string& vhost) {
   return vhosts.empty() || vhosts.contains(vhost);
 }
@@ -172,13 +163,14 @@ QueueRows queue_rows(Context& context, const Names& vhosts) {
 
 void per_object(Context& context, std::shared_ptr<Request>, Responder responder) {
   send_metrics(std::move(responder), metrics_head(context, context.broker.overview({})),
-               queue_series(queue_rows(context, {}), "tarrymq_queue_", "rabbitmq_"));
+               queue_series(queue_rows(context, {}), ""));
 }
 
 void add_vhost_status(Context& context, std::vector<MetricSeries>& out) {
   auto vhosts = std::make_shared<const std::vector<VhostInfo>>(context.broker.vhosts());
-  out.push_back({"rabbitmq_cluster_vhost_status", "1 while the vhost runs", MetricType::Gauge,
-                 vhosts->size(), [vhosts](size_t row, std::vector<ClientMetric>& samples) {
+  out.push_back({"rabbitmq_cluster_vhost_status", "1 if the virtual host is running",
+                 MetricType::Gauge, vhosts->size(),
+                 [vhosts](size_t row, std::vector<ClientMetric>& samples) {
                    ClientMetric& sample = samples.emplace_back();
                    sample.label = {{"vhost", (*vhosts)[row].name}};
                    sample.gauge.value = 1;
@@ -201,13 +193,16 @@ void add_connections(Context& context, const Names& vhosts, std::vector<MetricSe
                value(*connection);
          }});
   };
-  add("rabbitmq_detailed_connection_incoming_bytes_total", "Bytes received", MetricType::Counter,
+  add("rabbitmq_detailed_connection_incoming_bytes_total", "Bytes received on the connection",
+      MetricType::Counter,
       [](const auto& one) { return static_cast<double>(connection_values(one)[kRecvOct]); });
-  add("rabbitmq_detailed_connection_outgoing_bytes_total", "Bytes sent", MetricType::Counter,
+  add("rabbitmq_detailed_connection_outgoing_bytes_total", "Bytes sent on the connection",
+      MetricType::Counter,
       [](const auto& one) { return static_cast<double>(connection_values(one)[kSendOct]); });
-  add("rabbitmq_detailed_connection_channels", "Channels", MetricType::Gauge, [](const auto& one) {
-    return static_cast<double>(one.channel_count.load(std::memory_order_relaxed));
-  });
+  add("rabbitmq_detailed_connection_channels", "Open channels on the connection", MetricType::Gauge,
+      [](const auto& one) {
+        return static_cast<double>(one.channel_count.load(std::memory_order_relaxed));
+      });
 }
 
 void add_exchanges(Context& context, const Names& vhosts, std::vector<MetricSeries>& out) {
@@ -223,13 +218,13 @@ void add_exchanges(Context& context, const Names& vhosts, std::vector<MetricSeri
                      sample.counter.value = as_double(exchange.*value);
                    }});
   };
-  add("rabbitmq_detailed_exchange_messages_published_in_total", "Messages that came in",
-      &ExchangeInfo::published_in);
-  add("rabbitmq_detailed_exchange_messages_published_out_total", "Copies that left for queues",
-      &ExchangeInfo::published_out);
+  add("rabbitmq_detailed_exchange_messages_published_in_total",
+      "Messages published to the exchange", &ExchangeInfo::published_in);
+  add("rabbitmq_detailed_exchange_messages_published_out_total",
+      "Copies of messages that the exchange routed to queues", &ExchangeInfo::published_out);
 }
 
-/// RabbitMQ's /metrics/detailed: families and vhosts of choice, names with "detailed_".
+/// The query selects the families and the vhosts, as in RabbitMQ. The names contain "detailed_".
 void detailed(Context& context, std::shared_ptr<Request> request, Responder responder) {
   Names families, vhosts;
   for (const auto& [name, value] : request->query) {
@@ -242,8 +237,7 @@ void detailed(Context& context, std::shared_ptr<Request> request, Responder resp
   };
   std::vector<MetricSeries> out;
   if (wants({"queue_coarse_metrics", "queue_metrics", "queue_consumer_count"})) {
-    out =
-        queue_series(queue_rows(context, vhosts), "tarrymq_detailed_queue_", "rabbitmq_detailed_");
+    out = queue_series(queue_rows(context, vhosts), "detailed_");
   }
   if (wants({"vhost_status"})) add_vhost_status(context, out);
   if (wants({"connection_coarse_metrics", "connection_metrics"}))

@@ -81,7 +81,7 @@ Json node_json(Context& context, const StatsRange& range) {
 Json memory_json(Context& context) {
   const NodeFigures figures = node_figures(context);
   const uint64_t total = figures.memory_bytes;
-  const uint64_t queues = std::min(total, context.broker.overview({}).totals.memory_bytes);
+  const uint64_t queues = std::min(total, context.broker.overview({}).totals[Figure::memory_bytes]);
   Json parts{{"strategy", "rss"},
              {"total", {{"rss", figures.resident_bytes}, {"allocated", total}, {"erlang", 0}}},
              {"queue_procs", queues},

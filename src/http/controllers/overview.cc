@@ -22,7 +22,7 @@ Result<OverviewInfo, Response> scoped_overview(Context& context, const Request& 
   for (const VhostInfo& one : context.broker.vhosts()) {
     if (!visible(one.name)) continue;
     const OverviewInfo part = context.broker.overview({one.name});
-    add_numbers(all.totals, part.totals);
+    all.totals.add(part.totals);
     all.exchanges += part.exchanges;
     all.queues += part.queues;
     all.consumers += part.consumers;
@@ -77,10 +77,8 @@ Json churn_json(const OverviewInfo& info, const HistoryBook::View& view, History
 /// it.
 Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook::View& view,
                    bool whole, const StatsRange& range) {
-  Json totals = Json::object();
-  put_message_totals(totals, info.totals, view, range.lengths);
-  totals["message_bytes"] = info.totals.ready_bytes + info.totals.unacked_bytes;
-  Json stats = message_stats_json(queue_values(info.totals), view, range.msg_rates);
+  Json totals = overview_totals_json(info.totals, view, range.lengths);
+  Json stats = message_stats_json(info.totals, view, range.msg_rates);
   Json out{{"product_name", "TarryMQ"},
            {"product_version", info.version},
            {"management_version", kCompatibleVersion},

@@ -5,12 +5,14 @@
 
 namespace tarry::http {
 
-/// A queue or a companion as RabbitMQ shows it (http-api 4.3), and our own fields: those wanted,
-/// and no others.
+/// Returns the wanted fields of a queue or a companion, which are RabbitMQ's and our own.
 Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
                 const StatsRange& range);
-/// queue_totals of the overview, messages and the like of a vhost: each gauge and its `_details`.
-void put_message_totals(Json& out, const QueueNumbers& numbers, const HistoryBook::View& view,
-                        HistoryRange range);
+/// Returns the message totals in a vhost's object, each with its `_details`.
+Json vhost_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
+                       HistoryRange range);
+/// Returns the overview's `queue_totals`.
+Json overview_totals_json(const QueueNumbers& totals, const HistoryBook::View& view,
+                          HistoryRange range);
 
 }  // namespace tarry::http

@@ -23,13 +23,12 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   const auto values = queue_values(vhost.totals);
   const auto view = context.history.look(vhost_thing(vhost.name), values, stats_now());
   Json object = out.take();
-  Json totals = Json::object();
-  put_message_totals(totals, vhost.totals, view, range.lengths);
+  Json totals = vhost_totals_json(vhost.totals, view, range.lengths);
   for (auto& [name, value] : totals.items()) {
     if (fields.wants(name)) object[name] = std::move(value);
   }
   if (fields.wants("message_stats"))
-    object["message_stats"] = message_stats_json(values, view, range.msg_rates);
+    object["message_stats"] = message_stats_json(vhost.totals, view, range.msg_rates);
   return object;
 }
 

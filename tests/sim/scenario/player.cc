@@ -16,17 +16,16 @@ constexpr int kTurnsMax = 20'000, kPauseMsMax = 10'000;
 
 int increase(uint64_t now, uint64_t before) { return static_cast<int>(now - before); }
 
-Counters counted_between(QueueNumbers before, QueueNumbers now) {
-  Counters counters{increase(now.retries_scheduled, before.retries_scheduled),
-                    increase(now.retries_redelivered, before.retries_redelivered),
-                    increase(now.retries_postponed, before.retries_postponed)};
+Counters counted_between(const QueueNumbers& before, const QueueNumbers& now) {
+  Counters counters{increase(now[Figure::retries_scheduled], before[Figure::retries_scheduled]),
+                    increase(now[Figure::retries_redelivered], before[Figure::retries_redelivered]),
+                    increase(now[Figure::retries_postponed], before[Figure::retries_postponed])};
   for (int reason = 0; reason < kReasons; ++reason) {
-    const std::string name = kReasonNames[reason];
-    if (now.dead_lettered.contains(name))
-      counters.dead_lettered[reason] =
-          increase(now.dead_lettered[name], before.dead_lettered[name]);
-    if (now.dropped.contains(name))
-      counters.dropped[reason] = increase(now.dropped[name], before.dropped[name]);
+    const DeathReason why = kDeathReasons.at(reason);
+    counters.dead_lettered[reason] = increase(now.of_reason(Figure::dead_lettered, why),
+                                              before.of_reason(Figure::dead_lettered, why));
+    counters.dropped[reason] =
+        increase(now.of_reason(Figure::dropped, why), before.of_reason(Figure::dropped, why));
   }
   return counters;
 }
@@ -250,12 +249,12 @@ class Player {
     const QueueNumbers& n = info->numbers;
     Gauges& gauges = round().gauges[queue];
     gauges = {1,
-              static_cast<int>(n.ready),
-              static_cast<int>(n.unacked),
-              static_cast<int>(n.delayed),
-              static_cast<int>(n.dead_lettering),
-              static_cast<int>(n.consumers),
-              n.next_due_ms == 0 ? 0 : scenario_time(n.next_due_ms),
+              static_cast<int>(n[Figure::ready]),
+              static_cast<int>(n[Figure::unacked]),
+              static_cast<int>(n[Figure::delayed]),
+              static_cast<int>(n[Figure::dead_lettering]),
+              static_cast<int>(n[Figure::consumers]),
+              n[Figure::next_due_ms] == 0 ? 0 : scenario_time(n[Figure::next_due_ms]),
               running_redrive(machine_->management(), queue) != 0};
     // The API lists the waiting messages of an internal queue as ready.
     if (queue == kHolding) gauges.delayed += std::exchange(gauges.ready, 0);
@@ -343,7 +342,7 @@ void add_contents(const Scenario& scenario, History& history) {
       const Gauges &now = round.gauges[queue], &before = history.rounds[number - 1].gauges[queue];
       Counters counters = round.counters[queue];
       counters.postponed = 0;
-      changed |= now.ready != before.ready || counters != Counters{};
+      changed |= now[Figure::ready] != before[Figure::ready] || counters != Counters{};
     }
     if (round.ending || !(changed || round.starts_broker)) continue;
     History again;

@@ -71,7 +71,7 @@ TEST(Declare, QueueTypes) {
                   .starts_with("406 "));
   auto quorum = check_queue("/", with({{"x-queue-type", FieldValue::text("quorum")}}));
   ASSERT_TRUE(quorum);
-  EXPECT_TRUE(quorum->identity.quorum_type);
+  EXPECT_EQ(quorum->identity.type, QueueType::quorum);
   QueueDeclare transient = with({{"x-queue-type", FieldValue::text("quorum")}});
   transient.durable = false;
   EXPECT_EQ(check_queue("/", transient).error().code, 406);

@@ -212,9 +212,9 @@ TEST_F(Limits, CountersOutliveTheirQueueAndVhost) {
   ASSERT_TRUE(publish("", "q", "m"));
   ASSERT_EQ(get("q").size(), 1u);
   ASSERT_TRUE(delete_queue("q"));
-  EXPECT_EQ(management().overview({}).totals.published, 1u);
-  EXPECT_EQ(management().overview({}).totals.ready, 0u);
-  EXPECT_EQ(management().vhosts()[0].totals.published, 1u);
+  EXPECT_EQ(management().overview({}).totals[Figure::published], 1u);
+  EXPECT_EQ(management().overview({}).totals[Figure::ready], 0u);
+  EXPECT_EQ(management().vhosts()[0].totals[Figure::published], 1u);
 }
 
 TEST_F(Limits, ExchangesCountWhatComesInAndWhatLeaves) {

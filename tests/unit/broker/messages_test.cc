@@ -123,10 +123,10 @@ TEST_F(Messages, Rule21_AnOperatorEmptiesTheCompanion) {
   ASSERT_TRUE(*publish("", "q", "m"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_true).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  auto waiting = [&] { return management().queue("/", "amq.retry-q")->numbers.ready; };
+  auto waiting = [&] { return management().queue("/", "amq.retry-q")->numbers[Figure::ready]; };
   while (waiting() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(waiting(), 1u);
-  EXPECT_EQ(management().queue("/", "q")->numbers.delayed, 1u);
+  EXPECT_EQ(management().queue("/", "q")->numbers[Figure::delayed], 1u);
   auto purged = ask<Answered<uint64_t>>(
       [&](auto a) { management().purge_queue(guest, "/", "amq.retry-q", a); });
   ASSERT_TRUE(purged);
@@ -192,10 +192,12 @@ TEST_F(Messages, Rule32_AMissingDeadLetterExchangeDropsAndIsCounted) {
   ASSERT_TRUE(*publish("", "q", "m"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_false).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  auto dropped = [&] { return management().queue("/", "q")->numbers.dropped["rejected"]; };
+  auto dropped = [&] {
+    return management().queue("/", "q")->numbers.of_reason(Figure::dropped, DeathReason::rejected);
+  };
   while (dropped() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(dropped(), 1u);
-  EXPECT_EQ(management().queue("/", "q")->numbers.unacked, 0u);
+  EXPECT_EQ(management().queue("/", "q")->numbers[Figure::unacked], 0u);
 }
 
 TEST_F(Messages, Rule20_DeadLetterKeysSkipTheCompanion) {
@@ -204,12 +206,13 @@ TEST_F(Messages, Rule20_DeadLetterKeysSkipTheCompanion) {
   ASSERT_TRUE(*publish("", "q", "m"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_false).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  while (management().queue("/", "q")->numbers.dropped.empty() &&
+  while (management().queue("/", "q")->numbers[Figure::dropped] == 0 &&
          std::chrono::steady_clock::now() < deadline) {
     std::this_thread::yield();
   }
-  EXPECT_EQ(management().queue("/", "q")->numbers.dropped["rejected"], 1u);
-  EXPECT_EQ(management().queue("/", "amq.retry-r")->numbers.ready, 0u);
+  EXPECT_EQ(management().queue("/", "q")->numbers.of_reason(Figure::dropped, DeathReason::rejected),
+            1u);
+  EXPECT_EQ(management().queue("/", "amq.retry-r")->numbers[Figure::ready], 0u);
 }
 
 TEST_F(Messages, APolicyTakesEffectOnALiveQueueAndBackWhenItGoes) {
@@ -256,7 +259,7 @@ TEST_F(Messages, Rule38_ADryRunNamesTargetsThatAreMissing) {
     (void)get(name, 1, GetMode::reject_requeue_false);
   }
   const auto wait_for = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  while (management().queue("/", "dead")->numbers.ready < 3)
+  while (management().queue("/", "dead")->numbers[Figure::ready] < 3)
     ASSERT_LT(std::chrono::steady_clock::now(), wait_for);
   const auto count = [&](const std::string& queue_name, const std::string& target) {
     RedriveRequest request;

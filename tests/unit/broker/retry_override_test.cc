@@ -91,7 +91,9 @@ TEST_F(RetryOverrides, Rule36_ItCountsForRejectionsFromThenOn) {
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(3'600'000, 5))));
   ASSERT_TRUE(publish("", "q", "waits long"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_true).size(), 1u);
-  const auto one_waits = [&] { return management().queue("/", "q")->numbers.delayed == 1; };
+  const auto one_waits = [&] {
+    return management().queue("/", "q")->numbers[Figure::delayed] == 1;
+  };
   // The rejection is on its way when the message is there.
   ASSERT_TRUE(comes_true(one_waits));
   ASSERT_TRUE(put_override("q", changes_of(1, {})));
@@ -147,10 +149,10 @@ TEST_F(RetryOverrides, Rule41_TheStrategyIsAnArgumentOrAPolicy) {
     ASSERT_EQ(get(name, 1, GetMode::reject_requeue_false).size(), 1u);
   }
   const auto numbers = [&](const char* name) { return management().queue("/", name)->numbers; };
-  while (numbers("once").dropped.empty()) std::this_thread::yield();
-  EXPECT_EQ(numbers("argument").dead_lettering, 1u);
-  EXPECT_EQ(numbers("policy").dead_lettering, 1u);
-  EXPECT_EQ(numbers("once").dead_lettering, 0u);
+  while (numbers("once")[Figure::dropped] == 0) std::this_thread::yield();
+  EXPECT_EQ(numbers("argument")[Figure::dead_lettering], 1u);
+  EXPECT_EQ(numbers("policy")[Figure::dead_lettering], 1u);
+  EXPECT_EQ(numbers("once")[Figure::dead_lettering], 0u);
   restart();
   ASSERT_TRUE(declare(queue("target")));
   std::vector<std::string> came{need("target").body, need("target").body};

@@ -189,7 +189,7 @@ TEST_F(Topology, Rule18_ADeletedCompanionIsGoneUntilTheNextRejection) {
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
   const auto waiting = [&] {
     const auto companion = management().queue("/", "amq.retry-q");
-    return companion ? companion->numbers.ready : 0;
+    return companion ? companion->numbers[Figure::ready] : 0;
   };
   while (waiting() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(waiting(), 1u);

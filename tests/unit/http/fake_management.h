@@ -288,9 +288,8 @@ inline QueueInfo make_queue(std::string vhost, std::string name, uint64_t ready 
   QueueInfo queue;
   queue.vhost = std::move(vhost);
   queue.name = std::move(name);
-  queue.type = "classic";
   queue.durable = true;
-  queue.numbers.ready = ready;
+  queue.numbers.set(Figure::ready, ready);
   return queue;
 }
 

@@ -75,10 +75,10 @@ TEST_F(FieldsOf, WhatIsBusyIsNotIdle) {
   channel->active_at_ns = before_ms(900);
   connect(1)->add_channel(channel);
   broker.queue_list = {make_queue("/", "q", 0)};
-  broker.queue_list[0].numbers.active_at_ns = before_ms(0);
+  broker.queue_list[0].numbers.set(Figure::active_at_ns, before_ms(0));
   EXPECT_FALSE(get("/api/channels").json().at(0).contains("idle_since"));
   EXPECT_FALSE(queue().contains("idle_since"));
-  broker.queue_list[0].numbers.active_at_ns = before_ms(1'234);
+  broker.queue_list[0].numbers.set(Figure::active_at_ns, before_ms(1'234));
   EXPECT_EQ(queue()["idle_since"], "2027-01-15T07:59:58.766+00:00");
   EXPECT_EQ(get("/api/queues?columns=idle_since").json().at(0),
             (Json{{"idle_since", "2027-01-15T07:59:58.766+00:00"}}));
@@ -102,7 +102,7 @@ TEST_F(FieldsOf, ConsumerCapacityIsAShareOfTheLastSeconds) {
   QueueNumbers& n = broker.queue_list[0].numbers;
   n.consumer_use = {true, before_ms(0), 0.5};
   EXPECT_EQ(queue()["consumer_capacity"], 0.0) << "nobody is there";
-  n.consumers = 2;
+  n.set(Figure::consumers, 2);
   EXPECT_EQ(queue()["consumer_capacity"], 0.5);
   n.consumer_use.since_ns = before_ms(2'500);
   EXPECT_EQ(queue()["consumer_capacity"], 0.75);
@@ -113,13 +113,13 @@ TEST_F(FieldsOf, ConsumerCapacityIsAShareOfTheLastSeconds) {
 TEST_F(FieldsOf, PersistentBytesAreExactWithoutOthersAndElseAShare) {
   broker.queue_list = {make_queue("/", "q", 6)};
   QueueNumbers& n = broker.queue_list[0].numbers;
-  n.unacked = 2;
-  n.ready_bytes = 600;
-  n.unacked_bytes = 200;
+  n.set(Figure::unacked, 2);
+  n.set(Figure::ready_bytes, 600);
+  n.set(Figure::unacked_bytes, 200);
   EXPECT_EQ(queue()["message_bytes_persistent"], 0);
-  n.persistent = 8;
+  n.set(Figure::persistent, 8);
   EXPECT_EQ(queue()["message_bytes_persistent"], 800);
-  n.persistent = 2;
+  n.set(Figure::persistent, 2);
   EXPECT_EQ(queue()["message_bytes_persistent"], 200);
 }
 

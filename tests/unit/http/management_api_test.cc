@@ -154,11 +154,11 @@ TEST_F(ManagementApi, OtherSitesMayNotChangeAnything) {
 
 TEST_F(ManagementApi, AQueueHasItsFields) {
   QueueInfo queue = make_queue("/", "q", 3);
-  queue.numbers.unacked = 2;
-  queue.numbers.delayed = 7;
-  queue.numbers.next_due_ms = 1234;
-  queue.numbers.published = 10;
-  queue.numbers.dead_lettered["delivery_limit"] = 1;
+  queue.numbers.set(Figure::unacked, 2);
+  queue.numbers.set(Figure::delayed, 7);
+  queue.numbers.set(Figure::next_due_ms, 1234);
+  queue.numbers.set(Figure::published, 10);
+  queue.numbers.set(Figure::dead_lettered, DeathReason::delivery_limit, 1);
   queue.delivery_limit = 5;
   queue.arguments.set("x-max-length", FieldValue::int64(9));
   broker.queue_list = {queue};
@@ -233,7 +233,7 @@ TEST_F(ManagementApi, Rule21_TheCompanionIsListedAsInternal) {
   QueueInfo companion = make_queue("/", "amq.retry-q", 4);
   companion.internal = true;
   companion.owner = "q";
-  companion.numbers.next_due_ms = 99;
+  companion.numbers.set(Figure::next_due_ms, 99);
   broker.queue_list = {companion};
   const Json got = get("/api/queues/%2F/amq.retry-q").json();
   EXPECT_EQ(got["internal"], true);

@@ -28,8 +28,8 @@ class ManagementMore : public ManagementWorld {
 // -- History
 
 TEST_F(ManagementMore, RatesCarrySamplesWhenARangeIsAskedFor) {
-  broker.overview_info.totals.published = 40;
-  broker.overview_info.totals.ready = 7;
+  broker.overview_info.totals.set(Figure::published, 40);
+  broker.overview_info.totals.set(Figure::ready, 7);
   const Json body =
       get("/api/overview?msg_rates_age=60&msg_rates_incr=5&lengths_age=30&lengths_incr=10").json();
   const Json& publish = body["message_stats"]["publish_details"];
@@ -54,7 +54,7 @@ TEST_F(ManagementMore, RangesThatMakeNoSenseAre400) {
 TEST_F(ManagementMore, ACompanionShowsTheHistoryOfWhatWaits) {
   QueueInfo queue = make_queue("/", "q"), companion = make_queue("/", "amq.retry-q", 5);
   queue.id = companion.id = 9;
-  queue.numbers.delayed = 5;
+  queue.numbers.set(Figure::delayed, 5);
   companion.internal = true;
   companion.owner = "q";
   broker.queue_list = {queue, companion};
@@ -79,7 +79,8 @@ TEST_F(ManagementMore, QueuesWithoutStatsAreShort) {
 TEST_F(ManagementMore, SortingByANestedRateMakesThatRateAlone) {
   QueueInfo slow = make_queue("/", "slow"), fast = make_queue("/", "fast");
   slow.id = 1, fast.id = 2;
-  slow.numbers.published = 1, fast.numbers.published = 2;
+  slow.numbers.set(Figure::published, 1);
+  fast.numbers.set(Figure::published, 2);
   broker.queue_list = {slow, fast};
   const Json list =
       get("/api/"
@@ -208,8 +209,8 @@ TEST_F(ManagementMore, ALateRetryFailsItsCheck) {
   QueueInfo companion = make_queue("/", "amq.retry-q", 1);
   companion.internal = true;
   companion.owner = "q";
-  companion.numbers.next_due_ms = 900'000;
-  companion.numbers.owed_since_ms = 1'000'000;
+  companion.numbers.set(Figure::next_due_ms, 900'000);
+  companion.numbers.set(Figure::owed_since_ms, 1'000'000);
   broker.queue_list = {companion};
   broker.overview_info.now_ms = 1'005'000;
   EXPECT_EQ(get("/api/health/checks/retries-on-time/5000").status, 200);
@@ -220,7 +221,7 @@ TEST_F(ManagementMore, ALateRetryFailsItsCheck) {
   EXPECT_NE(late.json()["reason"].get<std::string>().find("5000 ms"), std::string::npos);
   EXPECT_EQ(get("/api/health/checks/retries-on-time/soon").status, 400);
   // Due, but what came back before is taken by nobody, and there is no room.
-  broker.queue_list[0].numbers.owed_since_ms = 0;
+  broker.queue_list[0].numbers.set(Figure::owed_since_ms, 0);
   EXPECT_EQ(get("/api/health/checks/retries-on-time/0").status, 200);
 }
 
@@ -235,7 +236,7 @@ TEST_F(ManagementMore, AlarmsFailTheirChecks) {
 TEST_F(ManagementMore, MetricsTellSumsAndOnRequestEachQueue) {
   QueueInfo queue = make_queue("/", "a\"b\\c", 4);
   queue.retry_enabled = true;
-  queue.numbers.dead_lettered = {{"delivery_limit", 2}};
+  queue.numbers.set(Figure::dead_lettered, DeathReason::delivery_limit, 2);
   broker.queue_list = {queue};
   broker.overview_info.totals = queue.numbers;
   const Reply sums = get("/metrics");
@@ -317,10 +318,10 @@ TEST_F(ManagementMore, AHealthCheckOfAVhostThatIsNotThereIs404) {
 TEST_F(ManagementMore, Rule40_MetricsTellHowLateRetriesAreAsAHistogram) {
   QueueInfo queue = make_queue("/", "q", 0);
   queue.retry_enabled = true;
-  queue.numbers.retry_lag[0] = 5;                         // up to 1 ms
-  queue.numbers.retry_lag[8] = 2;                         // up to 1 s
-  queue.numbers.retry_lag[kRetryLagBoundsMs.size()] = 1;  // above all bounds
-  queue.numbers.retry_lag_sum_ms = 401'250;
+  queue.numbers.cells(Figure::retry_lag)[0] = 5;                          // up to 1 ms
+  queue.numbers.cells(Figure::retry_lag)[8] = 2;                          // up to 1 s
+  queue.numbers.cells(Figure::retry_lag)[kHistogramBoundsMs.size()] = 1;  // above all bounds
+  queue.numbers.cells(Figure::retry_lag).back() = 401'250;
   QueueInfo plain = make_queue("/", "plain", 0);
   broker.queue_list = {queue, plain};
   broker.overview_info.totals = queue.numbers;
@@ -337,11 +338,11 @@ TEST_F(ManagementMore, Rule40_MetricsTellHowLateRetriesAreAsAHistogram) {
   }
   EXPECT_EQ(get("/api/queues/%2F/q").json()["retry_stats"]["lag"],
             (Json{{"count", 8}, {"mean_ms", 50'156}, {"p99_ms", nullptr}}));
-  broker.queue_list[0].numbers.retry_lag[0] = 1000;
+  broker.queue_list[0].numbers.cells(Figure::retry_lag)[0] = 1000;
   EXPECT_EQ(get("/api/queues/%2F/q").json()["retry_stats"]["lag"]["p99_ms"], 1);
   EXPECT_EQ(get("/api/queues/%2F/plain").json()["retry_stats"]["lag"],
             (Json{{"count", 0}, {"mean_ms", nullptr}, {"p99_ms", nullptr}}));
-  broker.queue_list[0].numbers.retry_lag[0] = 5;
+  broker.queue_list[0].numbers.cells(Figure::retry_lag)[0] = 5;
   for (const char* path : {"/metrics/per-object", "/metrics/detailed?family=queue_metrics"}) {
     const std::string each = get(path).body;
     EXPECT_NE(each.find("tarrymq_retry_lag_seconds_count{vhost=\"/\",queue=\"q\"} 8\n"),

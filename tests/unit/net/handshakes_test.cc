@@ -51,8 +51,7 @@ class Handshakes : public ::testing::Test {
   CertificateFiles files;
   SystemClock clock;
   Shard shard{ShardId(0), clock};
-  char dummy = 0;
-  QueueShard home{shard, *reinterpret_cast<Store*>(&dummy)};
+  FakeHome home{shard};
   FakeAccess access{home};
   ConnectionList list;
   SessionSettings settings;

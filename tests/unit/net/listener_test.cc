@@ -134,12 +134,11 @@ class Net : public ::testing::Test {
   void open(size_t shard_count, AccessPort* other_access = nullptr) {
     for (size_t i = 0; i < shard_count; ++i) {
       shards.push_back(std::make_unique<Shard>(ShardId(static_cast<uint16_t>(i)), clock));
-      homes.push_back(
-          std::make_unique<QueueShard>(*shards.back(), *reinterpret_cast<Store*>(&dummy)));
+      homes.push_back(std::make_unique<FakeHome>(*shards.back()));
     }
     access = std::make_unique<FakeAccess>(*homes[0]);
     access->vhost->add("q");
-    std::vector<QueueShard*> raw;
+    std::vector<ConnectionHome*> raw;
     for (auto& home : homes) raw.push_back(home.get());
     auto opened = AmqpListener::open(raw, other_access ? *other_access : *access, list, settings,
                                      {{"127.0.0.1", 0}});
@@ -194,13 +193,12 @@ class Net : public ::testing::Test {
     }
     return ok;
   }
-  QueueActor& queue() { return fake(*access->vhost->queues.at("q")); }
+  FakeQueue& queue() { return fake(*access->vhost->queues.at("q")); }
 
   SystemClock clock;
   SessionSettings settings;
-  char dummy = 0;
   std::vector<std::unique_ptr<Shard>> shards;
-  std::vector<std::unique_ptr<QueueShard>> homes;
+  std::vector<std::unique_ptr<FakeHome>> homes;
   std::unique_ptr<FakeAccess> access;
   ConnectionList list;
   std::unique_ptr<AmqpListener> listener;

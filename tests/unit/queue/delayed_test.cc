@@ -11,6 +11,7 @@ class Holding : public QueueWorld {
  protected:
   Holding() {
     identity_.name = "amq.delayed-ex";
+    identity_.type = QueueType::holding;
     identity_.holds_for = "ex";
   }
   static Message delayed_by(int64_t ms, std::string body) {
@@ -76,7 +77,7 @@ TEST_F(Holding, TheLongestDelayWaitsAndDoesNotWrap) {
   advance(int64_t{1} << 31);
   EXPECT_TRUE(letters_->letters.empty());
   EXPECT_EQ(delayed(), 2u);
-  EXPECT_EQ(figure(&QueueFigures::last_due_ms), 253'402'300'799'999u);
+  EXPECT_EQ(figure(Figure::last_due_ms), 253'402'300'799'999u);
 }
 
 TEST_F(Holding, ARestartForgetsNothing) {

@@ -65,7 +65,7 @@ TEST_F(Expiry, AShortTtlBehindALongOneLeavesOnTime) {
   Strings left;
   for (int i = 0; i < 4; ++i) left.push_back(get_body());
   EXPECT_EQ(left, (Strings{"never", "long", "longer", "-"}));
-  EXPECT_EQ(figure(&QueueFigures::ready_bytes), 0u);
+  EXPECT_EQ(figure(Figure::ready_bytes), 0u);
 }
 
 TEST_F(Expiry, AnEntryOfADeliveredMessageIsHarmless) {
@@ -168,7 +168,7 @@ TEST_F(Expiry, WithoutADeadLetterExchangeTheyAreGoneAndCounted) {
   publish({"a", "b"});
   advance(10);
   EXPECT_EQ(ready(), 0u);
-  EXPECT_EQ(queue_->figures().dropped[static_cast<size_t>(DeathReason::expired)].load(), 2u);
+  EXPECT_EQ(queue_->figures().read().of_reason(Figure::dropped, DeathReason::expired), 2u);
 }
 
 TEST_F(Limits, DropHeadKeepsTheNewest) {

@@ -9,12 +9,7 @@ namespace {
 
 class Figures : public QueueWorld {
  protected:
-  double use() {
-    const QueueFigures& f = queue_->figures();
-    return ConsumerUse{f.consumers_able.load(), f.consumers_able_since_ns.load(),
-                       f.consumers_able_share.load()}
-        .at(clock_.wall_now().ns);
-  }
+  double use() { return queue_->figures().read().consumer_use.at(clock_.wall_now().ns); }
   QueueLook look() {
     std::optional<QueueLook> seen;
     on_shard([&] { queue_->look([&](QueueLook l) { seen = std::move(l); }); });
@@ -68,13 +63,13 @@ TEST_F(Figures, WhoComesAfterAllHaveGoneBeginsAnew) {
 TEST_F(Figures, TheLastActivityIsRememberedAndALookIsNone) {
   declare();
   publish({"a"});
-  const int64_t active = queue_->figures().active_at_ns.load();
+  const int64_t active = static_cast<int64_t>(figure(Figure::active_at_ns));
   EXPECT_EQ(active, shard_->now().ns);
   rest();
   (void)look();
-  EXPECT_EQ(queue_->figures().active_at_ns.load(), active);
+  EXPECT_EQ(static_cast<int64_t>(figure(Figure::active_at_ns)), active);
   publish({"b"});
-  EXPECT_EQ(queue_->figures().active_at_ns.load(), shard_->now().ns);
+  EXPECT_EQ(static_cast<int64_t>(figure(Figure::active_at_ns)), shard_->now().ns);
 }
 
 TEST_F(Figures, ALookTellsWhenTheNextMessageWasStamped) {
@@ -97,12 +92,12 @@ TEST_F(Figures, AQuietQueueShowsWhatItHasOnDiskAndInTheEndNothing) {
   declare();
   on_shard([&] { publish_here({.body = std::string(1'000, 'x')}); });
   rest();
-  EXPECT_GT(figure(&QueueFigures::disk_bytes), 1'000u);
-  EXPECT_EQ(figure(&QueueFigures::segments), 1u);
+  EXPECT_GT(figure(Figure::disk_bytes), 1'000u);
+  EXPECT_EQ(figure(Figure::segments), 1u);
   settle(Outcome::ack, {*get()});
   rest();
-  EXPECT_EQ(figure(&QueueFigures::disk_bytes), 0u);
-  EXPECT_EQ(figure(&QueueFigures::segments), 0u);
+  EXPECT_EQ(figure(Figure::disk_bytes), 0u);
+  EXPECT_EQ(figure(Figure::segments), 0u);
 }
 
 // A script that asks for every queue must not leave a window on each.
@@ -111,10 +106,10 @@ TEST_F(Figures, ALookAtWhatLiesOnDiskLeavesNothingInMemory) {
   publish(stamped("a", 5));
   restart();
   rest();
-  const uint64_t at_rest = figure(&QueueFigures::memory_bytes);
+  const uint64_t at_rest = figure(Figure::memory_bytes);
   (void)look();
   rest();
-  EXPECT_EQ(figure(&QueueFigures::memory_bytes), at_rest);
+  EXPECT_EQ(figure(Figure::memory_bytes), at_rest);
 }
 
 }  // namespace

@@ -19,16 +19,16 @@ TEST_F(Flow, MessagesAreDeliveredInOrderAndGoneOnceAcknowledged) {
   EXPECT_EQ(got[0].exchange, "ex");
   EXPECT_EQ(got[0].key, "key");
   EXPECT_FALSE(got[0].redelivered);
-  EXPECT_EQ(figure(&QueueFigures::unacked), 3u);
+  EXPECT_EQ(figure(Figure::unacked), 3u);
   on_shard([&] {
     SettleRun all = got[0].run();
     all.run.count = 3;
     all.body_bytes = 3;
     queue_->settle(Outcome::ack, std::span(&all, 1));
   });
-  EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
-  EXPECT_EQ(figure(&QueueFigures::unacked_bytes), 0u);
-  EXPECT_EQ(figure(&QueueFigures::acked), 3u);
+  EXPECT_EQ(figure(Figure::unacked), 0u);
+  EXPECT_EQ(figure(Figure::unacked_bytes), 0u);
+  EXPECT_EQ(figure(Figure::acked), 3u);
   EXPECT_EQ(get_body(), "-");
 }
 
@@ -136,7 +136,7 @@ TEST_F(Flow, Rule14_APlainQueueShowsNoCounter) {
 }
 
 TEST_F(Flow, Rule14_TheFirstDeliveryIsNotMarkedAndTheOthersCarryTheCounter) {
-  identity_.quorum_type = true;
+  identity_.type = QueueType::quorum;
   declare();
   publish({"a"});
   auto got = get();
@@ -157,7 +157,7 @@ TEST_F(Flow, Rule15_AClientsCountIsRemovedWhereTheQueueCounts) {
   headers.set("a", FieldValue::int32(1));
   headers.set("x-delivery-count", FieldValue::text("19"));
   headers.set("b", FieldValue::int32(2));
-  identity_.quorum_type = true;
+  identity_.type = QueueType::quorum;
   declare();
   publish({.body = "m", .headers = headers});
   FieldTable kept = get()->headers();
@@ -165,7 +165,7 @@ TEST_F(Flow, Rule15_AClientsCountIsRemovedWhereTheQueueCounts) {
   EXPECT_EQ(kept.entries[0].first, "a");
   EXPECT_EQ(kept.entries[1].first, "b");
 
-  identity_.quorum_type = false;
+  identity_.type = QueueType::classic;
   declare();
   publish({.body = "m", .headers = headers});
   EXPECT_EQ(get()->headers(), headers);
@@ -205,7 +205,7 @@ TEST_F(Flow, Rule42_APeekedReturnKeepsItsPlaceAmongTheReturns) {
 }
 
 TEST_F(Flow, WhatNeverReachedItsClientGoesBackUncounted) {
-  identity_.quorum_type = true;
+  identity_.type = QueueType::quorum;
   declare();
   consume(1, 1);
   publish({"a", "b"});
@@ -231,7 +231,7 @@ TEST_F(Flow, Rule11_CancelLeavesItsUnacknowledgedAlone) {
   on_shard([&] { queue_->cancel(ConsumerId(1), here(), ++token_); });
   EXPECT_EQ(last_reply().token, token_);
   EXPECT_EQ(get_body(), "-");
-  EXPECT_EQ(figure(&QueueFigures::unacked), 1u);
+  EXPECT_EQ(figure(Figure::unacked), 1u);
   settle(Outcome::nack_requeue, got);
   EXPECT_EQ(delayed(), 1u);
 }
@@ -250,7 +250,7 @@ TEST_F(Flow, ConfirmsOfPersistentMessagesWaitForTheBarrierAndAreJoined) {
   EXPECT_EQ(sink_.confirms[0].first, 1u);
   EXPECT_EQ(sink_.confirms[0].last, 5u);
   EXPECT_FALSE(sink_.confirms[0].refused);
-  EXPECT_EQ(figure(&QueueFigures::confirmed), 5u);
+  EXPECT_EQ(figure(Figure::confirmed), 5u);
 }
 
 TEST_F(Flow, TransientMessagesAreConfirmedAtTheTurnsEnd) {
@@ -342,7 +342,7 @@ TEST_F(Flow, ManyMessagesGoThroughWithOneAcknowledgementForAll) {
   ASSERT_EQ(got.size(), static_cast<size_t>(kCount));
   for (int i = 0; i < kCount; ++i) ASSERT_EQ(got[i].body, std::to_string(i));
   settle(Outcome::ack, got);
-  EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
+  EXPECT_EQ(figure(Figure::unacked), 0u);
 }
 
 }  // namespace

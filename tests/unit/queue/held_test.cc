@@ -14,12 +14,8 @@ class HeldLetters : public QueueWorld {
     settings_.dead_letter_at_least_once = true;
     dead_letter_to("dead");
   }
-  uint64_t dead_lettering() { return figure(&QueueFigures::dead_lettering); }
-  uint64_t dropped() {
-    uint64_t sum = 0;
-    for (auto& count : queue_->figures().dropped) sum += count;
-    return sum;
-  }
+  uint64_t dead_lettering() { return figure(Figure::dead_lettering); }
+  uint64_t dropped() { return queue_->figures().read()[Figure::dropped]; }
 };
 
 TEST_F(HeldLetters, Rule41_ALetterThatNoTargetTakesIsHeldAndTriedAgainWithBackoff) {
@@ -34,7 +30,7 @@ TEST_F(HeldLetters, Rule41_ALetterThatNoTargetTakesIsHeldAndTriedAgainWithBackof
     ASSERT_EQ(letters_->letters.size(), 1u);
     EXPECT_EQ(dead_lettering(), 1u);
     EXPECT_EQ(ready(), 0u);
-    EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
+    EXPECT_EQ(figure(Figure::unacked), 0u);
     advance(99);
     EXPECT_EQ(letters_->letters.size(), 1u);
     advance(1);
@@ -50,7 +46,7 @@ TEST_F(HeldLetters, Rule41_ALetterThatNoTargetTakesIsHeldAndTriedAgainWithBackof
     EXPECT_EQ(dead_lettering(), 0u);
   }
   EXPECT_EQ(dropped(), 0u);
-  EXPECT_EQ(queue_->figures().dead_lettered[static_cast<size_t>(DeathReason::rejected)], 4u);
+  EXPECT_EQ(queue_->figures().read().of_reason(Figure::dead_lettered, DeathReason::rejected), 4u);
 }
 
 TEST_F(HeldLetters, Rule32_WithoutTheStrategyItIsDroppedAndCounted) {
@@ -80,7 +76,7 @@ TEST_F(HeldLetters, WhatFindsNoRoomOnTheDiskIsHeldWhateverTheStrategyUntilThereI
   EXPECT_EQ(letters_->letters.size(), 3u);
   EXPECT_EQ(dead_lettering(), 0u);
   EXPECT_EQ(dropped(), 0u);
-  EXPECT_EQ(queue_->figures().dead_lettered[static_cast<size_t>(DeathReason::rejected)], 1u);
+  EXPECT_EQ(queue_->figures().read().of_reason(Figure::dead_lettered, DeathReason::rejected), 1u);
   wait_until([&] { return letters_->dropped.size() == 1; });
 }
 
@@ -100,7 +96,7 @@ TEST_F(HeldLetters, Rule41_HeldLettersSurviveKill9WithReasonCountAndError) {
   settle(Outcome::nack_requeue, {*get()});
   EXPECT_EQ(dead_lettering(), 2u);
   crash();  // the targets take letters now, and what is found is tried at once
-  EXPECT_EQ(ready() + delayed() + figure(&QueueFigures::unacked), 0u);
+  EXPECT_EQ(ready() + delayed() + figure(Figure::unacked), 0u);
   wait_until([&] { return letters_->letters.size() == 2; });  // their records are read from disk
   turns();
   EXPECT_EQ(dead_lettering(), 0u);

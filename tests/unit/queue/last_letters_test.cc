@@ -22,7 +22,7 @@ class RefusedLetters : public QueueWorld {
 TEST_F(RefusedLetters, Rule15_OnlyAQueueThatCountsRemovesTheClientsCount) {
   for (const bool counts : {false, true}) {
     for (const bool holds : {false, true}) {
-      identity_.quorum_type = counts;
+      identity_.type = counts ? QueueType::quorum : QueueType::classic;
       settings_.dead_letter_at_least_once = holds;
       letters_->letters.clear();
       refuse_one();
@@ -38,7 +38,7 @@ TEST_F(RefusedLetters, Rule41_ThePublisherGetsANackAndTheLetterIsHeld) {
   ASSERT_EQ(sink_.confirms.size(), 1u);
   EXPECT_TRUE(sink_.confirms[0].refused);
   EXPECT_EQ(purge(), 0u);
-  EXPECT_EQ(figure(&QueueFigures::dead_lettering), 1u);
+  EXPECT_EQ(figure(Figure::dead_lettering), 1u);
   EXPECT_FALSE(remove().error);
   EXPECT_EQ(letters_->removed.size(), 1u);
 }

@@ -197,7 +197,7 @@ TEST_F(Life, AConnectionThatIsGoneGetsNothingAndLosesNothing) {
   on_shard([&] { queues_->remove_sink(kConnection); });
   publish({"a"});
   EXPECT_EQ(ready(), 1u);
-  EXPECT_EQ(figure(&QueueFigures::consumers), 0u);
+  EXPECT_EQ(figure(Figure::consumers), 0u);
   on_shard([&] { queues_->add_sink(kConnection, sink_); });
   auto got = get();
   EXPECT_EQ(got->body, "a");

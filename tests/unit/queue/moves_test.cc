@@ -11,13 +11,13 @@ class Moves : public QueueWorld {
  protected:
   Moves() { dead_letter_to("dead"); }
   uint64_t dropped(DeathReason reason) {
-    return queue_->figures().dropped[static_cast<size_t>(reason)].load();
+    return queue_->figures().read().of_reason(Figure::dropped, reason);
   }
   uint64_t dead_lettered(DeathReason reason) {
-    return queue_->figures().dead_lettered[static_cast<size_t>(reason)].load();
+    return queue_->figures().read().of_reason(Figure::dead_lettered, reason);
   }
   void answer(uint64_t token, DeadLetterResult result) {
-    on_shard([&] { queues_->dead_letter_done(*queue_, token, result); });
+    on_shard([&] { queue_->dead_letter_done(token, result); });
   }
 };
 
@@ -160,13 +160,13 @@ TEST_F(Moves, ARecoveredMoveIsRoutedAgainPastItsHolders) {
   letters_->answer.reset();
   ASSERT_EQ(ready(), 2u);
   const Origin origin{queue_->id, a->lane, a->position.segment, a->position.ordinal};
-  on_shard([&] { EXPECT_TRUE(queues_->finish_move(*queue_, origin, {QueueId(77)})); });
+  on_shard([&] { EXPECT_TRUE(queue_->finish_move(origin, {QueueId(77)})); });
   EXPECT_EQ(ready(), 1u);
   wait_until([&] { return !letters_->letters.empty(); });  // the record is read from disk
   ASSERT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(letters_->letters[0].already_in, (std::vector<QueueId>{QueueId(77)}));
   answer(letters_->letters[0].token, DeadLetterResult::stored);
-  on_shard([&] { EXPECT_FALSE(queues_->finish_move(*queue_, origin, {})); });
+  on_shard([&] { EXPECT_FALSE(queue_->finish_move(origin, {})); });
   EXPECT_EQ(get_body(), "b");
 }
 
@@ -177,7 +177,7 @@ TEST_F(Moves, ARecoveredMoveOfAWaitingRetryIsNotDeliveredAsWell) {
   auto a = get();
   settle(Outcome::nack_requeue, {*a});
   const Origin origin{queue_->id, a->lane, a->position.segment, a->position.ordinal};
-  on_shard([&] { EXPECT_TRUE(queues_->finish_move(*queue_, origin, {})); });
+  on_shard([&] { EXPECT_TRUE(queue_->finish_move(origin, {})); });
   advance(100);
   EXPECT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(get_body(), "-");

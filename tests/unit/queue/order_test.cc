@@ -79,7 +79,7 @@ TEST_F(Order, ACancelThatWantsItsLastDeliveriesGetsThemAheadOfTheAnswer) {
   EXPECT_EQ(last_reply().token, token_);
   EXPECT_EQ(delivered_before_the_answer, 1u);
   EXPECT_EQ(sink_.bodies(), Strings{"a"});
-  EXPECT_EQ(figure(&QueueFigures::consumers), 1u);
+  EXPECT_EQ(figure(Figure::consumers), 1u);
 }
 
 TEST_F(Order, ACancelOnItsOwnTakesTheConsumerAwayAtOnce) {

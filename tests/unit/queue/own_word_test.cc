@@ -24,7 +24,8 @@ class OwnWords : public QueueWorld {
   }
   uint64_t lag_count(size_t from, size_t to) {
     uint64_t count = 0;
-    for (size_t i = from; i <= to; ++i) count += queue_->figures().retry_lag[i];
+    const QueueNumbers numbers = queue_->figures().read();
+    for (size_t i = from; i <= to; ++i) count += numbers.buckets(Figure::retry_lag)[i];
     return count;
   }
 };
@@ -119,7 +120,7 @@ TEST_F(OwnWords, Rule35_PermanentSkipsWhatIsLeft) {
   ASSERT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(letters_->letters[0].reason, DeathReason::rejected);
   EXPECT_EQ(letter_error(0), "bad format");
-  EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
+  EXPECT_EQ(figure(Figure::unacked), 0u);
 }
 
 TEST_F(OwnWords, Rule35_AQueueWithoutRetriesRequeuesAtOnceWithTheText) {
@@ -196,9 +197,9 @@ TEST_F(OwnWords, Rule40_LagBehindTheDueTimeIsCounted) {
   EXPECT_EQ(lag_count(0, 0), 1u);  // on the spot
   settle(Outcome::nack_requeue, {*get()});
   advance(100 + 400);
-  EXPECT_EQ(figure(&QueueFigures::retries_redelivered), 2u);
+  EXPECT_EQ(figure(Figure::retries_redelivered), 2u);
   EXPECT_EQ(lag_count(6, 7), 1u);  // a clock that jumped: 400 ms late
-  EXPECT_GE(queue_->figures().retry_lag_sum_ms, 400u);
+  EXPECT_GE(queue_->figures().read().sum_ms(Figure::retry_lag), 400u);
 }
 
 }  // namespace

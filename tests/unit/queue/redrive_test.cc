@@ -233,7 +233,7 @@ TEST_F(Redrive, Rule38_ARefusalAfterAllWereSentStopsItToo) {
   const auto sent = letters_->letters;
   for (size_t i = 0; i < 3; ++i) {
     const auto result = i == 0 ? DeadLetterResult::stored : DeadLetterResult::refused;
-    on_shard([&] { queues_->dead_letter_done(*queue_, sent[i].token, result); });
+    on_shard([&] { queue_->dead_letter_done(sent[i].token, result); });
   }
   EXPECT_EQ(ended, RedriveEnd::stopped);
   EXPECT_EQ(progress->moved.load(), 1u);
@@ -348,7 +348,7 @@ TEST_F(Redrive, Rule38_AMoveThatACrashInterruptedEndsAtItsOneTarget) {
   const Origin origin = letters_->letters.at(0).origin;
   restart();
   ASSERT_EQ(ready(), 2u);
-  on_shard([&] { EXPECT_TRUE(queues_->finish_move(*queue_, origin, {QueueId(55)})); });
+  on_shard([&] { EXPECT_TRUE(queue_->finish_move(origin, {QueueId(55)})); });
   turns();
   ASSERT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(letters_->letters[0].already_in, (std::vector<QueueId>{QueueId(55)}));

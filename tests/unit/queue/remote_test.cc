@@ -88,7 +88,7 @@ TEST_F(Remote, APublisherIsHeldUpUntilTheOtherShardHasTakenWhatCame) {
   all_turns();
   EXPECT_EQ(room, 1);
   EXPECT_FALSE(far_->publishes_held_up());
-  EXPECT_EQ(queue_->figures().published.load(), 4u);
+  EXPECT_EQ(figure(Figure::published), 4u);
 }
 
 TEST_F(Remote, DeadLettersDoNotHoldPublishersUp) {
@@ -128,7 +128,7 @@ TEST_F(Remote, CommandsKeepTheirOrderAndAnswersComeBack) {
       queue_->settle(Outcome::ack, std::span(&run, 1));
     }
   });
-  EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
+  EXPECT_EQ(figure(Figure::unacked), 0u);
 }
 
 TEST_F(Remote, MessagesOfAllSizesTravelWholeTurnAfterTurn) {
@@ -190,10 +190,10 @@ TEST_F(Remote, DeliveriesToAConnectionThatIsGoneComeBack) {
   far_shard_->post([&] { far_->remove_sink(kConnection); });
   far_shard_->run_turn_for_test();
   publish({"a"});
-  EXPECT_EQ(figure(&QueueFigures::unacked), 1u);
+  EXPECT_EQ(figure(Figure::unacked), 1u);
   far_shard_->post([&] { queue_->cancel(ConsumerId(1), from(), 2); });
   all_turns();
-  EXPECT_EQ(figure(&QueueFigures::unacked), 0u);
+  EXPECT_EQ(figure(Figure::unacked), 0u);
   auto got = get();
   EXPECT_EQ(got->body, "a");
   EXPECT_FALSE(got->redelivered);
@@ -205,7 +205,7 @@ TEST_F(Remote, ABusyConnectionIsNotBuriedInDeliveries) {
   on_shard([&] {
     for (int i = 0; i < 100; ++i) publish_here({.body = std::string(100'000, 'x')});
   });
-  EXPECT_LT(figure(&QueueFigures::unacked), 20u);  // the other shard has not had a turn
+  EXPECT_LT(figure(Figure::unacked), 20u);  // the other shard has not had a turn
   for (int i = 0; i < 20; ++i) all_turns();
   EXPECT_EQ(far_sink_.deliveries.size(), 100u);
 }

@@ -13,7 +13,7 @@ class Retries : public QueueWorld {
  protected:
   /// Everything is in one place: ready, out, waiting, or a dead letter.
   uint64_t places() {
-    return ready() + delayed() + figure(&QueueFigures::unacked) + letters_->letters.size();
+    return ready() + delayed() + figure(Figure::unacked) + letters_->letters.size();
   }
 };
 
@@ -129,7 +129,7 @@ TEST_F(Retries, Rule16_TheCounterSurvivesARestart) {
 }
 
 TEST_F(Retries, Rule16_ARaisedCounterIsNotSeenBeforeItsBarrier) {
-  identity_.quorum_type = true;
+  identity_.type = QueueType::quorum;
   declare();
   consume(1);
   publish({"a"});
@@ -194,7 +194,7 @@ TEST_F(Retries, Rule19_TheCompanionIsOrderedByDueTime) {
   settle(Outcome::channel_closed, {*slow});
   settle(Outcome::nack_requeue, {*get()});  // the second return: 200
   settle(Outcome::nack_requeue, {*fast});   // 100
-  EXPECT_EQ(figure(&QueueFigures::next_due_ms) + 100, figure(&QueueFigures::last_due_ms));
+  EXPECT_EQ(figure(Figure::next_due_ms) + 100, figure(Figure::last_due_ms));
   advance(1000);
   EXPECT_EQ(get_body(), "fast");
   EXPECT_EQ(get_body(), "slow");
@@ -300,7 +300,7 @@ TEST_F(Retries, Rule25_AFullQueueKeepsTheReturnForOneMorePeriod) {
     advance(1000);
     EXPECT_EQ(ready(), 1u);
     EXPECT_EQ(delayed(), 1u);
-    EXPECT_EQ(figure(&QueueFigures::retries_postponed), 1u);
+    EXPECT_EQ(figure(Figure::retries_postponed), 1u);
     EXPECT_EQ(get_body(), "second");
     advance(999);
     EXPECT_EQ(get_body(), "-");

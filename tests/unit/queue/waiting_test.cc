@@ -152,11 +152,11 @@ TEST_F(Waiting, Rule37_WhatWaitsLongLeavesMemoryAndIsListedTreatedAndReturnedAll
   advance(5000);
   park(40, 3);
   EXPECT_EQ(delayed(), 100u);
-  const uint64_t bytes = figure(&QueueFigures::delayed_bytes);
+  const uint64_t bytes = figure(Figure::delayed_bytes);
   const std::string id = list({.offset = 50, .count = 1}).messages[0].id;
   EXPECT_EQ(act({.act = WaitingAct::drop, .ids = {id}}).affected, 1u);
   expected.erase(expected.begin() + 50);
-  EXPECT_EQ(figure(&QueueFigures::delayed_bytes), bytes - 3);
+  EXPECT_EQ(figure(Figure::delayed_bytes), bytes - 3);
   seen.clear();
   for (int n = 0; n < 30; ++n) {
     advance(1000);
@@ -167,7 +167,7 @@ TEST_F(Waiting, Rule37_WhatWaitsLongLeavesMemoryAndIsListedTreatedAndReturnedAll
   }
   EXPECT_EQ(seen, expected);
   EXPECT_EQ(delayed(), 0u);
-  EXPECT_EQ(figure(&QueueFigures::delayed_bytes), 0u);
+  EXPECT_EQ(figure(Figure::delayed_bytes), 0u);
 }
 
 TEST_F(Waiting, Rule21_AnOperatorsPurgeTakesWhatIsOnDiskAtOnce) {
@@ -267,7 +267,7 @@ TEST_F(Waiting, Rule37_DeadLetterNowGoesThroughTheStageWithReasonRejected) {
   EXPECT_EQ(letters_->letters[0].origin.queue, queue_->id);
   EXPECT_EQ(letters_->dropped.size(),
             1u);  // the source is gone durably, and the target hears of it
-  EXPECT_EQ(queue_->figures().dead_lettered[0].load(), 1u);
+  EXPECT_EQ(queue_->figures().read().of_reason(Figure::dead_lettered, DeathReason::rejected), 1u);
   EXPECT_EQ(delayed(), 2u);
   restart();
   EXPECT_EQ(delayed(), 2u);
@@ -280,7 +280,7 @@ TEST_F(Waiting, WhatRecoveryFindsOnItsWayOutIsNotListedOrCounted) {
   restart();
   letters_->answer.reset();
   const Origin origin{queue_->id, id.lane, id.segment, id.ordinal};
-  on_shard([&] { EXPECT_TRUE(queues_->finish_move(*queue_, origin, {})); });
+  on_shard([&] { EXPECT_TRUE(queue_->finish_move(origin, {})); });
   EXPECT_EQ(delayed(), 2u);
   EXPECT_EQ(list().total, 2u);
   EXPECT_EQ(list().messages.size(), 2u);
@@ -477,13 +477,13 @@ TEST_F(Waiting, Rule40_WhatWaitsForRoomAmongTheReturnsIsNotLate) {
   advance(60'000);
   EXPECT_EQ(ready() + delayed(), static_cast<uint64_t>(kCount));
   EXPECT_GT(delayed(), 0u);
-  EXPECT_EQ(figure(&QueueFigures::owed_since_ms), 0u);
+  EXPECT_EQ(figure(Figure::owed_since_ms), 0u);
   consume(2);
   wait_until([&] { return sink_.deliveries.size() == kCount; });
   turns();
   EXPECT_EQ(delayed(), 0u);
-  EXPECT_EQ(figure(&QueueFigures::retries_redelivered), static_cast<uint64_t>(kCount));
-  EXPECT_EQ(figure(&QueueFigures::retry_lag_sum_ms), 0u);
+  EXPECT_EQ(figure(Figure::retries_redelivered), static_cast<uint64_t>(kCount));
+  EXPECT_EQ(queue_->figures().read().sum_ms(Figure::retry_lag), 0u);
 }
 
 TEST_F(Waiting, Rule25_AFullQueueLetsARedeliveryWaitOnePeriodMore) {

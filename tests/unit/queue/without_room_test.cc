@@ -157,9 +157,9 @@ TEST_F(FullDisk, PostponementsWriteNothing) {
   publish({"b"});
   set_full(true);
   for (int n = 0; n < 3; ++n) advance(201);
-  const uint64_t before = figure(&QueueFigures::disk_bytes);
+  const uint64_t before = figure(Figure::disk_bytes);
   for (int n = 0; n < 10; ++n) advance(201);
-  EXPECT_EQ(figure(&QueueFigures::disk_bytes), before);
+  EXPECT_EQ(figure(Figure::disk_bytes), before);
   EXPECT_EQ(delayed(), 1u);
 }
 

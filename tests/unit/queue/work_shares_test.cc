@@ -25,8 +25,7 @@ class SlowRouter final : public DeadLetterSink {
   void answer() {
     for (const Flight& flight : std::exchange(flights_, {})) {
       QueueShard::current()->end_letter(flight.weight);
-      QueueShard::current()->dead_letter_done(*flight.source, flight.token,
-                                              DeadLetterResult::stored);
+      flight.source->dead_letter_done(flight.token, DeadLetterResult::stored);
     }
   }
 
@@ -66,13 +65,13 @@ class WorkShares : public QueueWorld {
     fill(queues, count, bytes);
     advance(1001);
   }
-  uint64_t sum(std::atomic<uint64_t> QueueFigures::*which) const {
+  uint64_t sum(Figure which) const {
     uint64_t total = 0;
-    for (const auto& queue : all_) total += (queue->figures().*which).load();
+    for (const auto& queue : all_) total += queue->figures()[which];
     return total;
   }
   /// Runs turns until the figure is 0 for all queues, and returns its largest drop in one turn.
-  uint64_t most_per_turn(std::atomic<uint64_t> QueueFigures::*which) {
+  uint64_t most_per_turn(Figure which) {
     uint64_t most = 0;
     uint64_t left = sum(which);
     EXPECT_GT(left, 0U);
@@ -97,26 +96,26 @@ TEST_F(WorkShares, AllQueuesShareOneBudgetForExpiry) {
   settings_.message_ttl_ms = 1000;
   fill(10, 2000);
   clock_.advance_ms(1001);
-  EXPECT_LT(most_per_turn(&QueueFigures::ready), 5000U);
+  EXPECT_LT(most_per_turn(Figure::ready), 5000U);
 }
 
 TEST_F(WorkShares, ALoweredLimitDropsInBoundedTurns) {
   fill(1, 20'000);
   settings_.max_length = 0;
   queue_->apply(settings_);
-  EXPECT_LT(most_per_turn(&QueueFigures::ready), 5000U);
+  EXPECT_LT(most_per_turn(Figure::ready), 5000U);
 }
 
 TEST_F(WorkShares, RetriesThatAreDueAtOnceReturnInBoundedTurns) {
   fill_with_retries(5, 3000);
   clock_.advance_ms(1002);
-  EXPECT_LT(most_per_turn(&QueueFigures::delayed), 5000U);
+  EXPECT_LT(most_per_turn(Figure::delayed), 5000U);
 }
 
 TEST_F(WorkShares, WaitingRetriesArePurgedInBoundedTurns) {
   fill_with_retries(1, 20'000);
   queue_->act_on_waiting({.act = WaitingAct::drop}, [](const auto&) {});
-  EXPECT_LT(most_per_turn(&QueueFigures::delayed), 10'000U);
+  EXPECT_LT(most_per_turn(Figure::delayed), 10'000U);
   EXPECT_EQ(ready(), 0U);
 }
 
@@ -152,7 +151,7 @@ TEST_F(WorkShares, OneLetterDoesNotWaitForAllBusyQueues) {
   expire_into_slow_router(1, 1, 1);
   answer();
   answer();
-  EXPECT_EQ(figure(&QueueFigures::dead_lettering), 0U);
+  EXPECT_EQ(figure(Figure::dead_lettering), 0U);
   EXPECT_GT(flying(), 0U);
 }
 

@@ -106,7 +106,7 @@ class Chaos : public SessionTest {
   }
 
   void queue_step() {
-    QueueActor& q = queue();
+    FakeQueue& q = queue();
     switch (pick(11)) {
       case 0:
       case 1:
@@ -222,7 +222,7 @@ class Chaos : public SessionTest {
     stuck = false;
   }
   void check_settled(uint32_t seed) {
-    QueueActor& q = queue();
+    FakeQueue& q = queue();
     messages += q.next_ordinal;
     std::vector<int> times(q.next_ordinal, 0);
     for (const auto& s : q.settled) {

@@ -27,8 +27,8 @@ TEST_F(Closing, ANoAckGetThatIsAnsweredAfterTheCloseReturnsItsMessage) {
 
 TEST_F(Closing, CloseOkWaitsUntilAQueueOnAnotherShardHasItsMessagesBack) {
   Shard far_shard(ShardId(1), clock);
-  QueueShard far(far_shard, *reinterpret_cast<Store*>(&far_shard));  // the fake uses no store
-  access.vhost->queues["q"] = make_fake_queue(far, "q");
+  FakeHome far(far_shard);
+  access.vhost->queues["q"] = far.make_queue("q");
   queue().ready = {"one"};
   say(1, method::BasicGet{"q", false});
   take();

@@ -12,7 +12,7 @@ class Consume : public SessionTest {
     open_connection(frame_max);
     open_channel(1);
   }
-  std::vector<QueueActor::Settled> settled() {
+  std::vector<FakeQueue::Settled> settled() {
     auto out = std::move(queue().settled);
     queue().settled.clear();
     return out;

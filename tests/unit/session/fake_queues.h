@@ -1,22 +1,23 @@
 #pragma once
 
-// In place of the queue module: records what it is told, and answers as the test says. Include it in
-// exactly one file of a program (queue_fakes_test.cc): it defines QueueHandle and QueueShard.
+// Implementations of QueueHandle and ConnectionHome for tests of sessions.
 
 #include <deque>
 #include <functional>
+#include <memory>
 #include <set>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/queue/connection_home.h"
+#include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 
-class QueueActor {
+/// Records the commands that its handle receives, and answers them as the test has set it up.
+class FakeQueue {
  public:
   struct Published {
     std::string route, header, body;
@@ -33,6 +34,7 @@ class QueueActor {
     Outcome outcome;
     SettleRun run;
   };
+  QueueFigures figures;
   std::vector<Published> published;
   std::vector<Settled> settled;
   std::vector<OwnWord> words;  // by amq.retry
@@ -72,15 +74,27 @@ class QueueActor {
   void release_held();
 };
 
-/// Lets the home say that publishes to other shards are held up, and that there is room again.
-void hold_publishes_up(QueueShard& home, bool held_up);
-/// What is behind a handle.
-QueueActor& fake(const QueueHandle& handle);
-void set_timeout_ms(const QueueHandle& handle, uint64_t timeout_ms);
-/// `retry_enabled`: as if declared with x-delayed-retry-min.
-std::shared_ptr<QueueHandle> make_fake_queue(QueueShard& home, std::string name,
-                                             bool retry_enabled = false);
-/// For a program that makes them by the million. No handle of one may be there any more.
-void forget_fake_queues();
+/// A shard's home for connections, whose flow control the test operates.
+class FakeHome final : public ConnectionHome {
+ public:
+  explicit FakeHome(Shard& shard) : ConnectionHome(shard) {}
+
+  /// With `retry_enabled` the queue looks as if it had been declared with x-delayed-retry-min.
+  std::shared_ptr<QueueHandle> make_queue(std::string name, bool retry_enabled = false);
+  /// Takes away the room for publishes, or gives it back and tells the connections that wait.
+  void hold_publishes_up(bool held_up);
+
+  bool publishes_held_up() const override { return held_up_; }
+  bool publisher_must_wait(PublishShare&, uint64_t) override { return held_up_; }
+  void tell_of_room(ConnectionId id) override { waiting_.push_back(id); }
+
+ private:
+  bool held_up_ = false;
+  std::vector<ConnectionId> waiting_;
+  std::vector<std::shared_ptr<FakeQueue>> queues_;  // Tests inspect them after the handle is gone.
+};
+
+/// Returns the queue behind a handle from FakeHome::make_queue.
+FakeQueue& fake(const QueueHandle& handle);
 
 }  // namespace tarry

@@ -33,8 +33,8 @@ struct TextSink {
 };
 
 struct FakeVhost : VhostPort {
-  explicit FakeVhost(QueueShard& h) : home(h) {}
-  QueueShard& home;
+  explicit FakeVhost(FakeHome& h) : home(h) {}
+  FakeHome& home;
   std::string vhost_name = "/";
   std::map<std::string, std::shared_ptr<QueueHandle>, std::less<>> queues;
   std::map<std::string, std::vector<std::string>, std::less<>> exchanges;  // fanouts: their queues
@@ -72,7 +72,7 @@ struct FakeVhost : VhostPort {
   }
   std::shared_ptr<QueueHandle> add(const std::string& name) {
     ++version;
-    return queues[name] = make_fake_queue(home, name);
+    return queues[name] = home.make_queue(name);
   }
 
   const std::string& name() const override { return vhost_name; }
@@ -148,7 +148,7 @@ struct FakeVhost : VhostPort {
 };
 
 struct FakeAccess : AccessPort {
-  explicit FakeAccess(QueueShard& home) : vhost(std::make_shared<FakeVhost>(home)) {}
+  explicit FakeAccess(FakeHome& home) : vhost(std::make_shared<FakeVhost>(home)) {}
   std::shared_ptr<FakeVhost> vhost;
   std::vector<ConnectionInfo> opened;
   std::vector<ConnectionId> closed;
@@ -194,8 +194,7 @@ struct Got {
 
 class SessionTest : public ::testing::Test {
  protected:
-  SessionTest()
-      : shard(ShardId(0), clock), home(shard, *reinterpret_cast<Store*>(&dummy_)), access(home) {}
+  SessionTest() : shard(ShardId(0), clock), home(shard), access(home) {}
   ~SessionTest() override {
     on_shard([&] { connection.reset(); });
   }
@@ -364,7 +363,7 @@ class SessionTest : public ::testing::Test {
     clock.advance_ms(ms);
     on_shard([] {});
   }
-  QueueActor& queue(const std::string& name = "q") { return fake(*access.vhost->queues.at(name)); }
+  FakeQueue& queue(const std::string& name = "q") { return fake(*access.vhost->queues.at(name)); }
   std::string consume(const std::string& name = "q", const std::string& tag = "t",
                       bool no_ack = false) {
     say(1, method::BasicConsume{name, tag, false, no_ack, false, false, {}});
@@ -378,7 +377,7 @@ class SessionTest : public ::testing::Test {
 
   ManualClock clock;
   Shard shard;
-  QueueShard home;
+  FakeHome home;
   ConnectionList list;
   SessionSettings settings;
   FakeAccess access;
@@ -392,7 +391,6 @@ class SessionTest : public ::testing::Test {
 
  private:
   size_t offered_ = 0;
-  char dummy_ = 0;
 };
 
 }  // namespace tarry::testing

@@ -7,7 +7,7 @@ namespace {
 class OwnWords : public SessionTest {
  protected:
   void open(bool confirms = false) {
-    access.vhost->queues["q"] = make_fake_queue(home, "q", true);
+    access.vhost->queues["q"] = home.make_queue("q", true);
     access.vhost->add("plain");
     open_connection();
     open_channel(1);
@@ -217,7 +217,7 @@ TEST_F(OwnWords, Rule35_WhoOnlySettlesIsNoPublisherForAnAlarm) {
 
 TEST_F(OwnWords, Rule35_TheErrorTextIsAHeaderOfTheNextDelivery) {
   open();
-  QueueActor::Extra extra;
+  FakeQueue::Extra extra;
   extra.counter = 2;
   extra.show_counter = true;
   extra.last_error = "no connection";
@@ -245,7 +245,7 @@ TEST_F(OwnWords, Rule35_AHeaderStillFitsIntoOneFrame) {
   open_connection(4096);
   open_channel(1);
   consume();
-  QueueActor::Extra extra;
+  FakeQueue::Extra extra;
   extra.last_error = std::string(4096, 'e');
   on_shard([&] { queue().deliver(0, {"d"}, extra); });
   take();

@@ -56,7 +56,7 @@ TEST_P(Publish, BodiesInManyFramesAreJoined) {
 
 TEST_P(Publish, NothingMoreIsReadWhilePublishesWaitForAnotherShard) {
   open();
-  on_shard([&] { hold_publishes_up(home, true); });
+  on_shard([&] { home.hold_publishes_up(true); });
   publish(1, "", "q", "first");
   expect_nothing();
   EXPECT_FALSE(pipe.reading);
@@ -65,7 +65,7 @@ TEST_P(Publish, NothingMoreIsReadWhilePublishesWaitForAnotherShard) {
   publish(1, "", "q", "second");
   expect_nothing();
   EXPECT_EQ(queue().published.size(), before);
-  on_shard([&] { hold_publishes_up(home, false); });
+  on_shard([&] { home.hold_publishes_up(false); });
   expect_nothing();
   EXPECT_TRUE(pipe.reading);
   ASSERT_EQ(queue().published.size(), 2u);
@@ -79,11 +79,11 @@ TEST_P(Publish, AWideFanOutStopsInTheMiddleOfARead) {
     access.vhost->add(std::to_string(n));
     access.vhost->exchanges["f"].push_back(std::to_string(n));
   }
-  on_shard([&] { hold_publishes_up(home, true); });
+  on_shard([&] { home.hold_publishes_up(true); });
   for (int n = 0; n < 10; ++n) publish(1, "f", "", std::string(200, 'x'));
   expect_nothing();
   EXPECT_LE(queue().published.size(), 1u);
-  on_shard([&] { hold_publishes_up(home, false); });
+  on_shard([&] { home.hold_publishes_up(false); });
   expect_nothing();
   EXPECT_EQ(queue().published.size(), 10u);
 }

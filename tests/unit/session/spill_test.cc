@@ -77,7 +77,7 @@ class Spill : public SessionTest {
   /// Begins a commit of 200 publishes that stops in its middle because the queues are behind.
   void begin_slow_commit() {
     begin_transaction(200);
-    on_shard([&] { hold_publishes_up(home, true); });
+    on_shard([&] { home.hold_publishes_up(true); });
     say(1, method::TxCommit{});
     expect_nothing();
     ASSERT_LT(queue().published.size(), 200u);
@@ -175,7 +175,7 @@ TEST_F(Spill, ARollbackRemovesTheFiles) {
 TEST_F(Spill, ACommitOutlivesItsPeer) {
   begin_slow_commit();
   on_shard([&] { EXPECT_FALSE(connection->ready_to_end()); });
-  on_shard([&] { hold_publishes_up(home, false); });
+  on_shard([&] { home.hold_publishes_up(false); });
   on_shard([&] { EXPECT_TRUE(connection->ready_to_end()); });
   expect_published(200);
 }
@@ -184,7 +184,7 @@ TEST_F(Spill, AForcedCloseWaitsForTheCommit) {
   begin_slow_commit();
   on_shard([&] { connection->close(320, "by the operator"); });
   expect_nothing();
-  on_shard([&] { hold_publishes_up(home, false); });
+  on_shard([&] { home.hold_publishes_up(false); });
   expect_connection_close(320, "by the operator", 0);
   expect_published(200);
 }

@@ -17,7 +17,7 @@ class Timeouts : public SessionTest {
 TEST_F(Timeouts, Rule12_AConsumerTimeoutClosesTheChannel) {
   access.vhost->add("untimed");
   consume("untimed", "u");
-  set_timeout_ms(*access.vhost->queues.at("q"), 60'000);
+  queue().figures.consumer_timeout_ms = 60'000;
   deliver(0, {"acked", "late"});
   deliver(0, {"x"}, "untimed");
   take();
@@ -42,7 +42,7 @@ TEST_F(Timeouts, Rule12_AConsumerTimeoutClosesTheChannel) {
 
 TEST_F(Timeouts, Rule12_ADeliveryTimesOutAfterALateRollback) {
   say(1, method::TxSelect{});
-  set_timeout_ms(*access.vhost->queues.at("q"), 60'000);
+  queue().figures.consumer_timeout_ms = 60'000;
   deliver(0, {"x"});
   take();
   say(1, method::BasicAck{1, false});
@@ -56,7 +56,7 @@ TEST_F(Timeouts, Rule12_ADeliveryTimesOutAfterALateRollback) {
 }
 
 TEST_F(Timeouts, ATimeoutThatIsMetClosesNothing) {
-  set_timeout_ms(*access.vhost->queues.at("q"), 60'000);
+  queue().figures.consumer_timeout_ms = 60'000;
   for (int i = 1; i <= 10; ++i) {
     deliver(0, {"x"});
     take();

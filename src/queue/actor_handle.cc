@@ -1,4 +1,4 @@
-#include "tarrymq/queue/queue_handle.h"
+#include "queue/actor_handle.h"
 
 #include "queue/queue_actor.h"
 #include "queue/queue_shard_impl.h"
@@ -8,8 +8,8 @@
 namespace tarry {
 namespace {
 
-/// Runs `command` on the actor: at once on its own shard, else in this turn's batch for its shard
-/// (from a thread that is no shard's: on its way now).
+/// Runs `command` on the actor. On the actor's own shard it runs at once. Another shard adds it to
+/// this turn's batch, and a thread without a shard sends a batch of its own.
 template <class Command>
 void tell(QueueShard& home, const std::shared_ptr<QueueActor>& actor, Command command) {
   QueueShard* here = QueueShard::current();
@@ -29,15 +29,14 @@ void tell(QueueShard& home, const std::shared_ptr<QueueActor>& actor, Command co
 
 }  // namespace
 
-QueueHandle::QueueHandle(QueueId queue_id, QueueIdentity queue_identity, QueueShard& home)
-    : id(queue_id),
-      identity(std::move(queue_identity)),
+ActorHandle::ActorHandle(QueueId queue_id, QueueIdentity queue_identity, QueueShard& home,
+                         std::shared_ptr<const QueueFigures> figures,
+                         std::shared_ptr<QueueActor> actor)
+    : QueueHandle(queue_id, std::move(queue_identity), home.shard(), std::move(figures)),
       home_(home),
-      figures_(std::make_shared<QueueFigures>()) {}
+      actor_(std::move(actor)) {}
 
-Shard& QueueHandle::shard() const { return home_.shard(); }
-
-void QueueHandle::publish(const PublishRequest& request) {
+void ActorHandle::publish(const PublishRequest& request) {
   QueueShard* here = QueueShard::current();
   if (here == &home_) [[likely]] {
     actor_->publish(request);
@@ -50,7 +49,7 @@ void QueueHandle::publish(const PublishRequest& request) {
   }
 }
 
-void QueueHandle::settle(Outcome outcome, std::span<const SettleRun> runs) {
+void ActorHandle::settle(Outcome outcome, std::span<const SettleRun> runs) {
   QueueShard* here = QueueShard::current();
   if (here == &home_) [[likely]] {
     actor_->settle(outcome, runs);
@@ -63,93 +62,93 @@ void QueueHandle::settle(Outcome outcome, std::span<const SettleRun> runs) {
   }
 }
 
-void QueueHandle::settle_by_word(OwnWord word) {
+void ActorHandle::settle_by_word(OwnWord word) {
   tell(home_, actor_, [word = std::move(word)](QueueActor& actor) mutable {
     actor.settle_by_word(std::move(word));
   });
 }
 
-void QueueHandle::consume(ConsumeRequest request, uint64_t token) {
+void ActorHandle::consume(ConsumeRequest request, uint64_t token) {
   tell(home_, actor_, [request = std::move(request), token](QueueActor& actor) mutable {
     actor.consume(std::move(request), token);
   });
 }
 
-void QueueHandle::cancel(ConsumerId consumer, Requester from, uint64_t token,
+void ActorHandle::cancel(ConsumerId consumer, Requester from, uint64_t token,
                          bool last_deliveries) {
   tell(home_, actor_,
        [=](QueueActor& actor) { actor.cancel(consumer, from, token, last_deliveries); });
 }
 
-void QueueHandle::get(bool no_ack, Requester from, uint64_t token) {
+void ActorHandle::get(bool no_ack, Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.get(no_ack, from, token); });
 }
 
-void QueueHandle::peek(Requester from, uint64_t token) {
+void ActorHandle::peek(Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.get(false, from, token, true); });
 }
 
-void QueueHandle::stat(bool is_use, Requester from, uint64_t token) {
+void ActorHandle::stat(bool is_use, Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.stat(is_use, from, token); });
 }
 
-void QueueHandle::purge(Requester from, uint64_t token) {
+void ActorHandle::purge(Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.purge(from, token); });
 }
 
-void QueueHandle::sync(Requester from, uint64_t token) {
+void ActorHandle::sync(Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.sync(from, token); });
 }
 
-void QueueHandle::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
+void ActorHandle::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.remove(if_unused, if_empty, from, token); });
 }
 
-void QueueHandle::close_move(const Origin& origin) {
+void ActorHandle::close_move(const Origin& origin) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.close_move(origin); });
 }
 
-void QueueHandle::set_paused(ConsumerId consumer, bool paused) {
+void ActorHandle::set_paused(ConsumerId consumer, bool paused) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.set_paused(consumer, paused); });
 }
 
-void QueueHandle::set_channel_limited(ConsumerId consumer, bool limited) {
+void ActorHandle::set_channel_limited(ConsumerId consumer, bool limited) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.set_channel_limited(consumer, limited); });
 }
 
-void QueueHandle::grant(ConsumerId consumer, uint32_t credits) {
+void ActorHandle::grant(ConsumerId consumer, uint32_t credits) {
   tell(home_, actor_, [=](QueueActor& actor) { actor.grant(consumer, credits); });
 }
 
-void QueueHandle::apply(QueueSettings settings) {
+void ActorHandle::apply(QueueSettings settings) {
   tell(home_, actor_, [settings = std::move(settings)](QueueActor& actor) mutable {
     actor.apply(std::move(settings));
   });
 }
 
-void QueueHandle::consumers(std::function<void(std::vector<ConsumerInfo>)> done) {
+void ActorHandle::consumers(std::function<void(std::vector<ConsumerInfo>)> done) {
   tell(home_, actor_,
        [done = std::move(done)](QueueActor& actor) { done(actor.consumer_infos()); });
 }
 
-void QueueHandle::look(std::function<void(QueueLook)> done) {
+void ActorHandle::look(std::function<void(QueueLook)> done) {
   tell(home_, actor_, [done = std::move(done)](QueueActor& actor) { done(actor.look()); });
 }
 
-void QueueHandle::list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) {
+void ActorHandle::list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) {
   tell(home_, actor_, [query, done = std::move(done)](QueueActor& actor) mutable {
     actor.list_waiting(query, std::move(done));
   });
 }
 
-void QueueHandle::act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) {
+void ActorHandle::act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) {
   tell(home_, actor_,
        [order = std::move(order), done = std::move(done)](QueueActor& actor) mutable {
          actor.act_on_waiting(std::move(order), std::move(done));
        });
 }
 
-void QueueHandle::park_given(std::vector<GivenMessage> messages,
+void ActorHandle::park_given(std::vector<GivenMessage> messages,
                              std::function<void(WaitingOutcome)> done) {
   tell(home_, actor_,
        [messages = std::move(messages), done = std::move(done)](QueueActor& actor) mutable {
@@ -157,7 +156,7 @@ void QueueHandle::park_given(std::vector<GivenMessage> messages,
        });
 }
 
-void QueueHandle::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
+void ActorHandle::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                           RedriveEvents events) {
   tell(home_, actor_,
        [order = std::move(order), progress = std::move(progress),
@@ -166,12 +165,20 @@ void QueueHandle::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> p
        });
 }
 
-void QueueHandle::go_redrive(uint64_t redrive) {
+void ActorHandle::go_redrive(uint64_t redrive) {
   tell(home_, actor_, [redrive](QueueActor& actor) { actor.go_redrive(redrive); });
 }
 
-void QueueHandle::cancel_redrive(uint64_t redrive) {
+void ActorHandle::cancel_redrive(uint64_t redrive) {
   tell(home_, actor_, [redrive](QueueActor& actor) { actor.cancel_redrive(redrive); });
+}
+
+void ActorHandle::dead_letter_done(uint64_t token, DeadLetterResult result) {
+  actor_->dead_letter_done(token, result);
+}
+
+bool ActorHandle::finish_move(const Origin& origin, std::vector<QueueId> holders) {
+  return actor_->finish_move(origin, std::move(holders));
 }
 
 }  // namespace tarry

@@ -1,0 +1,20 @@
+#pragma once
+
+#include <array>
+#include <cstdint>
+
+namespace tarry {
+
+/// Why a message is dead-lettered. `unused` fills the field for a message that leaves a holding
+/// queue, which has not died.
+enum class DeathReason : uint8_t { rejected, expired, maxlen, delivery_limit, max_age, unused };
+
+/// The reasons that clients and operators see.
+inline constexpr std::array kDeathReasons{DeathReason::rejected, DeathReason::expired,
+                                          DeathReason::maxlen, DeathReason::delivery_limit,
+                                          DeathReason::max_age};
+
+/// Returns the name that x-death, the HTTP API and the metrics use.
+const char* death_reason_name(DeathReason reason);
+
+}  // namespace tarry

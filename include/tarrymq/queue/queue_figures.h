@@ -1,0 +1,165 @@
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <span>
+
+#include "tarrymq/queue/consumer_use.h"
+#include "tarrymq/queue/death_reason.h"
+#include "tarrymq/queue/figure_table.h"
+
+// The three places in which the figures of figure_table.h are kept. A queue counts in its
+// QueueCounters, publishes them to its QueueFigures once a turn, and readers copy those into
+// QueueNumbers. All three are arrays of cells with the same layout.
+namespace tarry {
+
+namespace figure_cells {
+
+inline constexpr size_t kBuckets = kHistogramBoundsMs.size() + 1;
+
+constexpr size_t width(FigureShape shape) {
+  switch (shape) {
+    case FigureShape::single:
+      return 1;
+    case FigureShape::by_reason:
+      return static_cast<size_t>(DeathReason::unused) + 1;
+    case FigureShape::histogram:
+      return kBuckets + 1;  // The last cell has the sum.
+    case FigureShape::computed:
+    case FigureShape::consumer_use:
+      break;
+  }
+  return 0;
+}
+
+struct Layout {
+  std::array<uint16_t, kFigureTable.size()> first{};  // Indexed by Figure.
+  size_t counters = 0, all = 0;
+};
+
+/// The counters come first, so that QueueCounters needs no cells for the other figures.
+inline constexpr Layout kLayout = [] {
+  Layout layout;
+  for (const bool counters : {true, false}) {
+    for (const FigureRow& row : kFigureTable) {
+      if ((row.kind == FigureKind::counter) != counters) continue;
+      layout.first[static_cast<size_t>(row.figure)] = static_cast<uint16_t>(layout.all);
+      layout.all += width(row.shape);
+    }
+    if (counters) layout.counters = layout.all;
+  }
+  return layout;
+}();
+
+constexpr size_t first(Figure figure) { return kLayout.first[static_cast<size_t>(figure)]; }
+
+/// Has no definition. A compiler error that names it means that the figure's row has another kind
+/// or shape than the function expects.
+void figure_does_not_fit_this_function();
+
+/// Converts a constant Figure into its first cell at compile time, so that counting is one add.
+template <FigureShape Shape, bool IsCounter>
+struct Of {
+  consteval Of(Figure figure) : index(first(figure)) {
+    const FigureRow& row = row_of(figure);
+    if (row.shape != Shape || (row.kind == FigureKind::counter) != IsCounter)
+      figure_does_not_fit_this_function();
+  }
+  size_t index;
+};
+using Counter = Of<FigureShape::single, true>;
+using ByReason = Of<FigureShape::by_reason, true>;
+using Histogram = Of<FigureShape::histogram, true>;
+using Level = Of<FigureShape::single, false>;  // A gauge or a time.
+
+}  // namespace figure_cells
+
+/// A queue's own counters. Only its shard uses them, so they need not be atomic.
+class QueueCounters {
+ public:
+  using Cells = std::array<uint64_t, figure_cells::kLayout.counters>;
+
+  void add(figure_cells::Counter figure, uint64_t count = 1) { cells_[figure.index] += count; }
+  void add(figure_cells::ByReason figure, DeathReason reason, uint64_t count = 1) {
+    cells_[figure.index + static_cast<size_t>(reason)] += count;
+  }
+  void observe(figure_cells::Histogram figure, uint64_t ms) {
+    const auto* bound = std::lower_bound(kHistogramBoundsMs.begin(), kHistogramBoundsMs.end(), ms);
+    ++cells_[figure.index + static_cast<size_t>(bound - kHistogramBoundsMs.begin())];
+    cells_[figure.index + figure_cells::kBuckets] += ms;
+  }
+
+  uint64_t operator[](figure_cells::Counter figure) const { return cells_[figure.index]; }
+  const Cells& cells() const { return cells_; }
+
+ private:
+  Cells cells_{};
+};
+
+/// A copy of the figures of one queue, or the totals of several queues.
+class QueueNumbers {
+ public:
+  using Cells = std::array<uint64_t, figure_cells::kLayout.all>;
+
+  QueueNumbers() = default;
+  QueueNumbers(const Cells& cells, ConsumerUse use) : consumer_use(use), cells_(cells) {}
+
+  /// Returns the value of a figure. That is the sum over all reasons for a figure by reason, and
+  /// the number of values for a histogram.
+  uint64_t operator[](Figure figure) const;
+  uint64_t of_reason(Figure figure, DeathReason reason) const;
+  std::span<const uint64_t> buckets(Figure histogram) const;
+  uint64_t sum_ms(Figure histogram) const;
+  /// Returns the value of a figure with the shape consumer_use, at the broker time `now_ns`.
+  double consumer_capacity(int64_t now_ns) const;
+
+  /// Sets a figure with the shape single.
+  void set(Figure figure, uint64_t value);
+  void set(Figure figure, DeathReason reason, uint64_t value);
+  /// Returns all that is stored for a figure. FigureShape says what the cells mean.
+  std::span<uint64_t> cells(Figure figure);
+  std::span<const uint64_t> cells(Figure figure) const;
+
+  /// Adds the figures of another queue, as FigureKind describes.
+  void add(const QueueNumbers& more);
+  /// Adds only the counters, which is what remains of a deleted queue.
+  void add_counters(const QueueNumbers& more);
+
+  ConsumerUse consumer_use{};  // It has no meaning without consumers, or in totals.
+
+ private:
+  uint64_t stored(Figure figure) const;
+
+  Cells cells_{};
+};
+
+/// What a queue publishes about itself. Its shard writes it, and any thread may read it at any
+/// time. The figures are exact after each turn, but a reader may see parts of two turns.
+class QueueFigures {
+ public:
+  void set(figure_cells::Level figure, uint64_t value) {
+    cells_[figure.index].store(value, std::memory_order_relaxed);
+  }
+  void publish(const QueueCounters& counters);
+  void publish(const ConsumerUse& use);
+
+  /// Reads one figure with the shape single.
+  uint64_t operator[](Figure figure) const;
+  QueueNumbers read() const;
+
+  // Sessions need this state of the queue. It is not shown to operators.
+  std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
+  std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
+  std::atomic<bool> gone{false};                 // The queue has been deleted.
+
+ private:
+  std::atomic<bool> consumers_able_{false};
+  std::atomic<int64_t> consumers_able_since_ns_{0};
+  std::atomic<double> consumers_able_share_{0};
+  std::array<std::atomic<uint64_t>, figure_cells::kLayout.all> cells_{};
+};
+
+}  // namespace tarry

@@ -1,0 +1,111 @@
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "tarrymq/runtime/ids.h"
+#include "tarrymq/storage/record.h"
+
+// The arguments of the commands in queue_handle.h.
+namespace tarry {
+
+class ConnectionHome;
+
+/// The sender of a command. Answers go to the sink that `home` has registered under `connection`.
+struct Requester {
+  ConnectionHome* home = nullptr;
+  ConnectionId connection;  // The dead-letter router of every shard uses 0.
+  friend bool operator==(const Requester&, const Requester&) = default;
+};
+
+/// One message for one queue. The spans and `origin` only have to be valid during the call.
+struct PublishRequest {
+  ByteSpan route;   // The exchange and the routing key, as short strings.
+  ByteSpan header;  // The payload of the content header, without BCC.
+  Body body;
+  bool persistent = false;
+  uint8_t priority = 0;
+  uint8_t hops = 0;
+  uint32_t counter = 0;      // Earlier deliveries, if a redrive keeps the message's count.
+  uint32_t ttl_ms = kNoTtl;  // From the expiration property.
+  /// The headers contain x-delivery-count, which a queue that counts removes (retry-rules 15).
+  bool has_delivery_count = false;
+  const Origin* origin = nullptr;  // Set if the message moves here from another queue.
+  // A publisher that wants a confirm sets the remaining fields. The numbers are then not 0.
+  uint64_t publish_number = 0;
+  uint16_t channel = 0;
+  uint32_t channel_serial = 0;
+  Requester from;
+};
+
+struct ConsumeRequest {
+  ConsumerId consumer;
+  std::string tag;
+  Requester from;
+  uint16_t channel = 0;
+  bool no_ack = false;
+  bool exclusive = false;
+  int32_t priority = 0;
+  uint32_t prefetch = 0;         // The consumer's own limit; 0 means none.
+  bool channel_limited = false;  // Each delivery needs a credit from QueueHandle::grant.
+  std::string description;       // Names the connection and the channel in listings.
+  std::string arguments{};       // The encoded field table, for listings. It may be empty.
+};
+
+/// How a delivery ends.
+enum class Outcome : uint8_t {
+  ack,
+  reject_requeue,  // basic.reject with requeue=true.
+  nack_requeue,    // basic.nack with requeue=true.
+  drop,            // Either method with requeue=false. The message is dead-lettered as rejected.
+  // These three requeue the message at once and count the delivery.
+  channel_closed,  // The channel or its connection has closed.
+  recovered,       // basic.recover.
+  timed_out,       // The consumer timeout has passed.
+  // These two return the message to its place and do not count the delivery.
+  not_delivered,  // The message never reached the client.
+  put_back,       // The HTTP API has peeked at the message (retry-rules 42).
+};
+
+/// Consecutive deliveries that are settled together. They share a lane, a counter and a consumer.
+///
+/// Every delivery and every get is settled exactly once, even if the client does not acknowledge.
+/// In that case the outcome is `ack` once the socket has taken the last byte
+/// (docs/crash-safety.md), and otherwise channel_closed or not_delivered.
+struct SettleRun {
+  Run run;
+  uint8_t lane = 0;
+  uint32_t counter = 0;     // The value that the deliveries carried.
+  ConsumerId consumer;      // 0 for basic.get.
+  uint64_t body_bytes = 0;  // The sum, which is an estimate if the run was split.
+
+  /// Extends the run if `next` continues it. A run that is split shares its bytes evenly, so where
+  /// `exact_bytes` matter, only bodies of one size are joined.
+  bool join(const SettleRun& next, bool exact_bytes) {
+    if (lane != next.lane || counter != next.counter || consumer != next.consumer ||
+        run.first.segment != next.run.first.segment ||
+        run.first.ordinal + run.count != next.run.first.ordinal ||
+        (exact_bytes && body_bytes * next.run.count != next.body_bytes * run.count))
+      return false;
+    run.count += next.run.count;
+    body_bytes += next.body_bytes;
+    return true;
+  }
+};
+
+/// A consumer's settlement of one delivery by a publish to `amq.retry` (retry-rules 35).
+struct OwnWord {
+  SettleRun delivery;                // Covers exactly one message.
+  std::optional<uint64_t> delay_ms;  // Replaces the computed delay, if the queue has retries.
+  std::string error;                 // At most 4 KiB. It may be empty.
+  bool permanent = false;            // Dead-letters the message as rejected, without a retry.
+  // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
+  // comes when the settlement is durable, and it is a refusal if the queue is gone.
+  uint64_t publish_number = 0;
+  uint16_t channel = 0;
+  uint32_t channel_serial = 0;
+  Requester from;
+};
+
+}  // namespace tarry

@@ -1,0 +1,40 @@
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string_view>
+
+namespace tarry {
+
+/// The kind of a queue, which is fixed when the queue is declared. It is not stored: at a start it
+/// follows from the queue's name and its x-queue-type argument again.
+enum class QueueType : uint8_t {
+  classic,
+  /// Works like a classic queue, but its deliveries always carry x-delivery-count (retry-rules 14).
+  quorum,
+  /// Keeps the messages of a delayed exchange until their x-delay is over, and then routes them
+  /// through that exchange. The broker creates it, and nobody can consume from it.
+  holding,
+};
+
+/// Returns the name that x-queue-type and the HTTP API use. Clients know no holding type.
+constexpr std::string_view queue_type_name(QueueType type) {
+  switch (type) {
+    case QueueType::quorum:
+      return "quorum";
+    case QueueType::classic:
+    case QueueType::holding:
+      break;
+  }
+  return "classic";
+}
+
+/// Returns the type with this name, if clients may declare it.
+constexpr std::optional<QueueType> declarable_queue_type(std::string_view name) {
+  for (const QueueType type : {QueueType::classic, QueueType::quorum}) {
+    if (name == queue_type_name(type)) return type;
+  }
+  return std::nullopt;
+}
+
+}  // namespace tarry

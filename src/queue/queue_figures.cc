@@ -1,0 +1,116 @@
+#include "tarrymq/queue/queue_figures.h"
+
+#include <numeric>
+
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+namespace {
+
+/// Returns the first cell of a figure that must have this shape.
+size_t first_cell(Figure figure, FigureShape shape) {
+  TARRY_INVARIANT(row_of(figure).shape == shape);
+  return figure_cells::first(figure);
+}
+
+uint64_t combine_figures(FigureKind kind, uint64_t a, uint64_t b) {
+  switch (kind) {
+    case FigureKind::earliest:
+      return a == 0 || b == 0 ? std::max(a, b) : std::min(a, b);
+    case FigureKind::latest:
+      return std::max(a, b);
+    case FigureKind::gauge:
+    case FigureKind::counter:
+      break;
+  }
+  return a + b;
+}
+
+}  // namespace
+
+uint64_t QueueNumbers::operator[](Figure figure) const {
+  const FigureRow& row = row_of(figure);
+  if (row.shape != FigureShape::computed) return stored(figure);
+  return row.formula([this](Figure term) { return stored(term); });
+}
+
+uint64_t QueueNumbers::stored(Figure figure) const {
+  const FigureShape shape = row_of(figure).shape;
+  std::span<const uint64_t> parts = cells(figure);
+  TARRY_INVARIANT(!parts.empty());
+  if (shape == FigureShape::by_reason) parts = parts.first(kDeathReasons.size());
+  if (shape == FigureShape::histogram) parts = buckets(figure);
+  return std::accumulate(parts.begin(), parts.end(), uint64_t{0});
+}
+
+uint64_t QueueNumbers::of_reason(Figure figure, DeathReason reason) const {
+  return cells_[first_cell(figure, FigureShape::by_reason) + static_cast<size_t>(reason)];
+}
+
+std::span<const uint64_t> QueueNumbers::buckets(Figure histogram) const {
+  return {&cells_[first_cell(histogram, FigureShape::histogram)], figure_cells::kBuckets};
+}
+
+uint64_t QueueNumbers::sum_ms(Figure histogram) const {
+  return cells_[first_cell(histogram, FigureShape::histogram) + figure_cells::kBuckets];
+}
+
+double QueueNumbers::consumer_capacity(int64_t now_ns) const {
+  return stored(Figure::consumers) > 0 ? consumer_use.at(now_ns) : 0;
+}
+
+void QueueNumbers::set(Figure figure, uint64_t value) {
+  cells_[first_cell(figure, FigureShape::single)] = value;
+}
+
+void QueueNumbers::set(Figure figure, DeathReason reason, uint64_t value) {
+  cells_[first_cell(figure, FigureShape::by_reason) + static_cast<size_t>(reason)] = value;
+}
+
+std::span<uint64_t> QueueNumbers::cells(Figure figure) {
+  return {cells_.data() + figure_cells::first(figure), figure_cells::width(row_of(figure).shape)};
+}
+
+std::span<const uint64_t> QueueNumbers::cells(Figure figure) const {
+  return {cells_.data() + figure_cells::first(figure), figure_cells::width(row_of(figure).shape)};
+}
+
+void QueueNumbers::add(const QueueNumbers& more) {
+  for (const FigureRow& row : kFigureTable) {
+    const size_t first = figure_cells::first(row.figure);
+    for (size_t i = first; i < first + figure_cells::width(row.shape); ++i)
+      cells_[i] = combine_figures(row.kind, cells_[i], more.cells_[i]);
+  }
+}
+
+void QueueNumbers::add_counters(const QueueNumbers& more) {
+  for (size_t i = 0; i < figure_cells::kLayout.counters; ++i) cells_[i] += more.cells_[i];
+}
+
+void QueueFigures::publish(const QueueCounters& counters) {
+  // Every active queue runs this once a turn, and compilers do not unroll atomic stores unasked.
+#pragma GCC unroll 64
+  for (size_t i = 0; i < figure_cells::kLayout.counters; ++i)
+    cells_[i].store(counters.cells()[i], std::memory_order_relaxed);
+}
+
+void QueueFigures::publish(const ConsumerUse& use) {
+  consumers_able_.store(use.able, std::memory_order_relaxed);
+  consumers_able_since_ns_.store(use.since_ns, std::memory_order_relaxed);
+  consumers_able_share_.store(use.share, std::memory_order_relaxed);
+}
+
+uint64_t QueueFigures::operator[](Figure figure) const {
+  return cells_[first_cell(figure, FigureShape::single)].load(std::memory_order_relaxed);
+}
+
+QueueNumbers QueueFigures::read() const {
+  QueueNumbers::Cells cells;
+  for (size_t i = 0; i < cells.size(); ++i) cells[i] = cells_[i].load(std::memory_order_relaxed);
+  return {cells,
+          {consumers_able_.load(std::memory_order_relaxed),
+           consumers_able_since_ns_.load(std::memory_order_relaxed),
+           consumers_able_share_.load(std::memory_order_relaxed)}};
+}
+
+}  // namespace tarry
