@@ -39,13 +39,28 @@ install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME 
 install(FILES packaging/logrotate DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/logrotate.d RENAME tarrymq)
 # The documentation and the files it links to keep their relative paths, so that the links work when installed.
 # conformance/doc_examples.py installs this component and checks them.
-install(FILES README.md LIBRARIES.md LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT docs)
-install(DIRECTORY docs config DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT docs)
-file(GLOB linked_files RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS src/*.md src/*/*.md src/http/pages/vendor/*.md
-  tests/bench/*.md conformance/*.md conformance/skips/*.txt docker/*.yml docker/*.yaml)
-foreach(linked_file ${linked_files})
-  get_filename_component(linked_directory ${linked_file} DIRECTORY)
-  install(FILES ${linked_file} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${linked_directory} COMPONENT docs)
+file(GLOB documents RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS README.md LIBRARIES.md docs/*.md src/*.md src/*/*.md
+  src/http/pages/vendor/*.md tests/bench/*.md conformance/*.md)
+set(linked_files)
+foreach(document ${documents})
+  file(READ ${PROJECT_SOURCE_DIR}/${document} text)
+  string(REPLACE "](" "<link>" text "${text}")  # An unpaired bracket would break CMake's list of matches.
+  string(REGEX MATCHALL "<link>[A-Za-z0-9_./-]+" links "${text}")
+  cmake_path(GET document PARENT_PATH directory)
+  foreach(link ${links})
+    string(REPLACE "<link>" "" link ${link})
+    cmake_path(APPEND directory ${link} OUTPUT_VARIABLE linked_file)
+    cmake_path(NORMAL_PATH linked_file)
+    if(EXISTS ${PROJECT_SOURCE_DIR}/${linked_file} AND NOT IS_DIRECTORY ${PROJECT_SOURCE_DIR}/${linked_file})
+      list(APPEND linked_files ${linked_file})
+    endif()
+  endforeach()
+endforeach()
+list(APPEND documents ${linked_files})
+list(REMOVE_DUPLICATES documents)
+foreach(document ${documents})
+  cmake_path(GET document PARENT_PATH directory)
+  install(FILES ${document} DESTINATION ${CMAKE_INSTALL_DOCDIR}/${directory} COMPONENT docs)
 endforeach()
 # Earlier packages had the dashboard here, and Grafana may be set up to read it.
 install(FILES config/grafana-dashboard.json DESTINATION ${CMAKE_INSTALL_DOCDIR})
