@@ -77,10 +77,10 @@ check('while the broker is away the pages say so, and go on by themselves when i
   await page.locator('tbody tr').first().waitFor();
   await seeded.stop();
   equal(await broker.stop(), 0, 'exit status of the broker');
-  await page.getByText('The broker does not answer').first().waitFor();
+  await page.getByText('The broker is not responding').first().waitFor();
   expect(await page.locator('tbody tr').count() > 0, 'the last figures are gone');
   await broker.start();
-  await page.getByText('The broker does not answer').first().waitFor({ state: 'detached' });
+  await page.getByText('The broker is not responding').first().waitFor({state: 'detached'});
   await page.locator('tbody tr').first().waitFor();
 });
 
@@ -97,12 +97,12 @@ check('a call that never ends does not go unseen', async ({ browser, base }) => 
   while (held.length === 0 && Date.now() < end) await page.evaluate(() => new Promise((go) => requestAnimationFrame(go)));
   expect(held.length > 0, 'nothing was asked');
   await page.clock.fastForward(20000);
-  await page.getByText('The broker does not answer; what is shown is from').waitFor();
-  await page.getByText('It is asked again every 2 s.').waitFor();
+  await page.getByText('The broker is not responding; the data shown is from').waitFor();
+  await page.getByText('Retrying every 2 s.').waitFor();
   expect(await page.locator('tbody tr').count() > 0, 'the last figures are gone');
   await page.unroute(/\/api\//);
   await page.clock.fastForward(6000);
-  await page.getByText('The broker does not answer').first().waitFor({ state: 'detached' });
+  await page.getByText('The broker is not responding').first().waitFor({state: 'detached'});
   none(troubles);
 });
 

@@ -87,11 +87,11 @@ check('what the tags do not allow is not shown', async ({ browser, base }) => {
     await page.locator('tbody tr').first().waitFor();
     equal(await page.getByRole('button', { name: 'Add a vhost' }).count(), user === 'guest' ? 1 : 0, `button of ${user}`);
     await page.goto(base + '/#/');
-    await page.getByText('Messages a second').waitFor();
+    await page.getByText('Messages per second').waitFor();
     equal(await page.getByText('Definitions').count(), user === 'guest' ? 1 : 0, `definitions for ${user}`);
     if (user === 'tenant') {
       await page.goto(base + '/#/queues');
-      await page.getByText('There is no queue yet').waitFor();
+      await page.getByText('There are no queues yet').waitFor();
     }
     none(troubles);
     await context.close();
@@ -169,8 +169,9 @@ check('everything can be reached with the keyboard', async ({ browser, base }) =
     }));
   }
   const reached = stops.map(([name]) => name);
-  equal(reached[0], 'To the content', 'the first stop');
-  for (const name of ['TarryMQ', 'Refresh', 'Light or dark', 'Log out', 'Queues', 'Logs']) expect(reached.includes(name), `${name} is not reached: ${reached}`);
+  equal(reached[0], 'Skip to content', 'the first stop');
+  for (const name of ['TarryMQ', 'Refresh', 'Theme', 'Log out', 'Queues', 'Logs'])
+    expect(reached.includes(name), `${name} is not reached: ${reached}`);
   equal(stops.filter(([, seen]) => !seen).map(([name]) => name), [], 'stops whose focus is not seen');
 
   await page.keyboard.press('g');
@@ -193,7 +194,7 @@ check('everything can be reached with the keyboard', async ({ browser, base }) =
   await page.locator('dialog').waitFor({ state: 'detached' });
   equal(await page.evaluate(() => document.activeElement.textContent), 'Declare a queue …', 'the focus after the dialog');
   await page.keyboard.press('?');
-  await page.getByText('closes a dialog').waitFor();
+  await page.getByText('Close a dialog').waitFor();
   none(troubles);
 });
 
@@ -208,12 +209,12 @@ check('light and dark follow the system, until somebody chooses', async ({ brows
   await is(true);
   await page.emulateMedia({ colorScheme: 'light' });
   await is(false);
-  await page.getByLabel('Light or dark').selectOption('dark');
+  await page.getByLabel('Theme').selectOption('dark');
   await is(true);
   await page.reload();
   await page.locator('.menu').waitFor();
   await is(true);
-  await page.getByLabel('Light or dark').selectOption('');
+  await page.getByLabel('Theme').selectOption('');
   await is(false);
   none(troubles);
 });
@@ -223,7 +224,7 @@ check('one vhost at a time, if one likes', async ({ browser, base }) => {
   await log_in(page, base);
   await page.getByLabel('Virtual host').selectOption('tenant');
   await page.goto(base + '/#/queues');
-  await page.getByText('There is no queue yet').waitFor();
+  await page.getByText('There are no queues yet').waitFor();
   await page.goto(base + '/#/exchanges');
   await page.locator('tbody tr').first().waitFor();
   equal([...new Set(await page.locator('tbody td:nth-child(2)').allTextContents())], ['tenant'], 'vhosts of the exchanges shown');
@@ -277,9 +278,14 @@ check('a connection tells its TLS, and whose certificate came with it', async ({
       const row = page.locator('tbody tr', { hasText: client });
       const listed = await row.locator('td:nth-child(6)').textContent();
       await row.getByRole('link').click();
-      await page.getByText('What the client says of itself').waitFor();
+      await page.getByText('Client properties').waitFor();
       const facts = await page.locator('.facts > div').evaluateAll((rows) => Object.fromEntries(rows.map((r) => [...r.children].map((c) => c.textContent))));
-      return [listed, ...['TLS', 'Name asked for', 'Certificate of', 'Signed by'].map((name) => facts[name]), /^\d{4}-.*Z - \d{4}-.*Z$/.test(facts.Valid)];
+      return [
+        listed,
+        ...['TLS', 'Server name (SNI)', 'Certificate subject', 'Certificate issuer'].map(
+            (name) => facts[name]),
+        /^\d{4}-.*Z - \d{4}-.*Z$/.test(facts.Validity)
+      ];
     };
     equal(await tls_of('bare'), ['none', 'none', undefined, undefined, undefined, false], 'without');
     equal(await tls_of('secured'), ['TLSv1.3', 'TLSv1.3, TLS_AES_256_GCM_SHA384', 'localhost', 'CN=worker,O=Shop', 'CN=ca,O=Shop', true], 'with');

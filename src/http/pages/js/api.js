@@ -65,7 +65,7 @@ export async function call(method, target, body, { patience_ms = method === 'GET
   } catch (error) {
     if (!limited.over || error instanceof ApiError) throw error;
     reach.write({ ...reach.read(), ok: false });
-    throw new ApiError(0, 'The broker does not answer.');
+    throw new ApiError(0, 'The broker is not responding.');
   } finally {
     limited.done();
   }
@@ -91,7 +91,7 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     reach.write({ ...reach.read(), ok: false });
-    throw new ApiError(0, 'The broker does not answer.');
+    throw new ApiError(0, 'The broker is not responding.');
   }
   reach.write({ ok: true, at: Date.now() });
   if (response.status === 401 && as === authorization && session.read()) {

@@ -26,14 +26,19 @@ const MENU = [
 const menu_of = (can) => MENU.filter(([, , , shown]) => !shown || shown(can));
 
 function help() {
-  return ask('Keys', () => html`
+  return ask(
+      'Keyboard shortcuts',
+      () => html`
     <dl class="keys">
-      <div><dt><kbd>/</kbd></dt><dd>to the filter of the list</dd></div>
-      ${menu_of(may()).map(([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${key}</kbd></dt><dd>${name}</dd></div>`)}
-      <div><dt><kbd>Esc</kbd></dt><dd>closes a dialog</dd></div>
-      <div><dt><kbd>?</kbd></dt><dd>this list</dd></div>
+      <div><dt><kbd>/</kbd></dt><dd>Filter the list</dd></div>
+      ${
+          menu_of(may()).map(
+              ([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${
+                  key}</kbd></dt><dd>${name}</dd></div>`)}
+      <div><dt><kbd>Esc</kbd></dt><dd>Close a dialog</dd></div>
+      <div><dt><kbd>?</kbd></dt><dd>Show this list</dd></div>
     </dl>
-    <p class="quiet">Everything else is reached with Tab and Enter.</p>`);
+    <p class="quiet">Use Tab and Enter for everything else.</p>`);
 }
 
 /** Keys for those who stay at the keyboard; none while one types. */
@@ -85,16 +90,20 @@ function VhostChoice() {
 
 const RefreshChoice = () => {
   const seconds = useStore(refresh);
-  return html`<select aria-label="Refresh" title="How often figures are read" onChange=${(e) => refresh.write(Number(e.target.value))}>
-      ${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'not live']].map(([n, text]) => html`
+  return html`<select aria-label="Refresh" title="Refresh interval" onChange=${
+      (e) => refresh.write(Number(e.target.value))}>
+      ${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'no refresh']].map(([
+                                                                                          n, text
+                                                                                        ]) => html`
         <option key=${n} value=${n} selected=${n === seconds}>${text}</option>`)}
     </select>`;
 };
 
 const ThemeChoice = () => {
   const now = useStore(choice);
-  return html`<select aria-label="Light or dark" title="Light or dark" onChange=${(e) => choice.write(e.target.value)}>
-      ${[['', 'as system'], ['light', 'light'], ['dark', 'dark']].map(([key, text]) => html`
+  return html`<select aria-label="Theme" title="Theme" onChange=${
+      (e) => choice.write(e.target.value)}>
+      ${[['', 'system theme'], ['light', 'light'], ['dark', 'dark']].map(([key, text]) => html`
         <option key=${key} value=${key} selected=${key === now}>${text}</option>`)}
     </select>`;
 };
@@ -103,8 +112,11 @@ function Reach() {
   const { ok, at } = useStore(reach);
   const seconds = useStore(refresh);
   if (ok) return null;
-  return html`<p class="problem bar" role="alert">The broker does not answer${at ? `; what is shown is from ${clock(at)}` : ''}.
-    ${seconds > 0 ? `It is asked again every ${seconds} s.` : 'It is asked again when you choose how often figures are read.'}</p>`;
+  return html`<p class="problem bar" role="alert">The broker is not responding${
+      at ? `; the data shown is from ${clock(at)}` : ''}.
+    ${
+      seconds > 0 ? `Retrying every ${seconds} s.` :
+                    'Choose a refresh interval to try again.'}</p>`;
 }
 
 /** What stops publishers is told on every page: who looks at a quiet queue has to know. The overview says more. */
@@ -113,7 +125,7 @@ function Alarm() {
   const what = [data?.disk_alarm && 'the disk is nearly full or failing', data?.memory_alarm && 'memory is over its limit'].filter(Boolean);
   const said = [what.length > 0 && `Publishers are blocked: ${what.join(', and ')}.`, data?.read_alarm && 'Some messages cannot be read.'].filter(Boolean);
   if (said.length === 0) return null;
-  return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">More</a></p>`;
+  return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">Details</a></p>`;
 }
 
 export function Layout({ children }) {
@@ -124,20 +136,31 @@ export function Layout({ children }) {
   useKeys();
   useEffect(() => unfold(false), [parts.join('/')]);
   return html`
-    <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.getElementById('main').focus(); }}>To the content</a>
+    <a class="skip" href="#main" onClick=${(e) => {
+    e.preventDefault();
+    document.getElementById('main').focus();
+  }}>Skip to content</a>
     <header class="top">
-      ${narrow && html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${() => unfold(!unfolded)}>Menu</button>`}
+      ${
+      narrow &&
+      html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${
+          () => unfold(!unfolded)}>Menu</button>`}
       <a class="brand" href="#/">TarryMQ</a>
       <span class="spring" />
       <${VhostChoice} key=${who.name} />
-      ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
-        <button class="plain" onClick=${help} aria-label="Keys" title="Keys (?)">?</button>`}
-      <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
+      ${
+      (!narrow || unfolded) &&
+      html`<${RefreshChoice} /><${ThemeChoice} />
+        <button class="plain" onClick=${
+          help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>`}
+      <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${
+      who.name}</span>
         <button onClick=${() => log_out('')}>Log out</button></span>
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${children}</main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${
+      children}</main>
     </div>
     <${Dialogs} />`;
 }

@@ -48,7 +48,8 @@ function Page() {
   }, [parts.join('/')]);
   if (below && one && rest.length === length) return html`<${one} key=${parts.join('/')} of=${rest} />`;
   if (!below && whole) return html`<${whole} key=${first} />`;
-  return html`<${Title}>Nothing here<//><${Empty}>There is no such page. <a href="#/">To the overview</a><//>`;
+  return html`<${Title}>Page not found<//><${
+      Empty}>There is no such page. <a href="#/">Go to the overview</a><//>`;
 }
 
 function App() {

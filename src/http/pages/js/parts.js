@@ -16,9 +16,9 @@ export const Panel = ({ title, tools, children, kind = '' }) => html`
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
 /** An error of the API, in its words; old figures may stand beside it. */
-export const Problem = ({ error, stale = false, again }) => error && html`
+export const Problem = ({error, stale = false, again}) => error && html`
   <p class="problem" role="alert">
-    ${error.message}${stale && html` <span class="quiet">What is shown is older.</span>`}
+    ${error.message}${stale && html` <span class="quiet">The data shown may be out of date.</span>`}
     ${again && html` <button class="plain" onClick=${again}>Try again</button>`}
   </p>`;
 
@@ -28,7 +28,7 @@ export function Loaded({ live, children, missing }) {
     if (live.error.status === 404 && missing) return html`<${Empty}>${missing}<//>`;
     return html`<${Problem} error=${live.error} again=${live.again} />`;
   }
-  if (live.data === null) return html`<p class="quiet loading" aria-busy="true">Reading …</p>`;
+  if (live.data === null) return html`<p class="quiet loading" aria-busy="true">Loading …</p>`;
   return html`<${Problem} error=${live.error} stale=${true} again=${live.again} />${children(live.data)}`;
 }
 
@@ -84,22 +84,42 @@ export function QueueFeatures({ queue, all = false }) {
   const a = queue.arguments ?? {};
   return html`<span class="badges">
     ${all && queue.durable && html`<${Badge} title="Survives a restart of the broker">durable<//>`}
-    ${queue.durable === false && html`<${Badge} title="Does not survive a restart of the broker">transient<//>`}
-    ${queue.auto_delete && html`<${Badge} title="Deleted when its last consumer goes">auto-delete<//>`}
-    ${queue.exclusive && html`<${Badge} title="Of one connection; deleted with it">exclusive<//>`}
+    ${
+      queue.durable === false &&
+      html`<${Badge} title="Does not survive a restart of the broker">transient<//>`}
+    ${
+      queue.auto_delete &&
+      html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
+    ${
+      queue.exclusive &&
+      html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
-    ${a['x-delayed-retry-min'] !== undefined && html`<${Badge} kind="wait" title="A rejected message comes back later">retries<//>`}
-    ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
-    ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
-    ${a['x-max-priority'] !== undefined && html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}
-    ${(a['x-max-length'] !== undefined || a['x-max-length-bytes'] !== undefined) && html`<${Badge} title="Its length is limited">limit<//>`}
-    ${a['x-single-active-consumer'] && html`<${Badge} title="One consumer at a time">single active<//>`}
+    ${
+      a['x-delayed-retry-min'] !== undefined &&
+      html`<${
+          Badge} kind="wait" title="Rejected messages are redelivered after a delay">retries<//>`}
+    ${
+      a['x-dead-letter-exchange'] !== undefined &&
+      html`<${Badge} title=${
+          `Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
+    ${
+      a['x-message-ttl'] !== undefined &&
+      html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
+    ${
+      a['x-max-priority'] !== undefined &&
+      html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}
+    ${
+      (a['x-max-length'] !== undefined || a['x-max-length-bytes'] !== undefined) &&
+      html`<${Badge} title="The queue has a length limit">limit<//>`}
+    ${
+      a['x-single-active-consumer'] &&
+      html`<${Badge} title="One consumer at a time">single active<//>`}
   </span>`;
 }
 
 /** Parts of a page that one switches between; which one is in the address. */
-export const Tabs = ({ tabs, now, at }) => html`
-  <nav class="tabs" aria-label="Parts of this page">
+export const Tabs = ({tabs, now, at}) => html`
+  <nav class="tabs" aria-label="Sections of this page">
     ${tabs.map(([key, label, number]) => html`
       <a key=${key} href=${at(key)} aria-current=${now === key ? 'page' : undefined}>
         ${label}${number !== undefined && html` <span class="number">${count(number)}</span>`}

@@ -16,9 +16,10 @@ function Close({ name, close }) {
   const [values, change] = useForm({ reason: '' });
   const send = () => del(path`connections/${name}`, values.reason ? { 'X-Reason': values.reason } : undefined);
   return html`
-    <${Form} close=${close} action="Close it" danger send=${send}>
-      <p>The client is told "connection closed by the operator" (320). What it holds unacknowledged goes back to its queues. Most clients connect again.</p>
-      <${Text} label="Reason, for the client and the log" value=${values.reason} onChange=${(reason) => change({ reason })} maxlength="200" />
+    <${Form} close=${close} action="Close connection" danger send=${send}>
+      <p>The broker closes the connection with reply code 320 and requeues its unacknowledged messages. Most clients reconnect.</p>
+      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${
+      (reason) => change({reason})} maxlength="200" />
     <//>`;
 }
 
@@ -26,34 +27,49 @@ export function Connection({ of: [name] }) {
   const live = useLive(path`connections/${name}`);
   const close = async () => {
     if (await ask('Close this connection?', (end) => html`<${Close} name=${name} close=${end} />`)) {
-      done('The connection is closed.');
+      done('Connection closed.');
       go(['connections']);
     }
   };
   const mine = may().administrator || live.data?.user === session.read().name;
   return html`
-    <${Title} note="connection" tools=${live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
+    <${Title} note="connection" tools=${
+      live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
       <span class="name">${name}</span><//>
-    <${Loaded} live=${live} missing=${html`This connection is gone. <a href="#/connections">All connections</a>`}>${(c) => html`
+    <${Loaded} live=${live} missing=${
+      html`This connection is no longer open. <a href="#/connections">All connections</a>`}>${
+      (c) => html`
       <${Figures}>
         <${Figure} label="State" value=${html`<${ConnectionState} of=${c} />`} />
         <${Figure} label="Channels" value=${count(c.channels)} />
-        <${Figure} label="In" value=${bytes(c.recv_oct_details?.rate) + '/s'} note=${bytes(c.recv_oct)} />
-        <${Figure} label="Out" value=${bytes(c.send_oct_details?.rate) + '/s'} note=${bytes(c.send_oct)} />
+        <${Figure} label="In" value=${bytes(c.recv_oct_details?.rate) + '/s'} note=${
+          bytes(c.recv_oct)} />
+        <${Figure} label="Out" value=${bytes(c.send_oct_details?.rate) + '/s'} note=${
+          bytes(c.send_oct)} />
       <//>
       <div class="columns">
         <${Panel} title="Connection">
-          <${Facts} of=${[['Client', client_of(c)], ['User', c.user], ['Vhost', c.vhost], ['Since', html`<${Time} at=${c.connected_at} />`],
-            ['From', `${c.peer_host}:${c.peer_port}`], ['To', c.host && `${c.host}:${c.port}`], ['Not yet sent', c.send_pend > 0 && bytes(c.send_pend)], ['Protocol', c.protocol], ['Log-in by', c.auth_mechanism],
-            ['Heartbeat', c.timeout ? `${c.timeout} s` : 'none'], ['Largest frame', bytes(c.frame_max)],
-            ['Most channels', count(c.channel_max)], ['TLS', c.ssl ? `${c.ssl_protocol}, ${c.ssl_cipher}` : 'none'],
-            ['Name asked for', c.ssl_server_name], ['Certificate of', c.peer_cert_subject], ['Signed by', c.peer_cert_issuer],
-            ['Valid', c.peer_cert_validity]]} />
+          <${Facts} of=${
+              [['Client', client_of(c)], ['User', c.user], ['Vhost', c.vhost],
+               ['Connected at', html`<${Time} at=${c.connected_at} />`],
+               ['From', `${c.peer_host}:${c.peer_port}`], ['To', c.host && `${c.host}:${c.port}`],
+               ['Not yet sent', c.send_pend > 0 && bytes(c.send_pend)], ['Protocol', c.protocol],
+               ['Authentication', c.auth_mechanism],
+               ['Heartbeat', c.timeout ? `${c.timeout} s` : 'none'],
+               ['Max frame size', bytes(c.frame_max)], ['Max channels', count(c.channel_max)],
+               ['TLS', c.ssl ? `${c.ssl_protocol}, ${c.ssl_cipher}` : 'none'],
+               ['Server name (SNI)', c.ssl_server_name],
+               ['Certificate subject', c.peer_cert_subject],
+               ['Certificate issuer', c.peer_cert_issuer],
+               [
+                 'Validity', c.peer_cert_validity
+               ]]} />
         <//>
-        <${Panel} title="What the client says of itself"><${Table} of=${c.client_properties} /><//>
+        <${Panel} title="Client properties"><${Table} of=${c.client_properties} /><//>
       </div>
       <h2>Channels</h2>
-      <${List} what="channels" path=${path`connections/${name}/channels`} columns=${CHANNEL_COLUMNS.filter((k) => k.key !== 'user' && k.key !== 'vhost')}
-        row_key=${(k) => k.name} sort="number" empty="It has no channel open." />`}
+      <${List} what="channels" path=${path`connections/${name}/channels`} columns=${
+          CHANNEL_COLUMNS.filter((k) => k.key !== 'user' && k.key !== 'vhost')}
+        row_key=${(k) => k.name} sort="number" empty="This connection has no open channels." />`}
     <//>`;
 }

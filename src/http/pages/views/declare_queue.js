@@ -7,17 +7,17 @@ import { useVhosts } from './exchanges.js';
 import { Preview, RetryFields, retry_values } from './schedule.js';
 
 export const QUEUE_ARGUMENTS = {
-  'x-dead-letter-exchange': 'where rejected, expired and given-up messages go; "" is the default exchange',
-  'x-dead-letter-routing-key': 'with this key; without it: their own',
-  'x-message-ttl': 'ms after which a message expires',
-  'x-expires': 'ms without use after which the queue is deleted',
-  'x-max-length': 'most ready messages',
-  'x-max-length-bytes': 'most bytes of ready messages',
-  'x-overflow': 'at the limit: drop-head, reject-publish or reject-publish-dlx',
-  'x-max-priority': 'priorities 0 to this, 255 at most',
-  'x-single-active-consumer': 'true: one consumer at a time',
-  'x-delivery-limit': 'most redeliveries, then it is dead-lettered',
-  'x-queue-type': 'classic or quorum: the same queue here',
+  'x-dead-letter-exchange': 'exchange that receives dead letters; "" is the default exchange',
+  'x-dead-letter-routing-key': 'routing key for dead letters; by default they keep their own',
+  'x-message-ttl': 'milliseconds until a message expires',
+  'x-expires': 'milliseconds until an unused queue is deleted',
+  'x-max-length': 'maximum number of ready messages',
+  'x-max-length-bytes': 'maximum total size of ready messages, in bytes',
+  'x-overflow': 'behavior at the length limit: drop-head, reject-publish or reject-publish-dlx',
+  'x-max-priority': 'highest message priority, up to 255',
+  'x-single-active-consumer': 'if true, only one consumer receives messages at a time',
+  'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
+  'x-queue-type': 'classic or quorum; TarryMQ uses the same kind of queue for both',
 };
 const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
   limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
@@ -40,17 +40,26 @@ export function DeclareQueue({ close, vhost }) {
   return html`
     <${Form} close=${close} action="Declare" send=${send}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({name})} required />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({vhost: to})} options=${
+      (vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
-      <${Check} label="durable" hint="survives a restart, and so do its persistent messages" value=${v.durable} onChange=${(durable) => change({ durable })} />
-      <${Check} label="auto-delete" hint="goes with its last consumer" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
-      <${Text} label="Queue for dead letters" value=${v.dead} onChange=${(dead) => change({ dead })}
-        hint="must be declared too; empty: what is given up is dropped, unless arguments or a policy say where it goes" />
-      <${Check} label="retries" hint="a message that a consumer rejects comes back after a delay" value=${retries} onChange=${set_retries} />
+      <${
+      Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${
+      v.durable} onChange=${(durable) => change({durable})} />
+      <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${
+      v.auto_delete} onChange=${(auto_delete) => change({auto_delete})} />
+      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({dead})}
+        hint="declare that queue separately; if empty, dead letters are dropped unless an argument or a policy routes them" />
+      <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${
+      retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
-        <${RetryFields} values=${retry} change=${(changes) => set_retry({ ...retry, ...changes })} />
+        <${RetryFields} values=${retry} change=${(changes) => set_retry({
+                                                   ...retry,
+                                                   ...changes
+                                                 })} />
         <${Preview} texts=${retry} /></fieldset>`}
-      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${QUEUE_ARGUMENTS} />
+      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({rows})} known=${
+      QUEUE_ARGUMENTS} />
     <//>`;
 }

@@ -18,9 +18,16 @@ const pair_path = (vhost, b) => path`bindings/${vhost}/e/${b.source || 'amq.defa
 /** Bindings as rows; `end` is which side is shown: "source" or "destination". */
 export function Bindings({ live, vhost, end, none }) {
   const drop = async (b) => {
-    const sure = await confirm({ title: 'Remove this binding?', action: 'Remove',
-      text: `${b.source || '(default)'} → ${b.destination}, key "${b.routing_key}". Messages with this key no longer take this way.` });
-    if (sure && await attempt(() => del(pair_path(vhost, b) + path`/${b.properties_key}`), 'The binding is removed.')) live.again();
+    const sure = await confirm({
+      title: 'Remove this binding?',
+      action: 'Remove',
+      text: `${b.source || '(default)'} → ${b.destination}, key "${
+          b.routing_key}". Messages will no longer be routed through this binding.`
+    });
+    if (sure &&
+        await attempt(
+            () => del(pair_path(vhost, b) + path`/${b.properties_key}`), 'Binding removed.'))
+      live.again();
   };
   const columns = [
     end === 'source'
@@ -33,10 +40,15 @@ export function Bindings({ live, vhost, end, none }) {
     { key: 'drop', label: '', num: true, cell: (b) => b.source !== '' && html`
         <button class="small" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
   ];
-  return html`<${Loaded} live=${live}>${(list) => list.length === 0 ? html`<${Empty}>${none}<//>`
-    : html`<${Rows} label="Bindings" columns=${columns} rows=${list.slice(0, 500)}
-        row_key=${(b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />
-      ${list.length > 500 && html`<p class="quiet">The first 500 of ${list.length}.</p>`}`}<//>`;
+  return html`<${Loaded} live=${live}>${
+      (list) => list.length === 0 ?
+          html`<${Empty}>${none}<//>` :
+          html`<${Rows} label="Bindings" columns=${columns} rows=${list.slice(0, 500)}
+        row_key=${
+              (b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />
+      ${
+              list.length > 500 &&
+              html`<p class="quiet">Showing the first 500 of ${list.length}.</p>`}`}<//>`;
 }
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
@@ -53,13 +65,27 @@ export function Bind({ close, vhost, from, to }) {
   return html`
     <${Form} close=${close} action="Bind" send=${send}>
       <div class="row">
-        ${to === undefined && html`<${Choice} label="To a" value=${v.kind} onChange=${(kind) => change({ kind })} options=${[['queue', 'queue'], ['exchange', 'exchange']]} />`}
-        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${(other) => change({ other })} required list="bind-names" />
-        <${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} hint="of a topic exchange: * is one word, # any number" />
+        ${
+      to === undefined &&
+      html`<${Choice} label="Destination type" value=${v.kind} onChange=${
+          (kind) => change({kind})} options=${
+              [['queue', 'queue'],
+               [
+                 'exchange', 'exchange'
+               ]]} />`}
+        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${
+      (other) => change({other})} required list="bind-names" />
+        <${Text} label="Routing key" value=${v.key} onChange=${
+      (key) => change(
+          {key})} hint="for a topic exchange, * matches one word and # matches zero or more" />
       </div>
-      <datalist id="bind-names">${offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
-      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({ rows })}
-        known=${{ 'x-match': 'of a headers exchange: all or any' }} />
+      <datalist id="bind-names">${
+      offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
+      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({rows})}
+        known=${{
+    'x-match': 'for a headers exchange: all or any'
+  }
+  } />
     <//>`;
 }
 
@@ -71,14 +97,24 @@ export function Exchange({ of: [vhost, name] }) {
   const is_default = name === 'amq.default';
   const own = !is_default && !name.startsWith('amq.');
   const bind = async () => {
-    if (await ask('Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) { done('Bound.'); out.again(); }
+    if (await ask(
+            'Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) {
+      done('Binding added.');
+      out.again();
+    }
   };
   const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
   const remove = async () => {
     const used = out.data?.length ?? 0;
-    const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete it',
-      text: `Its ${many(used, 'binding')} will go with it, and publishes to it fail with 404 from then on. Messages in queues stay.` });
-    if (sure && await attempt(() => del(here), `Exchange ${name} is deleted.`)) go(['exchanges']);
+    const sure = await confirm({
+      title: `Delete exchange ${name}?`,
+      action: 'Delete',
+      text: `Its ${
+          many(
+              used,
+              'binding')} will also be deleted, and publishing to it will fail with 404. Messages already in queues are kept.`
+    });
+    if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);
   };
   return html`
     <${Title} note="exchange in vhost ${vhost}" tools=${live.data && html`
@@ -86,18 +122,30 @@ export function Exchange({ of: [vhost, name] }) {
         ${!is_default && html`<button onClick=${bind}>Bind …</button>`}
         ${own && html`<button class="danger" onClick=${remove}>Delete …</button>`}`}>
       <span class="name">${is_default ? '(default)' : name}</span><//>
-    <${Loaded} live=${live} missing=${html`This exchange is gone. <a href="#/exchanges">All exchanges</a>`}>${(x) => html`
+    <${Loaded} live=${live} missing=${
+      html`This exchange does not exist. <a href="#/exchanges">All exchanges</a>`}>${
+      (x) => html`
       <${Figures}>
         <${Figure} label="Type" value=${x.type} />
-        <${Figure} label="In" value=${rate(x.message_stats?.publish_in_details?.rate ?? 0) + '/s'} />
-        <${Figure} label="Out" value=${rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
+        <${Figure} label="In" value=${
+          rate(x.message_stats?.publish_in_details?.rate ?? 0) + '/s'} />
+        <${Figure} label="Out" value=${
+          rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
       <//>
-      <${Panel} title="What it is"><${Facts} of=${[['Features', html`<${ExchangeFeatures} of=${x} all />`],
-        ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
-      ${is_default ? html`<${Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>`
-        : html`
-      <${Panel} title="Goes to"><${Bindings} live=${out} vhost=${vhost} end="destination"
-          none="Nothing is bound: what is published here is dropped, or returned if it is mandatory. Bind a queue." /><//>
-      <${Panel} title="Comes from other exchanges"><${Bindings} live=${into} vhost=${vhost} end="source" none="Only from publishers." /><//>`}`}
+      <${Panel} title="Details"><${Facts} of=${
+              [['Features', html`<${ExchangeFeatures} of=${x} all />`], ['Policy', x.policy],
+               [
+                 'Arguments', html`<${Table} of=${x.arguments} />`
+               ]]} /><//>
+      ${
+          is_default ?
+              html`<${
+                  Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>` :
+              html`
+      <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${
+                  vhost} end="destination"
+          none="This exchange has no bindings. Unless it has an alternate exchange, messages published to it are dropped, or returned if they are mandatory." /><//>
+      <${Panel} title="Bindings to this exchange"><${Bindings} live=${into} vhost=${
+                  vhost} end="source" none="No other exchange routes to this one." /><//>`}`}
     <//>`;
 }

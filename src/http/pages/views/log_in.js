@@ -19,9 +19,13 @@ export function LogIn() {
     try {
       await log_in(user, password);
     } catch (error) {
-      set_problem(error.status === 401 ? 'Unknown user or wrong password.'
-        : error.status === 403 ? `This user may not see these pages: ${error.message}. An administrator gives it a tag, for example "management".`
-        : error.message);
+      set_problem(
+          error.status === 401 ?
+              'Unknown user or wrong password.' :
+              error.status === 403 ?
+              `This user cannot use the web interface (${
+                  error.message}). Ask an administrator to add a tag such as "management".` :
+              error.message);
       set_busy(false);
     }
   }
@@ -31,14 +35,16 @@ export function LogIn() {
         <h1>TarryMQ</h1>
         ${why && html`<p class="note" role="status">${why}</p>`}
         <div class="field"><label for="user">User</label>
-          <input id="user" ref=${first} name="username" autocomplete="username" autocapitalize="none" spellcheck=${false} required
+          <input id="user" ref=${
+      first} name="username" autocomplete="username" autocapitalize="none" spellcheck=${
+      false} required
             value=${user} onInput=${(e) => set_user(e.target.value)} /></div>
         <div class="field"><label for="password">Password</label>
           <input id="password" type="password" name="password" autocomplete="current-password"
             value=${password} onInput=${(e) => set_password(e.target.value)} /></div>
         ${problem && html`<p class="problem" role="alert">${problem}</p>`}
         <button class="primary" disabled=${busy}>Log in</button>
-        <p class="quiet">The log-in lasts until this tab is closed.</p>
+        <p class="quiet">You stay logged in until you close this tab.</p>
       </form>
     </main>`;
 }

@@ -12,11 +12,17 @@ import { useStore } from '../js/use.js';
 import { useVhosts } from './exchanges.js';
 
 const KNOWN = {
-  'dead-letter-exchange': 'where rejected, expired and given-up messages go', 'dead-letter-routing-key': 'with this key',
-  'message-ttl': 'ms after which a message expires', expires: 'ms without use after which a queue is deleted',
-  'max-length': 'most ready messages', 'max-length-bytes': 'most bytes of ready messages',
-  overflow: 'drop-head, reject-publish or reject-publish-dlx', 'delivery-limit': 'most redeliveries; the lower of this and the argument counts',
-  'alternate-exchange': 'of exchanges: where unrouted messages go', 'consumer-timeout': 'ms within which a delivery must be acknowledged',
+  'dead-letter-exchange': 'exchange that receives dead letters',
+  'dead-letter-routing-key': 'routing key for dead letters',
+  'message-ttl': 'milliseconds until a message expires',
+  expires: 'milliseconds until an unused queue is deleted',
+  'max-length': 'maximum number of ready messages',
+  'max-length-bytes': 'maximum total size of ready messages, in bytes',
+  overflow: 'drop-head, reject-publish or reject-publish-dlx',
+  'delivery-limit':
+      'maximum number of redeliveries; if the queue argument is also set, the lower value applies',
+  'alternate-exchange': 'for exchanges: the exchange that receives unroutable messages',
+  'consumer-timeout': 'milliseconds within which a delivery must be acknowledged',
 };
 
 function Edit({ close, kind, vhost, policy }) {
@@ -27,18 +33,27 @@ function Edit({ close, kind, vhost, policy }) {
     { pattern: v.pattern, definition: object_of(v.rows), priority: Number(v.priority), 'apply-to': v.apply });
   const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ['queues', 'queues'], ['exchanges', 'exchanges']] : [['queues', 'queues']];
   return html`
-    <${Form} close=${close} action="Put it in force" send=${send}>
+    <${Form} close=${close} action="Apply" send=${send}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(policy)} />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(policy)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${
+      (name) => change({name})} required disabled=${Boolean(policy)} />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${
+      (to) => change({vhost: to})} disabled=${Boolean(policy)} options=${
+      (vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required hint="a regular expression on names, for example ^orders" />
-        <${Choice} label="Applies to" value=${v.apply} onChange=${(apply) => change({ apply })} options=${applies} />
-        <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the highest that fits counts" />
+        <${Text} label="Pattern" value=${v.pattern} onChange=${
+      (pattern) => change(
+          {pattern})} required hint="a regular expression that matches names, for example ^orders" />
+        <${Choice} label="Applies to" value=${v.apply} onChange=${
+      (apply) => change({apply})} options=${applies} />
+        <${Text} label="Priority" type="number" value=${v.priority} onChange=${
+      (priority) =>
+          change({priority})} hint="the matching policy with the highest priority applies" />
       </div>
-      <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
-        hint="Retry delays are not set here but at the queue, under Retry schedule." />
+      <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({rows})} known=${
+      KNOWN}
+        hint="To change retry delays, use the queue's Retry schedule tab instead." />
     <//>`;
 }
 
@@ -51,13 +66,21 @@ export function Policies() {
   const list = {};
   const edit = async (policy) => {
     if (await ask(policy ? `Policy ${policy.name}` : 'Add a policy', (close) => html`<${Edit} close=${close} kind=${kind} vhost=${vhost || '/'} policy=${policy} />`)) {
-      done('The policy is in force.');
+      done('Policy applied.');
       list.again?.();
     }
   };
   const remove = async (p) => {
-    const sure = await confirm({ title: `Remove policy ${p.name}?`, action: 'Remove it', text: `What fits "${p.pattern}" gets the next policy that fits, or none, at once.` });
-    if (sure && await attempt(() => del(`${kind}/` + path`${p.vhost}/${p.name}`), `Policy ${p.name} is removed.`)) list.again?.();
+    const sure = await confirm({
+      title: `Remove policy ${p.name}?`,
+      action: 'Remove',
+      text: `Anything that uses this policy (pattern "${
+          p.pattern}") switches immediately to the next matching policy, if there is one.`
+    });
+    if (sure &&
+        await attempt(
+            () => del(`${kind}/` + path`${p.vhost}/${p.name}`), `Policy ${p.name} was removed.`))
+      list.again?.();
   };
   const columns = [
     { key: 'name', label: 'Policy', sort: 'name', cell: (p) => html`<${Name}>${p.name}<//>` },
@@ -70,10 +93,19 @@ export function Policies() {
         <button class="small" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
   ];
   return html`
-    <${Title} tools=${writes && html`<button onClick=${() => edit(null)}>Add ${is_operator ? 'an operator policy' : 'a policy'} …</button>`}>Policies<//>
-    <${Tabs} tabs=${[['', 'Policies'], ['operator', 'Operator policies']]} now=${is_operator ? 'operator' : ''} at=${(key) => link(['policies'], { tab: key })} />
-    <${List} key=${kind} what="policies" path=${vhost ? `${kind}/` + path`${vhost}` : kind} columns=${columns} live_out=${list}
+    <${Title} tools=${
+      writes &&
+      html`<button onClick=${() => edit(null)}>Add ${
+          is_operator ? 'an operator policy' : 'a policy'} …</button>`}>Policies<//>
+    <${Tabs} tabs=${[['', 'Policies'], ['operator', 'Operator policies']]} now=${
+      is_operator ? 'operator' : ''} at=${(key) => link(['policies'], {
+                                            tab: key
+                                          })} />
+    <${List} key=${kind} what="policies" path=${
+      vhost ? `${kind}/` + path`${vhost}` : kind} columns=${columns} live_out=${list}
       row_key=${(p) => p.vhost + ' ' + p.name} sort="name"
-      empty=${is_operator ? 'There is no operator policy. Its limits hold whatever arguments and policies say: the lower value counts.'
-        : 'There is no policy. One gives arguments, for example a dead-letter exchange, to all queues whose names fit a pattern.'} />`;
+      empty=${
+      is_operator ?
+          'There are no operator policies. An operator policy caps the limits that arguments and policies set: the lower value applies.' :
+          'There are no policies. A policy applies settings, such as a dead-letter exchange, to all queues whose names match a pattern.'} />`;
 }

@@ -19,10 +19,16 @@ function Override({ close, here, data }) {
   const [texts, set] = useState(texts_of(data.override));
   const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text.trim() !== ''));
   return html`
-    <${Form} close=${close} action="Put it in force" send=${() => put(here, retry_values(texts))}>
-      <p>These values replace the declared ones for rejections from now on; an empty field leaves the declared one, which is shown in it. What waits already keeps its time.</p>
-      <${RetryFields} values=${texts} declared=${data.declared} change=${(changes) => set({ ...texts, ...changes })} />
-      <${Preview} texts=${{ ...texts_of(data.declared), ...given }} />
+    <${Form} close=${close} action="Apply" send=${() => put(here, retry_values(texts))}>
+      <p>These values replace the declared ones for future rejections. An empty field keeps the declared value, shown as its placeholder. Messages that are already waiting keep their due times.</p>
+      <${RetryFields} values=${texts} declared=${data.declared} change=${(changes) => set({
+                                                                           ...texts,
+                                                                           ...changes
+                                                                         })} />
+      <${Preview} texts=${{
+    ...texts_of(data.declared), ...given
+  }
+  } />
     <//>`;
 }
 
@@ -31,13 +37,18 @@ export function QueueRetry({ vhost, name }) {
   const live = useLive(here);
   const change = async () => {
     if (await ask('Override the schedule', (close) => html`<${Override} close=${close} here=${here} data=${live.data} />`)) {
-      done('The override is in force.');
+      done('Override applied.');
       live.again();
     }
   };
   const remove = async () => {
-    const sure = await confirm({ title: 'Remove the override?', text: 'The declared values count again, for rejections from now on.', action: 'Remove it', danger: false });
-    if (sure && await attempt(() => del(here), 'The override is removed.')) live.again();
+    const sure = await confirm({
+      title: 'Remove the override?',
+      text: 'The declared values will apply to future rejections.',
+      action: 'Remove',
+      danger: false
+    });
+    if (sure && await attempt(() => del(here), 'Override removed.')) live.again();
   };
   return html`
     <${Loaded} live=${live} missing="This broker does not show retry schedules.">${(data) => {
@@ -45,15 +56,26 @@ export function QueueRetry({ vhost, name }) {
       return html`
         <div class="columns">
           <${Panel} title="Schedule"><${Schedule} of=${data} /><//>
-          <${Panel} title="Values" tools=${html`<button onClick=${change}>${over ? 'Change the override …' : 'Override …'}</button>
-              ${over && html`<button onClick=${remove}>Remove it …</button>`}`}>
-            <table class="rows"><thead><tr><th scope="col">Value</th><th scope="col" class="num">Declared</th><th scope="col" class="num">Override</th><th scope="col" class="num">In force</th></tr></thead>
-              <tbody>${[...RETRY_KEYS, ['type', 'Type']].map(([key, label]) => html`
+          <${Panel} title="Settings" tools=${
+          html`<button onClick=${change}>${over ? 'Change the override …' : 'Override …'}</button>
+              ${over && html`<button onClick=${remove}>Remove the override …</button>`}`}>
+            <table class="rows"><thead><tr><th scope="col">Setting</th><th scope="col" class="num">Declared</th><th scope="col" class="num">Override</th><th scope="col" class="num">Effective</th></tr></thead>
+              <tbody>${
+              [...RETRY_KEYS, ['type', 'Type']].map(
+                  ([key, label]) => html`
                 <tr key=${key}><th scope="row">${label}</th>
-                  ${key === 'type' ? html`<td class="num">${data.declared?.type ?? html`<span class="quiet">–</span>`}</td><td class="num quiet">–</td><td class="num">${data.effective?.type ?? html`<span class="quiet">–</span>`}</td>`
-                    : html`<td class="num">${shown(key, data.declared?.[key])}</td><td class="num">${shown(key, over?.[key])}</td><td class="num strong">${shown(key, data.effective?.[key])}</td>`}
+                  ${
+                      key === 'type' ?
+                          html`<td class="num">${
+                              data.declared?.type ??
+                              html`<span class="quiet">–</span>`}</td><td class="num quiet">–</td><td class="num">${
+                              data.effective?.type ?? html`<span class="quiet">–</span>`}</td>` :
+                          html`<td class="num">${
+                              shown(key, data.declared?.[key])}</td><td class="num">${
+                              shown(key, over?.[key])}</td><td class="num strong">${
+                              shown(key, data.effective?.[key])}</td>`}
                 </tr>`)}</tbody></table>
-            <p class="quiet">The declared values stay what a client must declare; an override is kept over restarts.</p>
+            <p class="quiet">Clients must still declare the queue with the declared values. An override survives restarts.</p>
           <//>
         </div>`;
     }}<//>`;

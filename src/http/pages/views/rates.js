@@ -17,10 +17,14 @@ export function useRange(keys) {
   return keys.includes(search.range) ? search.range : '10m';
 }
 
-export const RangeChoice = ({ range, keys }) => html`
-  <span class="choice" role="group" aria-label="Time shown">
-    ${keys.map((key) => [key, RANGES[key]]).map(([key, [name]]) => html`
-      <button key=${key} aria-pressed=${key === range} onClick=${() => search_for({ range: key === '10m' ? '' : key }, true)}>${name}</button>`)}
+export const RangeChoice = ({range, keys}) => html`
+  <span class="choice" role="group" aria-label="Time range">
+    ${
+    keys.map((key) => [key, RANGES[key]])
+        .map(
+            ([key, [name]]) => html`
+      <button key=${key} aria-pressed=${key === range} onClick=${
+                () => search_for({range: key === '10m' ? '' : key}, true)}>${name}</button>`)}
   </span>`;
 
 const stat = (of, key) => of?.message_stats?.[key + '_details'];
@@ -35,7 +39,7 @@ const MOVES = [
   line('published', 'c1', 'publish'),
   line('delivered', 'c2', 'deliver_get'),
   line('acked', 'c3', 'ack'),
-  line('put to wait', 'c4', 'retry_scheduled', true),
+  line('retries scheduled', 'c4', 'retry_scheduled', true),
   line('redelivered', 'c5', 'redeliver', true),
 ];
 const held = (of) => [
@@ -55,7 +59,9 @@ export function RateCharts({ id, live, range, totals = false }) {
   const moves = useHistory(id + ' moves', live, range, MOVES);
   return html`
     <div class="columns even">
-      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} /><//>
-      <${Panel}><${Chart} title="Messages a second" times=${moves.times} lines=${lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
+      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${
+      lines_of(gauges, depth)} say=${count} /><//>
+      <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${
+      lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
     </div>`;
 }

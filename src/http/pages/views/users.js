@@ -9,8 +9,13 @@ import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { List, Rows } from '../js/table.js';
 import { useVhosts } from './exchanges.js';
 
-const TAGS = [['administrator', 'everything'], ['monitoring', 'sees all, changes nothing of others'], ['policymaker', 'policies of its vhosts'],
-  ['management', 'these pages, for its own vhosts'], ['impersonator', 'may publish in the name of others']];
+const TAGS = [
+  ['administrator', 'full access'],
+  ['monitoring', 'can view everything, but not close other users\' connections'],
+  ['policymaker', 'can manage policies in the user\'s vhosts'],
+  ['management', 'can use these pages for the user\'s vhosts'],
+  ['impersonator', 'can publish with another user\'s user_id']
+];
 const tags_of = (user) => (Array.isArray(user?.tags) ? user.tags : (user?.tags ?? '').split(',').filter(Boolean));
 
 function Edit({ close, user }) {
@@ -27,12 +32,19 @@ function Edit({ close, user }) {
   const toggle = (tag, on) => change({ tags: on ? [...v.tags, tag] : v.tags.filter((t) => t !== tag) });
   return html`
     <${Form} close=${close} action=${user ? 'Save' : 'Add'} send=${send}>
-      <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(user)} />
-      <${Text} label="Password" type="password" autocomplete="new-password" value=${v.password} onChange=${(password) => change({ password })}
-        hint=${user ? 'empty: the password stays' : 'empty: no log-in by password'} />
+      <${Text} label="Name" value=${v.name} onChange=${
+      (name) => change({name})} required disabled=${Boolean(user)} />
+      <${Text} label="Password" type="password" autocomplete="new-password" value=${
+      v.password} onChange=${(password) => change({password})}
+        hint=${
+      user ? 'leave empty to keep the current password' :
+             'leave empty to disable password login'} />
       <fieldset class="inset"><legend>Tags</legend>
-        ${TAGS.map(([tag, hint]) => html`<${Check} key=${tag} label=${tag} hint=${hint} value=${v.tags.includes(tag)} onChange=${(on) => toggle(tag, on)} />`)}
-        <p class="hint">Without a tag a user has AMQP only, not these pages.</p>
+        ${
+      TAGS.map(
+          ([tag, hint]) => html`<${Check} key=${tag} label=${tag} hint=${hint} value=${
+              v.tags.includes(tag)} onChange=${(on) => toggle(tag, on)} />`)}
+        <p class="hint">A user without tags can use AMQP, but not these pages.</p>
       </fieldset>
     <//>`;
 }
@@ -43,12 +55,16 @@ function EditPermission({ close, user, vhost, permission }) {
   const send = () => put(path`permissions/${v.vhost}/${user}`, { configure: v.configure, write: v.write, read: v.read });
   return html`
     <${Form} close=${close} action="Grant" send=${send}>
-      <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(permission)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
-      <p class="hint">Regular expressions on the names of queues and exchanges; .* is all, empty is none.</p>
+      <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({vhost: to})} disabled=${
+      Boolean(permission)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+      <p class="hint">Regular expressions that match queue and exchange names. Use .* for all, or leave empty for none.</p>
       <div class="row three">
-        <${Text} label="Configure" value=${v.configure} onChange=${(configure) => change({ configure })} hint="declare, delete" />
-        <${Text} label="Write" value=${v.write} onChange=${(write) => change({ write })} hint="publish, bind a queue" />
-        <${Text} label="Read" value=${v.read} onChange=${(read) => change({ read })} hint="consume, get, purge" />
+        <${Text} label="Configure" value=${v.configure} onChange=${
+      (configure) => change({configure})} hint="declare, delete" />
+        <${Text} label="Write" value=${v.write} onChange=${
+      (write) => change({write})} hint="publish, bind a queue" />
+        <${Text} label="Read" value=${v.read} onChange=${
+      (read) => change({read})} hint="consume, get, purge" />
       </div>
     <//>`;
 }
@@ -56,20 +72,43 @@ function EditPermission({ close, user, vhost, permission }) {
 /** The permissions of a user, in a dialog. */
 function Permissions({ user }) {
   const live = useLive(path`users/${user}/permissions`);
-  const edit = (permission) => ask(`What ${user} may do`, (close) => html`<${EditPermission} close=${close} user=${user} permission=${permission} />`);
-  const revoke = (p) => attempt(() => del(path`permissions/${p.vhost}/${user}`), `${user} has no permissions in ${p.vhost} any more.`);
+  const edit = (permission) => ask(
+      `Set permissions for ${user}`,
+      (close) => html`<${EditPermission} close=${close} user=${user} permission=${permission} />`);
+  const revoke = (p) => attempt(
+      () => del(path`permissions/${p.vhost}/${user}`),
+      `${user} no longer has permissions in ${p.vhost}.`);
   const mono = (text) => html`<span class="mono name">${text === '' ? '(none)' : text}</span>`;
   const columns = [
-    { key: 'vhost', label: 'Vhost', cell: (p) => html`<${Name}>${p.vhost}<//>` },
-    { key: 'configure', label: 'Configure', cell: (p) => mono(p.configure) },
-    { key: 'write', label: 'Write', cell: (p) => mono(p.write) },
-    { key: 'read', label: 'Read', cell: (p) => mono(p.read) },
-    { key: 'act', label: '', num: true, cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${p.vhost}" onClick=${() => edit(p)}>Change …</button>
-        <button class="small" aria-label="Revoke in ${p.vhost}" onClick=${async () => { if (await confirm({ title: `Revoke in ${p.vhost}?`, text: `${user} loses its permissions in ${p.vhost}, also on open connections.`, action: 'Revoke' })) revoke(p); }}>Revoke …</button></span>` },
+    {key: 'vhost', label: 'Vhost', cell: (p) => html`<${Name}>${p.vhost}<//>`},
+    {key: 'configure', label: 'Configure', cell: (p) => mono(p.configure)},
+    {key: 'write', label: 'Write', cell: (p) => mono(p.write)},
+    {key: 'read', label: 'Read', cell: (p) => mono(p.read)},
+    {
+      key: 'act',
+      label: '',
+      num: true,
+      cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${
+          p.vhost}" onClick=${() => edit(p)}>Change …</button>
+        <button class="small" aria-label="Revoke in ${p.vhost}" onClick=${async () => {
+        if (await confirm({
+              title: `Revoke permissions in ${p.vhost}?`,
+              text:
+                  `${user} will lose all permissions in ${p.vhost}, including on open connections.`,
+              action: 'Revoke'
+            }))
+          revoke(p);
+      }}>Revoke …</button></span>`
+    },
   ];
-  return html`<${Loaded} live=${live}>${(list) => html`
-    ${list.length === 0 ? html`<${Empty}>${user} may do nothing in any vhost.<//>` : html`<${Rows} label="Permissions" columns=${columns} rows=${list} row_key=${(p) => p.vhost} />`}
-    <div class="buttons left"><button onClick=${() => edit(null)}>Grant in a vhost …</button></div>`}<//>`;
+  return html`<${Loaded} live=${live}>${
+      (list) => html`
+    ${
+          list.length === 0 ? html`<${Empty}>${user} has no permissions in any vhost.<//>` :
+                              html`<${Rows} label="Permissions" columns=${columns} rows=${
+                                  list} row_key=${(p) => p.vhost} />`}
+    <div class="buttons left"><button onClick=${
+          () => edit(null)}>Grant permissions …</button></div>`}<//>`;
 }
 
 export function Users() {
@@ -78,12 +117,20 @@ export function Users() {
   const edit = async (user) => {
     const name = await ask(user ? `User ${user.name}` : 'Add a user', (close) => html`<${Edit} close=${close} user=${user} />`);
     if (!name) return;
-    done(user ? `User ${name} is saved.` : `User ${name} is added. Grant it permissions in a vhost.`);
+    done(
+        user ? `User ${name} was saved.` :
+               `User ${name} was added. Next, grant the user permissions in a vhost.`);
     list.again?.();
   };
   const remove = async (user) => {
-    const sure = await confirm({ title: `Delete user ${user.name}?`, action: 'Delete', text: 'Its permissions go too, and its connections are closed.' });
-    if (sure && await attempt(() => del(path`users/${user.name}`), `User ${user.name} is deleted.`)) list.again?.();
+    const sure = await confirm({
+      title: `Delete user ${user.name}?`,
+      action: 'Delete',
+      text: 'The user\'s permissions will be removed and their connections closed.'
+    });
+    if (sure &&
+        await attempt(() => del(path`users/${user.name}`), `User ${user.name} was deleted.`))
+      list.again?.();
   };
   const rights = (user) => ask(`Permissions of ${user.name}`, () => html`<${Permissions} user=${user.name} />`);
   const columns = [
@@ -100,5 +147,6 @@ export function Users() {
   ];
   return html`
     <${Title} tools=${html`<button onClick=${() => edit(null)}>Add a user …</button>`}>Users<//>
-    <${List} what="users" path="users" columns=${columns} row_key=${(u) => u.name} sort="name" live_out=${list} empty="There is no user." />`;
+    <${List} what="users" path="users" columns=${columns} row_key=${
+      (u) => u.name} sort="name" live_out=${list} empty="There are no users." />`;
 }
