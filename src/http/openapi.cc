@@ -53,9 +53,12 @@ void add_path_parameters(Json& parameters, std::string_view path) {
 }
 
 Json response_of(const std::string& status) {
-  static const std::map<std::string, const char*> kTexts = {
-      {"200", "The answer"}, {"201", "Made"},      {"202", "Begun"},
-      {"204", "Done"},       {"412", "Protected"}, {"503", "The check failed"}};
+  static const std::map<std::string, const char*> kTexts = {{"200", "Success"},
+                                                            {"201", "Created"},
+                                                            {"202", "Started"},
+                                                            {"204", "Success, with no content"},
+                                                            {"412", "Protected from deletion"},
+                                                            {"503", "The check failed"}};
   const auto text = kTexts.find(status);
   Json out{{"description", text == kTexts.end() ? status : text->second}};
   if (status == "200" || status == "202" || status == "503") {
@@ -119,15 +122,15 @@ Json openapi_document(std::string_view version, const Router& router) {
        {{"title", "TarryMQ HTTP API"},
         {"version", version},
         {"description",
-         "RabbitMQ's management API on one node, and retries beside it. Names in a path are "
-         "percent-encoded: the vhost / is %2F."}}},
+         "A single-node API compatible with RabbitMQ's management API, with additional endpoints "
+         "for retries. Names in a path are percent-encoded, so the vhost / is written %2F."}}},
       {"paths", std::move(paths)},
       {"security", Json::array({{{"basic", Json::array()}}})},
       {"components",
        {{"securitySchemes", {{"basic", {{"type", "http"}, {"scheme", "basic"}}}}},
         {"responses",
          {{"Error",
-           {{"description", "What was wrong"},
+           {{"description", "An error and its reason"},
             {"content", {{"application/json", {{"schema", error}}}}}}}}}}}};
 }
 
