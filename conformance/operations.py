@@ -304,7 +304,7 @@ def other_formats(folder):
                 broker.start()
                 raise AssertionError("a segment of version %d is taken" % version)
             except DidNotStart as error:
-                words = "%s is of format version %d; this program reads version 1" % (segments[0], version)
+                words = "%s has format version %d; this program reads version 1" % (segments[0], version)
                 check(words in str(error), "not the words: %s" % error)
             check(broker.process.returncode in (2, -9), broker.process.returncode)
             with open(segments[0], "rb") as file:

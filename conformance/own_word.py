@@ -169,7 +169,8 @@ def errors_settle_nothing(broker):
     refused(broker, "unknown delivery tag 1", on_another_channel, **retry)
     refused(broker, "x-retry-delay", lambda channel, _, tag: say(channel, tag, delay="soon", error="x"), **retry)
     refused(broker, "x-retry-dely", lambda channel, _, tag: say(channel, tag, dely=5, error="x"), **retry)
-    refused(broker, "has no retries", lambda channel, _, tag: say(channel, tag, delay=5, error="x"), queue="no-retries")
+    refused(broker, "does not have retries enabled",
+            lambda channel, _, tag: say(channel, tag, delay=5, error="x"), queue="no-retries")
 
 
 def the_exchange_is_not_to_be_changed(broker):

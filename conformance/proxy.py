@@ -102,7 +102,7 @@ def cut_off_or_never_whole():
             s.sendall(GOOD[0][1][:-1])
             check(ended(s) == b"", "an answer")
         check(time.monotonic() - began >= 0.4, "closed early")
-        one.logged("refused: no handshake within handshake_timeout_ms")
+        one.logged("refused: the handshake did not finish within handshake_timeout_ms")
         check(one.stop() == 0, "no clean stop")
 
 
@@ -112,7 +112,7 @@ def not_from_others():
             with dial(one) as s:
                 s.sendall(header + START)
                 check(ended(s) == b"", "it was answered")
-            one.logged(r"127\.0\.0\.1:\d+ refused: a PROXY header from an address that is not in "
+            one.logged(r"127\.0\.0\.1:\d+ refused: received a PROXY header from an address that is not in "
                        "proxy_protocol_trusted_sources", n + 1)
         c = Client(one.amqp)   # who comes without one is served as ever
         check({s["peer_host"] for s in connections(one)} == {"127.0.0.1"}, "who is it?")
@@ -140,7 +140,7 @@ def guest_is_where_the_client_is():
                 check(good, "guest came from " + source)
             except Gone:
                 check(not good, "guest may come from " + source)
-                one.logged("log-in of user 'guest' from %s refused: it may log in from this machine only" % source)
+                one.logged("login of user 'guest' from %s refused: the user may log in only from this machine" % source)
         check(one.stop() == 0, "no clean stop")
 
 
@@ -187,7 +187,7 @@ def failures_are_counted_for_each_client():
             for n in range(5):
                 check(comes_in(one, same), "%s is refused after %d failures" % (same, n))
                 check(not comes_in(one, bad, "wrong%d" % n), "a wrong password")
-            one.logged(re.escape(bad) + ": no log-in from there is heard for a while: 5 have failed")
+            one.logged(re.escape(bad) + ": logins from this address are temporarily blocked after 5 failures")
             check(not comes_in(one, same), "%s is not refused" % same)
             check(comes_in(one, other), "%s is refused" % other)
         for n in range(20):   # this machine's own clients are not counted

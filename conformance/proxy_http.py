@@ -96,7 +96,7 @@ def cut_anywhere():
 
 def what_is_no_such_header():
     with scratch() as folder, Broker(folder, *TRUSTED) as one:
-        for header, why in (*BAD, (request(), "no PROXY header at all")):
+        for header, why in (*BAD, (request(), "does not start with a PROXY header")):
             before = one.log_count("bad PROXY header: .*" + why)
             with dial(one) as s:
                 s.sendall(header + request())
@@ -131,7 +131,7 @@ def not_from_others():
                     got = answer(s)
                     check(got and got[0] == 400 and b"http_proxy_protocol_trusted_sources" in got[1], "%s: %s" % (name, got))
                     check(answer(s) is None, "it goes on")
-                one.logged(r"127\.0\.0\.1 refused: a PROXY header from an address that is not in "
+                one.logged(r"127\.0\.0\.1 refused: received a PROXY header from an address that is not in "
                            "http_proxy_protocol_trusted_sources", n + 1)
             check(status(one, b"") == 200, "who comes without one is not served")
             check(one.stop() == 0, "no clean stop")
@@ -174,7 +174,7 @@ def before_tls():
                         check(False, "TLS without a header")
                     except (ssl.SSLError, ConnectionError):
                         pass
-            one.logged(r"127\.0\.0\.1 refused: bad PROXY header: no PROXY header at all")
+            one.logged(r"127\.0\.0\.1 refused: bad PROXY header: the connection does not start with a PROXY header")
             s = dial(one, https)
             s.sendall(GOOD[0][1])
             with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
@@ -206,7 +206,7 @@ def failures_are_counted_for_each_client():
                     check(not by_amqp(one, bad, "wrong"), "a wrong password")
                 else:
                     check(status(one, header(bad), "wrong%d" % n) == 401, "a wrong password")
-            one.logged(re.escape(bad) + ": no log-in from there is heard for a while: 5 have failed")
+            one.logged(re.escape(bad) + ": logins from this address are temporarily blocked after 5 failures")
             check(status(one, header(same)) == 401, "%s is not refused" % same)
             check(not by_amqp(one, same), "%s is not refused by AMQP" % same)
             check(status(one, header(other)) == 200, "%s is refused" % other)

@@ -247,7 +247,7 @@ def external_is_who_the_certificate_says(world):
     with broker(world, *by_name(world)) as one:
         error = refused(world, one, world.nobody, external)
         check("Login was refused using authentication mechanism EXTERNAL" in str(error), "%r" % error)
-        one.logged("log-in of user 'nobody-there' from 127.0.0.1 refused: there is no such user")
+        one.logged("login of user 'nobody-there' from 127.0.0.1 refused: there is no such user")
     for where, name in (("dns", "by-dns"), ("email", "by@mail.example"), ("uri", "urn:by-uri")):
         with broker(world, *by_name(world, where)) as one:
             for path, body in (("users/" + name, {"password": "x", "tags": ""}),
@@ -339,10 +339,10 @@ def settings_that_cannot_work(world):
             ((), ("tls_cert", "amqps_port needs a certificate")),
             (("--tls-cert", cert), ("tls_key", "needs a certificate and its key")),
             (("--tls-cert", "/no/such.pem", "--tls-key", key), ("tls_cert", "/no/such.pem", "No such file")),
-            (("--tls-cert", broken, "--tls-key", key), ("tls_cert", broken, "no certificate (PEM)")),
-            (("--tls-cert", cert, "--tls-key", broken), ("tls_key", broken, "no key (PEM")),
-            (("--tls-cert", cert, "--tls-key", locked), ("tls_key", locked, "without a pass phrase")),
-            (("--tls-cert", cert, "--tls-key", world.client[1]), ("tls_key", "is not the key of the certificate", cert)),
+            (("--tls-cert", broken, "--tls-key", key), ("tls_cert", broken, "cannot read a PEM certificate")),
+            (("--tls-cert", cert, "--tls-key", broken), ("tls_key", broken, "cannot read an unencrypted PEM key")),
+            (("--tls-cert", cert, "--tls-key", locked), ("tls_key", locked, "unencrypted")),
+            (("--tls-cert", cert, "--tls-key", world.client[1]), ("tls_key", "does not match the certificate", cert)),
             (("--tls-cert", cert, "--tls-key", key, "--tls-verify", "peer"), ("tls_ca", "trusted CA certificates")),
             (("--tls-cert", cert, "--tls-key", key, "--tls-verify", "peer", "--tls-ca", broken), ("tls_ca", broken)),
             (("--tls-cert", cert, "--tls-key", key, "--tls-ciphers", "NONE-SUCH"), ("tls_ciphers", "NONE-SUCH")),
@@ -386,7 +386,7 @@ def what_is_not_tls(world):
         with socket.create_connection(("127.0.0.1", one.amqps), DEADLINE_S) as s:   # says nothing
             s.recv(1)
         check(time.monotonic() - began >= 3, "closed early")
-        one.logged("refused: no handshake within handshake_timeout_ms")
+        one.logged("refused: the handshake did not finish within handshake_timeout_ms")
         connect(world, one).close()
 
 

@@ -186,7 +186,7 @@ def bad_requests(world):
         check(word in error["reason"], error)
     world.call("POST", world.queue("nobody", "/redrive"), {}, status=404)
     error = world.call("POST", world.queue("amq.retry-w", "/redrive"), {}, status=400)
-    check("no dead letters" in error["reason"] and "delayed/redeliver" in error["reason"], error)
+    check("not dead letters" in error["reason"] and "delayed/redeliver" in error["reason"], error)
     world.call("GET", "/redrives/4711", status=404)
     world.call("DELETE", "/redrives/x", status=404)
     check(world.figures("w")["messages_delayed"] == 25, "a bad request did something")

@@ -27,11 +27,11 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
   for (const char* name : {"x-cache-size", "x-cache-ttl", "x-deduplication-header"}) {
     const FieldValue* value = arguments.find(name);
     if (!value) continue;
-    if (!wanted) return ArgumentComplaint{name, "needs x-message-deduplication: true"};
+    if (!wanted) return ArgumentComplaint{name, "requires x-message-deduplication to be true"};
     if (name == std::string_view("x-deduplication-header")) {
       if (!value->text() || value->text()->empty() || value->text()->size() > 255) {
-        return ArgumentComplaint{
-            name, "expected the name of a header, 1 to 255 bytes" + got_instead(*value)};
+        return ArgumentComplaint{name,
+                                 "expected a header name of 1 to 255 bytes" + got_instead(*value)};
       }
       out.header = *value->text();
       continue;
@@ -79,8 +79,8 @@ void Deduplicator::make_room(uint64_t now_ms) {
   for (claim_.set_roughly(bytes_); claim_.excessive(); claim_.set_roughly(bytes_)) {
     if (now_ms < by_age_.front().expires_ms && !std::exchange(warned_, true)) {
       log_for("broker")->warn(
-          "a deduplication cache with x-cache-size {} forgets its oldest values at {} entries, so "
-          "duplicates of older messages pass; raise memory_limit_bytes to keep more",
+          "a deduplication cache with x-cache-size {} is evicting its oldest values at {} entries, "
+          "so duplicates of older messages are not detected; raise memory_limit_bytes to keep more",
           settings_.cache_size, by_age_.size());
     }
     erase(by_age_.begin());

@@ -154,12 +154,11 @@ PeerError method_syntax_error(ByteSpan payload) {
   if (payload.size() < 4) {
     return method_error(reply::frame_error, 0,
                         "method frame of " + std::to_string(payload.size()) +
-                            " bytes, at least 4 expected for class and method");
+                            " bytes, expected at least 4 for the class and method ids");
   }
   return method_error(reply::frame_error, id,
                       "cannot decode the arguments of " + method_name(id) +
-                          ": they are cut, or longer "
-                          "than they say (" +
+                          ": they are truncated or have trailing data (" +
                           std::to_string(payload.size() - 4) + " bytes)");
 }
 

@@ -31,24 +31,25 @@ class Reader {
         end_(start_ + payload.size()) {}
 
   void short_text(std::optional<std::string_view>& out) {
-    if (p_ == end_) return fail("cut property", p_);
+    if (p_ == end_) return fail("truncated property", p_);
     const size_t size = std::to_integer<uint8_t>(*p_);
-    if (static_cast<size_t>(end_ - p_) <= size) return fail("property beyond the end", p_);
+    if (static_cast<size_t>(end_ - p_) <= size)
+      return fail("property longer than the remaining data", p_);
     out.emplace(reinterpret_cast<const char*>(p_ + 1), size);
     p_ += 1 + size;
   }
   void octet(uint8_t& out) {
-    if (p_ == end_) return fail("cut property", p_);
+    if (p_ == end_) return fail("truncated property", p_);
     out = std::to_integer<uint8_t>(*p_++);
   }
   void timestamp(std::optional<uint64_t>& out) {
-    if (end_ - p_ < 8) return fail("cut property", p_);
+    if (end_ - p_ < 8) return fail("truncated property", p_);
     out = load_be<uint64_t>(p_);
     p_ += 8;
   }
   void headers(PropertiesView& out);
   void end() {
-    if (p_ != end_) fail("bytes behind the properties", p_);
+    if (p_ != end_) fail("trailing data after the properties", p_);
   }
 
   size_t offset() const { return p_ - start_; }
@@ -154,7 +155,7 @@ bool parse_list(ByteSpan payload, uint16_t flags, PropertiesView& out, std::stri
 bool PropertiesView::parse_into(ByteSpan payload, PropertiesView& out, std::string& error) {
   reset(out);
   if (payload.size() < kContentHeaderFixedBytes) {
-    error = "content header of " + std::to_string(payload.size()) + " bytes, at least 14 expected";
+    error = "content header of " + std::to_string(payload.size()) + " bytes, expected at least 14";
     return false;
   }
   // Class and weight at once.
@@ -167,7 +168,7 @@ bool PropertiesView::parse_into(ByteSpan payload, PropertiesView& out, std::stri
   out.body_size = load_be<uint64_t>(payload.data() + 4);
   const auto flags = out.flags = load_be<uint16_t>(payload.data() + kFlagsAt);
   if ((flags & 3) != 0) {
-    error = "property flags of undefined properties";
+    error = "flags are set for undefined properties";
     return false;
   }
   out.headers_offset = kContentHeaderFixedBytes;

@@ -14,11 +14,11 @@ Fault check_value(const std::byte*& p, const std::byte* end, int depth) {
   const std::byte* letter = p++;
   const int8_t size = kValueSizes[std::to_integer<uint8_t>(*letter)];
   if (size >= 0) {
-    if (end - p < size) return {"cut value", letter};
+    if (end - p < size) return {"truncated value", letter};
     p += size;
     return {};
   }
-  if (size == kUnknown) return {"unknown type letter", letter};
+  if (size == kUnknown) return {"unknown field type", letter};
   const std::byte* inner_end = nullptr;
   if (Fault fault = check_size(p, end, inner_end)) return fault;
   if (size == kSized) {
@@ -27,7 +27,7 @@ Fault check_value(const std::byte*& p, const std::byte* end, int depth) {
   }
   if (depth >= kTableDepthMax) {
     count_limit_hit(Limit::table_depth);
-    return {"nested deeper than 64", letter};
+    return {"more than 64 levels of nesting", letter};
   }
   if (size == kTable) {
     const Fault fault = check_entries(p, inner_end, depth + 1, [](std::string_view) {});
@@ -52,7 +52,7 @@ Result<void, std::string> validate_at_depth(ByteSpan table, int depth) {
   const std::byte* const end = p + table.size();
   const std::byte* inner_end = nullptr;
   Fault fault = table_walk::check_size(p, end, inner_end);
-  if (!fault && inner_end != end) fault = {"bytes behind the table", inner_end};
+  if (!fault && inner_end != end) fault = {"trailing data after the table", inner_end};
   if (!fault) fault = table_walk::check_entries(p, end, depth, [](std::string_view) {});
   if (fault) return table_walk::describe(fault, start);
   return {};

@@ -67,9 +67,10 @@ Fault check_value(const std::byte*& p, const std::byte* end, int depth);
 /// Checks the size at `p` against `end` and moves `p` behind the size; `inner_end` is where the
 /// content ends.
 inline Fault check_size(const std::byte*& p, const std::byte* end, const std::byte*& inner_end) {
-  if (end - p < 4) return {"cut size", p};
+  if (end - p < 4) return {"truncated length", p};
   const uint32_t size = load_be<uint32_t>(p);
-  if (static_cast<uint64_t>(end - p - 4) < size) return {"size beyond the end", p};
+  if (static_cast<uint64_t>(end - p - 4) < size)
+    return {"length larger than the remaining data", p};
   p += 4;
   inner_end = p + size;
   return {};
@@ -78,7 +79,7 @@ inline Fault check_size(const std::byte*& p, const std::byte* end, const std::by
 /// Checks a short string at `p` and moves `p` behind it.
 inline Fault check_name(const std::byte*& p, const std::byte* end, std::string_view& name) {
   const size_t size = std::to_integer<uint8_t>(*p);  // the caller has seen that p != end
-  if (static_cast<size_t>(end - p) <= size) return {"name beyond the end", p};
+  if (static_cast<size_t>(end - p) <= size) return {"truncated name", p};
   name = {reinterpret_cast<const char*>(p + 1), size};
   p += 1 + size;
   return {};

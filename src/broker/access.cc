@@ -32,8 +32,8 @@ const char* why_refused(const Core& core, const std::string& user, const LoginOr
   const auto found = core.registry.users.find(user);
   if (found == core.registry.users.end()) return "there is no such user";
   if (!from.loopback && must_be_near(core, user))
-    return "it may log in from this machine only (default_user_loopback_only)";
-  return found->second.password_hash.empty() ? "it has no password" : "wrong password";
+    return "the user may log in only from this machine (default_user_loopback_only)";
+  return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
 }
 
 /// Of any user who has one; empty: nobody has.
@@ -59,11 +59,11 @@ uint32_t Access::refused(Core& core, const std::string& user, const LoginOrigin&
                          SteadyTime asked_at) {
   const SteadyTime now = core.clock.steady_now();
   if (core.login_guard.may_try(from, now)) {
-    log_for("broker")->warn("log-in of user '{}' from {} refused: {}", user, from.address,
+    log_for("broker")->warn("login of user '{}' from {} refused: {}", user, from.address,
                             why_refused(core, user, from));
     if (core.login_guard.failed(from, now)) {
       log_for("broker")->warn(
-          "{}: no log-in from there is heard for a while: {} have failed "
+          "{}: logins from this address are temporarily blocked after {} failures "
           "(login_failures_per_minute)",
           from.address, core.options.login_failures_per_minute);
     }

@@ -104,9 +104,7 @@ bool BrokerImpl::stop() {
   bool all = state->signal.wait_until(deadline, [&] { return state->done.load(); });
   all = core_.wait_for_writes(deadline) && all;
   core_.stop_timed_out = !all;
-  if (!all)
-    log_for("broker")->error(
-        "not everything could be written before the time for stopping ran out");
+  if (!all) log_for("broker")->error("the shutdown timed out before all data was written to disk");
   return all;
 }
 

@@ -67,7 +67,7 @@ Complaint dead_letter_exchange(const FieldValue& value, Subject s) {
 Complaint dead_letter_routing_key(const FieldValue& value, Subject s) {
   if (auto complaint = text(value)) return complaint;
   if (!s.declare.arguments.find("x-dead-letter-exchange"))
-    return "needs x-dead-letter-exchange, which is not there";
+    return "requires x-dead-letter-exchange, which is missing";
   s.out.settings.dead_letter_routing_key = *value.text();
   return std::nullopt;
 }

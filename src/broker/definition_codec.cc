@@ -237,7 +237,7 @@ std::string redrive_value(const FieldTable& table) { return make_value(table); }
 
 Result<FieldTable, std::string> open_value(std::string_view value) {
   if (value.empty() || value[0] != kVersion)
-    return std::string("a definition of another format version");
+    return std::string("the definition has an unsupported format version");
   return decode_enclosing_table(as_bytes(value.substr(1)));
 }
 

@@ -98,7 +98,7 @@ std::string complaint_about(const json& dump, bool of_all_vhosts) {
                                             "queues",      "bindings"};
   if (!dump.is_object()) return "expected a JSON object";
   if (nested_deeper_than(dump, kDumpDepthMax))
-    return "the definitions are nested more than " + std::to_string(kDumpDepthMax) + " deep";
+    return "the definitions are nested more than " + std::to_string(kDumpDepthMax) + " levels deep";
   for (const char* list :
        {"users", "vhosts", "permissions", "topic_permissions", "parameters", "global_parameters",
         "policies", "operator_policies", "exchanges", "queues", "bindings"}) {
@@ -179,7 +179,7 @@ class Import : public std::enable_shared_from_this<Import> {
           std::ranges::find(kOfAllVhosts, std::string_view(section)) != std::end(kOfAllVhosts);
       if (known && vhost_.empty()) continue;
       skip("section '" + section + "' left out: " +
-           (known ? "it does not belong to one vhost" : "not known to this broker"));
+           (known ? "it does not belong to one vhost" : "this broker does not know it"));
     }
   }
 
@@ -197,7 +197,8 @@ class Import : public std::enable_shared_from_this<Import> {
     if (!metadata.is_object()) return;
     const auto name_if = [&](bool differs, const char* what) {
       if (differs)
-        skip(std::string(what) + " of vhost '" + vhost_ + "' left out: what it has stays");
+        skip(std::string(what) + " of vhost '" + vhost_ +
+             "' left out: the vhost keeps its current value");
     };
     name_if(text_in(metadata, "description", there.description) != there.description,
             "description");
@@ -269,11 +270,11 @@ class Import : public std::enable_shared_from_this<Import> {
     if (info.default_queue_type == "undefined") info.default_queue_type.clear();
     if (info.default_queue_type == "stream") {
       skip("vhost '" + name +
-           "': default queue type stream left out: this broker has no streams yet");
+           "': default queue type stream left out: this broker does not support streams");
       info.default_queue_type.clear();
     }
     if (flag_in(e, "tracing"))
-      skip("vhost '" + name + "': tracing left out: this broker does not trace");
+      skip("vhost '" + name + "': tracing left out: this broker does not support tracing");
     face_.put_vhost(std::move(info), step<bool>("vhost '" + name + "'"));
   }
 
@@ -319,7 +320,7 @@ class Import : public std::enable_shared_from_this<Import> {
       if (value.is_number_integer())
         put(limit, value.get<int64_t>(), step<void>(what + ": limit " + limit));
       else
-        skip(what + ": limit " + limit + " left out: no integer");
+        skip(what + ": limit " + limit + " left out: the value is not an integer");
     }
   }
 
@@ -344,7 +345,7 @@ class Import : public std::enable_shared_from_this<Import> {
       return;
     }
     const bool known = component == "shovel" || component.starts_with("federation");
-    skip(what + (known ? " left out: this broker has no shovels and no federation yet"
+    skip(what + (known ? " left out: this broker does not support permanent shovels or federation"
                        : " left out: this broker has no such component"));
   }
 
@@ -375,10 +376,11 @@ class Import : public std::enable_shared_from_this<Import> {
     for (const std::string& key : remove_unknown_keys(info, operators)) {
       bool retry = key.starts_with("delayed-retry-");
       skip(what + ": " + key +
-           (retry ? " left out: retries come from the queue's declaration (see the retry override)"
-                  : " left out: not a setting of this broker"));
+           (retry ? " left out: retries are set by queue arguments or a retry override, not by a "
+                    "policy"
+                  : " left out: this broker does not support this setting"));
     }
-    if (info.definition.empty()) return skip(what + " left out: no setting remains");
+    if (info.definition.empty()) return skip(what + " left out: none of its settings is supported");
     face_.put_policy(std::move(info), operators, step<bool>(std::move(what)));
   }
 
@@ -408,7 +410,7 @@ class Import : public std::enable_shared_from_this<Import> {
     std::erase_if(arguments.entries, [&](const auto& entry) {
       const auto complaint = foreign_complaint(entry.first, entry.second, type);
       if (complaint)
-        skip(what + ": argument " + entry.first + " left out: not allowed" + *complaint);
+        skip(what + ": argument " + entry.first + " left out: not a valid argument" + *complaint);
       return complaint.has_value();
     });
   }
@@ -423,7 +425,8 @@ class Import : public std::enable_shared_from_this<Import> {
     std::string what = "queue '" + declare.name + "' in vhost '" + vhost + "'";
     if (is_internal_queue_name(declare.name)) {
       return skip(what +
-                  " left out: it belongs to another queue or exchange and comes with that one");
+                  " left out: it is an internal queue, which is created with the queue or exchange "
+                  "that owns it");
     }
     if (declare.name.empty()) return skip(what + " left out: it has no name");
     auto face = face_of(vhost, what);
@@ -434,7 +437,7 @@ class Import : public std::enable_shared_from_this<Import> {
       if (std::find(std::begin(kWithoutEffect), std::end(kWithoutEffect), argument) ==
           std::end(kWithoutEffect))
         continue;
-      skip(what + ": argument " + argument + " is kept and has no effect here");
+      skip(what + ": argument " + argument + " is kept but has no effect on this broker");
     }
     Answer<QueueDeclared> declared = step<QueueDeclared>(what);
     // Before the step of the queue ends comes that of its override, so that the import is not over
@@ -468,7 +471,8 @@ class Import : public std::enable_shared_from_this<Import> {
       auto there = vhost ? vhost->find_queue(queue) : nullptr;
       if (there && *wanted == to_json(there->retry_override)) return;
     }
-    skip(what + ": retry_override left out: the queue was there before, and what it has stays");
+    skip(what +
+         ": retry_override left out: the queue already exists and keeps its current settings");
   }
 
   void binding(const json& e) {
@@ -479,7 +483,7 @@ class Import : public std::enable_shared_from_this<Import> {
     std::string what =
         "binding from '" + spec.source + "' to '" + spec.destination + "' in vhost '" + vhost + "'";
     if (spec.destination_is_queue && is_internal_queue_name(spec.destination)) {
-      return skip(what + " left out: its queue belongs to another queue or exchange");
+      return skip(what + " left out: its destination is an internal queue");
     }
     if (auto face = face_of(vhost, what))
       face->bind(actor(), std::move(spec), keep(face, step<void>(std::move(what))));
@@ -504,14 +508,14 @@ class Import : public std::enable_shared_from_this<Import> {
 
 std::string check_definitions(const std::string& text) {
   const json dump = json::parse(text, nullptr, false);
-  return dump.is_discarded() ? "the file is no JSON" : complaint_about(dump, true);
+  return dump.is_discarded() ? "the file is not valid JSON" : complaint_about(dump, true);
 }
 
 void ManagementFace::import_definitions(const std::string& vhost, std::string text,
                                         Answer<ImportReport> answer) {
   json dump = json::parse(text, nullptr, false);
   std::string complaint =
-      dump.is_discarded() ? "the body is no JSON" : complaint_about(dump, vhost.empty());
+      dump.is_discarded() ? "the body is not valid JSON" : complaint_about(dump, vhost.empty());
   if (!complaint.empty()) {
     answer(PeerError::soft(400, std::move(complaint)));
     return;

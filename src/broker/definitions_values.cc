@@ -93,7 +93,7 @@ Result<FieldValue, std::string> value_from_json(const json& value) {
       return FieldValue::table(std::move(*table));
     }
     default:
-      return std::string("a value of a kind that no argument can have");
+      return std::string("a value has a type that is not allowed in arguments");
   }
 }
 

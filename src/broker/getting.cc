@@ -86,7 +86,7 @@ class Getting : public std::enable_shared_from_this<Getting> {
       return leave_last(PeerError::precondition_failed(
           "the message has " + std::to_string(body.size()) +
           " bytes, but memory_limit_bytes allows only " + std::to_string(order_.bytes_max) +
-          " in one answer; use 'truncate', or get it over AMQP"));
+          " in one response; use 'truncate', or get the message over AMQP"));
     }
     if (!body.in_file()) {
       message.body = as_text(body.bytes().first(shown));

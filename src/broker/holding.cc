@@ -45,7 +45,7 @@ void link_holding_queues(Vhost& vhost) {
       exchange->set_holding_queue(entry->handle->id);
     else
       log_for("broker")->error(
-          "exchange '{}' in vhost '{}' has lost its holding queue: it does not delay", name,
+          "exchange '{}' in vhost '{}' has lost its holding queue and cannot delay messages", name,
           vhost.name);
   }
 }

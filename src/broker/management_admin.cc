@@ -80,18 +80,20 @@ std::optional<UserInfo> ManagementFace::user(std::string_view name) {
 
 void ManagementFace::put_user(UserInfo info, std::optional<std::string> password,
                               Answer<bool> answer) {
-  if (info.name.empty()) return answer(bad_request("a user needs a name"));
+  if (info.name.empty()) return answer(bad_request("the user name must not be empty"));
   if (password) {
     if (is_slow_algorithm(info.hashing_algorithm))
       info.hashing_algorithm = UserInfo{}.hashing_algorithm;
     info.password_hash = hash_password(*password, info.hashing_algorithm);
     if (info.password_hash.empty()) {
       return answer(bad_request("hashing_algorithm '" + info.hashing_algorithm +
-                                "' is not known: " + kKnownAlgorithms));
+                                "' is not supported; the supported algorithms are " +
+                                kKnownAlgorithms));
     }
   } else if (!password_hash_valid(info.password_hash, info.hashing_algorithm)) {
-    return answer(bad_request("password_hash is no salted hash for " + info.hashing_algorithm +
-                              "; known are " + kKnownAlgorithms));
+    return answer(bad_request("password_hash is not a valid salted hash for " +
+                              info.hashing_algorithm + "; the supported algorithms are " +
+                              kKnownAlgorithms));
   }
   std::unique_lock lock(core_.registry.mutex);
   if (auto known = core_.registry.users.find(info.name); known != core_.registry.users.end()) {
@@ -195,7 +197,7 @@ void ManagementFace::delete_permission(std::string user, std::string vhost_name,
 void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
   const std::string name = info.name;
   if (name.empty() || name.size() > 255)
-    return answer(bad_request("a vhost's name has 1 to 255 bytes"));
+    return answer(bad_request("a vhost name must be 1 to 255 bytes long"));
   if (!info.default_queue_type.empty() && !declarable_queue_type(info.default_queue_type)) {
     return answer(bad_request("default_queue_type: expected classic or quorum, got '" +
                               info.default_queue_type + "'"));

@@ -10,7 +10,7 @@ namespace tarry {
 namespace {
 
 PeerError unknown_limit(const std::string& limit, const char* allowed) {
-  return bad_request("limit '" + limit + "' is not known: allowed are " + allowed);
+  return bad_request("unknown limit '" + limit + "': expected " + allowed);
 }
 
 void set_limit(std::map<std::string, int64_t>& limits, const std::string& limit,
@@ -56,7 +56,7 @@ Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info) {
 void ManagementFace::put_user_limit(std::string user, std::string limit,
                                     std::optional<int64_t> value, Answer<void> answer) {
   if (limit != "max-connections" && limit != "max-channels") {
-    return answer(unknown_limit(limit, "max-connections, max-channels"));
+    return answer(unknown_limit(limit, "max-connections or max-channels"));
   }
   std::unique_lock lock(core_.registry.mutex);
   auto found = core_.registry.users.find(user);
@@ -73,7 +73,7 @@ void ManagementFace::put_user_limit(std::string user, std::string limit,
 void ManagementFace::put_vhost_limit(std::string name, std::string limit,
                                      std::optional<int64_t> value, Answer<void> answer) {
   if (limit != "max-connections" && limit != "max-queues") {
-    return answer(unknown_limit(limit, "max-connections, max-queues"));
+    return answer(unknown_limit(limit, "max-connections or max-queues"));
   }
   std::unique_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(name);
@@ -146,7 +146,7 @@ void ManagementFace::delete_topic_permission(std::string user, std::string vhost
 }
 
 void ManagementFace::put_parameter(ParameterInfo parameter, Answer<bool> answer) {
-  if (parameter.name.empty()) return answer(bad_request("a parameter needs a name"));
+  if (parameter.name.empty()) return answer(bad_request("the parameter name must not be empty"));
   std::unique_lock lock(core_.registry.mutex);
   if (!parameter.component.empty() && !core_.registry.find_vhost(parameter.vhost)) {
     lock.unlock();

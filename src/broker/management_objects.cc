@@ -189,7 +189,8 @@ void ManagementFace::delete_queue(const Login& login, std::string vhost, std::st
                           });
   }
   if (is_holding_name(name))
-    return answer(bad_request(internal_queue(name, vhost).text + "; it goes with its exchange"));
+    return answer(bad_request(internal_queue(name, vhost).text +
+                              "; it is deleted together with its exchange"));
   if (!queue(vhost, name))
     return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                   no_queue(name, vhost));
@@ -250,9 +251,9 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
   if (message.exchange.empty() && is_internal_queue_name(message.routing_key))
     return answer(success(false));
   if (message.exchange == kRetryExchange) {
-    return answer(bad_request(
-        "exchange 'amq.retry' settles a delivery of the channel that publishes to it, and there is "
-        "no channel over HTTP"));
+    return answer(
+        bad_request("cannot publish to exchange 'amq.retry' over HTTP: it settles a delivery on "
+                    "the publishing AMQP channel"));
   }
   auto sent = std::make_shared<PublishMessage>(std::move(message));
   in_vhost<bool>(
@@ -269,7 +270,7 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
         PublishRequest request;
         if (view->expiration && !parse_expiration(*view->expiration, request.ttl_ms)) {
           return done(bad_request("invalid expiration '" + std::string(*view->expiration) +
-                                  "': expected a number of ms"));
+                                  "': expected a number of milliseconds"));
         }
         std::vector<std::shared_ptr<QueueHandle>> targets;
         auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, &*view, targets);

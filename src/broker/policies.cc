@@ -48,9 +48,8 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
   std::string name(key);
   if (key.starts_with(kRetryPrefix)) {
     return name +
-           " comes from the queue's declaration alone and cannot be set by a policy; to change the "
-           "retries of a "
-           "queue that lives, use the retry override: PUT /api/queues/{vhost}/{queue}/retry";
+           " is a queue argument and cannot be set by a policy; to change the retries of an "
+           "existing queue, use the retry override: PUT /api/queues/{vhost}/{queue}/retry";
   }
   const KeyRule* rule = find_key(key, operator_policy);
   if (!rule)
@@ -60,7 +59,7 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
     auto number = value.integer();
     if (number && *number >= rule->min) return std::nullopt;
     return name + ": expected an integer of at least " + std::to_string(rule->min) + ", got " +
-           (value.text() ? "the text '" + *value.text() + "'" : value.to_text());
+           (value.text() ? "the string '" + *value.text() + "'" : value.to_text());
   }
   const std::string* text = value.text();
   if (!text) return name + ": expected a string, got " + value.to_text();
@@ -136,7 +135,7 @@ Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
         info.apply_to + "'");
   }
   if (operator_policy && info.apply_to == "exchanges") {
-    return bad_request("apply-to: an operator policy applies to queues, got 'exchanges'");
+    return bad_request("apply-to: an operator policy applies only to queues, got 'exchanges'");
   }
   if (info.definition.empty())
     return bad_request("definition: expected at least one setting, got none");

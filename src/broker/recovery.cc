@@ -50,7 +50,7 @@ class Recovery {
     if (everything.empty()) {
       if (!directories.empty()) {
         return "the definitions are empty, but there are " + std::to_string(directories.size()) +
-               " queue directories: refusing to start as an empty broker over data";
+               " queue directories; refusing to start an empty broker on existing data";
       }
       if (std::string refusal = decide(); !refusal.empty()) return refusal;
       begin_anew();
@@ -160,7 +160,7 @@ Result<void, std::string> Recovery::make_names() {
     auto configure = Pattern::compile(info.configure), write = Pattern::compile(info.write),
          read = Pattern::compile(info.read);
     if (!configure || !write || !read)
-      return "the permissions of user '" + info.user + "' are no regular expressions";
+      return "the permissions of user '" + info.user + "' are not valid regular expressions";
     vhost->rights[info.user] = Rights{info, *configure, *write, *read};
   }
   for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
@@ -187,7 +187,7 @@ Result<void, std::string> Recovery::make_names() {
     if (!vhost) continue;
     ExchangeDeclare d = definition::exchange_from(s.parts[1], s.table);
     auto type = exchange_type_of(d.type);
-    if (!type) return "exchange '" + d.name + "' is of unknown type '" + d.type + "'";
+    if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
     auto exchange =
         Exchange::create({d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)});
     if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
@@ -324,8 +324,9 @@ void Recovery::clear_directories(const std::vector<QueueId>& directories) {
   for (QueueId id : directories) {
     if (known.contains(id.value) || tombstones_.contains(id.value)) continue;
     unknown_queues = true;
-    log_for("broker")->warn("directory {} belongs to no queue that is defined; it is left alone",
-                            core_.store.queue_directory(id));
+    log_for("broker")->warn(
+        "directory {} does not belong to any defined queue; it is left untouched",
+        core_.store.queue_directory(id));
   }
   core_.store.remove_unused_bodies(unknown_queues);
   for (uint64_t id : tombstones_) core_.remove_stored_queue(QueueId{id});

@@ -108,7 +108,7 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   RedriveInfo& info = entry.info;
   if (id_text.empty() || id_text.find_first_not_of("0123456789") != std::string::npos ||
       id_text.size() > 18) {
-    return "the redrive '" + id_text + "' has no number for a name";
+    return "the redrive '" + id_text + "' has an id that is not a number";
   }
   info.id = std::stoull(id_text);
   info.vhost = stored_text(table, "vhost");
@@ -194,7 +194,7 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
     return answer(
         PeerError::soft(409, "redrive " + std::to_string(other_id) + " of " +
                                  queue_named(queue->identity.name, queue->identity.vhost) +
-                                 " is under way: wait for it or cancel it"));
+                                 " is still running; wait for it to finish or cancel it"));
   }
   const uint64_t id = entry.info.id;
   store(entry, [this, id, queue, answer = std::move(answer)] {

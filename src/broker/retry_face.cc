@@ -115,17 +115,18 @@ void RetryFace::park(const Login& login, std::string vhost, std::string queue,
 void RetryFace::start_redrive(const Login& login, std::string vhost, std::string queue,
                               RedriveRequest request, Answer<RedriveStarted> answer) {
   if (is_companion_name(queue) || is_holding_name(queue)) {
-    return answer(bad_request(
-        queue_named(queue, vhost) + " holds what waits for its time, and no dead letters: POST " +
-        "delayed/redeliver " + (is_companion_name(queue) ? "of its owner" : "there") +
-        " lets it go now"));
+    return answer(
+        bad_request(queue_named(queue, vhost) +
+                    " holds delayed messages, not dead letters; to release them now, POST to "
+                    "delayed/redeliver of " +
+                    (is_companion_name(queue) ? "the queue that owns it" : "this queue")));
   }
   if (is_companion_name(request.target)) {
     return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));
   }
   if (request.target == queue) {
     return answer(bad_request("'target': queue '" + queue +
-                              "' is where the messages are; name another queue, or \"origin\""));
+                              "' is the source queue; name another queue or \"origin\""));
   }
   with_queue(login, std::move(vhost), std::move(queue), true,
              [this, request = std::move(request),

@@ -11,9 +11,9 @@ namespace tarry {
 namespace {
 
 PeerError no_retries(std::string_view queue, const std::string& vhost) {
-  return PeerError::soft(
-      400, queue_named(std::string(queue), vhost) +
-               " has no retries: only one declared with x-delayed-retry-min can have an override");
+  return PeerError::soft(400, queue_named(std::string(queue), vhost) +
+                                  " does not have retries enabled; only a queue declared with "
+                                  "x-delayed-retry-min can have an override");
 }
 
 /// Under the registry's lock.
@@ -21,7 +21,7 @@ Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vho
                                                                 std::string_view queue) {
   if (is_companion_name(queue)) {  // listed like any queue, so "no queue" would not be true
     return PeerError::soft(400, queue_named(std::string(queue), vhost.name) +
-                                    " is internal: the retry settings are those of queue '" +
+                                    " is internal: its retry settings belong to queue '" +
                                     companion_owner(queue) + "'");
   }
   auto entry = vhost.find_queue(queue);

@@ -62,7 +62,7 @@ bool SlowHashes::ensure_thread() {
   if (thread_.joinable()) return true;
   auto started = start_thread([this] { run(); });
   if (!started) {
-    log_for("broker")->error("a bcrypt password was not checked: {}", started.error());
+    log_for("broker")->error("could not check a bcrypt password: {}", started.error());
     return false;
   }
   thread_ = std::move(*started);

@@ -11,9 +11,9 @@ namespace tarry {
 namespace {
 
 PeerError retry_exchange_refused(const char* what, const std::string& vhost) {
-  return PeerError::access_refused(
-      exchange_named(kRetryExchange, vhost) +
-      " takes settlements (its publishes name a delivery tag): " + what + " it is refused");
+  return PeerError::access_refused(exchange_named(kRetryExchange, vhost) +
+                                   " is reserved for settling deliveries: " + what +
+                                   " it is not allowed");
 }
 
 const char* in_words(bool on) { return on ? "'true'" : "'false'"; }
@@ -57,7 +57,7 @@ PeerError delayed_name_too_long(std::string_view name) {
   return PeerError::precondition_failed(
       "invalid exchange name of " + std::to_string(name.size()) + " bytes: at most " +
       std::to_string(kDelayedExchangeNameBytesMax) +
-      " are allowed for one that delays, since its messages wait in '" +
+      " are allowed for a delayed exchange, because its messages wait in '" +
       std::string(kHoldingPrefix) + "<name>'");
 }
 

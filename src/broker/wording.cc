@@ -32,9 +32,10 @@ PeerError internal_queue(std::string_view name, std::string_view vhost) {
   std::string text =
       "operation on internal " + queue_named(name, vhost) + " refused: names that begin with '";
   if (is_holding_name(name))
-    text.append(kHoldingPrefix).append("' belong to exchanges that delay");
+    text.append(kHoldingPrefix)
+        .append("' are reserved for the holding queues of delayed exchanges");
   else
-    text.append(kCompanionPrefix).append("' belong to the retries of other queues");
+    text.append(kCompanionPrefix).append("' are reserved for messages waiting for retry");
   return PeerError::access_refused(std::move(text));
 }
 

@@ -116,7 +116,8 @@ void ManagementApi::admit(Request& head, Admitted done) {
         options
             ? Response::no_content()
             : Response::error(405, "method_not_allowed",
-                              head.method_text + " is not allowed here; allowed: " + match.allow);
+                              head.method_text +
+                                  " is not allowed for this path; allowed methods: " + match.allow);
     response.headers.emplace_back("Allow", match.allow + ", OPTIONS");
     return done(std::move(response), {});
   }
@@ -142,9 +143,11 @@ void ManagementApi::admit(Request& head, Admitted done) {
         if (!user) return done(refusal, {});
         Caller caller{user->name, user->tags, loopback};
         if (!allowed(route->access, caller)) {
-          return done(Response::forbidden(caller.any_tag() ? "the user's tags do not allow this"
-                                                           : "Not management user"),
-                      {});
+          return done(
+              Response::forbidden(caller.any_tag()
+                                      ? "the user does not have the tag required for this operation"
+                                      : "Not management user"),
+              {});
         }
         if (vhost) {
           if (auto stranger = stranger_to_vhost(context_, *route, *vhost, caller))

@@ -47,13 +47,13 @@ Method method_of(bhttp::verb verb) {
 const char* ambiguity_of(const bhttp::request_header<>& head) {
   const size_t encodings = head.count(bhttp::field::transfer_encoding);
   if (encodings > 0) {
-    if (head.version() < 11) return "Transfer-Encoding in HTTP/1.0";
+    if (head.version() < 11) return "Transfer-Encoding is not allowed in HTTP/1.0";
     if (encodings > 1 || !beast::iequals(head[bhttp::field::transfer_encoding], "chunked"))
-      return "a Transfer-Encoding that is not chunked alone";
+      return "the only supported Transfer-Encoding is chunked";
   }
   const size_t hosts = head.count(bhttp::field::host);
-  if (hosts > 1) return "more than one Host field";
-  return hosts == 0 && head.version() >= 11 ? "no Host field" : nullptr;
+  if (hosts > 1) return "more than one Host header";
+  return hosts == 0 && head.version() >= 11 ? "the Host header is missing" : nullptr;
 }
 
 /// After a failure to read a request: its line is still there if it was that.
@@ -242,8 +242,9 @@ void HttpConnection::on_head(error_code ec) {
     if (!holds_proxy_header(buffer_)) return refuse_malformed(ec);
     const char* const why =
         core_->settings.proxy_sources == nullptr
-            ? "a PROXY header, which this port takes from nobody"
-            : "a PROXY header from an address that is not in http_proxy_protocol_trusted_sources";
+            ? "received a PROXY header, but the PROXY protocol is not enabled on this port"
+            : "received a PROXY header from an address that is not in "
+              "http_proxy_protocol_trusted_sources";
     log_for("http")->warn("{} refused: {}", peer_host_, why);
     keep_alive_ = false;
     return respond(Response::bad_request(why));
@@ -262,12 +263,12 @@ void HttpConnection::on_head(error_code ec) {
   if (!target) {
     keep_alive_ = false;
     return respond(Response::bad_request(
-        "malformed path: it must begin with / and each % be followed by two hex digits"));
+        "malformed path: it must begin with /, and each % must be followed by two hex digits"));
   }
   if (request_->method == Method::put && !std::ranges::all_of(target->segments, is_utf8)) {
     // The answers are JSON: what is made under such a name could not be told apart, nor exported.
     keep_alive_ = false;
-    return respond(Response::bad_request("malformed path: a name in it is not UTF-8"));
+    return respond(Response::bad_request("malformed path: a name in it is not valid UTF-8"));
   }
   request_->segments = std::move(target->segments);
   request_->query = std::move(target->query);
@@ -312,7 +313,8 @@ void HttpConnection::on_admitted(std::optional<Response> refusal, Caller caller)
     count_limit_hit(Limit::http_body);
     keep_alive_ = false;
     return respond(Response::error(
-        503, "busy", "too many large bodies are being read for memory_limit_bytes, try again"));
+        503, "busy",
+        "memory_limit_bytes leaves no room for another large request body; try again later"));
   }
   if (beast::iequals(std::string_view(parser_->get()[bhttp::field::expect]), "100-continue"))
     return send_continue();

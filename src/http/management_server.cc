@@ -18,7 +18,7 @@ class MetricsApi final : public http::Api {
     const auto match = router_.match(head.method, head.segments);
     if (match.allow.empty()) return done(http::Response::not_found(), {});
     if (match.route != nullptr) return done(std::nullopt, {});
-    done(http::Response::error(405, "method_not_allowed", "allowed: " + match.allow), {});
+    done(http::Response::error(405, "method_not_allowed", "allowed methods: " + match.allow), {});
   }
   void serve(std::shared_ptr<http::Request> request, http::Responder responder) override {
     router_.match(request->method, request->segments)  // NOLINT(bugprone-use-after-move): sequenced

@@ -33,7 +33,7 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
     range.*field = value;
   }
   if ((range.age_s > 0) != (range.incr_s > 0))
-    return kind + "_age and " + kind + "_incr go together";
+    return kind + "_age and " + kind + "_incr must be given together";
   if (range.wanted() && range.age_s / range.incr_s > kSamplesMax) {
     return kind + "_age / " + kind + "_incr: at most " + std::to_string(kSamplesMax) + " samples";
   }

@@ -105,14 +105,14 @@ Result<void, std::string> Transport::Impl::listen(const std::string& address, ui
   auto listener = std::make_unique<Listener>(core->io, tls);
   const tcp::endpoint endpoint(ip, wanted);
   (void)listener->acceptor.open(endpoint.protocol(), ec);
-  if (ec) return failed("listen at", ec);
+  if (ec) return failed("listen on", ec);
   (void)listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
   if (!ec && ip.is_v6()) (void)listener->acceptor.set_option(asio::ip::v6_only(true), ec);
   if (!ec) (void)listener->acceptor.bind(endpoint, ec);
   if (!ec) (void)listener->acceptor.listen(asio::socket_base::max_listen_connections, ec);
-  if (ec) return failed("listen at", ec);
+  if (ec) return failed("listen on", ec);
   wanted = listener->acceptor.local_endpoint(ec).port();
-  if (ec) return failed("listen at", ec);
+  if (ec) return failed("listen on", ec);
   listeners.push_back(std::move(listener));
   return {};
 }
@@ -145,8 +145,9 @@ bool Transport::Impl::make_room() {
   const auto now = std::chrono::steady_clock::now();
   if (now < say_again) return any;
   say_again = now + kSayAgain;
-  log_for("http")->warn("there are {} connections already: closed {}", core->connections.size(),
-                        any ? "the one that has let us wait the longest" : "a new one");
+  log_for("http")->warn(
+      "the limit of {} HTTP connections is reached; closed {}", core->connections.size(),
+      any ? "the connection that had been idle or stalled the longest" : "the new connection");
   return any;
 }
 
@@ -203,7 +204,7 @@ Result<std::unique_ptr<Transport>, std::string> Transport::start(const HttpSetti
         return bound.error();
     }
   }
-  if (impl->listeners.empty()) return std::string("HTTP: no address to listen at");
+  if (impl->listeners.empty()) return std::string("HTTP: no address to listen on");
   for (auto& listener : impl->listeners) impl->accept(*listener);
   impl->thread = std::thread([core = impl->core] { serve_until_stopped(core->io); });
   return std::unique_ptr<Transport>(new Transport(std::move(impl)));

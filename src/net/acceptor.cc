@@ -77,7 +77,7 @@ bool Acceptor::client_waits() {
 void Acceptor::back_off(int error) {
   if (back_off_ms_ == 0) {
     log_for("net")->warn(
-        "no new connections for now: {}; raise the limit of open files or close some",
+        "cannot accept new connections: {}; raise the open file limit or close some connections",
         boost::system::error_code(error, boost::system::system_category()).message());
   }
   back_off_ms_ = std::clamp(back_off_ms_ * 2, kFirstBackOffMs, kLongestBackOffMs);

@@ -29,7 +29,7 @@ Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& k
       peer_(peer_of(socket_)),
       deadline_([this] {
         if (state_ == State::ending) return finish();
-        refuse("no handshake within handshake_timeout_ms");
+        refuse("the handshake did not finish within handshake_timeout_ms");
       }) {}
 
 Greeting::~Greeting() = default;
@@ -103,7 +103,8 @@ void Greeting::look_for_proxy_header() {
   if (not_yet(n)) return wait(GreetedSocket::wait_read);
   if (n <= 0) return finish();
   if (begins_like_proxy_header({ahead.data(), static_cast<size_t>(n)})) {
-    return refuse("a PROXY header from an address that is not in proxy_protocol_trusted_sources");
+    return refuse(
+        "received a PROXY header from an address that is not in proxy_protocol_trusted_sources");
   }
   begin_tls();
 }

@@ -53,7 +53,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind) {
   boost::system::error_code ec;
   socket.assign(address.ss_family == AF_INET6 ? tcp::v6() : tcp::v4(), fd, ec);
   if (ec) {
-    log_for("net")->warn("a new connection is dropped: {}", ec.message());
+    log_for("net")->warn("dropped a new connection: {}", ec.message());
     ::close(fd);
     open_links_.fetch_sub(1, std::memory_order_relaxed);
     return;

@@ -75,8 +75,9 @@ struct AmqpListener::Impl {
     const SteadyTime now = first().steady_now();
     if (said_full.ns != 0 && now < said_full.plus_ms(kSayAgainMs)) return;
     said_full = now;
-    log_for("net")->warn("closed a new connection: there are {} already, connections_max is {}",
-                         open_links.load(), connections_max.load());
+    log_for("net")->warn(
+        "closed a new connection: {} connections are already open and connections_max is {}",
+        open_links.load(), connections_max.load());
   }
 
   bool full() const {

@@ -19,7 +19,7 @@ TlsSession::TlsSession(const TlsContext& context, int fd)
 
 TlsSession::Step TlsSession::handshake() {
   if (!session_) {
-    failure_ = "there is no memory for a TLS session";
+    failure_ = "not enough memory for a TLS session";
     return Step::failed;
   }
   ERR_clear_error();

@@ -27,17 +27,20 @@ constexpr Range kRanges[] = {
     {kMaxAge, 1, INT64_MAX, " (milliseconds)"},
 };
 
-std::string invalid(std::string_view argument, std::string_view queue, std::string_view what,
-                    std::string_view allowed) {
+std::string invalid(std::string_view argument, std::string_view queue, std::string_view problem) {
   std::string text = "invalid arg '";
   text += argument;
   text += "' for queue '";
   text += queue;
-  text += "': it was ";
-  text += what;
-  text += ", allowed is ";
-  text += allowed;
+  text += "': ";
+  text += problem;
   return text;
+}
+
+std::string invalid(std::string_view argument, std::string_view queue, std::string_view what,
+                    std::string_view allowed) {
+  return invalid(argument, queue,
+                 "got " + std::string(what) + ", expected " + std::string(allowed));
 }
 
 std::string allowed_text(const Range& range) {
@@ -102,8 +105,8 @@ std::string exclusion(std::string_view queue, const ArgumentLookup& lookup) {
   if (auto value = lookup(kDeduplication)) {
     const auto* other = std::get_if<OtherArgument>(&*value);
     if (other && other->boolean == true) {
-      return invalid(kDeduplication, queue, other->what,
-                     "no message deduplication on a queue with x-delayed-retry-min");
+      return invalid(kDeduplication, queue,
+                     "a queue with x-delayed-retry-min does not support message deduplication");
     }
   }
   if (auto value = lookup(kQueueType)) {
@@ -115,9 +118,9 @@ std::string exclusion(std::string_view queue, const ArgumentLookup& lookup) {
   }
   if (queue.size() > kRetryQueueNameBytesMax) {
     return invalid(kMin, queue,
-                   "on a queue whose name has " + std::to_string(queue.size()) + " bytes",
-                   "a name of up to " + std::to_string(kRetryQueueNameBytesMax) +
-                       " bytes, since the waiting messages lie in '" +
+                   "the queue name has " + std::to_string(queue.size()) + " bytes, but at most " +
+                       std::to_string(kRetryQueueNameBytesMax) +
+                       " are allowed, because waiting messages are kept in '" +
                        std::string(kCompanionPrefix) + "<queue>'");
   }
   return {};
@@ -141,13 +144,14 @@ Result<RetryArguments, std::string> check_retry_arguments(std::string_view queue
     if (!value) return std::move(value).error();
     *targets[i] = *value;
     if (i > 0 && *value && !min && !disabled) {
-      return invalid(kRanges[i].name, queue_name, "given without " + std::string(kMin),
-                     "only together with " + std::string(kMin) + ", which is missing");
+      return invalid(kRanges[i].name, queue_name,
+                     "requires " + std::string(kMin) + ", which is missing");
     }
   }
   if (!min && !disabled && *type != DeclaredType::none) {
-    return invalid(kType, queue_name, "given without " + std::string(kMin),
-                   "only together with " + std::string(kMin) + ", which is missing (but disabled)");
+    return invalid(
+        kType, queue_name,
+        "any type other than disabled requires " + std::string(kMin) + ", which is missing");
   }
   result.enabled = min.has_value() && !disabled;
   result.settings.min_ms = min.value_or(1);

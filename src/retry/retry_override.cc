@@ -48,12 +48,12 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
                                   [&](const OverrideKey& k) { return k.name == key; });
   if (known == kOverrideKeys.end()) {
     return "unknown key '" + std::string(key) +
-           "': allowed are min, multiplier, max, limit, jitter and max_age";
+           "': expected min, multiplier, max, limit, jitter or max_age";
   }
   const auto* number = std::get_if<int64_t>(&value);
   if (!number || *number < known->min || *number > known->max) {
     const std::string what = number ? std::to_string(*number) : std::get<OtherArgument>(value).what;
-    return std::string(key) + ": it was " + what + ", allowed is " + allowed_values(*known);
+    return std::string(key) + ": got " + what + ", expected " + allowed_values(*known);
   }
   out.*known->value = static_cast<uint64_t>(*number);
   return {};

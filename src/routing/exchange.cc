@@ -131,7 +131,7 @@ Result<bool, PeerError> Exchange::bind(const Destination& destination, std::stri
   if (!index_) {
     return PeerError::access_refused("exchange '" + spec_.name + "' of type '" +
                                      std::string(exchange_type_name(spec_.type)) +
-                                     "' takes no bindings");
+                                     "' does not accept bindings");
   }
   std::unique_lock lock(mutex_);
   if (auto error = index_->check(key, arguments)) return *std::move(error);

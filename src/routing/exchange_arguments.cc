@@ -58,7 +58,7 @@ void check_delay(const ExchangeSpec& spec, ArgumentCheck& check, ExchangeArgumen
     const FieldValue* value = check.find("x-delayed-type");
     if (!value)
       return check.complain("x-delayed-type",
-                            std::string("it must be there: expected ") + kDelayedTypes);
+                            std::string("the argument is required; expected ") + kDelayedTypes);
     const auto inner = value->text() ? exchange_type_of(*value->text()) : std::nullopt;
     if (!inner || *inner == ExchangeType::delayed) {
       return check.complain("x-delayed-type",
@@ -82,7 +82,7 @@ void check_hash(ArgumentCheck& check, ExchangeArguments& out) {
     }
   }
   for (const char* name : {"hash-header", "x-hash-on"}) {
-    const std::string* header = check.text(name, "the name of a header as longstr");
+    const std::string* header = check.text(name, "a header name (longstr)");
     if (!header || header->empty()) continue;
     out.hash_on = {HashOn::What::header, *header};
   }
@@ -91,7 +91,7 @@ void check_hash(ArgumentCheck& check, ExchangeArguments& out) {
   if (!property) return;
   if (out.hash_on.what == HashOn::What::header) {
     return check.complain("hash-property",
-                          "hashing by a header and by a property exclude each other");
+                          "an exchange cannot hash by both a header and a property");
   }
   if (*property != "correlation_id" && *property != "message_id" && *property != "timestamp") {
     return check.complain("hash-property", "expected correlation_id, message_id or timestamp" +
@@ -108,7 +108,7 @@ Result<ExchangeArguments, PeerError> check_exchange_arguments(const ExchangeSpec
   ArgumentCheck check(spec);
   ExchangeArguments out;
   for (const char* name : {"alternate-exchange", "x-alternate-exchange"}) {
-    (void)check.text(name, "the name of an exchange as longstr");
+    (void)check.text(name, "an exchange name (longstr)");
   }
   check_delay(spec, check, out);
   check_hash(check, out);

@@ -43,7 +43,7 @@ class ConsistentHashIndex : public BindingIndex {
     if (weight_of(key) > 0) return std::nullopt;
     return PeerError::precondition_failed(
         "invalid binding key '" + std::string(key) +
-        "' of an x-consistent-hash exchange: it is the weight, an integer from 1 to " +
+        "' for an x-consistent-hash exchange: expected a weight, an integer from 1 to " +
         std::to_string(kWeightMax));
   }
 
@@ -133,7 +133,7 @@ class RandomIndex : public BindingIndex {
     if (!keys_are_empty_ || key.empty()) return std::nullopt;
     return PeerError::precondition_failed(
         "invalid binding key '" + std::string(key) +
-        "' of an x-local-random exchange: only the empty one is allowed");
+        "' for an x-local-random exchange: the key must be empty");
   }
   void add(const Destination* to, std::string_view, const FieldTable&) override { all_.add(to); }
   void remove(const Destination* to, std::string_view, const FieldTable&) override {

@@ -108,13 +108,13 @@ std::optional<PeerError> append_sender_keys(const PropertiesView& properties, bo
     const auto field = find_field(properties.headers, header);
     if (!field) return std::nullopt;
     if (field->type != 'A') {
-      return refused("of type '" + std::string(field_value(*field).type_name()) + "'");
+      return refused("got a value of type '" + std::string(field_value(*field).type_name()) + "'");
     }
     ArrayReader reader(field->value);
     FieldView element;
     while (reader.next(element)) {
       if (element.type != 'S') {
-        return refused("an element of type '" + std::string(field_value(element).type_name()) +
+        return refused("got an element of type '" + std::string(field_value(element).type_name()) +
                        "'");
       }
       keys.push_back(as_text(element.value));

@@ -224,7 +224,7 @@ std::string unknown_category(std::string_view name) {
     if (known == name) return "";
     all += (all.empty() ? "" : ", ") + std::string(known);
   }
-  return "no such category; there are " + all;
+  return "unknown category; expected one of " + all;
 }
 
 bool is_level(std::string_view word) {
@@ -265,7 +265,7 @@ std::string set_log_levels(std::string_view levels) {
     const size_t equals = one.find('=');
     if (equals == std::string_view::npos || equals == 0 || !is_level(one.substr(equals + 1))) {
       return "'" + std::string(one) +
-             "': expected category=level with a level of trace, debug, info, warning, error, off";
+             "': expected category=level, where level is trace, debug, info, warning, error or off";
     }
     if (const std::string error = unknown_category(one.substr(0, equals)); !error.empty())
       return "'" + std::string(one) + "': " + error;

@@ -25,14 +25,14 @@ std::string Networks::add(std::string_view part) {
   const size_t slash = std::min(part.find('/'), part.size());
   boost::system::error_code ec;
   const auto address = ip::make_address(std::string(part.substr(0, slash)), ec);
-  if (ec) return "'" + std::string(part) + "' is no numeric address";
+  if (ec) return "'" + std::string(part) + "' is not a numeric IP address";
   const unsigned longest = address.is_v4() ? 32 : 128;
   unsigned length = longest;
   if (slash < part.size()) {
     const std::string_view digits = part.substr(slash + 1);
     const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), length);
     if (error != std::errc() || end != digits.data() + digits.size() || length > longest) {
-      return "'" + std::string(part) + "': the length behind the slash must be 0.." +
+      return "'" + std::string(part) + "': the prefix length must be from 0 to " +
              std::to_string(longest);
     }
   }

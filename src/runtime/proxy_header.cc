@@ -59,20 +59,20 @@ ProxyHeader parse_proxy_line(std::string_view line, size_t size) {
   for (size_t begin = 0; begin <= line.size(); ++count) {
     const size_t end = std::min(line.find(' ', begin), line.size());
     if (count == std::size(words))
-      return malformed_proxy("more than a protocol, two addresses and two ports");
+      return malformed_proxy("too many fields (expected a protocol, two addresses and two ports)");
     words[count] = line.substr(begin, end - begin);
     begin = end + 1;
   }
   const bool v6 = words[0] == "TCP6";
   if (!v6 && words[0] != "TCP4")
-    return malformed_proxy("a protocol that is none of TCP4, TCP6 and UNKNOWN");
+    return malformed_proxy("the protocol is not TCP4, TCP6 or UNKNOWN");
   if (count != std::size(words))
-    return malformed_proxy("less than a protocol, two addresses and two ports");
+    return malformed_proxy("too few fields (expected a protocol, two addresses and two ports)");
   const auto source = address_in(words[1], v6), destination = address_in(words[2], v6);
   if (!source || !destination)
-    return malformed_proxy("an address that is none of " + std::string(words[0]));
+    return malformed_proxy("an address is not valid for " + std::string(words[0]));
   const auto from = port_in(words[3]), to = port_in(words[4]);
-  if (!from || !to) return malformed_proxy("a port that is not 0..65535");
+  if (!from || !to) return malformed_proxy("a port is not a number from 0 to 65535");
   header.connection = ProxiedConnection{{*source, *from}, {*destination, *to}};
   return header;
 }
@@ -80,11 +80,11 @@ ProxyHeader parse_proxy_line(std::string_view line, size_t size) {
 ProxyHeader parse_proxy_text(std::string_view text) {
   const size_t end = text.substr(0, kTextMax).find('\n');
   if (end == std::string_view::npos) {
-    if (text.size() >= kTextMax) return malformed_proxy("a line of more than 107 bytes");
+    if (text.size() >= kTextMax) return malformed_proxy("the line is longer than 107 bytes");
     return proxy_header_of_at_least(
         std::max(kTextMin, text.size() + (text.back() == '\r' ? 1 : 2)));
   }
-  if (text[end - 1] != '\r') return malformed_proxy("a line that does not end with CRLF");
+  if (text[end - 1] != '\r') return malformed_proxy("the line does not end with CRLF");
   return parse_proxy_line(text.substr(kTextStart.size(), end - 1 - kTextStart.size()), end + 1);
 }
 
@@ -109,16 +109,17 @@ ProxyHeader parse_proxy_binary(std::string_view bytes) {
   const auto command = static_cast<unsigned char>(bytes[12]),
              family = static_cast<unsigned char>(bytes[13]);
   const size_t length = port_at(bytes, 14);
-  if (command >> 4 != 2) return malformed_proxy("a version that is not 2");
-  if ((command & 15) > 1) return malformed_proxy("a command that is neither LOCAL nor PROXY");
-  if (kBinaryHead + length > kProxyHeaderMax) return malformed_proxy("more than 4096 bytes");
+  if (command >> 4 != 2) return malformed_proxy("the version is not 2");
+  if ((command & 15) > 1) return malformed_proxy("the command is neither LOCAL nor PROXY");
+  if (kBinaryHead + length > kProxyHeaderMax)
+    return malformed_proxy("the header is longer than 4096 bytes");
   const bool local = (command & 15) == 0;
   const bool v4 = family == 0x11, v6 = family == 0x21;
   if (!local && !v4 && !v6 && family != 0) {
-    return malformed_proxy("a family and protocol that is neither TCP over IPv4 nor TCP over IPv6");
+    return malformed_proxy("the transport is neither TCP over IPv4 nor TCP over IPv6");
   }
   const size_t needed = local || family == 0 ? 0 : v4 ? 12 : 36;
-  if (length < needed) return malformed_proxy("less bytes than its addresses need");
+  if (length < needed) return malformed_proxy("the header is too short for its addresses");
   if (bytes.size() < kBinaryHead + length) return proxy_header_of_at_least(kBinaryHead + length);
   ProxyHeader header;
   header.status = ProxyHeader::Status::complete;
@@ -149,7 +150,8 @@ bool begins_like_proxy_header(ByteSpan bytes) {
 ProxyHeader parse_proxy_header(ByteSpan bytes) {
   const std::string_view text = as_text(bytes);
   if (text.empty()) return proxy_header_of_at_least(kTextMin);
-  if (!begins_like_proxy_header(bytes)) return malformed_proxy("no PROXY header at all");
+  if (!begins_like_proxy_header(bytes))
+    return malformed_proxy("the connection does not start with a PROXY header");
   if (text.front() == kTextStart.front())
     return text.size() < kTextStart.size() ? proxy_header_of_at_least(kTextMin)
                                            : parse_proxy_text(text);

@@ -70,8 +70,8 @@ void warn_of_expiry(const X509* certificate, const std::string& file) {
   int days = 0, seconds = 0;
   if (ASN1_TIME_diff(&days, &seconds, nullptr, end) != 1) return;
   if (days < 0 || seconds < 0) {
-    log_for("tls")->warn("the certificate {} has expired: clients that check it will refuse it",
-                         file);
+    log_for("tls")->warn(
+        "the certificate {} has expired; clients that verify it will refuse to connect", file);
   } else if (days < kWarnDays) {
     log_for("tls")->warn("the certificate {} expires in {} days", file, days);
   }
@@ -83,20 +83,19 @@ std::string use_certificate(SSL_CTX* context, const char* cert_setting, const st
   // Nobody is there to be asked for a pass phrase.
   SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
   if (SSL_CTX_use_certificate_chain_file(context, cert.c_str()) != 1) {
-    return failed_to(cert_setting, cert, "no certificate (PEM) can be read: " + tls_error_text());
+    return failed_to(cert_setting, cert, "cannot read a PEM certificate: " + tls_error_text());
   }
   X509* const certificate = SSL_CTX_get0_certificate(context);
   const bool read = SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1;
   const bool others = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_X509;
   if (!read && !others) {
-    return failed_to(key_setting, key,
-                     "no key (PEM, without a pass phrase) can be read: " + tls_error_text());
+    return failed_to(key_setting, key, "cannot read an unencrypted PEM key: " + tls_error_text());
   }
   ERR_clear_error();
   // A key of another kind is no error to OpenSSL before somebody needs it.
   if (!read || X509_check_private_key(certificate, SSL_CTX_get0_privatekey(context)) != 1) {
     ERR_clear_error();
-    return failed_to(key_setting, key, "is not the key of the certificate " + cert);
+    return failed_to(key_setting, key, "the key does not match the certificate " + cert);
   }
   warn_of_expiry(certificate, cert);
   return {};
@@ -118,23 +117,22 @@ std::string use_rules(SSL_CTX* context, const TlsSettings& settings, bool client
   const char* ciphers = settings.ciphers.empty() ? kCiphers : settings.ciphers.c_str();
   if (SSL_CTX_set_cipher_list(context, ciphers) != 1) {
     return failed_to("tls_ciphers", settings.ciphers,
-                     "no cipher of TLS 1.2 goes by that: " + tls_error_text());
+                     "no TLS 1.2 cipher matches: " + tls_error_text());
   }
   const char* suites = settings.ciphersuites.empty() ? kSuites : settings.ciphersuites.c_str();
   if (SSL_CTX_set_ciphersuites(context, suites) != 1) {
     return failed_to("tls_ciphersuites", settings.ciphersuites,
-                     "not all are cipher suites of TLS 1.3: " + tls_error_text());
+                     "not a valid list of TLS 1.3 cipher suites: " + tls_error_text());
   }
   if (!clients || settings.verify == "none") return {};
   if (settings.ca.empty()) {
     return failed_to("tls_verify", settings.verify,
-                     "tls_ca must say who may sign clients' certificates");
+                     "requires tls_ca, the CA certificates used to verify clients");
   }
   STACK_OF(X509_NAME)* signers = SSL_load_client_CA_file(settings.ca.c_str());
   if (signers == nullptr || SSL_CTX_load_verify_file(context, settings.ca.c_str()) != 1) {
     sk_X509_NAME_pop_free(signers, X509_NAME_free);
-    return failed_to("tls_ca", settings.ca,
-                     "no certificates (PEM) can be read: " + tls_error_text());
+    return failed_to("tls_ca", settings.ca, "cannot read PEM certificates: " + tls_error_text());
   }
   SSL_CTX_set_client_CA_list(context, signers);
   SSL_CTX_set_verify(
@@ -149,7 +147,7 @@ Result<TlsContext::Made, std::string> make_context(const TlsSettings& settings, 
                                                    const std::string& cert, const char* key_setting,
                                                    const std::string& key) {
   auto context = own(SSL_CTX_new(TLS_server_method()));
-  if (!context) return "TLS is not to be had: " + tls_error_text();
+  if (!context) return "cannot initialize TLS: " + tls_error_text();
   std::string error = use_rules(context.get(), settings, clients);
   if (error.empty()) error = use_certificate(context.get(), cert_setting, cert, key_setting, key);
   if (!error.empty()) return error;
@@ -165,7 +163,8 @@ Result<Names, std::string> read_names(const TlsSettings& settings, bool clients)
   for (fs::directory_iterator it(settings.sni_dir, ec), end; !ec && it != end; it.increment(ec)) {
     if (it->path().extension() == ".crt") files.push_back(it->path());
   }
-  if (ec) return failed_to("tls_sni_dir", settings.sni_dir, "cannot be read: " + ec.message());
+  if (ec)
+    return failed_to("tls_sni_dir", settings.sni_dir, "cannot read the directory: " + ec.message());
   std::sort(files.begin(), files.end());
   for (const fs::path& file : files) {
     fs::path key = file;
@@ -266,7 +265,7 @@ std::string user_in(const X509* certificate, const std::string& where) {
 std::string tls_error_text() {
   const unsigned long error = ERR_get_error();
   ERR_clear_error();
-  if (error == 0) return "no further cause is known";
+  if (error == 0) return "unknown cause";
   if (ERR_SYSTEM_ERROR(error)) return std::strerror(ERR_GET_REASON(error));
   const char* reason = ERR_reason_error_string(error);
   if (reason != nullptr) return reason;

@@ -64,7 +64,7 @@ void ConnectionImpl::give_up_place() {
   if (state_ != State::running || !stopped_) return;
   count_limit_hit(Limit::connections);
   close_now(reply::connection_forced,
-            "connections_max is reached during an alarm, so this blocked publisher is closed to "
+            "connections_max was reached during an alarm, so this blocked publisher was closed to "
             "admit a new client");
 }
 

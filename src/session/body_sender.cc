@@ -120,8 +120,8 @@ void BodySender::take_piece(const BodyFile::Read& read) {
 /// AMQP cannot withdraw a message that has begun, so the connection is cut. The queue verifies the
 /// file before it delivers the message again.
 void BodySender::give_up(const std::string& failure) {
-  log_for("session")->error("{}: closed in the middle of a message: {}", connection_.name(),
-                            failure);
+  log_for("session")->error("{}: connection closed in the middle of sending a message: {}",
+                            connection_.name(), failure);
   for (const Stream& stream : streams_) {
     const Recipient& to = stream.recipient;
     if (Channel* channel = connection_.open_channel(to.channel, to.channel_serial))

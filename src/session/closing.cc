@@ -54,7 +54,7 @@ void ConnectionImpl::fail(Channel* c, const PeerError& error, uint32_t method) {
 
 void ConnectionImpl::fail_channel(Channel& c, const PeerError& error, uint32_t method) {
   const uint32_t at = error.class_id != 0 ? method_id::of(error.class_id, error.method_id) : method;
-  log_for("session")->info("{}: channel {} is closed: {} {}", name_, c.number, error.code,
+  log_for("session")->info("{}: channel {} closed: {} {}", name_, c.number, error.code,
                            reply_text(error));
   c.flush_confirms();
   c.shut();
@@ -64,7 +64,7 @@ void ConnectionImpl::fail_channel(Channel& c, const PeerError& error, uint32_t m
 
 void ConnectionImpl::fail_connection(const PeerError& error, uint32_t method) {
   const uint32_t at = error.class_id != 0 ? method_id::of(error.class_id, error.method_id) : method;
-  log_for("session")->warn("{}: closed because of the client: {} {}", name_, error.code,
+  log_for("session")->warn("{}: connection closed with an error: {} {}", name_, error.code,
                            reply_text(error));
   begin_close(error.code, reply_text(error), at);
 }
@@ -94,7 +94,7 @@ void ConnectionImpl::close(uint16_t code, std::string text) {
 }
 
 void ConnectionImpl::close_now(uint16_t code, const std::string& text) {
-  log_for("session")->warn("{}: closed: {}", name_, text);
+  log_for("session")->warn("{}: connection closed: {}", name_, text);
   close(code, text);
   // A delivery without acknowledgement counts as done once it is sent, and the reset may lose it.
   auto_acks_.empty() ? port_.send_and_abort() : port_.abort();

@@ -44,8 +44,10 @@ ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
       deadline_([this] {
         if (state_ != State::closing) {
           count_limit_hit(Limit::handshake_timeout);
-          log_for("session")->warn("{}: not open after handshake_timeout_ms ({}); closed", name_,
-                                   settings_.handshake_timeout_ms);
+          log_for("session")->warn(
+              "{}: connection closed: the handshake did not finish within handshake_timeout_ms "
+              "({})",
+              name_, settings_.handshake_timeout_ms);
         }
         port_.abort();
       }),
@@ -262,7 +264,7 @@ void ConnectionImpl::on_channel_method(uint16_t number, const DecodedFrame& fram
     return fail(nullptr,
                 PeerError::connection(reply::command_invalid,
                                       "method " + method_name(method_) + " on channel " +
-                                          std::to_string(number) + ", it belongs on channel 0"));
+                                          std::to_string(number) + ", expected channel 0"));
   }
   c->on_method(*m);
 }

@@ -24,7 +24,7 @@ bool ConnectionImpl::admit_another(const char* what, size_t present) {
   count_limit_hit(Limit::connection_share);
   fail(nullptr, PeerError::connection(
                     reply::resource_error,
-                    std::string("there is no memory for another ") + what +
+                    std::string("not enough memory for another ") + what +
                         ": channels and consumers have used up their share of memory_limit_bytes"));
   return false;
 }
@@ -58,7 +58,8 @@ size_t ConnectionImpl::take_split_body(ByteSpan bytes) {
   }
   split_bytes_left_ -= size;
   if (ends && std::to_integer<uint8_t>(bytes[size]) != kFrameEnd) {
-    fail(nullptr, PeerError::connection(reply::frame_error, "body frame with a bad end octet"), 0);
+    fail(nullptr, PeerError::connection(reply::frame_error, "body frame with an invalid end octet"),
+         0);
     return bytes.size();
   }
   on_content_frame(piece);
@@ -112,7 +113,7 @@ bool ConnectionImpl::admit_reply(Body body) {
   if (!connection_memory.output.tight() || out.unsent_bytes() <= most) return true;
   if (!std::exchange(dropped_a_reply_, true)) {
     log_for("session")->warn(
-        "{}: direct replies are dropped, because the client does not read and memory_limit_bytes "
+        "{}: dropping direct replies because the client is not reading and memory_limit_bytes "
         "leaves no room for them",
         name_);
   }
@@ -146,9 +147,9 @@ void ConnectionImpl::check_reader() {
     return watch_reader();
   }
   count_limit_hit(Limit::connection_share);
-  close_now(reply::resource_error,
-            "the client does not read, and unsent data has used up its share of "
-            "memory_limit_bytes");
+  close_now(
+      reply::resource_error,
+      "the client is not reading, and unsent data has used up its share of memory_limit_bytes");
   out.drop_claim();  // it is freed in this turn, which may be enough for the others
 }
 

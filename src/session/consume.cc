@@ -29,8 +29,8 @@ void Channel::on(const method::BasicConsume& m) {
         this,
         PeerError::precondition_failed(
             "invalid arg '" + std::string(field.name) + "' for queue '" + name + "' in vhost '" +
-            connection_.vhost().name() + "': a consumer came with the value '" + value.to_text() +
-            "' of type '" + std::string(value.type_name()) + "', " + allowed + " is allowed"));
+            connection_.vhost().name() + "': the consumer gave the value '" + value.to_text() +
+            "' of type '" + std::string(value.type_name()) + "', expected " + allowed));
   };
   int32_t priority = 0;
   if (auto field = find_field(m.arguments, "x-priority")) {
@@ -41,7 +41,8 @@ void Channel::on(const method::BasicConsume& m) {
   std::optional<uint64_t> timeout_ms;
   if (auto field = find_field(m.arguments, "x-consumer-timeout")) {
     auto value = field_integer(*field);
-    if (!value || *value < 0) return bad_argument(*field, "an integer of at least 0 (ms)");
+    if (!value || *value < 0)
+      return bad_argument(*field, "an integer of at least 0 (milliseconds)");
     timeout_ms = static_cast<uint64_t>(*value);
   }
   std::string tag = m.consumer_tag.empty() ? random_consumer_tag() : std::string(m.consumer_tag);

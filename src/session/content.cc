@@ -52,11 +52,11 @@ void Channel::on_body(ByteSpan payload) {
   }
   if (payload.size() > content_.body_size - content_.received) {
     return connection_.fail(
-        nullptr, PeerError::connection(reply::unexpected_frame,
-                                       "content body of " +
-                                           std::to_string(content_.received + payload.size()) +
-                                           " bytes is longer than the " +
-                                           std::to_string(content_.body_size) + " of its header"));
+        nullptr, PeerError::connection(
+                     reply::unexpected_frame,
+                     "content body of " + std::to_string(content_.received + payload.size()) +
+                         " bytes is longer than the " + std::to_string(content_.body_size) +
+                         " bytes announced in its header"));
   }
   content_.received += payload.size();
   const bool whole = content_.received == content_.body_size;

@@ -147,7 +147,7 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
 }
 
 void ConnectionImpl::refuse_log_in() {
-  log_for("session")->warn("{}: log-in refused, mechanism {}", name_, mechanism_);
+  log_for("session")->warn("{}: login refused (mechanism {})", name_, mechanism_);
   if (!capability_auth_close_) return end();
   fail(nullptr, PeerError::connection(reply::access_refused,
                                       "Login was refused using authentication mechanism " +

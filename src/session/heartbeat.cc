@@ -19,8 +19,9 @@ void ConnectionImpl::on_heartbeat_timer() {
   last_beat_ = now;
   if (!reading_ || slept) last_heard_ = now;
   if (now >= last_heard_.plus_ms(heartbeat_s_ * 2'000)) {
-    log_for("session")->warn("{}: nothing heard for {} s, heartbeat is {} s: cut", name_,
-                             (now.ns - last_heard_.ns) / 1'000'000'000, heartbeat_s_);
+    log_for("session")->warn(
+        "{}: connection closed: missed heartbeats, nothing received for {} s (heartbeat is {} s)",
+        name_, (now.ns - last_heard_.ns) / 1'000'000'000, heartbeat_s_);
     return port_.abort();
   }
   OutboundBuffer& out = port_.outbound();

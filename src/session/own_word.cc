@@ -28,18 +28,18 @@ std::string read_header(const std::string& name, const FieldValue& value, OwnWor
   if (name == "x-retry-delay") {
     // An unsigned number above 63 bits is no less of a delay: the queue caps it like any other.
     const int64_t delay_ms = value.is_integer() ? value.integer().value_or(INT64_MAX) : -1;
-    if (delay_ms < 0) return "allowed is an integer >= 0 (milliseconds)";
+    if (delay_ms < 0) return "expected an integer >= 0 (milliseconds)";
     word.delay_ms = static_cast<uint64_t>(delay_ms);
   } else if (name == "x-retry-error") {
-    if (!value.text()) return "allowed is a string";
+    if (!value.text()) return "expected a string";
     word.error = cut_error(*value.text());
   } else if (name == "x-retry-permanent") {
     const auto permanent = value.boolean();
-    if (!permanent) return "allowed is a boolean";
+    if (!permanent) return "expected a boolean";
     word.permanent = *permanent;
   } else if (name.starts_with(kRetryHeaders)) {
     // A silent no-op would cost its user a night.
-    return "allowed are x-retry-delay, x-retry-error and x-retry-permanent";
+    return "expected one of the headers x-retry-delay, x-retry-error and x-retry-permanent";
   }
   return {};
 }
@@ -56,10 +56,10 @@ bool Channel::read_word(const PropertiesView& view, OwnWord& word) {
   for (const auto& [name, value] : table->entries) {
     const std::string complaint = read_header(name, value, word);
     if (complaint.empty()) continue;
-    connection_.fail(
-        this, PeerError::precondition_failed(
-                  "invalid header '" + name + "' of a publish to exchange '" +
-                  std::string(kRetryExchange) + "': it was " + in_words(value) + ", " + complaint));
+    connection_.fail(this, PeerError::precondition_failed("invalid header '" + name +
+                                                          "' in a publish to exchange '" +
+                                                          std::string(kRetryExchange) + "': got " +
+                                                          in_words(value) + ", " + complaint));
     return false;
   }
   return true;
@@ -74,9 +74,9 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   if (key.empty() || error != std::errc{} || end != key.data() + key.size() || tag == 0) {
     return connection_.fail(
         this, PeerError::precondition_failed(
-                  "invalid routing key '" + std::string(key) + "' of a publish to exchange '" +
+                  "invalid routing key '" + std::string(key) + "' in a publish to exchange '" +
                   std::string(kRetryExchange) +
-                  "': expected a delivery tag of this channel, a decimal number from 1"));
+                  "': expected a delivery tag of this channel (a positive decimal number)"));
   }
   OwnWord word;
   if (!read_word(view, word)) return;
@@ -90,9 +90,8 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
     return connection_.fail(
         this, PeerError::precondition_failed("invalid header 'x-retry-delay': queue '" +
                                              queue.name + "' in vhost '" + queue.vhost +
-                                             "' has no retries (no x-delayed-retry-min, or "
-                                             "x-delayed-retry-type disabled), a delay is "
-                                             "allowed only for a queue with them"));
+                                             "' does not have retries enabled (x-delayed-retry-min "
+                                             "is not set, or x-delayed-retry-type is disabled)"));
   }
   connection_.touch(*this);
   (void)unacked_.take_one(tag, [&](const UnackedRun& one, int entries) {

@@ -131,7 +131,7 @@ bool Channel::check_properties(const PropertiesView& view, uint32_t& ttl_ms) {
   if (view.expiration && !parse_expiration(*view.expiration, ttl_ms)) {
     connection_.fail(this, PeerError::precondition_failed(
                                "invalid expiration '" + std::string(*view.expiration) +
-                               "': a number of milliseconds from 0 to 4294967295 is allowed"));
+                               "': expected a number of milliseconds from 0 to 4294967295"));
     return false;
   }
   return true;
@@ -147,10 +147,10 @@ bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
     const FieldValue* value = table->find(name);
     if (!value || is_array_of_strings(*value)) continue;
     connection_.fail(this, PeerError::precondition_failed("unsupported type in message header '" +
-                                                          std::string(name) + "': the value '" +
+                                                          std::string(name) + "': got the value '" +
                                                           value->to_text() + "' of type '" +
                                                           std::string(value->type_name()) +
-                                                          "', an array of strings is allowed"));
+                                                          "', expected an array of strings"));
     return false;
   }
   if (table->erase("BCC")) {
@@ -176,9 +176,9 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   }
   const RouteParts names = split_route(route);
   if (names.exchange.empty() && is_companion_name(names.routing_key)) {
-    connection_.fail(this, PeerError::access_refused("queue '" + std::string(names.routing_key) +
-                                                     "' in vhost '" + vhost.name() +
-                                                     "' is internal: publishing to it is refused"));
+    connection_.fail(this, PeerError::access_refused(
+                               "queue '" + std::string(names.routing_key) + "' in vhost '" +
+                               vhost.name() + "' is internal: clients cannot publish to it"));
     return nullptr;
   }
   asked_targets_.clear();

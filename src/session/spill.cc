@@ -53,8 +53,8 @@ void Channel::refuse_unfinished(const std::string& why) {
   count_limit_hit(Limit::unfinished);
   const bool committing = tx_ && tx_->committing;
   const std::string what = committing ? "partial tx completion: "
-                           : tx_      ? "the transaction is refused: "
-                                      : "the message is refused: ";
+                           : tx_      ? "the transaction was refused: "
+                                      : "the message was refused: ";
   connection_.fail(this, PeerError::precondition_failed(what + why),
                    committing ? method_id::tx_commit : method_id::basic_publish);
 }

@@ -159,7 +159,7 @@ void Channel::continue_commit() {
         this,
         PeerError::precondition_failed(
             "partial tx completion: " + std::to_string(tx_->refused) +
-            " publishes were refused by their queues, the acknowledgements were not applied"),
+            " publishes were refused by their queues, so the acknowledgements were not applied"),
         method_id::tx_commit);
   }
   tx_->syncing = true;

@@ -100,7 +100,7 @@ void Barrier::detach(BarrierLink& link) {
   };
   if (!options_.manual && (!round_over_.wait_for(lock, kDetachPatience, idle) || link.failing)) {
     log_for("storage")->error(
-        "stopping while the disk fails ({}): what was not confirmed may be lost", failure_);
+        "stopping while the disk is failing ({}); unconfirmed messages may be lost", failure_);
   }
   round_over_.wait(lock, [&] { return !in_round_; });
   std::erase_if(inbox_, [&](const Incoming& item) { return item.link == &link; });
@@ -207,7 +207,7 @@ void Barrier::update_alarm() {
     why = failure_;
   } else if (low_space_) {
     why = std::to_string(free_bytes_) + " bytes are free on the disk of " + options_.data_dir +
-          ", disk_free_min_bytes is " + std::to_string(options_.disk_free_min_bytes);
+          ", but disk_free_min_bytes is " + std::to_string(options_.disk_free_min_bytes);
   }
   {
     std::lock_guard lock(mutex_);
@@ -221,7 +221,8 @@ void Barrier::update_alarm() {
   const uint64_t fits = free_bytes_ - std::min(free_bytes_, margin) + margin / 4;
   backlog_bytes_max_ = refuses ? UINT64_MAX : std::max(fits, kBytesPerSpaceCheck);
   if (refuses_.exchange(refuses) != refuses && refuses) {
-    log_for("storage")->error("appends are refused until the disk recovers: {}", why);
+    log_for("storage")->error("durable queues refuse new messages until the disk recovers: {}",
+                              why);
   }
   if (alarm_.exchange(on) == on) return;
   if (on) {
@@ -293,8 +294,9 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
     return;
   }
   if (error) {
-    log_for("storage")->warn("could not unlink a segment in {}: {}; the next start tries again",
-                             files->directory(), error.message());
+    log_for("storage")->warn(
+        "could not unlink a segment in {}: {}; the broker will try again at the next start",
+        files->directory(), error.message());
   } else {
     link.removed.push_back(files);
   }
@@ -414,7 +416,8 @@ void Barrier::failed(BarrierLink& link, const std::string& path, const char* wha
   link.out_of_room = means_out_of_room(error);
   std::string failure = std::string("could not ") + what + " " + path + ": " + error.message();
   if (link.failures++ % kSayAgain == 0)
-    log_for("storage")->error("{}; the data stays in memory and the broker tries again", failure);
+    log_for("storage")->error("{}; the data stays in memory and the broker will try again",
+                              failure);
   std::lock_guard lock(mutex_);  // detach() reads it
   failure_ = std::move(failure);
 }

@@ -94,8 +94,8 @@ void BodyStore::remove_unused() {
   }
   if (kept > 0) {
     log_for("storage")->warn(
-        "{} files in {} belong to no message; they are kept because damaged segments or unknown "
-        "queue directories may refer to them",
+        "{} files in {} do not belong to any message; they are kept because damaged segments or "
+        "unknown queue directories may refer to them",
         kept, directory);
   }
   for (const auto& entry : unseen) {
@@ -123,7 +123,7 @@ void BodyStore::unlink(uint64_t id, bool first_attempt) {
   if (disk_alarm()) options_.on_space_changed();
   if (!error || error == boost::system::errc::no_such_file_or_directory) return;
   if (first_attempt)
-    log_for("storage")->warn("could not unlink {}: {}; the broker tries again", path,
+    log_for("storage")->warn("could not unlink {}: {}; the broker will try again", path,
                              error.message());
   std::lock_guard lock(mutex_);
   failed_unlinks_.push_back(id);

@@ -68,9 +68,10 @@ Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& opt
   // Earlier releases stored the text of a read error in place of the fingerprint.
   const bool known = !options.fingerprint.empty() && !options.fingerprint.starts_with("unreadable");
   if (!stored || !known || stored->fingerprint == options.fingerprint) return stored;
-  return RocksFailure{StoreError::damaged, "the definitions in " + options.directory +
-                                               " are not what they were at the last stop (" +
-                                               options.fingerprint + "): " + stored->fingerprint};
+  return RocksFailure{StoreError::damaged,
+                      "the definitions in " + options.directory +
+                          " have changed since the last stop (fingerprint then: " +
+                          options.fingerprint + "); fingerprint now: " + stored->fingerprint};
 }
 
 }  // namespace tarry

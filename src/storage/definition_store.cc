@@ -249,9 +249,11 @@ void DefinitionState::log_outcome(const std::string& failure) {
   constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
   if (!failure.empty() || failures_ > 0) options_.on_write_failure(failure);
   if (failure.empty()) {
-    if (std::exchange(failures_, 0) > 0) log_for("storage")->warn("definitions are written again");
+    if (std::exchange(failures_, 0) > 0)
+      log_for("storage")->warn("definitions can be written again");
   } else if (failures_++ % kSayAgain == 0) {
-    log_for("storage")->error("writing definitions failed and is tried again: {}", failure);
+    log_for("storage")->error("could not write definitions: {}; the broker will try again",
+                              failure);
   }
 }
 
@@ -276,7 +278,7 @@ std::string DefinitionState::checkpoint(const std::string& directory) {
   if (status.ok()) status = checkpoint->CreateCheckpoint(directory, UINT64_MAX);
   if (status.ok()) return {};
   db_.reset();  // the failed call may have been one on the log
-  return "the definitions: " + status.ToString();
+  return "cannot copy the definitions: " + status.ToString();
 }
 
 void DefinitionState::close() {
@@ -293,14 +295,14 @@ void DefinitionState::close() {
     std::lock_guard lock(db_mutex_);
     const auto status = db_ ? db_->db->Flush({}) : rocksdb::Status();
     if (status.ok()) return;
-    log_for("storage")->warn("cannot flush {}: {}; the next start replays its log",
+    log_for("storage")->warn("cannot flush {}: {}; its log will be replayed at the next start",
                              options_.directory, status.ToString());
     db_.reset();  // no fingerprint may promise what is perhaps not on the disk
     return;
   }
   const auto lost = std::ranges::count_if(writing_, [](auto& one) { return !one.batch.empty(); });
   if (lost == 0) return;
-  log_for("storage")->critical("{} changes of definitions could not be written and are lost", lost);
+  log_for("storage")->critical("{} changes to definitions could not be written and are lost", lost);
 }
 
 /// The broker reads definitions only while it starts. Only tests read them from the database.

@@ -71,7 +71,7 @@ void DirectoryRemover::run() {
 
 void DirectoryRemover::failed(Removal removal, const FileError& error) {
   if (!std::exchange(removal.failed_before, true))
-    log_for("storage")->warn("could not remove {}: {}; the broker tries again", removal.path,
+    log_for("storage")->warn("could not remove {}: {}; the broker will try again", removal.path,
                              error.message());
   std::lock_guard lock(mutex_);
   failed_.push_back(std::move(removal));

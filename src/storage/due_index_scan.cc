@@ -94,7 +94,7 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
     // Entries whose removal failed are still in the table and must not use up the count.
     const bool good = core->table().read(generation, first, UINT64_MAX, most + erased, page);
     if (!good)
-      log_for("storage")->warn("a list of waiting messages is incomplete: {}", page.failure);
+      log_for("storage")->warn("a listing of waiting messages is incomplete: {}", page.failure);
     held.insert(held.end(), page.items.begin(), page.items.end());
     shard->post([self, from, refused, skip, count, most, good, held = std::move(held),
                  done = std::move(done)]() mutable {

@@ -100,7 +100,7 @@ class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
     if (stopped_.exchange(true)) return;
     failed_.notify_all();
     log_for("storage")->error(
-        "cannot write the due index in {}: {}; its entries stay in memory and the broker tries "
+        "cannot write the due index in {}: {}; its entries stay in memory and the broker will try "
         "again",
         db_->db->GetName(), status.ToString());
     resume_later(1);
@@ -125,7 +125,7 @@ class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
          {&Properties::kNumImmutableMemTable, &Properties::kNumRunningCompactions}) {
       if (uint64_t count = 0; !db.GetIntProperty(*work, &count) || count > 0) return false;
     }
-    log_for("storage")->warn("the due index is written again");
+    log_for("storage")->warn("the due index can be written again");
     stopped_ = false;
     return true;
   }
@@ -152,7 +152,8 @@ class RocksDueTableImpl final : public RocksDueTable {
   std::string open() override {
     std::string failure = try_open();
     if (!means_out_of_room(failure)) return failure;
-    log_for("storage")->warn("{}; the due index stays in memory until there is room", failure);
+    log_for("storage")->warn("{}; the due index stays in memory until there is enough disk space",
+                             failure);
     open_later(1);
     return {};
   }
@@ -248,7 +249,7 @@ class RocksDueTableImpl final : public RocksDueTable {
                          std::lock_guard lock(lifetime->mutex);
                          if (lifetime->ended) return;
                          if (!try_open().empty()) return open_later(failures + 1);
-                         log_for("storage")->warn("the due index is written again");
+                         log_for("storage")->warn("the due index can be written again");
                        });
   }
 

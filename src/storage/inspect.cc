@@ -56,7 +56,7 @@ std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const s
   if (check == HeaderCheck::unused) return {};  // taken to be written over, and not begun
   if (check == HeaderCheck::other_version) {
     out.error = path + ": format version " + std::to_string(load_le<uint32_t>(bytes.data() + 8)) +
-                ", this program reads " + kReadableVersions;
+                ", but this program reads " + kReadableVersions;
     return {};
   }
   out.damage.push_back(at_byte(path, 0) + "the header is damaged");
@@ -113,7 +113,7 @@ class SegmentInspector {
                                           acks.readable ? acks.header.incarnation : 0, out_);
     if (!out_.error.empty()) return std::move(out_);
     if (found.records.empty())
-      out_.damage.push_back(base_ + ".seg is missing, though its ack log is there");
+      out_.damage.push_back(base_ + ".seg is missing, but its ack log exists");
     out_.ack_bytes = acks.bytes.size();
     out_.file_bytes = records.bytes.size();
     if (!records.readable) return std::move(out_);
@@ -148,10 +148,11 @@ class SegmentInspector {
         const bool inside = next < bytes.size();
         // What such a file holds behind its end is nothing's, until it is cut there.
         if (!inside && stream.header.written_over) return;
-        out_.damage.push_back(at_byte(stream.path, at) +
-                              (inside
-                                   ? std::to_string(next - at) + " bytes are damaged"
-                                   : "no whole record from here to the end (cut off, or damaged)"));
+        out_.damage.push_back(
+            at_byte(stream.path, at) +
+            (inside
+                 ? std::to_string(next - at) + " bytes are damaged"
+                 : "no complete record from here to the end of the file (truncated or damaged)"));
         if (inside) out_.ordinals = load_head(bytes.data() + next).ordinal;
         at = next;
         continue;
@@ -210,8 +211,9 @@ class SegmentInspector {
     }
     for (InspectedRecord& r : out_.records) r.delivered &= !notes_.undelivered.test(r.ordinal);
     if (at < bytes.size()) {
-      out_.damage.push_back(at_byte(stream.path, at) +
-                            "no whole event from here to the end (cut off, or damaged)");
+      out_.damage.push_back(
+          at_byte(stream.path, at) +
+          "no complete event from here to the end of the file (truncated or damaged)");
     }
   }
 

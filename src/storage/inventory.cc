@@ -79,7 +79,7 @@ Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir
   if (text.empty() || word != kInventoryWord || version != kInventoryVersion ||
       sum != text_checksum(text.substr(lines_at))) {
     log_for("storage")->error(
-        "{} is damaged: files that vanished since the last stop may go unnoticed", path);
+        "{} is damaged, so files that disappeared since the last stop may not be detected", path);
     return inventory;
   }
   in >> word >> inventory.definitions_;

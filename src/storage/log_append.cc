@@ -201,8 +201,8 @@ void LogState::pass_over_skip(Segment& segment, OrdinalRun run) {
 /// The cursor came to the end though there should be more: damaged files disagree with each other.
 Fetch LogState::lost_count() {
   ++damaged;
-  log_for("storage")->error("{}: {} messages that {} should hold are not there", options.label,
-                            fresh_count_, options.directory);
+  log_for("storage")->error("{}: {} messages are missing from {}", options.label, fresh_count_,
+                            options.directory);
   fresh_count_ = fresh_bytes_ = 0;
   return Fetch::none;
 }

@@ -79,7 +79,7 @@ class LogBodies::Copy final : public Reading {
     checksum_ = checksum(piece.data(), piece.size(), checksum_);
     done_ += piece.size();
     if (done_ == body->size() && checksum_ != load_le<uint32_t>(front.data()))
-      damage = "the record has a wrong checksum";
+      damage = "the record's checksum does not match";
     return {};
   }
 

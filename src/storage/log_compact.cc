@@ -195,7 +195,7 @@ void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
   const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
   const bool again = needs_room && shard_.store().disk_alarm();
   if (!punched && !again) {
-    log_for("storage")->warn("{}: could not give back space of {}: {}", options.label, work.path,
+    log_for("storage")->warn("{}: could not reclaim space in {}: {}", options.label, work.path,
                              punched.error().message());
   } else if (punched && *punched > 0) {
     segment->hole_bytes = *punched;

@@ -173,15 +173,15 @@ void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) 
   if (!size_at_stop(path)) {
     open_ends_.push_back(path);
   } else if (from < to) {
-    report_file(path,
-                "is damaged from byte " + std::to_string(from) + " to its end, which is cut off");
+    report_file(path, "is damaged from byte " + std::to_string(from) +
+                          " to its end; that part is discarded");
   }
 }
 
 void LogRecovery::report_open_ends() {
   for (const std::string& path : open_ends_) {
     report_file(path,
-                "has lost its end, for later segments are complete; what is whole of it is kept");
+                "is truncated, although later segments are complete; its intact records are kept");
   }
   open_ends_.clear();
 }
@@ -208,7 +208,7 @@ FileError LogRecovery::load_index(Opening& opening) {
     opening.index_known = opening.index_written = true;
     return {};
   }
-  log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged; made anew",
+  log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged and will be rebuilt",
                             log_.options.label, opening.number, log_.options.directory);
   ++log_.damaged;
   return scan(opening);

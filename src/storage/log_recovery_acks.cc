@@ -68,8 +68,8 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
 void LogRecovery::report_damaged_acks(uint32_t segment, size_t from, size_t to) {
   ++log_.damaged;
   log_for("storage")->error(
-      "{}: the ack log of segment {:08x} of {} is damaged at bytes {} to {}: what they settled or "
-      "delayed may come back",
+      "{}: the ack log of segment {:08x} of {} is damaged at bytes {} to {}; messages that were "
+      "settled or delayed there may be delivered again",
       log_.options.label, segment, log_.options.directory, from, to);
 }
 

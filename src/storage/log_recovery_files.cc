@@ -85,7 +85,7 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
                                    [&wanted](const auto& e) { return e.name == wanted; });
     if (there || bytes <= kFileHeaderBytes) continue;
     report_file(log_.options.directory + "/" + name,
-                "was there at the last stop (" + std::to_string(bytes) + " bytes) and is missing");
+                "existed at the last stop (" + std::to_string(bytes) + " bytes) but is missing");
   }
 }
 
@@ -150,7 +150,7 @@ FileError LogRecovery::open_part(const std::string& path, PartFile& part) {
   part.check = decode_file_header(part.header_bytes, part.header);
   if (part.check == HeaderCheck::bad) return {};
   if (part.check == HeaderCheck::other_version) {
-    failure = path + " is of format version " +
+    failure = path + " has format version " +
               std::to_string(load_le<uint32_t>(part.header_bytes + 8)) + "; this program reads " +
               kReadableVersions;
     return make_error_code(StoreError::wrong_format);
@@ -170,7 +170,7 @@ FileError LogRecovery::put_aside_acks(uint32_t number, const Found& found) {
     const bool empty = part.size <= kFileHeaderBytes;
     discard(part.path, empty);
     if (!empty && !std::exchange(reported, true))
-      report_file(LogStream::part_name(base, false, 0), "is missing, though its ack log is there");
+      report_file(LogStream::part_name(base, false, 0), "is missing, but its ack log exists");
   }
   return {};
 }
@@ -253,7 +253,7 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
     }
     if (auto before = size_at_stop(part.path); before && *before != part.size) {
       report_file(part.path, "has " + std::to_string(part.size) +
-                                 " bytes, at the last stop it had " + std::to_string(*before));
+                                 " bytes, but at the last stop it had " + std::to_string(*before));
     }
     FileHeader expected;
     expected.ack_log = ack_log;
@@ -272,12 +272,14 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
                          (check == HeaderCheck::bad && all_zero(part.header_bytes));
       if (index == 0 && (!ack_log || empty)) continue;  // a segment: quarantine()
       if (!empty)
-        report_file(part.path, "has a header that is damaged or another file's; kept as " +
-                                   part.path + ".damaged");
+        report_file(
+            part.path,
+            "has a header that is damaged or belongs to another file; the file is kept as " +
+                part.path + ".damaged");
       discard(part.path, empty);
       continue;
     }
-    if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was made anew");
+    if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was rebuilt");
     out.incarnation = part.header.incarnation;
     out.size = std::max<uint64_t>(part.size, kFileHeaderBytes);
     out.parts.push_back({index, part.header.start});
@@ -301,7 +303,7 @@ FileError LogRecovery::quarantine(uint32_t number, const Found& found) {
   }
   if (lost) {
     report_file(LogStream::part_name(base, false, 0),
-                "is empty or has no readable header; what there is of it is kept as *.damaged (see "
+                "is empty or has no readable header; what remains of it is kept as *.damaged (see "
                 "tarrymq-dump --recover)");
   }
   return {};

@@ -235,8 +235,8 @@ void LogState::parked_read(ParkedReading& work) {
   if (work.unreadable > 0) {
     ++damaged;
     log_for("storage")->error(
-        "{}: the ack log of segment {:08x} of {} is damaged by now: when {} waiting messages are "
-        "due is not known",
+        "{}: the ack log of segment {:08x} of {} has become damaged; the due times of {} waiting "
+        "messages are unknown",
         options.label, work.segment, options.directory, work.unreadable);
   }
   work.done(std::move(read));

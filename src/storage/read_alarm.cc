@@ -17,7 +17,7 @@ void ReadAlarm::raise(const void* reader, std::string why) {
   std::lock_guard lock(mutex_);
   const auto [failure, is_new] = failures_.insert_or_assign(reader, std::move(why));
   if (is_new && failures_.size() <= kLoggedMax) {
-    log_for("storage")->error("read alarm: {}; the messages are kept and the broker tries again",
+    log_for("storage")->error("read alarm: {}; the messages are kept and the broker will try again",
                               failure->second);
   }
 }

@@ -23,7 +23,8 @@ FileError write_at(File& file, ByteSpan bytes, uint64_t offset) {
 }
 
 void warn_of_repair(const std::string& what, const FileError& error) {
-  log_for("storage")->warn("could not {}: {}; the next start tries again", what, error.message());
+  log_for("storage")->warn("could not {}: {}; the broker will try again at the next start", what,
+                           error.message());
 }
 
 /// The seals that have to wait for room.
@@ -88,7 +89,7 @@ void Repairs::truncate(const std::string& path, uint64_t size_bytes) {
   auto run = [=](FileSystem& files) {
     return change_file(files, path, [&](File& file) { return file.truncate(size_bytes); });
   };
-  steps_.push_back({"cut off the end of " + path, std::move(run)});
+  steps_.push_back({"truncate " + path, std::move(run)});
 }
 
 void Repairs::write_header(const std::string& path, std::vector<std::byte> header) {

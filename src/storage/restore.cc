@@ -192,7 +192,8 @@ class SegmentRestorer {
     for (const SegmentMember* used : records_) {
       for (SegmentMember* part : records_) {
         if (used->aside || !part->aside || part->header.part > used->header.part) continue;
-        leave(*part, "the broker has gone on with " + used->name() + ", which is never replaced");
+        leave(*part,
+              "the broker has since written to " + used->name() + ", which is never replaced");
       }
     }
     std::erase_if(records_, [](const SegmentMember* part) { return !part->usable; });
@@ -208,9 +209,10 @@ class SegmentRestorer {
     const auto first =
         find_whole(member.bytes, kFileHeaderBytes, header.ack_log, checksum_seed(incarnation_));
     if (!first) {
-      return leave(member, header.ack_log
-                               ? "it holds no whole event, so settled messages may come again"
-                               : "it holds no whole record of this segment");
+      return leave(member,
+                   header.ack_log
+                       ? "it holds no complete event, so settled messages may be delivered again"
+                       : "it holds no complete record of this segment");
     }
     header.incarnation = incarnation_;
     if (header.part > 0) header.start = *first;
@@ -265,7 +267,7 @@ class SegmentRestorer {
     const bool cut = footer && footer->offset < member.bytes.size();
     if (cut) {
       text += "; " + std::to_string(member.bytes.size() - footer->offset) +
-              " bytes behind its last whole record were cut off";
+              " bytes after its last complete record were removed";
     }
     if ((member.header_lost || cut) && !keep_original(member, text)) return false;
     if (member.header_lost && !write_header(member.path(), member.header)) return false;

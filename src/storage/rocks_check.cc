@@ -149,8 +149,7 @@ Result<DefinitionFiles, RocksFailure> check_definition_files(const std::string& 
   found.exist = std::any_of(names->begin(), names->end(), belongs_to_a_database);
   if (!found.exist) return found;
   if (std::find(names->begin(), names->end(), "CURRENT") == names->end()) {
-    return definitions_damaged(
-        directory + "/CURRENT is missing, though other files of the definitions are there");
+    return definitions_damaged(directory + "/CURRENT is missing, but other definition files exist");
   }
   const auto current = read_database_file(directory + "/CURRENT");
   if (!current) return current.error();
@@ -185,8 +184,8 @@ Result<void, RocksFailure> check_definitions_present(FileSystem& files,
   if (!clock && (!queues || queues->empty())) return {};
   return RocksFailure{StoreError::damaged,
                       directory +
-                          " holds no definitions, though this data directory was in use: "
-                          "refusing to start as an empty broker over data"};
+                          " holds no definitions, but this data directory has been used before; "
+                          "refusing to start an empty broker on existing data"};
 }
 
 }  // namespace tarry

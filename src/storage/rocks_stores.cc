@@ -326,8 +326,8 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   if (!status.ok()) return cannot_open_for_writing(directory, rocks_cause(status));
   for (const auto& [number, hole] : files->holes) {
     log_for("storage")->warn(
-        "{} has a hole at byte {}, as a power cut leaves in data that was not synced; the changes "
-        "of definitions from there on were discarded",
+        "{} has a gap at byte {}, which a power failure can leave in unsynced data; changes to "
+        "definitions after that point were discarded",
         hole.path, hole.offset);
   }
   return result;

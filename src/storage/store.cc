@@ -259,8 +259,9 @@ std::string Store::begin_writing() {
   for (const std::string& path :
        {data_dir + kTransient, data_dir + kSpare, data_dir + "/" + kBackupLinksName}) {
     if (const auto removed = remove_tree(impl.files, path); !removed)
-      log_for("storage")->warn("could not remove {}: {}; the next start tries again", path,
-                               removed.error().message());
+      log_for("storage")->warn(
+          "could not remove {}: {}; the broker will try again at the next start", path,
+          removed.error().message());
   }
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
     return failure;
@@ -281,7 +282,7 @@ Store::~Store() {
   impl_->pool->set_off(true);
   // The inventory says where each file ends; else a start looks for it.
   if (FileError error = clean ? impl_->pool->trim_all() : FileError{}) {
-    log_for("storage")->warn("could not cut a segment at its end: {}", error.message());
+    log_for("storage")->warn("could not truncate a segment to its used size: {}", error.message());
     clean = false;
   }
   impl_->definitions.reset();  // writes what is left
@@ -289,8 +290,9 @@ Store::~Store() {
   impl_->due.reset();
   if (!clean) return;
   if (FileError error = Inventory::write(impl_->files, impl_->options.data_dir, definitions)) {
-    log_for("storage")->warn("could not write the inventory: {}; the next start does without",
-                             error.message());
+    log_for("storage")->warn(
+        "could not write the inventory: {}; the next start cannot check for missing files",
+        error.message());
   }
 }
 

@@ -16,11 +16,11 @@ class Category final : public boost::system::error_category {  // NOLINT(*-virtu
       case StoreError::disk_full:
         return "the disk is full or failing";
       case StoreError::locked:
-        return "another process holds the data directory";
+        return "the data directory is locked by another process";
       case StoreError::damaged:
-        return "the bytes on disk are damaged";
+        return "the data on disk is damaged";
       case StoreError::wrong_format:
-        return "a file of another format version";
+        return "a file has an unsupported format version";
       case StoreError::not_found:
         return "not found";
     }

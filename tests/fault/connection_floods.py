@@ -102,14 +102,14 @@ def accept_fails(broker: Broker) -> None:
     wire.declare(1, "q", durable=False)
     resource.prlimit(broker.p.pid, resource.RLIMIT_NOFILE, (3, 256))
     with contextlib.ExitStack() as stack:
-        for port, line in ((broker.port, "no new connections for now"), (broker.http, "cannot accept")):
+        for port, line in ((broker.port, "cannot accept new connections"), (broker.http, "cannot accept a connection")):
             silent_sockets(stack, port, 3)
             until(lambda: line in broker.log(), f"the log does not say '{line}'")
         check(wire.depth(1, "q") == 0, "an open connection is not served")
         resource.prlimit(broker.p.pid, resource.RLIMIT_NOFILE, (256, 256))
         check(admitted(stack, broker), "AMQP does not accept again")
         check(request(broker.http, "GET", "/api/overview")[0] == 200, "HTTP does not accept again")
-    check(broker.log().count("cannot accept") == 1, "the warning is repeated")
+    check(broker.log().count("cannot accept a connection") == 1, "the warning is repeated")
     check(broker.stop() == 0, "SIGTERM did not stop the broker cleanly")
 
 

@@ -115,7 +115,7 @@ def deaf_consumers(broker: Broker) -> None:
     until(settled, "the deliveries do not come to rest")
     check_neighbour(broker)
     check_with_sockets(broker)
-    check("does not read" not in broker.log(), "a consumer was closed although there was room")
+    check("is not reading" not in broker.log(), "a consumer was closed although there was room")
     receive(crowd[-1], 100)
 
 
@@ -141,7 +141,7 @@ def deaf_consumers_on_a_full_disk(broker: Broker) -> None:
     watcher = connect(broker.start())
     crowd = [deaf_client(broker) for _ in range(250)]
     consume_at_once(crowd)
-    until(lambda: re.search("does not read.*memory_limit_bytes", broker.log()), "no consumer is closed")
+    until(lambda: re.search("is not reading.*memory_limit_bytes", broker.log()), "no consumer is closed")
     check_with_sockets(broker)
     for wire in crowd:
         wire.close()
@@ -192,7 +192,7 @@ def many_connections(broker: Broker) -> None:
     crowd: list[Wire] = []
     refusal(lambda _: crowd.append(connect(broker)), 900)
     check(len(crowd) >= CROWD, f"only {len(crowd)} connections were admitted")
-    until(lambda: "already, connections_max is" in broker.log(), "the log does not name the setting")
+    until(lambda: "already open and connections_max is" in broker.log(), "the log does not name the setting")
 
 
 def many_channels(broker: Broker) -> None:

@@ -115,7 +115,7 @@ def fail_writes(broker: Broker, disk: Disk) -> None:
     client.declare(1, "trigger")
     disk.say(b"F")
     client.publish(1, "", "trigger", b"", flush=True)
-    until(lambda: "appends are refused" in broker.log(), "the broker did not notice the failure")
+    until(lambda: "refuse new messages" in broker.log(), "the broker did not notice the failure")
     client.close()
 
 
@@ -199,7 +199,7 @@ def duplicate(binary: str) -> None:
         for _ in range(2):
             client.publish(1, "", "once", b"", {"x-deduplication-header": "a"})
         client.flush()
-        until(lambda: "appends are refused" in broker.log(), "the broker did not notice the failure")
+        until(lambda: "refuse new messages" in broker.log(), "the broker did not notice the failure")
         check(not any(isinstance(e, Confirm) and e.ok for e in client.poll(0.2)), "confirmed, but not stored")
 
 

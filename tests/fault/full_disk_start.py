@@ -263,7 +263,7 @@ def fast_publisher(size_mib: int, durable: bool, broker: Broker) -> None:
             return not alarm(broker)
 
         until(drained, "the alarm does not end")
-        check("refused" not in broker.log(), "the publisher used more than half of the margin")
+        check("refuse" not in broker.log(), "the publisher used more than half of the margin")
 
 
 def can_mount(binary: str) -> bool:

@@ -155,7 +155,7 @@ def deduplication(broker: Broker, million: int) -> None:
     template = message("q", headers={"x-deduplication-header": "########" + "v" * 100})
     send(wire, (template.replace(b"########", b"%08d" % i) for i in [*range(million), million - 1000]))
     check(wire.depth(1, "q") == million, "a recent duplicate passed")
-    until(lambda: "forgets its oldest values" in broker.log(), "the log does not tell")
+    until(lambda: "is evicting its oldest values" in broker.log(), "the log does not tell")
 
 
 def backlog(broker: Broker, million: int) -> None:

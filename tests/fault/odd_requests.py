@@ -130,7 +130,7 @@ def no_threads(broker: Broker) -> None:
         Wire(broker.port, user="b", password="secret")
         raise AssertionError("the password was checked without a thread")
     except Gone:
-        check("was not checked" in broker.log(), "the log does not say why the login failed")
+        check("could not check a bcrypt password" in broker.log(), "the log does not say why the login failed")
     resource.prlimit(broker.p.pid, resource.RLIMIT_AS, before)
     Wire(broker.port, user="b", password="secret").close()
     check(request(broker.http, "POST", "/api/backup", backup)[0] == 202, "the second backup is refused")

@@ -91,7 +91,8 @@ def connections(broker: Broker) -> str:
         wire.publish(1, "", "work", bytes(1000), flush=True)
     for wire in crowd:
         receive(wire, 1)
-    check(len(crowd) == CONNECTIONS_MAX or "already, connections_max" in broker.log(), "the broker refused nobody")
+    check(len(crowd) == CONNECTIONS_MAX or "already open and connections_max" in broker.log(),
+          "the broker refused nobody")
     return f"{len(crowd):,}" + (" or more" if len(crowd) == CONNECTIONS_MAX else "")
 
 

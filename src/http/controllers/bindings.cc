@@ -74,7 +74,7 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
   if (to_queue && is_companion_name(pair.destination)) {
     return responder.send(Response::bad_request(
         "queue '" + pair.destination +
-        "' is internal: it holds what waits to be retried, and cannot be bound"));
+        "' is internal: it holds messages waiting for retry and cannot be bound"));
   }
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());

@@ -25,7 +25,7 @@ std::optional<Response> refuse_shape(std::string_view text) {
       ++values;
       if (++depth > kJsonDepthMax) {
         return Response::bad_request("the body is nested more than " +
-                                     std::to_string(kJsonDepthMax) + " deep");
+                                     std::to_string(kJsonDepthMax) + " levels deep");
       }
     } else if (c == ',') {
       ++values;
@@ -131,7 +131,7 @@ Result<Json, Response> body_object(const Request& request) {
   if (request.body.empty()) return value(Json::object());
   if (auto refusal = refuse_shape(request.body)) return std::move(*refusal);
   Json body = Json::parse(request.body, nullptr, false);
-  if (body.is_discarded()) return Response::bad_request("the body is not JSON");
+  if (body.is_discarded()) return Response::bad_request("the body is not valid JSON");
   if (!body.is_object()) return Response::bad_request("the body must be a JSON object");
   return value(std::move(body));
 }
@@ -205,7 +205,7 @@ FieldTable BodyReader::table(const char* key) {
   }
   if (table->encode().size() > kArgumentBytesMax) {
     fail("'" + std::string(key) + "' must have at most " + std::to_string(kArgumentBytesMax) +
-         " bytes, as AMQP writes it");
+         " bytes when encoded as an AMQP table");
     return {};
   }
   return std::move(*table);
@@ -220,7 +220,7 @@ std::vector<std::string> read_words(const Json& body, const char* key, BodyReade
     for (const Json& tag : *found) {
       if (!tag.is_string())
         reader.fail("'" + std::string(key) +
-                    "' must be a list of strings, or text with commas between them");
+                    "' must be a list of strings or a comma-separated string");
       else
         tags.push_back(tag.get<std::string>());
     }

@@ -64,7 +64,7 @@ void add_compat_routes(Router& router, Context& context) {
         for (const char* name : kFeatures) {
           if (request.capture(0) == name) return Response::no_content();
         }
-        return Response::bad_request("feature flag '" + request.capture(0) + "' is not known");
+        return Response::bad_request("unknown feature flag '" + request.capture(0) + "'");
       });
   router.add_direct(Method::get, "/api/deprecated-features", Access::management, empty_list);
   router.add_direct(Method::get, "/api/deprecated-features/used", Access::management, empty_list);

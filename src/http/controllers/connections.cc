@@ -226,7 +226,7 @@ Response delete_connection(Context& context, const Request& request) {
   const Connection connection = find_connection(context, request);
   if (!connection) return Response::not_found();
   if (!request.caller.administrator() && connection->info.user != request.caller.user) {
-    return Response::forbidden("only an administrator closes another user's connection");
+    return Response::forbidden("only an administrator can close another user's connection");
   }
   const bool closed = context.broker.close_connection(connection->info.name, close_reason(request));
   return closed ? Response::no_content() : Response::not_found();
@@ -234,7 +234,7 @@ Response delete_connection(Context& context, const Request& request) {
 
 Response delete_connections_of_user(Context& context, const Request& request) {
   if (!request.caller.administrator() && request.capture(0) != request.caller.user) {
-    return Response::forbidden("only an administrator closes another user's connections");
+    return Response::forbidden("only an administrator can close another user's connections");
   }
   for (const Connection& connection : context.broker.connections({})) {
     if (connection->info.user == request.capture(0)) {

@@ -57,7 +57,7 @@ std::optional<Response> unwrap_form(Request& request) {
   if (!request.content_type.starts_with("multipart/form-data")) return std::nullopt;
   const std::string boundary = parameter_of(request.content_type, "boundary");
   auto file = boundary.empty() ? std::nullopt : file_of_form(request.body, boundary);
-  if (!file) return Response::bad_request("the form holds no file with definitions");
+  if (!file) return Response::bad_request("the form does not contain a definitions file");
   request.body = std::move(*file);
   return std::nullopt;
 }

@@ -31,7 +31,7 @@ bool only_known(const Json& object, std::initializer_list<std::string_view> know
     if (std::find(known.begin(), known.end(), key) != known.end()) continue;
     std::string names;
     for (std::string_view name : known) names += (names.empty() ? "" : ", ") + std::string(name);
-    reader.fail(what + " has an unknown key '" + key + "'; known: " + names);
+    reader.fail(what + " has an unknown key '" + key + "'; valid keys: " + names);
     return false;
   }
   return true;
@@ -144,7 +144,7 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
     return responder.send(Response::bad_request(error));
   const std::string& id = request->capture(2);
   const Response missing =
-      Response::error(404, "Object Not Found", "no message '" + id + "' waits there");
+      Response::error(404, "Object Not Found", "no message '" + id + "' is waiting in this queue");
   WaitingQuery query;
   query.id = WaitingId::parse(id);
   if (!query.id) return responder.send(missing);
@@ -170,8 +170,8 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   WaitingFilter filter;
   if (!object.is_object() || object.empty()) {
     outer.fail(
-        "'filter' must be an object with at least one condition; for all messages say {\"all\": "
-        "true}");
+        "'filter' must be an object with at least one condition; to select all messages, use "
+        "{\"all\": true}");
     return filter;
   }
   if (!only_known(object,
@@ -195,7 +195,7 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   number("due_after", filter.due_after_ms);
   if (filter.due_before_ms) filter.due_before_ms = day.to_broker_ms(*filter.due_before_ms);
   if (filter.due_after_ms) filter.due_after_ms = day.to_broker_ms(*filter.due_after_ms);
-  if (filter.value && filter.header.empty()) reader.fail("'value' needs a 'header'");
+  if (filter.value && filter.header.empty()) reader.fail("'value' requires 'header'");
   if (reader.reason()) outer.fail("filter: " + *reader.reason());
   return filter;
 }
@@ -208,8 +208,8 @@ WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
       (body.contains("ids") ? 1 : 0) + (body.contains("filter") ? 1 : 0) + (all ? 1 : 0);
   if (said != 1) {
     reader.fail(
-        "the body must say which messages: one of {\"ids\": [...]}, {\"filter\": {...}} and "
-        "{\"all\": true}");
+        "the body must select messages with exactly one of {\"ids\": [...]}, {\"filter\": {...}} "
+        "and {\"all\": true}");
     return order;
   }
   if (body.contains("filter")) order.filter = read_waiting_filter(body["filter"], day, reader);
@@ -217,7 +217,7 @@ WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
   const Json& ids = body["ids"];
   if (!ids.is_array() || ids.empty() || ids.size() > kIdsMax) {
     reader.fail("'ids' must be a list of 1 to " + std::to_string(kIdsMax) +
-                " ids, as the list of waiting messages shows them");
+                " ids from the list of waiting messages");
     return order;
   }
   for (const Json& id : ids) {
@@ -237,7 +237,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   if (!act) {
     return responder.send(Response::error(
         404, "Object Not Found",
-        "no action '" + request->capture(2) + "'; there are redeliver, dead-letter and drop"));
+        "unknown action '" + request->capture(2) + "': expected redeliver, dead-letter or drop"));
   }
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
@@ -261,7 +261,7 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
 GivenMessage read_given(const Json& object, BodyReader& outer) {
   GivenMessage message;
   if (!object.is_object()) {
-    outer.fail("'messages' must hold objects");
+    outer.fail("'messages' must be a list of objects");
     return message;
   }
   if (!only_known(object,
@@ -303,7 +303,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
     message.persistent = view->delivery_mode == 2;
     message.priority = view->priority;
     if (view->expiration)
-      reader.fail("a message that waits here may not have an 'expiration': say 'delay_ms'");
+      reader.fail("a waiting message must not have an 'expiration'; use 'delay_ms' instead");
     message.header = std::move(*header);
   }
   if (const std::string table = reader.text("headers_table"); !table.empty() && !reader.reason()) {
@@ -315,7 +315,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
     else
       reader.fail("'headers_table' must be an AMQP field table in base64: " + headers.error());
   }
-  if (reader.reason()) outer.fail("a message: " + *reader.reason());
+  if (reader.reason()) outer.fail("invalid message: " + *reader.reason());
   return message;
 }
 

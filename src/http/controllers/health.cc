@@ -32,7 +32,7 @@ Response port_listener(Context& context, const Request& request) {
   uint16_t port = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
   if (error != std::errc{} || end != text.data() + text.size()) {
-    return Response::bad_request("'" + text + "' is no port number");
+    return Response::bad_request("'" + text + "' is not a port number");
   }
   Json ports = Json::array();
   for (const ListenerInfo& listener : context.broker.overview({}).listeners) {
@@ -70,7 +70,7 @@ Response ready_to_serve(Context& context) {
         return protocol_of(listener.protocol) == "amqp" ||
                protocol_of(listener.protocol) == "amqp/ssl";
       });
-  if (!amqp) return unhealthy(Json::object(), "no AMQP listener");
+  if (!amqp) return unhealthy(Json::object(), "there is no AMQP listener");
   if (info.disk_alarm || info.memory_alarm)
     return unhealthy(Json::object(), "publishers are blocked by an alarm");
   return healthy();
@@ -84,7 +84,7 @@ Response retries_on_time(Context& context, const Request& request) {
   uint64_t limit_ms = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), limit_ms);
   if (error != std::errc{} || end != text.data() + text.size()) {
-    return Response::bad_request("'" + text + "' is no number of milliseconds");
+    return Response::bad_request("'" + text + "' is not a number of milliseconds");
   }
   const uint64_t now_ms = context.broker.overview({}).now_ms;
   Json late = Json::array();
@@ -100,7 +100,7 @@ Response retries_on_time(Context& context, const Request& request) {
   }
   if (late.empty()) return healthy();
   return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", limit_ms}},
-                   "retries are late by up to " + std::to_string(worst_ms) + " ms, the limit is " +
+                   "retries are late by up to " + std::to_string(worst_ms) + " ms; the limit is " +
                        text + " ms");
 }
 
@@ -116,7 +116,7 @@ Response certificate_expiration(Context& context, const Request& request) {
                                           : 0;
   if (error != std::errc{} || end != text.data() + text.size() || days == 0 || within > 100'000) {
     return Response::bad_request("'" + text + " " + unit +
-                                 "': allowed is a number and days, weeks, months or years");
+                                 "': expected a number and a unit (days, weeks, months or years)");
   }
   const OverviewInfo info = context.broker.overview({});
   const uint64_t now_ms = context.broker.time_of_day().from_broker_ms(info.now_ms);

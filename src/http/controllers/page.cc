@@ -50,7 +50,8 @@ Response page_answer(std::string_view path, std::string body, const char* cache)
 std::string document() {
   const AssetBytes* index = find_asset("index.html");
   if (index == nullptr)
-    return "<!doctype html><title>TarryMQ</title><p>This program was built without its pages.</p>";
+    return "<!doctype html><title>TarryMQ</title><p>This program was built without the web "
+           "interface.</p>";
   std::string text(index->text());
   const std::string place = "assets/" + std::string(page_assets_version()) + "/";
   for (size_t at = text.find(kPlaceInTree); at != std::string::npos;

@@ -58,7 +58,7 @@ Response component_refusal(const std::string& component) {
         std::pair{"policy", "policies/{vhost}/{name}"},
         std::pair{"operator_policy", "operator-policies/{vhost}/{name}"}}) {
     if (component != other) continue;
-    return Response::bad_request("component '" + component + "' has a path of its own: PUT /api/" +
+    return Response::bad_request("component '" + component + "' has its own endpoint: PUT /api/" +
                                  where);
   }
   return Response::bad_request("component '" + component + "' not found");
@@ -76,9 +76,10 @@ void put_shovel(Context& context, const Request& request, const Json& value,
   }
   auto move = move_of_shovel(value, vhost, ports);
   if (!move) {
-    return responder.send(Response::bad_request(
-        move.error() +
-        "; a shovel moves the messages of a queue to another one of its vhost here, once"));
+    return responder.send(
+        Response::bad_request(move.error() +
+                              "; this broker supports only shovels that move a queue's messages "
+                              "once to another queue in the same vhost"));
   }
   if (!context.broker.queue(vhost, move->target)) {
     return responder.send(Response::bad_request("'dest-queue': no queue '" + move->target +

@@ -102,10 +102,10 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
 
 void put_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (is_companion_name(request->capture(1))) {
-    return responder.send(
-        Response::bad_request("queue name '" + request->capture(1) +
-                              "' is reserved: queues that begin with amq.retry- hold what waits to "
-                              "be retried, and come and go with their owner"));
+    return responder.send(Response::bad_request(
+        "queue name '" + request->capture(1) +
+        "' is reserved: queues that begin with amq.retry- hold messages waiting for retry, and are "
+        "created and deleted with the queue that owns them"));
   }
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());

@@ -30,7 +30,7 @@ RedriveFilter read_redrive_filter(const Json& object, BodyReader& outer) {
   filter.queue = reader.text("queue");
   filter.header = reader.text("header");
   filter.value = text_or_number(object, "value", reader);
-  if (filter.value && filter.header.empty()) reader.fail("'value' needs a 'header'");
+  if (filter.value && filter.header.empty()) reader.fail("'value' requires 'header'");
   if (reader.reason()) outer.fail("filter: " + *reader.reason());
   return filter;
 }
@@ -51,7 +51,8 @@ RedriveRequest read_redrive(const Json& body, BodyReader& reader) {
     if (rate.is_number() && rate.get<double>() > 0 && rate.get<double>() <= kRateMax)
       request.rate = rate.get<double>();
     else
-      reader.fail("'rate' must be a number of messages a second, above 0 and at most 1000000");
+      reader.fail(
+          "'rate' must be a number of messages per second, greater than 0 and at most 1000000");
   }
   if (given("filter")) request.filter = read_redrive_filter(body["filter"], reader);
   request.reset_budget = reader.flag("reset_budget", true);
@@ -68,7 +69,7 @@ Response counted_response(const RedriveStarted& counted) {
   std::string names;
   for (const auto& [name, count] : counted.missing)
     names += (names.empty() ? "'" : ", '") + name + "'";
-  out["reason"] = "no such queue: " + names + "; a redrive stops where its target is missing";
+  out["reason"] = "no such queue: " + names + "; a redrive stops if a target queue is missing";
   return Response::json(out);
 }
 

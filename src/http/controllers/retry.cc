@@ -76,15 +76,14 @@ Response preview(Context&, const Request& request) {
   for (const auto& [key, value] : request.query) {
     if (key == "type") {
       if (value == "all" || value == "failed" || value == "returned") continue;
-      return Response::bad_request("type: it was '" + value +
-                                   "', allowed are all, failed and returned");
+      return Response::bad_request("type: got '" + value + "', expected all, failed or returned");
     }
     values[key] = value_of(value);
   }
   auto asked = retry_override_from_json(values);
   if (!asked) return Response::bad_request(asked.error());
   if (!asked->min_ms)
-    return Response::bad_request("min is missing: the first delay in milliseconds");
+    return Response::bad_request("min is missing: it sets the first delay in milliseconds");
   Json out = Json::object();
   put_schedule(out, with_override({}, *asked), asked->limit.value_or(kDefaultDeliveryLimit));
   return Response::json(out);

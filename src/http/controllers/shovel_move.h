@@ -38,7 +38,7 @@ inline std::optional<std::string> not_here(std::string_view uri, const std::stri
       colon != std::string_view::npos && host.find(']', colon) == std::string_view::npos) {
     const std::string_view text = host.substr(colon + 1);
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-    if (error != std::errc{} || end != text.data() + text.size()) return "its port is no number";
+    if (error != std::errc{} || end != text.data() + text.size()) return "its port is not a number";
     host = host.substr(0, colon);
   }
   const bool this_machine = host == "localhost" || host == "127.0.0.1" || host == "[::1]";
@@ -65,7 +65,7 @@ inline Result<ShovelMove, std::string> move_of_shovel(const Json& value, const s
     if (key == "src-uri" || key == "dest-uri") {
       const Json& uri = is.is_array() && is.size() == 1 ? is[0] : is;
       trouble = uri.is_string() ? not_here(uri.get_ref<const std::string&>(), vhost, amqp_ports)
-                                : "it must be one URI";
+                                : "it must be a single URI";
     } else if (key == "src-queue" || key == "dest-queue") {
       if (is.is_string() && !is.get_ref<const std::string&>().empty())
         (key == "src-queue" ? move.source : move.target) = is.get<std::string>();
@@ -76,10 +76,11 @@ inline Result<ShovelMove, std::string> move_of_shovel(const Json& value, const s
     } else if (key == "src-protocol" || key == "dest-protocol") {
       if (!is_one_of(is, {"amqp091"})) trouble = "it must be amqp091";
     } else if (key == "ack-mode") {
-      if (!is_one_of(is, {"on-confirm", "on-publish", "no-ack"})) trouble = "no such mode";
+      if (!is_one_of(is, {"on-confirm", "on-publish", "no-ack"}))
+        trouble = "it must be on-confirm, on-publish or no-ack";
     } else if (key == "add-forward-headers" || key == "dest-add-forward-headers" ||
                key == "dest-add-timestamp-header") {
-      if (!is.is_boolean() || is.get<bool>()) trouble = "headers are not added";
+      if (!is.is_boolean() || is.get<bool>()) trouble = "adding headers is not supported";
     } else if (key != "src-prefetch-count" && key != "prefetch-count" && key != "reconnect-delay" &&
                key != "src-predeclared" && key != "dest-predeclared") {
       trouble = "not supported";
@@ -90,7 +91,7 @@ inline Result<ShovelMove, std::string> move_of_shovel(const Json& value, const s
     if (!value.contains(key)) return refused("'" + std::string(key) + "' is missing");
   }
   if (!once) return refused("'src-delete-after' must be queue-length");
-  if (move.source == move.target) return refused("'dest-queue' is where the messages are");
+  if (move.source == move.target) return refused("'dest-queue' must differ from 'src-queue'");
   return move;
 }
 

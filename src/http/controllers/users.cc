@@ -21,7 +21,8 @@ std::vector<PermissionInfo> permissions_of(Context& context, const Json& body,
   std::vector<PermissionInfo> out;
   const auto found = body.find("permissions");
   if (found == body.end() || found->is_null()) return out;
-  if (!found->is_object()) reader.fail("'permissions' must be an object: rights by vhost");
+  if (!found->is_object())
+    reader.fail("'permissions' must be an object that maps vhost names to permissions");
   if (reader.reason()) return out;
   for (const auto& [vhost, rights] : found->items()) {
     if (!rights.is_object()) {
@@ -64,7 +65,7 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
   user.password_hash = reader.text("password_hash");
   user.hashing_algorithm = reader.text("hashing_algorithm", user.hashing_algorithm);
   if (user.name == "without-permissions" || user.name == "bulk-delete") {
-    reader.fail("user name '" + user.name + "' is taken by a path of this API");
+    reader.fail("user name '" + user.name + "' is reserved because it is a path in this API");
   }
   if (password && password->empty()) password.reset();  // such a user cannot log in by password
   if (password && !user.password_hash.empty())

@@ -112,7 +112,7 @@ TEST(FieldTable, AnUnknownTypeLetterIsMalformedAndSaidWithItsPlace) {
     const auto result =
         FieldTable::decode(as_bytes(table_bytes(std::string("\1a") + c + std::string(12, '\0'))));
     ASSERT_FALSE(result) << letter;
-    EXPECT_EQ(result.error(), "unknown type letter at byte 6");
+    EXPECT_EQ(result.error(), "unknown field type at byte 6");
   }
 }
 
@@ -120,7 +120,7 @@ TEST(FieldTable, Depth64IsTheLimit) {
   EXPECT_TRUE(validate_table(as_bytes(nested_arrays(63))));
   const auto deeper = validate_table(as_bytes(nested_arrays(64)));
   ASSERT_FALSE(deeper);
-  EXPECT_NE(deeper.error().find("deeper than 64"), std::string::npos) << deeper.error();
+  EXPECT_NE(deeper.error().find("more than 64 levels"), std::string::npos) << deeper.error();
   EXPECT_FALSE(validate_table(as_bytes(nested_arrays(20'000)))) << "and no stack overflow";
 }
 

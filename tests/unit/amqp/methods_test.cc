@@ -166,7 +166,7 @@ TEST(Methods, AMalformedTableInTheArgumentsIsAFrameError) {
   EXPECT_EQ(result.error().class_id, 50);
   EXPECT_EQ(result.error().method_id, 10);
   EXPECT_NE(result.error().text.find("queue.declare"), std::string::npos);
-  EXPECT_NE(result.error().text.find("unknown type letter"), std::string::npos);
+  EXPECT_NE(result.error().text.find("unknown field type"), std::string::npos);
 }
 
 TEST(Methods, TheBytesOnTheWireAreTheSpecifications) {

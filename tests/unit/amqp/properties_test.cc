@@ -149,7 +149,7 @@ TEST(Properties, EveryCutAndEveryByteBehindIsMalformed) {
     EXPECT_FALSE(error.empty());
   }
   EXPECT_FALSE(PropertiesView::parse_into(as_bytes(payload + '\0'), view, error));
-  EXPECT_NE(error.find("bytes behind"), std::string::npos) << error;
+  EXPECT_NE(error.find("trailing data"), std::string::npos) << error;
 }
 
 TEST(Properties, UndefinedFlagsAnotherClassAndAWeightAreMalformed) {
@@ -171,7 +171,7 @@ TEST(Properties, AMalformedHeaderTableIsMalformedAndItsPlaceSaid) {
   payload[14 + 4 + 2] = 'q';
   const auto result = PropertiesView::parse(as_bytes(payload));
   ASSERT_FALSE(result);
-  EXPECT_EQ(result.error(), "unknown type letter at byte 20");
+  EXPECT_EQ(result.error(), "unknown field type at byte 20");
 }
 
 TEST(Properties, KnownHeadersAreSeenAtTheTopLevelOnly) {

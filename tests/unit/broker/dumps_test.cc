@@ -138,13 +138,12 @@ TEST_F(Dumps, AQueueIsNotLostForAnArgumentWithoutEffect) {
             arguments({{"x-max-length", FieldValue::int32(5)}}));
   EXPECT_TRUE(management().queue("/", "b"));
   EXPECT_TRUE(names(skipped,
-                    "queue 'a' in vhost '/': argument x-max-age left out: not allowed of queue "
-                    "type rabbit_classic_queue"));
+                    "queue 'a' in vhost '/': argument x-max-age left out: not a valid argument of "
+                    "queue type rabbit_classic_queue"));
   EXPECT_TRUE(names(skipped,
-                    "argument x-queue-mode left out: not allowed: expected default or lazy, got "
-                    "the value 'fast'"));
-  EXPECT_TRUE(
-      names(skipped, "argument x-quorum-initial-group-size is kept and has no effect here"));
+                    "argument x-queue-mode left out: not a valid argument: expected default or "
+                    "lazy, got the value 'fast'"));
+  EXPECT_TRUE(names(skipped, "argument x-quorum-initial-group-size is kept but has no effect"));
   EXPECT_EQ(skipped.size(), 3u);
 }
 
@@ -197,17 +196,17 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
   json other = dump;
   other["queues"][0]["retry_override"] = {{"limit", 3}};
   EXPECT_TRUE(names(import(other),
-                    "queue 'q' in vhost '/': retry_override left out: the queue was there before"));
+                    "queue 'q' in vhost '/': retry_override left out: the queue already exists"));
   EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 2u);
   other["queues"][0]["name"] = "bad";
   other["queues"][0]["retry_override"] = {{"limit", "many"}};
   EXPECT_TRUE(
       names(import(other),
-            "queue 'bad' in vhost '/': retry_override left out: limit: it was string \"many\""));
+            "queue 'bad' in vhost '/': retry_override left out: limit: got string \"many\""));
   other["queues"][0]["name"] = "plain";
   other["queues"][0]["arguments"] = json::object();
   other["queues"][0]["retry_override"] = {{"limit", 3}};
-  EXPECT_TRUE(names(import(other), "queue 'plain' in vhost '/' has no retries"));
+  EXPECT_TRUE(names(import(other), "queue 'plain' in vhost '/' does not have retries enabled"));
   EXPECT_TRUE(management().queue("/", "plain"));
 }
 

@@ -75,9 +75,8 @@ TEST_F(RetryOverrides, Rule36_OnlyForQueuesWithRetriesAndForWhoMayConfigureThem)
   EXPECT_EQ(management().queue_retry("nowhere", "q").error().code, 404);
   const auto companion = management().queue_retry("/", "amq.retry-q");
   EXPECT_EQ(companion.error().code, 400);
-  EXPECT_EQ(
-      companion.error().text,
-      "queue 'amq.retry-q' in vhost '/' is internal: the retry settings are those of queue 'q'");
+  EXPECT_EQ(companion.error().text,
+            "queue 'amq.retry-q' in vhost '/' is internal: its retry settings belong to queue 'q'");
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
   const Login stranger{"stranger"};
   auto answer = ask<Answered<void>>([&](auto done) {

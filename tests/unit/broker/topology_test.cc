@@ -129,9 +129,8 @@ TEST_F(Topology, AnAlternateExchangeOfAWrongTypeIs406AndTheTextNamesTheVhost) {
   ExchangeDeclare d = exchange("x", "direct");
   d.arguments = arguments({{"alternate-exchange", FieldValue::int32(5)}});
   EXPECT_EQ(error_of(declare_exchange(d)),
-            "406 invalid arg 'alternate-exchange' for exchange 'x' in vhost '/': expected the name "
-            "of an exchange as "
-            "longstr, got the value '5' of type 'signedint'");
+            "406 invalid arg 'alternate-exchange' for exchange 'x' in vhost '/': expected an "
+            "exchange name (longstr), got the value '5' of type 'signedint'");
 }
 
 TEST_F(Topology, AnUnknownVhostIs530) {

@@ -52,13 +52,12 @@ TEST_F(RetryApi, Rule36_DeleteTakesItAway) {
 TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
   const RetryOverride before = broker.retry_info.changes;
   const std::pair<const char*, const char*> cases[] = {
-      {R"({"min": 0})", "min: it was 0, allowed is an integer >= 1 (milliseconds)"},
-      {R"({"min": "500"})",
-       "min: it was string \"500\", allowed is an integer >= 1 (milliseconds)"},
-      {R"({"multiplier": 1.5})", "multiplier: it was number 1.5, allowed is an integer >= 1"},
-      {R"({"limit": null})", "limit: it was null, allowed is an integer >= 0"},
+      {R"({"min": 0})", "min: got 0, expected an integer >= 1 (milliseconds)"},
+      {R"({"min": "500"})", "min: got string \"500\", expected an integer >= 1 (milliseconds)"},
+      {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
+      {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
       {R"({"type": "all"})",
-       "unknown key 'type': allowed are min, multiplier, max, limit, jitter and max_age"}};
+       "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age"}};
   for (const auto& [body, reason] : cases) {
     const auto reply = client->call("PUT", kRetryPath, body);
     EXPECT_EQ(reply.status, 400) << body;
@@ -70,7 +69,7 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
 TEST_F(RetryApi, Rule36_WhatTheBrokerRefusesIsShown) {
   broker.next_error = PeerError::not_found("no queue 'q' in vhost '/'");
   EXPECT_EQ(client->call("GET", kRetryPath).status, 404);
-  broker.next_error = PeerError::soft(400, "queue 'q' in vhost '/' has no retries");
+  broker.next_error = PeerError::soft(400, "queue 'q' in vhost '/' does not have retries enabled");
   EXPECT_EQ(client->call("PUT", kRetryPath, R"({"min": 5})").status, 400);
   EXPECT_EQ(client->call("GET", kRetryPath, "", TestClient::kTenant).status, 403);
 }
@@ -99,10 +98,10 @@ TEST_F(RetryApi, Rule36_APreviewTakesTheNumbersThatADeclarationTakes) {
 
 TEST_F(RetryApi, Rule36_ABadPreviewSaysWhatIsAllowed) {
   const std::pair<const char*, const char*> cases[] = {
-      {"?limit=5", "min is missing: the first delay in milliseconds"},
-      {"?min=0", "min: it was 0, allowed is an integer >= 1 (milliseconds)"},
-      {"?min=5s", "min: it was string \"5s\", allowed is an integer >= 1 (milliseconds)"},
-      {"?min=5&type=never", "type: it was 'never', allowed are all, failed and returned"}};
+      {"?limit=5", "min is missing: it sets the first delay in milliseconds"},
+      {"?min=0", "min: got 0, expected an integer >= 1 (milliseconds)"},
+      {"?min=5s", "min: got string \"5s\", expected an integer >= 1 (milliseconds)"},
+      {"?min=5&type=never", "type: got 'never', expected all, failed or returned"}};
   for (const auto& [query, reason] : cases) {
     const auto reply = client->call("GET", std::string("/api/retry-preview") + query);
     EXPECT_EQ(reply.status, 400) << query;

@@ -237,7 +237,7 @@ TEST_F(TransportTest, APortThatTakesNoHeaderOfAProxySaysSo) {
   client.send_raw("PROXY TCP4 192.0.2.7 192.0.2.1 5 80\r\nGET /who HTTP/1.1\r\nHost: a\r\n\r\n");
   const Reply reply = client.read_reply();
   EXPECT_EQ(reply.status, 400);
-  EXPECT_NE(reply.body.find("this port takes from nobody"), std::string::npos) << reply.body;
+  EXPECT_NE(reply.body.find("not enabled on this port"), std::string::npos) << reply.body;
 }
 
 TEST_F(TransportTest, ASlowHeaderIsCutOff) {

@@ -98,15 +98,15 @@ TEST(RetryArguments, Rule3_ValuesOutOfRangeNameArgumentValueAndRange) {
       Arguments arguments{{"x-delayed-retry-min", integer(500)}};
       arguments[name] = integer(value);
       EXPECT_THAT(error(arguments),
-                  AllOf(HasSubstr(name), HasSubstr("it was " + std::to_string(value) + ","),
+                  AllOf(HasSubstr(name), HasSubstr("got " + std::to_string(value) + ","),
                         HasSubstr("integer >= 1"), HasSubstr("'orders'")));
     }
   }
   for (int64_t value : {-1, 101}) {
     EXPECT_THAT(
         error({{"x-delayed-retry-min", integer(5)}, {"x-delayed-retry-jitter", integer(value)}}),
-        AllOf(HasSubstr("x-delayed-retry-jitter"),
-              HasSubstr("it was " + std::to_string(value) + ","), HasSubstr("from 0 to 100")));
+        AllOf(HasSubstr("x-delayed-retry-jitter"), HasSubstr("got " + std::to_string(value) + ","),
+              HasSubstr("from 0 to 100")));
   }
 }
 
@@ -131,12 +131,11 @@ TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimitOnlyWithoutRetries) {
   auto result = check({{"x-delivery-limit", integer(-1)}});
   ASSERT_TRUE(result);
   EXPECT_EQ(result->own_limit(), std::nullopt);
-  EXPECT_THAT(
-      error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
-      AllOf(HasSubstr("x-delivery-limit"), HasSubstr("it was -1"), HasSubstr("integer >= 0")));
+  EXPECT_THAT(error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
+              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -1"), HasSubstr("integer >= 0")));
   EXPECT_THAT(error({{"x-delivery-limit", integer(-2)}}),
-              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("it was -2"),
-                    HasSubstr("integer >= 0"), HasSubstr("-1 for no limit")));
+              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -2"), HasSubstr("integer >= 0"),
+                    HasSubstr("-1 for no limit")));
   EXPECT_THAT(error({{"x-delivery-limit", string("5")}}), HasSubstr("x-delivery-limit"));
 }
 

@@ -18,20 +18,17 @@ ArgumentValue word(std::string what) {
 
 TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
   EXPECT_EQ(complaint("min", int64_t{1}), "");
-  EXPECT_EQ(complaint("min", int64_t{0}),
-            "min: it was 0, allowed is an integer >= 1 (milliseconds)");
-  EXPECT_EQ(complaint("multiplier", int64_t{0}),
-            "multiplier: it was 0, allowed is an integer >= 1");
-  EXPECT_EQ(complaint("max", int64_t{-5}),
-            "max: it was -5, allowed is an integer >= 1 (milliseconds)");
+  EXPECT_EQ(complaint("min", int64_t{0}), "min: got 0, expected an integer >= 1 (milliseconds)");
+  EXPECT_EQ(complaint("multiplier", int64_t{0}), "multiplier: got 0, expected an integer >= 1");
+  EXPECT_EQ(complaint("max", int64_t{-5}), "max: got -5, expected an integer >= 1 (milliseconds)");
   EXPECT_EQ(complaint("limit", int64_t{0}), "");
-  EXPECT_EQ(complaint("limit", int64_t{-1}), "limit: it was -1, allowed is an integer >= 0");
+  EXPECT_EQ(complaint("limit", int64_t{-1}), "limit: got -1, expected an integer >= 0");
   EXPECT_EQ(complaint("jitter", int64_t{101}),
-            "jitter: it was 101, allowed is an integer from 0 to 100 (percent)");
+            "jitter: got 101, expected an integer from 0 to 100 (percent)");
   EXPECT_EQ(complaint("max_age", word("string \"1h\"")),
-            "max_age: it was string \"1h\", allowed is an integer >= 1 (milliseconds)");
+            "max_age: got string \"1h\", expected an integer >= 1 (milliseconds)");
   EXPECT_EQ(complaint("type", int64_t{1}),
-            "unknown key 'type': allowed are min, multiplier, max, limit, jitter and max_age");
+            "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age");
 }
 
 TEST(RetryOverride, Rule36_WhatIsNotChangedStaysAsDeclared) {

@@ -110,13 +110,13 @@ TEST(ExchangeArguments, ABadOneIsNamedWithWhatIsAllowed) {
     FieldValue value;
   };
   for (const Case& c :
-       {Case{"direct", "alternate-exchange", "name of an exchange", five},
+       {Case{"direct", "alternate-exchange", "an exchange name", five},
         Case{"x-delayed-message", "x-delayed-type", "direct, fanout", five},
         Case{"x-delayed-message", "x-delayed-type", "direct, fanout",
              FieldValue::text("x-delayed-message")},
         Case{"x-delayed-message", "x-delayed-type", "direct, fanout", FieldValue::text("x-retry")},
         Case{"direct", "x-delayed-exchange", "a boolean", five},
-        Case{"x-consistent-hash", "hash-header", "name of a header", five},
+        Case{"x-consistent-hash", "hash-header", "a header name", five},
         Case{"x-consistent-hash", "hash-property", "correlation_id", FieldValue::text("priority")},
         Case{"x-consistent-hash", "x-algorithm", "ring or jump", FieldValue::text("md5")},
         Case{"direct", "x-message-deduplication", "a boolean", five},

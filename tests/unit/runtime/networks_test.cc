@@ -46,7 +46,7 @@ TEST(Networks, WhatIsNoneIsNamed) {
     EXPECT_FALSE(Networks::parse(bad).has_value()) << bad;
   }
   EXPECT_EQ(Networks::parse("::1,10.0.0.0/33").error(),
-            "'10.0.0.0/33': the length behind the slash must be 0..32");
+            "'10.0.0.0/33': the prefix length must be from 0 to 32");
 }
 
 TEST(Networks, OneCustomerIsAnIpv4AddressOrHalfAnIpv6One) {

@@ -158,8 +158,8 @@ TEST(Settings, TrustedProxiesAreAddressesAndNetworks) {
     EXPECT_EQ(error_of({layer("t", {{name, "10.0.0.0/8, ::1"}})}), "no error");
     EXPECT_EQ(error_of({layer("t", {{name, "everybody"}})}),
               "bad setting " + name +
-                  " = \"everybody\": 'everybody' is no numeric address; expected a comma-separated "
-                  "list of addresses and networks, such as 10.0.0.0/8");
+                  " = \"everybody\": 'everybody' is not a numeric IP address; expected a "
+                  "comma-separated list of addresses and networks, such as 10.0.0.0/8");
   }
 }
 

@@ -78,8 +78,8 @@ TEST_F(Consume, PriorityMustBeAnInteger) {
   table = arguments.encode();
   say(1, method::BasicConsume{"q", "u", false, false, false, false, as_bytes(table)});
   expect_channel_close(1, 406,
-                       "invalid arg 'x-priority' for queue 'q' in vhost '/': a consumer came with "
-                       "the value 'high' of type 'longstr', an integer is allowed",
+                       "invalid arg 'x-priority' for queue 'q' in vhost '/': the consumer gave the "
+                       "value 'high' of type 'longstr', expected an integer",
                        method_id::basic_consume);
 }
 

@@ -278,19 +278,16 @@ TEST_P(Framing, ALongNameIsCutInTheReplyTextAndNotWhatWasWrongWithIt) {
   open();
   const std::string name = "n" + std::string(200, 'x') + "\u00e9";
   on_shard([&] {
-    connection->close(406, "invalid arg 'x-delayed-retry-min' for queue '" + name +
-                               "' in vhost '/': it was on a queue whose name has 246 bytes, "
-                               "allowed is a name of up to 245 "
-                               "bytes");
+    connection->close(
+        406, "invalid arg 'x-delayed-retry-min' for queue '" + name +
+                 "' in vhost '/': the queue name has 246 bytes, but at most 245 are allowed");
   });
   take();
   ASSERT_FALSE(got.empty());
   const std::string text(as<method::ConnectionClose>(got.back()).reply_text);
   EXPECT_LE(text.size(), 255u);
-  EXPECT_TRUE(
-      text.ends_with("...' in vhost '/': it was on a queue whose name has 246 bytes, allowed is a "
-                     "name of up to 245 "
-                     "bytes"))
+  EXPECT_TRUE(text.ends_with(
+      "...' in vhost '/': the queue name has 246 bytes, but at most 245 are allowed"))
       << text;
   EXPECT_NE(text.find("for queue 'nxxxxxxxx"), std::string::npos) << text;
 }

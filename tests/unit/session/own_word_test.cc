@@ -111,11 +111,11 @@ TEST_F(OwnWords, Rule35_ARoutingKeyThatIsNoTagIs406) {
 TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
   const std::pair<std::pair<std::string, FieldValue>, const char*> cases[] = {
       {{"x-retry-delay", FieldValue::text("500")}, "'x-retry-delay'"},
-      {{"x-retry-delay", FieldValue::int32(-1)}, "it was the value '-1'"},
+      {{"x-retry-delay", FieldValue::int32(-1)}, "got the value '-1'"},
       {{"x-retry-error", FieldValue::int32(5)}, "'x-retry-error'"},
-      {{"x-retry-permanent", FieldValue::text("true")}, "allowed is a boolean"},
+      {{"x-retry-permanent", FieldValue::text("true")}, "expected a boolean"},
       {{"x-retry-dely", FieldValue::int32(5)},
-       "allowed are x-retry-delay, x-retry-error and x-retry-permanent"}};
+       "expected one of the headers x-retry-delay, x-retry-error and x-retry-permanent"}};
   open();
   uint16_t channel = 1;
   for (const auto& [header, part] : cases) {
@@ -149,7 +149,7 @@ TEST_F(OwnWords, Rule35_ADelayForAQueueWithoutRetriesIs406AndAnErrorTextIsNot) {
   expect_nothing();
   EXPECT_EQ(queue("plain").words.size(), 1u);
   word("5", {{"x-retry-delay", FieldValue::int32(5)}});
-  expect_channel_close(1, 406, "queue 'plain' in vhost '/' has no retries",
+  expect_channel_close(1, 406, "queue 'plain' in vhost '/' does not have retries enabled",
                        method_id::basic_publish);
   EXPECT_EQ(queue("plain").words.size(), 1u);
 }

@@ -120,7 +120,7 @@ TEST_F(Spill, AFailedWriteClosesOnlyTheChannel) {
   disk_.write_failure = "no room";
   begin_message(1, "q", 60'000);
   send_body(1, std::string(60'000, 'x'));
-  expect_channel_close(1, 406, "the message is refused: no room", method_id::basic_publish);
+  expect_channel_close(1, 406, "the message was refused: no room", method_id::basic_publish);
   EXPECT_TRUE(queue().published.empty());
   open_channel(2);
 }
