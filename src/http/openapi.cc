@@ -53,12 +53,11 @@ void add_path_parameters(Json& parameters, std::string_view path) {
 }
 
 Json response_of(const std::string& status) {
-  static const std::map<std::string, const char*> kTexts = {{"200", "Success"},
-                                                            {"201", "Created"},
-                                                            {"202", "Started"},
-                                                            {"204", "Success, with no content"},
-                                                            {"412", "Protected from deletion"},
-                                                            {"503", "The check failed"}};
+  static const std::map<std::string, const char*> kTexts = {
+      {"200", "Success"},         {"201", "Created"},
+      {"202", "Started"},         {"204", "Success, with no content"},
+      {"409", "Already running"}, {"412", "Protected from deletion"},
+      {"503", "The check failed"}};
   const auto text = kTexts.find(status);
   Json out{{"description", text == kTexts.end() ? status : text->second}};
   if (status == "200" || status == "202" || status == "503") {

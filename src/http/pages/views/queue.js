@@ -43,19 +43,21 @@ function Now({ q, live, range, vhost, name }) {
         tab: 'waiting'
       })} />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${
-      !q.consumers && q.messages_ready ? 'bad' : ''} />
+  !q.consumers && q.messages_ready ? 'bad' : ''} />
       <${Figure} label="In" value=${per_second('publish')} note=${count(stats.publish)} />
       <${Figure} label="Out" value=${per_second('deliver_get')} note=${count(stats.deliver_get)} />
       <${Figure} label="Acked" value=${per_second('ack')} note=${count(stats.ack)} />
       ${
       retries_on(q) &&
-      html`<${Figure} label="Retries scheduled" value=${per_second('retry_scheduled')} note=${
-          count(q.retry_stats?.scheduled)} />`}
+      html`<${Figure} label="Retries" title="Retries scheduled" value=${
+          per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
       <${Figure} label="Dead-lettered" value=${count(dead)} to=${
       link(['queues', vhost, name], {tab: 'dead'})} kind=${dead ? 'warn' : ''} />
     <//>
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} />
-    ${retries_on(q) && html`<${Due} vhost=${vhost} name=${name} />`}
+    ${
+      retries_on(q) &&
+      html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
         <${Facts} of=${
@@ -65,34 +67,32 @@ function Now({ q, live, range, vhost, name }) {
            ['Operator policy', q.operator_policy],
            [
              'Policy settings',
-             Object.keys(q.effective_policy_definition ?? {}).length > 0 &&
-                 html`<${Table} of=${q.effective_policy_definition} />`
+             Object.keys(q.effective_policy_definition ?? {})
+                 .length > 0 &&
+             html`<${Table} of=${q.effective_policy_definition} />`
            ],
            ['Delivery limit', q.delivery_limit],
            [
-             'Owner', q.owner_pid_details?.name && html`<${Name} to=${link([
-                        'connections', q.owner_pid_details.name
-                      ])}>${q.owner_pid_details.name}<//>`
+             'Owner', q.owner_pid_details?.name &&
+             html`<${Name} to=${link(['connections',
+                                      q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`
            ],
            [
-             'Consumer capacity',
-             q.consumers > 0 &&
-                 `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`
+             'Consumer capacity', q.consumers > 0 &&
+             `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`
            ],
            ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
            [
-             'On disk',
-             q.disk_bytes !== undefined &&
-                 `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`
+             'On disk', q.disk_bytes !== undefined &&
+             `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`
            ],
            ['In memory', bytes(q.memory)],
            [
-             'Retry lateness',
-             q.retry_stats?.lag?.count > 0 &&
-                 `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${
-                     q.retry_stats.lag.p99_ms === null ? 'over 5 min' :
-                                                         duration(q.retry_stats.lag.p99_ms)} (${
-                     many(q.retry_stats.lag.count, 'retry', 'retries')})`
+             'Retry lateness', q.retry_stats?.lag?.count > 0 &&
+             `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${
+                 q.retry_stats.lag.p99_ms ===
+                 null ? 'over 5 min' : duration(q.retry_stats.lag.p99_ms)} (${
+                 many(q.retry_stats.lag.count, 'retry', 'retries')})`
            ],
            ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
            ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],

@@ -49,13 +49,10 @@ export function Schedule({ of }) {
 export const RETRY_KEYS = [
   ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', true],
   ['multiplier', 'Multiplier', 'empty: linear growth; 1: constant; 2 or more: exponential'],
-  ['max', 'Maximum delay', 'empty: no limit', true],
-  ['limit', 'Maximum redeliveries', 'then the message is dead-lettered'],
+  ['max', 'Max delay', 'empty: no limit', true],
+  ['limit', 'Max redeliveries', 'then the message is dead-lettered'],
   ['jitter', 'Jitter', 'random variation of each delay, 0 to 100 percent'],
-  [
-    'max_age', 'Maximum age', 'an older message is dead-lettered when rejected; empty: no limit',
-    true
-  ],
+  ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
 ];
 
 /** Texts of a form to what the API takes. Throws an Error that names the field. */
