@@ -351,7 +351,7 @@ def settings_that_cannot_work(world):
             (("--tls-cert", cert, "--tls-key", key, "--tls-sni-dir", "/no/such"), ("tls_sni_dir", "/no/such")),
             (("--proxy-protocol-trusted-sources", "10.0.0.0/33"), ("tls_cert",)),
             (("--tls-cert", cert, "--tls-key", key, "--proxy-protocol-trusted-sources", "10.0.0.0/33"),
-             ("proxy_protocol_trusted_sources", "10.0.0.0/33", "0..32"))):
+             ("proxy_protocol_trusted_sources", "10.0.0.0/33", "from 0 to 32"))):
         with scratch() as folder:
             done = subprocess.run([PROGRAM, "--data-dir", os.path.join(folder, "data"), "--amqp-port", "0", "--http-port", "0",
                                    "--amqps-port", str(amqps), *flags], stdin=subprocess.DEVNULL, capture_output=True,

@@ -203,7 +203,7 @@ def other_refusals(binary: str, _full: bool) -> None:
         broker.args = []
         shutil.rmtree(definitions)
         older.rename(definitions)
-        expect_refusal(broker, "at the last stop")
+        expect_refusal(broker, "have changed since the last stop")
 
 
 def deleted_queues(binary: str, full: bool) -> None:
