@@ -39,7 +39,7 @@ TEST(Policies, BadThingsAre400AndNameTheKey) {
   const std::string as_text =
       refusal(info("p", ".*", 0, {{{"max-length", FieldValue::text("5")}}}));
   EXPECT_TRUE(as_text.starts_with("400 "));
-  EXPECT_NE(as_text.find("got the text '5'"), std::string::npos) << as_text;
+  EXPECT_NE(as_text.find("got the string '5'"), std::string::npos) << as_text;
   EXPECT_TRUE(
       refusal(info("p", ".*", 0, {{{"overflow", FieldValue::text("spill")}}})).starts_with("400 "));
   EXPECT_TRUE(refusal(info("p", "(", 0, number("max-length", 5))).starts_with("400 "));
