@@ -83,7 +83,7 @@ def queues(world):
     check({"name": "work", "messages": 2} in world.json("list_queues", "name", "messages"), "as JSON")
     check(world.run("-q", "list_queues", "name", "--name", "oth")[0] == "other\n", "filter")
     _, err = world.run("list_queues", "name", "mesages", "message_stats.publish")
-    check("none of these has a field 'mesages'" in err and "'name'" not in err, "a mistyped column: " + err)
+    check("no row has the field 'mesages'" in err and "'name'" not in err, "a mistyped column: " + err)
     check(world.run("-q", "list_queues", "mesages")[1] == "", "remarks in spite of -q")
     got = world.json("get", "work", "-n", "5")
     check([m["payload"] for m in got] == ["hello", "from stdin"], got)

@@ -1,4 +1,4 @@
-// list_...: everything that the API lists, with columns.
+// The list_* commands, which print chosen columns of a list from the HTTP API.
 #include <algorithm>
 
 #include "ctl/command.h"
@@ -10,8 +10,8 @@ namespace {
 struct List {
   const char* name;
   const char* help;
-  const char* base;  // behind /api/
-  bool in_vhost;     // the list of the vhost given by --vhost; --all-vhosts: of all
+  const char* base;  // The path after /api/.
+  bool in_vhost;     // The list is limited to --vhost, unless --all-vhosts is given.
   std::vector<std::string> columns;
 };
 
@@ -24,62 +24,74 @@ std::vector<std::string> default_queue_columns() {
 }
 
 const List kLists[] = {
-    {"list_queues", "Queues, and the companions in which retries wait", "queues", true,
-     default_queue_columns()},
-    {"list_exchanges", "Exchanges", "exchanges", true, {"name", "type", "durable", "internal"}},
+    {"list_queues", "Lists queues, including the companion queues that hold waiting retries",
+     "queues", true, default_queue_columns()},
+    {"list_exchanges",
+     "Lists exchanges",
+     "exchanges",
+     true,
+     {"name", "type", "durable", "internal"}},
     {"list_bindings",
-     "Bindings",
+     "Lists bindings",
      "bindings",
      true,
      {"source", "destination_type", "destination", "routing_key"}},
     {"list_consumers",
-     "Consumers",
+     "Lists consumers",
      "consumers",
      true,
      {"queue.name", "channel_details.name", "consumer_tag", "ack_required", "prefetch_count",
       "active"}},
     {"list_connections",
-     "Client connections",
+     "Lists client connections",
      "connections",
      false,
      {"name", "user", "vhost", "state", "channels", "recv_oct", "send_oct"}},
     {"list_channels",
-     "Channels of all connections",
+     "Lists the channels of all connections",
      "channels",
      false,
      {"name", "user", "consumer_count", "messages_unacknowledged", "prefetch_count", "confirm"}},
-    {"list_users", "Users", "users", false, {"name", "tags"}},
-    {"list_vhosts", "Virtual hosts", "vhosts", false, {"name", "messages", "description"}},
+    {"list_users", "Lists users", "users", false, {"name", "tags"}},
+    {"list_vhosts", "Lists virtual hosts", "vhosts", false, {"name", "messages", "description"}},
     {"list_permissions",
-     "Permissions of all users",
+     "Lists the permissions of all users",
      "permissions",
      false,
      {"vhost", "user", "configure", "write", "read"}},
     {"list_topic_permissions",
-     "Topic permissions of all users",
+     "Lists the topic permissions of all users",
      "topic-permissions",
      false,
      {"vhost", "user", "exchange", "write", "read"}},
     {"list_policies",
-     "Policies",
+     "Lists policies",
      "policies",
      true,
      {"name", "pattern", "apply-to", "priority", "definition"}},
     {"list_operator_policies",
-     "Operator policies",
+     "Lists operator policies",
      "operator-policies",
      true,
      {"name", "pattern", "apply-to", "priority", "definition"}},
     {"list_parameters",
-     "Runtime parameters",
+     "Lists runtime parameters",
      "parameters",
      false,
      {"component", "vhost", "name", "value"}},
-    {"list_global_parameters", "Global parameters", "global-parameters", false, {"name", "value"}},
-    {"list_vhost_limits", "Limits of vhosts", "vhost-limits", false, {"vhost", "value"}},
-    {"list_user_limits", "Limits of users", "user-limits", false, {"user", "value"}},
+    {"list_global_parameters",
+     "Lists global parameters",
+     "global-parameters",
+     false,
+     {"name", "value"}},
+    {"list_vhost_limits",
+     "Lists the limits of virtual hosts",
+     "vhost-limits",
+     false,
+     {"vhost", "value"}},
+    {"list_user_limits", "Lists the limits of users", "user-limits", false, {"user", "value"}},
     {"list_nodes",
-     "The nodes of the broker",
+     "Lists the nodes of the broker",
      "nodes",
      false,
      {"name", "running", "mem_used", "disk_free", "uptime"}},
@@ -91,14 +103,14 @@ struct ListOptions {
   bool all_vhosts = false, reverse = false, regex = false;
 };
 
-/// A mistyped name would else be a column of blanks.
+/// Without this warning, a mistyped name would only give an empty column.
 void remark_on_unknown(Session& session, const Json& rows,
                        const std::vector<std::string>& columns) {
   if (!rows.is_array() || rows.empty()) return;
   for (const std::string& column : columns) {
     const bool known = std::any_of(rows.begin(), rows.end(),
                                    [&column](const Json& row) { return has_path(row, column); });
-    if (!known) session.say("tarrymqctl: none of these has a field '" + column + "'");
+    if (!known) session.say("tarrymqctl: no row has the field '" + column + "'");
   }
 }
 
@@ -137,16 +149,19 @@ void add_list_commands(CLI::App& app, Session& session) {
     for (const std::string& column : what.columns) defaults += " " + column;
     command->add_option(
         "columns", options->columns,
-        "Fields as the HTTP API names them, nested ones with dots; if none:" + defaults);
-    command->add_option("--name", options->filter, "Only those whose name has this part");
-    command->add_flag("--regex", options->regex, "--name is a regular expression");
+        "Fields of the HTTP API to print, with dots for nested fields. Default:" + defaults);
+    command->add_option("--name", options->filter,
+                        "List only the entries whose name contains this text");
+    command->add_flag("--regex", options->regex, "Treat --name as a regular expression");
     command->add_option("--sort", options->sort, "Field to sort by");
-    command->add_flag("--reverse", options->reverse, "Sort downwards");
+    command->add_flag("--reverse", options->reverse, "Sort in descending order");
     if (what.in_vhost)
-      command->add_flag("--all-vhosts", options->all_vhosts, "Of all vhosts, not of --vhost alone");
+      command->add_flag("--all-vhosts", options->all_vhosts,
+                        "List all virtual hosts instead of only --vhost");
   }
   auto user = std::make_shared<std::string>();
-  add_command(app, "Lists", "list_user_permissions", "What one user may do, by vhost",
+  add_command(app, "Lists", "list_user_permissions",
+              "Lists the permissions of one user in each virtual host",
               [&session, user] { list_user_permissions(session, *user); })
       ->add_option("user", *user, "User name")
       ->required();
