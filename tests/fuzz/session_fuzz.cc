@@ -218,7 +218,7 @@ class FuzzedSession final : public SessionTest {
     access.vhost->release();
   }
   void for_each_queue(const std::function<void(FakeQueue&)>& call) {
-    for (auto& actor : all_actors()) call(*actor);
+    for (const auto& made : home.queues()) call(*made);
   }
   /// Each message that a queue handed over came back exactly once.
   void check_settled() {

@@ -137,13 +137,13 @@ TEST_P(StoredAnswers, GetThatDeadLetters) {
 TEST_P(StoredAnswers, GetThatLooks) {
   get(GetMode::ack_requeue_true);
   machine_->run();
-  EXPECT_EQ(numbers_at_answer_.ready, 2U);
+  EXPECT_EQ(numbers_at_answer_[Figure::ready], 2U);
 }
 
 TEST_P(StoredAnswers, Redelivery) {
   retries().act_on_waiting(guest_, "/", "work", {.act = WaitingAct::redeliver}, answer());
   cut_power_at_answer();
-  EXPECT_EQ(numbers_at_answer_.ready, 3U);
+  EXPECT_EQ(numbers_at_answer_[Figure::ready], 3U);
 }
 
 TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
@@ -152,7 +152,7 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
   machine_->stall_shard(1);
   api().put_policy(policy, false, answer());
   expect_answer_only_after_stall();
-  EXPECT_EQ(numbers_at_answer_.ready, 1U);
+  EXPECT_EQ(numbers_at_answer_[Figure::ready], 1U);
 
   const std::vector<std::function<void()>> changes{
       [&] { api().delete_policy("/", "short", false, answer()); },

@@ -342,7 +342,7 @@ void add_contents(const Scenario& scenario, History& history) {
       const Gauges &now = round.gauges[queue], &before = history.rounds[number - 1].gauges[queue];
       Counters counters = round.counters[queue];
       counters.postponed = 0;
-      changed |= now[Figure::ready] != before[Figure::ready] || counters != Counters{};
+      changed |= now.ready != before.ready || counters != Counters{};
     }
     if (round.ending || !(changed || round.starts_broker)) continue;
     History again;

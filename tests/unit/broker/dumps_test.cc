@@ -159,7 +159,7 @@ TEST_F(Dumps, OneOfRabbitMq4ComesOver) {
   })"));
   EXPECT_EQ(skipped, std::vector<std::string>{});
   EXPECT_TRUE(management().queue("q", "r")->retry_enabled);
-  EXPECT_EQ(management().queue("q", "r")->type, "quorum");
+  EXPECT_EQ(management().queue("q", "r")->type, QueueType::quorum);
 }
 
 TEST_F(Dumps, OneOfLavinMqComesOver) {

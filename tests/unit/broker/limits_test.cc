@@ -148,10 +148,10 @@ TEST_F(Limits, AVhostsDefaultQueueTypeGoesToQueuesThatNameNone) {
   info.default_queue_type = "quorum";
   ASSERT_TRUE(put_vhost(info));
   ASSERT_TRUE(declare(queue("q")));
-  EXPECT_EQ(management().queue("/", "q")->type, "quorum");
+  EXPECT_EQ(management().queue("/", "q")->type, QueueType::quorum);
   EXPECT_TRUE(declare(queue("q")));
   EXPECT_TRUE(declare(queue("c", arguments({{"x-queue-type", FieldValue::text("classic")}}))));
-  EXPECT_EQ(management().queue("/", "c")->type, "classic");
+  EXPECT_EQ(management().queue("/", "c")->type, QueueType::classic);
   info.default_queue_type = "classic";
   ASSERT_TRUE(put_vhost(info));
   EXPECT_TRUE(declare(queue("q")));  // one that is there keeps its type

@@ -81,6 +81,8 @@ class FakeHome final : public ConnectionHome {
 
   /// With `retry_enabled` the queue looks as if it had been declared with x-delayed-retry-min.
   std::shared_ptr<QueueHandle> make_queue(std::string name, bool retry_enabled = false);
+  /// Returns every queue that was made here, including those whose handle is gone.
+  const std::vector<std::shared_ptr<FakeQueue>>& queues() const { return queues_; }
   /// Takes away the room for publishes, or gives it back and tells the connections that wait.
   void hold_publishes_up(bool held_up);
 
@@ -91,7 +93,7 @@ class FakeHome final : public ConnectionHome {
  private:
   bool held_up_ = false;
   std::vector<ConnectionId> waiting_;
-  std::vector<std::shared_ptr<FakeQueue>> queues_;  // Tests inspect them after the handle is gone.
+  std::vector<std::shared_ptr<FakeQueue>> queues_;
 };
 
 /// Returns the queue behind a handle from FakeHome::make_queue.
