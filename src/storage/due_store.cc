@@ -2,10 +2,20 @@
 
 #include <utility>
 
+#include "tarrymq/runtime/invariant.h"
+
 namespace tarry {
+namespace {
+
+constexpr int kKindBits = 3;
+constexpr uint8_t kKindMask = (1 << kKindBits) - 1;
+
+}  // namespace
 
 DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
+  TARRY_INVARIANT((entry.kind | entry.death_reason) <= kKindMask);
   return {.due_ms = entry.due_ms,
+          .retry_due_ms = entry.retry_due_ms,
           .segment = entry.position.segment,
           .ordinal = entry.position.ordinal,
           .offset = entry.position.offset,
@@ -15,7 +25,8 @@ DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
           .sequence_low = static_cast<uint32_t>(sequence),
           .sequence_high = static_cast<uint16_t>(sequence >> 32),
           .lane = entry.lane,
-          .kind = static_cast<uint8_t>(entry.kind | (entry.stored ? kStored : 0))};
+          .bits = static_cast<uint8_t>(entry.kind | entry.death_reason << kKindBits |
+                                       (entry.stored ? kStored : 0))};
 }
 
 DueEntry DueItem::unpack() const {
@@ -25,8 +36,10 @@ DueEntry DueItem::unpack() const {
           .delay_ms = delay_ms,
           .body_bytes = body_bytes,
           .lane = lane,
-          .kind = static_cast<uint8_t>(kind & ~(kStored | kDead)),
-          .stored = stored()};
+          .kind = static_cast<uint8_t>(bits & kKindMask),
+          .stored = stored(),
+          .death_reason = static_cast<uint8_t>(bits >> kKindBits & kKindMask),
+          .retry_due_ms = retry_due_ms};
 }
 
 DueStoreCore::DueStoreCore(std::unique_ptr<DueTable> table,

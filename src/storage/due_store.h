@@ -22,23 +22,24 @@ inline constexpr size_t kDuePageCount = 4096;
 
 /// A DueEntry as it lies in memory. The sequence has 48 bits: more adds than an index sees.
 struct DueItem {
-  uint64_t due_ms;
+  uint64_t due_ms, retry_due_ms;
   uint32_t segment, ordinal, offset, counter, delay_ms, body_bytes;
   uint32_t sequence_low;
   uint16_t sequence_high;
-  uint8_t lane, kind;
+  uint8_t lane;
+  uint8_t bits;  // From the lowest: kind (3 bits), death reason (3 bits), kStored and kDead.
 
   static DueItem pack(const DueEntry& entry, uint64_t sequence);
   DueEntry unpack() const;
   DueKey key() const { return {due_ms, uint64_t{sequence_high} << 32 | sequence_low}; }
 
-  // Erased, but still in its place in memory: nobody is given it any more.
   static constexpr uint8_t kStored = 0x40, kDead = 0x80;
-  bool dead() const { return (kind & kDead) != 0; }
-  bool stored() const { return (kind & kStored) != 0; }
-  void kill() { kind |= kDead; }
+  /// A dead item has been erased. It keeps its place in memory, but is never handed out.
+  bool dead() const { return (bits & kDead) != 0; }
+  bool stored() const { return (bits & kStored) != 0; }
+  void kill() { bits |= kDead; }
 };
-static_assert(sizeof(DueItem) == 40, "millions of these wait in memory");
+static_assert(sizeof(DueItem) == 48, "millions of these wait in memory");
 
 struct DuePage {
   std::vector<DueItem> items;           // in order

@@ -17,7 +17,7 @@ namespace {
 
 // Layout: FORMAT_ROCKSDB.md "Due index".
 constexpr size_t kKeyBytes = 24;
-constexpr size_t kValueBytes = 26;
+constexpr size_t kValueBytes = 34;
 // So many range deletions since the last flush slow reads down.
 constexpr uint32_t kRangeDeletesPerFlush = 1000;
 constexpr uint64_t kFullMemtablesMax = 3;  // writes wait while so many are not flushed
@@ -46,13 +46,15 @@ Value make_value(const DueItem& item) {
     at += 4;
   }
   at[0] = std::byte{item.lane};
-  at[1] = std::byte{item.kind};
+  at[1] = std::byte{item.bits};
+  store_be(at + 2, item.retry_due_ms);
   return bytes;
 }
 
 DueItem parse(const std::byte* key, const std::byte* value) {
   const auto sequence = load_be<uint64_t>(key + 16);
   return {.due_ms = load_be<uint64_t>(key + 8),
+          .retry_due_ms = load_be<uint64_t>(value + 26),
           .segment = load_be<uint32_t>(value),
           .ordinal = load_be<uint32_t>(value + 4),
           .offset = load_be<uint32_t>(value + 8),
@@ -62,7 +64,7 @@ DueItem parse(const std::byte* key, const std::byte* value) {
           .sequence_low = static_cast<uint32_t>(sequence),
           .sequence_high = static_cast<uint16_t>(sequence >> 32),
           .lane = static_cast<uint8_t>(value[24]),
-          .kind = static_cast<uint8_t>(value[25])};
+          .bits = static_cast<uint8_t>(value[25])};
 }
 
 rocksdb::Status begin_due_flush(rocksdb::DB& db) {

@@ -17,16 +17,19 @@ namespace tarry {
 class DueStore;
 class Shard;
 
-/// Something that comes due. Ordered by due_ms, then by the order of add().
+/// Tells an index when its owner wants to see a message again. Entries are ordered by `due_ms`, and
+/// then by the order of add(). A field that does not apply to an entry is 0. Times are broker time.
 struct DueEntry {
-  uint64_t due_ms = 0;  // broker time
-  Position position;
-  uint32_t counter = 0;
-  uint32_t delay_ms = 0;
-  uint32_t body_bytes = 0;
-  uint8_t lane = 0;
-  uint8_t kind = 0;     // the owner's own word (below 64), e.g. "expires while parked"
-  bool stored = false;  // the owner can read it again from where its record lies (ColdKeeper)
+  uint64_t due_ms = 0;        ///< The index hands the entry back at this time.
+  Position position;          ///< The message lies here in its lane's log.
+  uint32_t counter = 0;       ///< The message's delivery count.
+  uint32_t delay_ms = 0;      ///< The length of the delay that the message was given.
+  uint32_t body_bytes = 0;    ///< The size of the message's body.
+  uint8_t lane = 0;           ///< The message's lane.
+  uint8_t kind = 0;           ///< What the owner does when the entry is due; below 8.
+  bool stored = false;        ///< The owner can rebuild the entry from its log (ColdKeeper).
+  uint8_t death_reason = 0;   ///< Why the message is a dead letter; below 8.
+  uint64_t retry_due_ms = 0;  ///< The message's retry is due, or was due, at this time.
 };
 
 /// The order of an index: by due time, then by order of add.

@@ -128,7 +128,9 @@ inline DueEntry entry(uint64_t due_ms, uint32_t id, uint32_t delay_ms = 1) {
           .delay_ms = delay_ms,
           .body_bytes = id + 2,
           .lane = static_cast<uint8_t>(id % 256),
-          .kind = static_cast<uint8_t>(id % 3)};
+          .kind = static_cast<uint8_t>(id % 8),
+          .death_reason = static_cast<uint8_t>(id / 8 % 8),
+          .retry_due_ms = (uint64_t{id} << 32) + 5};
 }
 inline uint32_t id_of(const DueEntry& e) { return e.position.segment * 1000 + e.position.ordinal; }
 
@@ -138,7 +140,9 @@ inline void expect_whole(const DueEntry& e) {
   ASSERT_EQ(e.counter, id + 1);
   ASSERT_EQ(e.body_bytes, id + 2);
   ASSERT_EQ(e.lane, id % 256);
-  ASSERT_EQ(e.kind, id % 3);
+  ASSERT_EQ(e.kind, id % 8);
+  ASSERT_EQ(e.death_reason, id / 8 % 8);
+  ASSERT_EQ(e.retry_due_ms, (uint64_t{id} << 32) + 5);
 }
 
 inline std::vector<uint32_t> take(DueIndexWorld& world, size_t count = 100) {
