@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "queue/queue_actor.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -40,16 +39,16 @@ bool BackgroundWork::has_room(Kind kind) const {
   return kind == kSteps || (!window_full() && on_slow_disk_.bytes < window_bytes_);
 }
 
-bool BackgroundWork::admit(Kind kind, QueueActor& queue) {
+bool BackgroundWork::admit(Kind kind, Member& queue) {
   if (has_room(kind) && (serves(queue) || waiting(kind) == 0)) return true;
   join_line(kind, queue);
   return false;
 }
 
-void BackgroundWork::join_line(Kind kind, QueueActor& queue) {
-  if (std::exchange(queue.in_line_[kind], true)) return;
+void BackgroundWork::join_line(Kind kind, Member& queue) {
+  if (std::exchange(queue.in_line[kind], true)) return;
   Line& line = lines_[kind];
-  (serves(queue) ? line.busy : line.fresh).push_back(queue.weak_from_this());
+  (serves(queue) ? line.busy : line.fresh).push_back({queue.turn, &queue});
   next_turn_.request();
 }
 
@@ -88,12 +87,13 @@ void BackgroundWork::serve(Kind kind) {
     const bool fresh = line.busy.empty() || (line.fresh_is_next && !line.fresh.empty());
     line.fresh_is_next = !fresh;
     auto& list = fresh ? line.fresh : line.busy;
-    const std::shared_ptr<QueueActor> queue = list.front().lock();
+    const std::shared_ptr<TurnHook> turn = list.front().turn.lock();
+    Member* queue = list.front().queue;
     list.pop_front();
-    if (!queue) continue;
-    queue->in_line_[kind] = false;
-    served_ = queue.get();
-    queue->on_turn_end();
+    if (!turn) continue;
+    queue->in_line[kind] = false;
+    served_ = queue;
+    turn->on_turn_end();
     served_ = nullptr;
     spend(kind, 1, 0);
   }

@@ -10,7 +10,6 @@
 
 namespace tarry {
 
-class QueueActor;
 class Store;
 
 /// Limits the work that the queues of one shard do without a client's request, and shares it among
@@ -23,13 +22,19 @@ class BackgroundWork final : public TurnHook {
     kLetters,  // messages that move to other queues
   };
 
+  /// Stands for one queue. It must live as long as the queue's turn hook.
+  struct Member {
+    const std::weak_ptr<TurnHook>& turn;
+    std::array<bool, 2> in_line{};  // by Kind
+  };
+
   BackgroundWork(Shard& shard, Store& store, PublishGate& gate);
 
   /// Returns true if the queue may work now. Otherwise the queue joins the line, and its
   /// on_turn_end() is called when it is first and there is room.
-  bool admit(Kind kind, QueueActor& queue);
-  void join_line(Kind kind, QueueActor& queue);
-  bool serves(const QueueActor& queue) const { return served_ == &queue; }
+  bool admit(Kind kind, Member& queue);
+  void join_line(Kind kind, Member& queue);
+  bool serves(const Member& queue) const { return served_ == &queue; }
   size_t waiting(Kind kind) const { return lines_[kind].size(); }
   /// Charges this turn for `count` messages that have `bytes` in total.
   void spend(Kind kind, uint64_t count, uint64_t bytes);
@@ -45,7 +50,11 @@ class BackgroundWork final : public TurnHook {
   /// Queues that still have work after they were served wait in `busy`, and the others in `fresh`.
   /// The lists alternate, so a queue with little to do does not wait for all busy ones.
   struct Line {
-    std::deque<std::weak_ptr<QueueActor>> fresh, busy;
+    struct Place {
+      std::weak_ptr<TurnHook> turn;
+      Member* queue;  // valid while `turn` can be locked
+    };
+    std::deque<Place> fresh, busy;
     bool fresh_is_next = true;
     uint64_t spent = 0;  // in this turn
     size_t size() const { return fresh.size() + busy.size(); }
@@ -60,7 +69,7 @@ class BackgroundWork final : public TurnHook {
   const uint64_t window_bytes_;
 
   std::array<Line, 2> lines_;
-  const QueueActor* served_ = nullptr;
+  const Member* served_ = nullptr;
   uint64_t flying_bytes_ = 0;
   QueueId last_source_;
   PublishShare on_slow_disk_;  // what was sent since the disk last had room

@@ -71,11 +71,9 @@ void Consumers::choose_active() {
   refresh(*best);
 }
 
-Consumer* Consumers::next() { return rings_.empty() ? nullptr : rings_.begin()->second; }
-
 void Consumers::rotate(Consumer& consumer) {
   auto it = rings_.find(consumer.request.priority);
-  if (it != rings_.end() && it->second == &consumer) it->second = consumer.next_;
+  if (it != rings_.end() && it->second == &consumer) it->second = consumer.ring.next;
 }
 
 void Consumers::refresh(Consumer& consumer) {
@@ -95,33 +93,42 @@ void Consumers::set_channel_limited(Consumer& consumer, bool limited) {
   refresh(consumer);
 }
 
+std::vector<ConsumerInfo> Consumers::infos() const {
+  std::vector<ConsumerInfo> infos;
+  for (const auto& consumer : all_) {
+    const ConsumeRequest& request = consumer->request;
+    infos.push_back({request.consumer, request.tag, request.description, request.from.connection,
+                     request.channel, request.no_ack, request.exclusive, consumer->active,
+                     request.priority, request.prefetch, request.arguments});
+  }
+  return infos;
+}
+
 void Consumers::enlist(Consumer& consumer) {
-  if (consumer.listed_) return;
-  consumer.listed_ = true;
+  if (consumer.ring.next) return;
   auto [it, first] = rings_.try_emplace(consumer.request.priority, &consumer);
   if (first) {
-    consumer.next_ = consumer.previous_ = &consumer;
+    consumer.ring.next = consumer.ring.previous = &consumer;
     return;
   }
   Consumer* front = it->second;  // behind the last, which is before the front
-  consumer.next_ = front;
-  consumer.previous_ = front->previous_;
-  front->previous_->next_ = &consumer;
-  front->previous_ = &consumer;
+  consumer.ring.next = front;
+  consumer.ring.previous = front->ring.previous;
+  front->ring.previous->ring.next = &consumer;
+  front->ring.previous = &consumer;
 }
 
 void Consumers::unlist(Consumer& consumer) {
-  if (!consumer.listed_) return;
-  consumer.listed_ = false;
+  if (!consumer.ring.next) return;
   auto it = rings_.find(consumer.request.priority);
-  if (consumer.next_ == &consumer) {
+  if (consumer.ring.next == &consumer) {
     rings_.erase(it);
   } else {
-    if (it->second == &consumer) it->second = consumer.next_;
-    consumer.previous_->next_ = consumer.next_;
-    consumer.next_->previous_ = consumer.previous_;
+    if (it->second == &consumer) it->second = consumer.ring.next;
+    consumer.ring.previous->ring.next = consumer.ring.next;
+    consumer.ring.next->ring.previous = consumer.ring.previous;
   }
-  consumer.next_ = consumer.previous_ = nullptr;
+  consumer.ring.next = consumer.ring.previous = nullptr;
 }
 
 }  // namespace tarry

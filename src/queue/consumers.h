@@ -16,17 +16,16 @@ namespace tarry {
 /// A consumer as its queue keeps it.
 struct Consumer {
   ConsumeRequest request;
-  uint32_t outstanding =
-      0;  // delivered and not settled; what is left when it is cancelled is forgotten here
-  uint32_t credit = 0;         // granted, for a channel-limited one
-  bool credit_wanted = false;  // asked and not yet granted
+  uint32_t outstanding = 0;    // deliveries that it has not settled
+  uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
+  bool credit_wanted = false;  // the channel has been asked for credit
   bool paused = false;
-  bool active = true;  // false: waits behind the single active consumer
-  /// Sent to a connection on another shard and not yet heard of there, so that a busy shard's mail
-  /// stays bounded.
+  bool active = true;  // false while another one is the single active consumer
+  /// These bytes are on their way to a connection on another shard. Their limit bounds the mail of
+  /// a busy shard.
   uint64_t travelling_bytes = 0;
 
-  // Of the present pass.
+  // These belong to the current pass.
   std::vector<Delivery> batch;
   uint64_t batch_bytes = 0;
 
@@ -38,21 +37,21 @@ struct Consumer {
   ConsumerId id() const { return request.consumer; }
   static constexpr uint64_t kTravellingBytesMax = 1 << 20;
   bool prefetch_counts() const { return request.prefetch != 0 && !request.no_ack; }
-  /// How many more it may have; its bytes in a pass aside.
+  /// Returns how many more messages it may get, whatever their size.
   uint32_t capacity() const;
-  /// It could take something if the channel granted it credit.
+  /// Returns true if it could take a message, given credit from its channel.
   bool would_take() const;
 
- private:
-  friend class Consumers;
-  Consumer* next_ = nullptr;  // ring of those of one priority that have capacity
-  Consumer* previous_ = nullptr;
-  bool listed_ = false;
+  /// Consumers links those of one priority that have capacity. Both are null for the others.
+  struct Ring {
+    Consumer* next = nullptr;
+    Consumer* previous = nullptr;
+  } ring;
 };
 
-/// Who gets the next message: strictly the highest priority that has capacity, round robin within
-/// it; or the single active consumer alone. Every step is O(1) in the number of consumers (O(log)
-/// in that of priorities), but for remove(). Own shard.
+/// Decides which consumer gets the next message. Those of the highest priority that have capacity
+/// take turns, unless the queue has a single active consumer. Except for remove(), every step is
+/// O(1) in the number of consumers and O(log n) in the number of priorities.
 class Consumers {
  public:
   explicit Consumers(bool single_active) : single_active_(single_active) {}
@@ -61,27 +60,28 @@ class Consumers {
 
   size_t count() const { return all_.size(); }
   bool exclusive() const { return all_.size() == 1 && all_.front()->request.exclusive; }
-  /// Requires that an exclusive one is alone (the actor refuses with 403).
+  /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
   Consumer* find(ConsumerId id);
-  /// With single active consumer the next by priority, then by age, becomes active; but not before
-  /// everything that the one before holds is settled, or what comes back would be out of order.
+  /// A single active consumer is succeeded by the oldest one of the highest priority. That happens
+  /// only when all its deliveries are settled, or those that come back would be out of order.
   void remove(ConsumerId id);
   /// `count` deliveries of a consumer that has left were settled.
   void settled_after_leaving(ConsumerId id, uint32_t count);
 
-  /// The one to serve next, or null. Stays the same until it is rotated or loses its capacity.
-  Consumer* next();
-  /// True if `consumer` is the only one of its priority with capacity: bursts need no turns.
-  bool alone(const Consumer& consumer) const { return consumer.next_ == &consumer; }
+  /// Returns the consumer to serve, or null. It stays until it is rotated or loses its capacity.
+  Consumer* next() const { return rings_.empty() ? nullptr : rings_.begin()->second; }
+  /// Returns true if `consumer` is the only one of its priority that has capacity.
+  bool alone(const Consumer& consumer) const { return consumer.ring.next == &consumer; }
   /// The next one of its priority is served first.
   void rotate(Consumer& consumer);
-  /// To be called after anything that capacity() depends on has changed.
+  /// Call this after changing anything that capacity() depends on.
   void refresh(Consumer& consumer);
-  /// Leaves it out until refresh(): it has had its bytes of this pass.
+  /// Skips a consumer that has had its share of this pass, until refresh().
   void set_aside(Consumer& consumer) { unlist(consumer); }
 
   const std::vector<std::unique_ptr<Consumer>>& all() const { return all_; }  // in order of age
+  std::vector<ConsumerInfo> infos() const;
   size_t channel_limited_count() const { return channel_limited_count_; }
   void set_channel_limited(Consumer& consumer, bool limited);
 
@@ -99,7 +99,7 @@ class Consumers {
   std::unordered_map<ConsumerId, Consumer*> by_id_;
   std::map<int32_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
-  Fading fading_;  // the active one before, while it holds something
+  Fading fading_;  // the former active consumer, while it has unsettled deliveries
 };
 
 }  // namespace tarry

@@ -5,6 +5,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
@@ -129,22 +130,10 @@ bool is_consumers_doing(std::string_view reason) {
   return reason == "rejected" || reason == "delivery_limit" || reason == "max_age";
 }
 
-RouteNames route_names(ByteSpan route) {
-  const std::string_view bytes = as_text(route);
-  const auto take = [&](size_t at) -> std::string_view {
-    if (at >= bytes.size()) return {};
-    return bytes.substr(at + 1, static_cast<unsigned char>(bytes[at]));
-  };
-  RouteNames names;
-  names.exchange = take(0);
-  names.routing_key = take(1 + names.exchange.size());
-  return names;
-}
-
 Rewritten rewrite_dead_letter(const Death& death) {
   Rewritten out;
   out.hops = death.hops == UINT8_MAX ? UINT8_MAX : static_cast<uint8_t>(death.hops + 1);
-  const auto [exchange, routing_key] = route_names(death.route);
+  const auto [exchange, routing_key] = split_route(death.route);
 
   // Both were checked when the message came in; if its bytes are damaged all the same, it goes on
   // as it is.

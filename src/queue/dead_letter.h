@@ -10,41 +10,34 @@
 
 namespace tarry {
 
-/// What the dead-letter stage knows of a message that dies (retry-rules 6). Everything borrowed.
+/// Describes a message that dies (retry-rules section 6). All texts and spans are borrowed.
 struct Death {
-  std::string_view queue;  // it dies in
+  std::string_view queue;  // the queue in which it dies
   DeathReason reason{};
-  uint64_t time_s = 0;  // of the system's clock
+  uint64_t time_s = 0;  // from the system clock
   ByteSpan route;       // exchange and routing key as short strings, as the record has them
   ByteSpan header;      // content header payload
   uint8_t hops = 0;     // dead-letter stages since a client published it
   std::optional<std::string_view> new_routing_key;
-  uint64_t delivery_count = 0;  // that its last delivery carried; 0: none
-  std::string_view last_error;  // what a consumer said was wrong (retry-rules 35); "": nothing
+  uint64_t delivery_count = 0;  // the count that its last delivery carried, or 0
+  std::string_view last_error;  // the error text that a consumer gave (retry-rules 35), or ""
 };
 
 /// The message as it goes to the dead-letter exchange.
 struct Rewritten {
   std::string header;
   std::vector<std::string> routing_keys;  // the first is the message's; more are CC keys
-  std::vector<std::string>
-      cycle_queues;  // entering one would close an automatic cycle (retry-rules 31)
+  std::vector<std::string> cycle_queues;  // entering one would close an automatic cycle
   uint8_t hops = 0;
   uint8_t priority = 0;
   bool has_delivery_count = false;
 };
 
-/// Pure: x-death and its relatives rewritten (retry-rules 30), the keys, and the queues that the
-/// cycle rule forbids (31).
+/// Rewrites x-death and the related headers (retry-rules 30), and finds the queues that the cycle
+/// rule forbids (retry-rules 31). It has no side effects.
 Rewritten rewrite_dead_letter(const Death& death);
 
-/// True for a death that a consumer caused (retry-rules 31): it ends an automatic cycle.
+/// Returns true if a consumer caused such a death. A cycle with one is not automatic.
 bool is_consumers_doing(std::string_view reason);
-
-/// The two short strings of a record's route; empty ones if it is cut off.
-struct RouteNames {
-  std::string_view exchange, routing_key;
-};
-RouteNames route_names(ByteSpan route);
 
 }  // namespace tarry

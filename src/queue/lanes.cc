@@ -1,75 +1,103 @@
-// A queue's lanes: their logs, and which message is the next (retry-rules 24).
-#include <algorithm>
+#include "queue/lanes.h"
 
-#include "queue/queue_actor.h"
+#include <algorithm>
+#include <utility>
+
 #include "queue/queue_shard_impl.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
-namespace {
 
-constexpr uint64_t kUnopenedLogMs = 1000;
-
-}  // namespace
-
-Result<std::unique_ptr<MessageLog>> QueueActor::open_log(uint8_t number, bool recovering) {
+MessageLog::Options Lanes::log_options(uint8_t number) const {
+  const Store& store = queue_.store.store();
+  const bool durable = queue_.identity.durable;
   MessageLog::Options options;
-  const Store& store = store_.store();
   options.directory =
-      (identity_.durable ? store.queue_directory(id_) : store.transient_directory(id_)) + "/" +
+      (durable ? store.queue_directory(queue_.id) : store.transient_directory(queue_.id)) + "/" +
       std::to_string(number);
-  options.durable = identity_.durable;
-  options.queue_id = id_.value;
+  options.durable = durable;
+  options.queue_id = queue_.id.value;
   options.lane = number;
-  options.label = text_of("");
-  if (recovering) {
-    options.queue_ttl_ms = queue_ttl_ms_;
-    options.in_batch = [this](const RecoveredPark& park) {
-      companion().count_cold(park.ends_ms(queue_ttl_ms_));
-    };
-  }
-  return MessageLog::open(store_, std::move(options));
+  options.label = queue_.label();
+  return options;
 }
 
-void QueueActor::adopt_lane(uint8_t number, std::unique_ptr<MessageLog> log) {
-  if (lanes_.size() <= number) lanes_.resize(size_t{number} + 1);
-  auto lane = std::make_unique<Lane>();
-  lane->number = number;
-  lane->log = std::move(log);
-  lane->log->set_waker([this] { schedule(); });
-  lane->log->set_size_watcher([this] { publish_sizes(); });
-  lanes_[number] = std::move(lane);
-}
-
-Lane* QueueActor::lane_for(uint8_t priority) {
-  const auto number = static_cast<uint8_t>(std::min<uint16_t>(priority, identity_.max_priority));
-  if (Lane* lane = find_lane(number)) [[likely]]
-    return lane;
-  auto log = open_log(number);
-  if (!log) {
-    if (now_floor_ms_ < last_unopened_log_ms_ + kUnopenedLogMs) return nullptr;
-    last_unopened_log_ms_ = now_floor_ms_;
-    home_.impl().log->error("{}: cannot open its log, publishes are refused: {}", text_of(""),
-                            log.error().message());
-    return nullptr;
-  }
-  adopt_lane(number, std::move(*log));
-  return find_lane(number);
-}
-
-Lane* QueueActor::highest_ready() {
-  for (size_t i = lanes_.size(); i-- > 0;) {
-    Lane* lane = lanes_[i].get();
-    if (lane && (lane->unpaced() > 0 || lane->paced_deliverable())) return lane;
-  }
+Lane* Lanes::create(uint8_t number) {
+  constexpr uint64_t kOpenErrorLogMs = 1000;
+  auto log = MessageLog::open(queue_.store, log_options(number));
+  if (log) return &adopt(number, std::move(*log));
+  if (queue_.now_ms() < last_open_error_ms_ + kOpenErrorLogMs) return nullptr;
+  last_open_error_ms_ = queue_.now_ms();
+  queue_.home.impl().log->error("{}: cannot open its log, so publishes are refused: {}",
+                                queue_.label(), log.error().message());
   return nullptr;
 }
 
-Fetch QueueActor::head_of(Lane& lane, Head& out) {
+Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
+  if (by_number_.size() <= number) by_number_.resize(size_t{number} + 1);
+  Lane& lane = *(by_number_[number] = std::make_unique<Lane>());
+  lane.number = number;
+  lane.log = std::move(log);
+  lane.log->set_waker([this] { queue_.schedule(); });
+  lane.log->set_size_watcher([this] { publish_sizes(); });
+  existing_.insert(std::ranges::lower_bound(existing_, number, {}, &Lane::number), &lane);
+  return lane;
+}
+
+Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch) {
+  MessageLog::Options options = log_options(number);
+  options.queue_ttl_ms = queue_.ttl_ms();
+  options.in_batch = std::move(in_batch);
+  return MessageLog::open(queue_.store, std::move(options));
+}
+
+Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
+  Lane& lane = adopt(number, std::move(log));
+  // The log does not record whether any message has an expiration, so all of them are checked
+  // until the queue is empty.
+  lane.own_ttl_seen = true;
+  lane.greatest_own_expiry = UINT64_MAX;
+  lane.ttl_search.emplace();
+  persistent_seen_ = 1;
+  return lane;
+}
+
+Lanes::List Lanes::release() {
+  for (Lane* lane : std::exchange(existing_, {})) {
+    lane->log->set_waker([] {});
+    lane->log->set_size_watcher({});
+  }
+  return std::exchange(by_number_, {});
+}
+
+Lane* Lanes::find_live(uint8_t number, const Position& position) const {
+  Lane* lane = find(number);
+  return lane && lane->log->live(position) ? lane : nullptr;
+}
+
+size_t Lanes::returns_count() const {
+  size_t count = 0;
+  for (const Lane* lane : existing_) count += lane->returns.count();
+  return count;
+}
+
+void Lanes::publish_sizes() {
+  uint64_t disk = 0, memory = 0, segments = 0;
+  for (const Lane* lane : existing_) {
+    disk += lane->log->disk_bytes();
+    memory += lane->log->memory_bytes();
+    segments += lane->log->segment_count();
+  }
+  queue_.figures->set(Figure::disk_bytes, disk);
+  queue_.figures->set(Figure::memory_bytes, memory);
+  queue_.figures->set(Figure::segments, segments);
+}
+
+Fetch Lanes::head_of(Lane& lane, Head& out) {
   while (!lane.returns.empty()) {
     const DueReturns::Entry& entry = lane.returns.front();
     const Fetch fetch = lane.log->read(entry.position, out.fetched);
-    if (fetch == Fetch::none) {  // damaged: the log has reported it
+    if (fetch == Fetch::none) {  // The record is damaged, and the log has reported it.
       lane.returns.take_front();
       continue;
     }
@@ -80,14 +108,14 @@ Fetch QueueActor::head_of(Lane& lane, Head& out) {
   }
   while (lane.requeued_comes_first()) {
     const RequeuedRuns::Entry& entry = lane.requeued.front();
-    if (entry.ticket != 0 && !store_.passed(entry.ticket)) {
-      ask_gate();
-      watch_disk();
+    if (entry.ticket != 0 && !queue_.store.passed(entry.ticket)) {
+      queue_.schedule_after_barrier();
+      queue_.watch_disk();
       return Fetch::pending;
     }
     const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
     if (fetch == Fetch::none) {
-      (void)lane.requeued.take_front(std::nullopt);  // only sums depend on what it had
+      (void)lane.requeued.take_front(std::nullopt);
       continue;
     }
     out.from = Head::From::requeued;
@@ -114,7 +142,7 @@ Fetch QueueActor::head_of(Lane& lane, Head& out) {
   return fetch;
 }
 
-void QueueActor::take_head(Lane& lane, Head& head) {
+void Lanes::take_head(Lane& lane, Head& head) {
   switch (head.from) {
     case Head::From::returned:
       lane.returns_out[position_key(head.fetched.position)] = lane.returns.front_due_ms();
@@ -136,10 +164,9 @@ void QueueActor::take_head(Lane& lane, Head& head) {
   }
 }
 
-/// Takes the head for a client, and tells the log whether that is a delivery.
-void QueueActor::hand_out(Lane& lane, Head& head, bool peek) {
+void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
   take_head(lane, head);
-  if (head.from == Head::From::paced) return;  // it has been delivered with this counter before
+  if (head.from == Head::From::paced) return;  // It has been delivered with this counter before.
   const Position& position = head.fetched.position;
   if (peek) {
     lane.log->note_no_delivery({position, 1}, head.counter);
@@ -149,28 +176,93 @@ void QueueActor::hand_out(Lane& lane, Head& head, bool peek) {
   }
 }
 
-void QueueActor::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {
-  if (counter > 0 && !counting_) return;
-  // Only a dead letter reveals which count was shown, so other queues save the extra write.
-  lane.log->note_delivery(position, counter,
-                          counter == 0 || settings_.dead_letter_exchange.has_value());
+void Lanes::remove_head(Lane& lane, Head& head) {
+  take_head(lane, head);
+  const Position& position = head.fetched.position;
+  if (head.from == Head::From::returned) lane.returns_out.erase(position_key(position));
+  if (head.from == Head::From::paced) lane.paced->forget({position, 1});
 }
 
-uint32_t QueueActor::last_shown(const Lane& lane, const Position& position,
-                                uint32_t counter) const {
-  if (!counting_ || counter == 0) return 0;
+void Lanes::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {
+  if (counter > 0 && !queue_.counts_deliveries()) return;
+  // Only a dead letter reveals which count was shown, so other queues save the extra write.
+  lane.log->note_delivery(position, counter,
+                          counter == 0 || queue_.settings().dead_letter_exchange.has_value());
+}
+
+uint32_t Lanes::last_shown(const Lane& lane, const Position& position, uint32_t counter) const {
+  if (!queue_.counts_deliveries() || counter == 0) return 0;
   return lane.log->counter_was_shown(position) ? counter : counter - 1;
 }
 
-void QueueActor::ask_gate() {
-  if (gate_asked_) return;
-  gate_asked_ = true;
-  store_.when_durable([weak = weak_from_this()] {
-    if (auto actor = weak.lock()) {
-      actor->gate_asked_ = false;
-      actor->schedule();
-    }
-  });
+void Lanes::purge() {
+  for (Lane* lane : existing_) {
+    lane->log->purge();
+    lane->requeued.clear();
+    lane->returns.clear();
+    if (lane->paced) lane->paced->runs().clear();
+  }
+}
+
+uint64_t Lanes::persistent_share(uint64_t count) const {
+  if (transient_seen_ == 0) return count;
+  return count * persistent_seen_ / (persistent_seen_ + transient_seen_);
+}
+
+void Lanes::note_empty() {
+  transient_seen_ = persistent_seen_ = 0;
+  for (Lane* lane : existing_) {
+    lane->own_ttl_seen = false;
+    lane->paced.reset();
+  }
+}
+
+bool Lanes::holds_move(const Origin& origin) const {
+  return std::ranges::any_of(existing_, [&](Lane* lane) { return lane->log->holds_move(origin); });
+}
+
+/// A persistent message that was moved here must be on the disk before it moves on. Otherwise a
+/// power cut could keep the copy in the next queue and lose this one, and the first source would
+/// send the message again. A transient queue stores nothing, so it waits until the source has
+/// durably dropped its copy.
+void Lanes::note_arrival(Lane& lane, const Position& position, const Origin& origin) const {
+  if (!queue_.identity.durable) return lane.open_arrivals.add(origin, position_key(position));
+  if (lane.arrivals_ticket == 0 || queue_.store.passed(lane.arrivals_ticket))
+    lane.arrivals_from = position_key(position);
+  lane.arrivals_ticket = queue_.store.ticket();
+}
+
+Ticket Lanes::arrival_ticket(Lane& lane, const Run& run) const {
+  if (lane.arrivals_ticket == 0) [[likely]]
+    return 0;
+  if (queue_.store.passed(lane.arrivals_ticket)) return lane.arrivals_ticket = 0;
+  return position_key(run.first) + run.count > lane.arrivals_from ? lane.arrivals_ticket : 0;
+}
+
+void Lanes::close_move(const Origin& origin) {
+  for (Lane* lane : existing_) {
+    lane->log->close_move(origin);
+    if (lane->open_arrivals.close(origin) || queue_.ending()) queue_.schedule();
+  }
+}
+
+bool Lanes::has_open_moves() const {
+  return std::ranges::any_of(existing_, [](Lane* lane) { return lane->log->has_open_moves(); });
+}
+
+std::string_view Lanes::read_failure() const {
+  for (const Lane* lane : existing_) {
+    if (!lane->log->read_failure().empty()) return lane->log->read_failure();
+  }
+  return {};
+}
+
+std::optional<PeerError> Lanes::disk_error() const {
+  if (const std::string_view failure = read_failure(); !failure.empty()) {
+    return PeerError::soft(506, queue_.label(": ").append(failure));
+  }
+  if (!queue_.store.store().refuses_appends()) return std::nullopt;
+  return PeerError::soft(506, queue_.label(": the disk is full or writes to it fail"));
 }
 
 }  // namespace tarry

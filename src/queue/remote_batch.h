@@ -18,8 +18,6 @@ namespace tarry {
 
 class QueueActor;
 
-class QueueActor;
-
 /// Bytes that stay where they are until the whole is destroyed or reset.
 class Arena {
  public:
@@ -48,8 +46,8 @@ class Arena {
   std::span<const Delivery> copy_deep(std::span<const Delivery> batch);
   /// Keeps the file alive until reset().
   void keep(BodyFile& file) { files_.push_back(file.shared_from_this()); }
-  /// Empty again. A few blocks are kept for what comes next, so that a steady flow touches no new
-  /// pages.
+  /// Empties the arena but keeps a few blocks, so that a steady flow touches no new pages. Raising
+  /// the allocator's thresholds instead helps large messages, but slows small ones severely.
   void reset();
 
  private:

@@ -101,7 +101,6 @@ class Model {
   bool operate(int number);
   bool list_waiting(int number);
   bool act_on_waiting(int number);
-  void forget_period(Copy& copy) const;
   bool act_on(int copy, int);
   int redrive_target(const Copy& copy, const Step& order) const;
   RedrivePlan find_for_redrive(int queue, int step) const;

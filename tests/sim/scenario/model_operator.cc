@@ -12,12 +12,6 @@ bool Model::operate(int number) {
     const bool removes =
         !step.has(Option::ttl) && !step.has(Option::max_length) && !step.has(Option::limit);
     if (removes && changed.policy == 0) return answer(number, "404");
-    const int ttl =
-        std::min(step.get(Option::ttl, kNever), declared(step.queue).get(Option::ttl, kNever));
-    for (Copy& copy : copies_) {
-      if (is_in(copy, step.queue, Place::waiting) && ttl != setting(step.queue, Option::ttl))
-        forget_period(copy);
-    }
     changed.policy = removes ? 0 : catalog_->steps.add(step);
     promised_ = request(number).answer.has_value();
     return answer(number, "ok");
@@ -90,11 +84,6 @@ bool Model::act_on_waiting(int number) {
   return true;
 }
 
-/// The broker does not keep the delay of a message that expires first (docs/simulation.md).
-void Model::forget_period(Copy& copy) const {
-  if (expiry(copy) <= copy.due) copy.period = retry_delay(copy, copy.counter);
-}
-
 bool Model::act_on(int index, int) {
   Copy& copy = copies_[index];
   const Action action = request(copy.request).step.action;
@@ -105,7 +94,6 @@ bool Model::act_on(int index, int) {
   promise(copy.request, copy.queue);
   ++progress_[copy.request].succeeded;
   copy.request = kUnset;
-  forget_period(copy);
   copy.due = now();
   if (action != Action::redeliver_waiting) copy.place = Place::gone;
   return true;

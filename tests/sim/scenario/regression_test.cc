@@ -146,6 +146,12 @@ TEST_F(Regression, ANewTtlDoesNotHoldUpADueRetry) {
                     step(set_policy, 0, {{ttl, 9000}, when_due})});
 }
 
+TEST_F(Regression, ATtlThatIsLiftedAsItEndsDoesNotHoldUpTheRetry) {
+  expect_agreement({step(set_policy, 0, {{ttl, 300}}), step(declare, 0, {{min, 300}}),
+                    step(publish), step(get, 0, {Verdict::reject}),
+                    step(set_policy, 0, {when_due})});
+}
+
 TEST_F(Regression, TheNextDueTimeFollowsADrop) {
   expect_agreement(
       {step(declare, 0, {{min, 6000}, {ttl, 90'000}}), step(consume),

@@ -200,12 +200,5 @@ TEST(DeadLetter, Rule31_DeathsBeforeAClientsPublishDoNotCount) {
   EXPECT_EQ(letter.last.cycle_queues, (std::vector<std::string>{"c", "a"}));
 }
 
-TEST(DeadLetter, RouteNamesOfACutOffRouteAreEmpty) {
-  EXPECT_EQ(route_names({}).routing_key, "");
-  const auto names = route_names(as_bytes(std::string_view("\3abc\2de", 7)));
-  EXPECT_EQ(names.exchange, "abc");
-  EXPECT_EQ(names.routing_key, "de");
-}
-
 }  // namespace
 }  // namespace tarry

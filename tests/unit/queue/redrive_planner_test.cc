@@ -1,4 +1,4 @@
-#include "queue/redrive_planner.h"
+#include "queue/errands/redrive_planner.h"
 
 #include <gtest/gtest.h>
 

@@ -176,13 +176,13 @@ TEST_F(Redrive, Rule38_ADryRunTellsWhereTo) {
   EXPECT_EQ(targets, (RedriveTargets{{"other", 1}}));
   start({.target = "other", .filter = {.queue = "nobody"}, .dry_run = true});
   EXPECT_EQ(targets, (RedriveTargets{{"other", 0}})) << "named, so it is asked about";
-  EXPECT_EQ(reason, "nothing matches");
+  EXPECT_EQ(reason, "no message matches the filter");
 }
 
 TEST_F(Redrive, Rule38_NothingToMoveIsExplained) {
   declare();
   run({});
-  EXPECT_EQ(reason, "nothing is ready there");
+  EXPECT_EQ(reason, "the queue has no ready messages");
   publish({.body = "plain"});
   run({});
   EXPECT_NE(reason.find("name a target"), std::string::npos) << reason;

@@ -379,11 +379,14 @@ TEST_F(Waiting, Rule37_AMassActionOverDiskAndMemoryTreatsEachOnce) {
 TEST_F(Waiting, Rule26_WhatExpiresWhileItWaitsIsListedByItsExpiry) {
   settings_.message_ttl_ms = 300;
   declare();
-  park(1, 0);
+  publish({"m0"});
+  advance(100);
+  settle(Outcome::reject_requeue, {*get()});
   const WaitingPage page = list();
   ASSERT_EQ(page.messages.size(), 1u);
   EXPECT_TRUE(page.messages[0].expires);
-  EXPECT_EQ(page.messages[0].due_ms, now() + 300);
+  EXPECT_EQ(page.messages[0].due_ms, now() + 200);
+  EXPECT_EQ(page.messages[0].rejected_ms, now());
   EXPECT_EQ(act({.act = WaitingAct::redeliver}).affected, 1u);
   EXPECT_EQ(get_body(), "m0");
 }

@@ -1,0 +1,23 @@
+#include "tarrymq/queue/death_reason.h"
+
+namespace tarry {
+
+const char* death_reason_name(DeathReason reason) {
+  switch (reason) {
+    case DeathReason::rejected:
+      return "rejected";
+    case DeathReason::expired:
+      return "expired";
+    case DeathReason::maxlen:
+      return "maxlen";
+    case DeathReason::delivery_limit:
+      return "delivery_limit";
+    case DeathReason::max_age:
+      return "max_age";
+    case DeathReason::unused:
+      break;
+  }
+  return "unknown";
+}
+
+}  // namespace tarry

@@ -1,0 +1,84 @@
+// The text forms of a waiting message's id and of a redrive's plan.
+#include <algorithm>
+#include <charconv>
+
+#include "tarrymq/queue/redrive.h"
+#include "tarrymq/queue/waiting.h"
+
+namespace tarry {
+namespace {
+
+/// Removes a hexadecimal number and its separator from the front. Returns false if there is none.
+template <class Number>
+bool take_hex(std::string_view& text, char end, Number& out) {
+  const size_t at = end == '\0' ? text.size() : text.find(end);
+  if (at == 0 || at > text.size()) return false;
+  const auto [rest, error] = std::from_chars(text.data(), text.data() + at, out, 16);
+  if (error != std::errc{} || rest != text.data() + at) return false;
+  text.remove_prefix(std::min(text.size(), at + 1));
+  return true;
+}
+
+void append_hex(std::string& to, uint64_t number, char end) {
+  char digits[16];
+  const auto [rest, error] = std::to_chars(digits, digits + sizeof digits, number, 16);
+  to.append(digits, rest);
+  if (end != '\0') to.push_back(end);
+}
+
+}  // namespace
+
+std::string WaitingId::text() const {
+  std::string out;
+  append_hex(out, due_ms, '-');
+  append_hex(out, lane, '-');
+  append_hex(out, segment, '-');
+  append_hex(out, ordinal, '\0');
+  return out;
+}
+
+std::optional<WaitingId> WaitingId::parse(const std::string& text) {
+  std::string_view rest = text;
+  WaitingId id;
+  if (!take_hex(rest, '-', id.due_ms) || !take_hex(rest, '-', id.lane) ||
+      !take_hex(rest, '-', id.segment) || !take_hex(rest, '\0', id.ordinal)) {
+    return std::nullopt;
+  }
+  return id;
+}
+
+std::string RedrivePlan::text() const {
+  std::string out;
+  append_hex(out, matched, ';');
+  for (const End& end : ends) {
+    const auto append = [&](const Position& position) {
+      append_hex(out, end.lane, '-');
+      append_hex(out, position.segment, '-');
+      append_hex(out, position.ordinal, ';');
+    };
+    append(end.last);
+    std::ranges::for_each(end.gaps, append);
+  }
+  return out;
+}
+
+std::optional<RedrivePlan> RedrivePlan::parse(const std::string& text) {
+  std::string_view rest = text;
+  RedrivePlan plan;
+  if (!take_hex(rest, ';', plan.matched)) return std::nullopt;
+  while (!rest.empty()) {
+    End end;
+    if (!take_hex(rest, '-', end.lane) || !take_hex(rest, '-', end.last.segment) ||
+        !take_hex(rest, ';', end.last.ordinal)) {
+      return std::nullopt;
+    }
+    if (plan.ends.empty() || plan.ends.back().lane != end.lane) {
+      plan.ends.push_back(end);
+    } else {
+      plan.ends.back().gaps.push_back(end.last);
+    }
+  }
+  return plan;
+}
+
+}  // namespace tarry

@@ -1,0 +1,120 @@
+#include "queue/intake.h"
+
+#include "queue/length_limits.h"
+#include "tarrymq/amqp/properties.h"
+
+namespace tarry {
+
+Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
+               DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers)
+    : queue_(queue),
+      lanes_(lanes),
+      work_(work),
+      answers_(answers),
+      dead_letters_(dead_letters),
+      expiry_(expiry),
+      consumers_(consumers) {
+  if (queue.identity.deduplication)
+    deduplicator_ = std::make_unique<Deduplicator>(*queue.identity.deduplication);
+}
+
+void Intake::publish(const PublishRequest& request) {
+  QueueContext& queue = queue_;
+  queue.schedule();
+  if (queue.gone()) [[unlikely]]
+    return answers_.confirm(request, Answers::Verdict::refused);
+  queue.refresh_time();
+  // A move is repeated if another of its targets had no room on the disk.
+  if (request.origin && lanes_.holds_move(*request.origin)) [[unlikely]]
+    return accept(request);
+  if (queue.ending()) [[unlikely]]
+    return answers_.confirm(request, Answers::Verdict::refused);
+  const Room room = refuses_when_full(queue.settings()) ? check_room(request) : Room::enough;
+  if (room == Room::none) return;
+  Lane* lane = lanes_.for_priority(request.priority);
+  if (!lane) [[unlikely]]
+    return answers_.confirm(request, Answers::Verdict::no_room);
+  // The first copy may not be on the disk yet, so the confirm of a duplicate waits for it too.
+  if (deduplicator_ && is_duplicate(request)) [[unlikely]]
+    return accept(request);
+
+  RecordParts parts;
+  parts.published_ms = queue.now_ceil_ms();
+  // The TTL of a delayed message starts in the queue that it reaches after its delay.
+  parts.ttl_ms = queue.serves_delayed_exchange() ? kNoTtl : request.ttl_ms;
+  parts.persistent = request.persistent;
+  parts.hops = request.hops;
+  if (queue.counts_deliveries()) parts.counter = request.counter;
+  parts.origin = request.origin;
+  parts.route = request.route;
+  parts.header = request.has_delivery_count ? header_to_store(request) : request.header;
+  parts.body = request.body;
+  const bool first = lane->log->fresh_count() == 0;
+  const auto position = lane->log->append(parts);
+  if (!position) [[unlikely]] {
+    if (deduplicator_) forget_seen(request);
+    return answers_.confirm(request, Answers::Verdict::no_room);
+  }
+
+  if (request.origin) [[unlikely]] {
+    // A crash loses a transient message in any case.
+    if (request.persistent) lanes_.note_arrival(*lane, *position, *request.origin);
+    work_.note_moved_in();
+  }
+  queue.counts.add(Figure::published);
+  lanes_.note_appended(request.persistent);
+  if (parts.ttl_ms == kNoTtl) [[likely]] {
+    expiry_.note_published_without_ttl(*lane);
+  } else {
+    expiry_.note_published_with_ttl(*lane, *position, request, first);
+  }
+  accept(request);
+  if (room == Room::to_die) [[unlikely]] {
+    (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
+    dead_letters_.kill_and_log(*lane, *position, DeathReason::maxlen, 0);
+  }
+}
+
+/// Applies the overflow settings reject-publish and reject-publish-dlx (retry-rules 25).
+Intake::Room Intake::check_room(const PublishRequest& request) {
+  if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
+  // The messages that a consumer takes at the end of this turn do not count.
+  const Consumer* consumer = consumers_.next();
+  if (consumer && consumer->capacity() > lanes_.unpaced()) return Room::enough;
+  bool stored = false;
+  // A redriven message needs no dead letter, because its source keeps it (retry-rules 38).
+  const bool redriven = request.origin && request.origin->sole;
+  if (queue_.settings().overflow == Overflow::reject_publish_dlx && !redriven) {
+    // The source of a refused dead letter may send it again, after a crash or because it holds it
+    // (retry-rules 41). This queue's dead-letter target would then get it twice.
+    if (request.origin && queue_.has_dead_letter_exchange()) return Room::to_die;
+    stored = dead_letters_.kill_refused(request, header_to_store(request));
+  }
+  answers_.confirm(request, Answers::Verdict::refused,
+                   answers_.when_stored(stored && request.persistent));
+  return Room::none;
+}
+
+/// A queue that counts deliveries removes a client's x-delivery-count (retry-rules 15). The result
+/// is valid until the next call.
+ByteSpan Intake::header_to_store(const PublishRequest& request) {
+  if (!request.has_delivery_count || !queue_.counts_deliveries()) return request.header;
+  const auto view = PropertiesView::parse(request.header);
+  if (!view) return request.header;
+  header_.clear();
+  append_without_header(header_, request.header, *view, "x-delivery-count");
+  return as_bytes(header_);
+}
+
+bool Intake::is_duplicate(const PublishRequest& request) {
+  const auto view = PropertiesView::parse(request.header);
+  return view && deduplicator_->seen_before(view->headers, queue_.now_ms());
+}
+
+void Intake::forget_seen(const PublishRequest& request) {
+  const auto view = PropertiesView::parse(request.header);
+  if (!view) return;
+  if (const auto value = deduplicator_->value_of(view->headers)) deduplicator_->forget(*value);
+}
+
+}  // namespace tarry

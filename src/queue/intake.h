@@ -1,0 +1,48 @@
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "queue/answers.h"
+#include "queue/consumers.h"
+#include "queue/dead_letter_stage.h"
+#include "queue/expiry.h"
+
+namespace tarry {
+
+/// Appends published messages to their lane, or refuses them, and queues their confirms.
+class Intake {
+ public:
+  Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
+         DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers);
+
+  void publish(const PublishRequest& request);
+
+ private:
+  enum class Room : uint8_t {
+    enough,
+    none,    // the publish has been refused
+    to_die,  // it is stored only to be dead-lettered at once
+  };
+
+  Room check_room(const PublishRequest& request);
+  void accept(const PublishRequest& request) {
+    answers_.confirm(request, Answers::Verdict::accepted, answers_.when_stored(request.persistent));
+  }
+  ByteSpan header_to_store(const PublishRequest& request);
+  bool is_duplicate(const PublishRequest& request);
+  void forget_seen(const PublishRequest& request);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  Answers& answers_;
+  DeadLetterStage& dead_letters_;
+  Expiry& expiry_;
+  const Consumers& consumers_;
+
+  std::unique_ptr<Deduplicator> deduplicator_;
+  std::string header_;  // scratch space for header_to_store()
+};
+
+}  // namespace tarry

@@ -1,0 +1,26 @@
+#pragma once
+
+#include <cstdint>
+
+#include "queue/dead_letter_stage.h"
+#include "queue/lanes.h"
+#include "queue/work_share.h"
+
+namespace tarry {
+
+// These functions apply max-length and max-length-bytes (retry-rules 25). They keep no state.
+
+/// Returns true if the queue refuses new messages when it is full, instead of dropping old ones.
+inline bool refuses_when_full(const QueueSettings& settings) {
+  return settings.overflow != Overflow::drop_head;
+}
+
+/// Returns true if one more message of this size would put the queue over a limit.
+bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes);
+
+/// Kills the oldest messages until the queue is within its limits. If it has to stop early,
+/// whatever makes room or finishes a read asks for another turn.
+void drop_overflow(QueueContext& queue, Lanes& lanes, WorkShare& work,
+                   DeadLetterStage& dead_letters);
+
+}  // namespace tarry

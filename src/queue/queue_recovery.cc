@@ -1,0 +1,55 @@
+#include "queue/queue_recovery.h"
+
+#include "queue/errands/waiting_action.h"
+
+namespace tarry {
+namespace {
+
+void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<MessageLog> opened) {
+  MessageLog& log = *opened;
+  for (const RecoveredPark& park : log.recovered_parked()) parts.waiting.recover(number, park);
+  parts.dead_letters.recover(number, log);
+  const bool used = log.fresh_count() > 0 || !log.recovered_parked().empty() ||
+                    !log.recovered_dying().empty() || !log.recovered_origins().empty() ||
+                    log.segment_count() > 0;
+  const std::vector<ParkedBatch> batches = log.recovered_batches();
+  log.forget_recovered();
+  if (!used) return;
+  parts.lanes.adopt_recovered(number, std::move(opened));
+  for (const ParkedBatch& batch : batches) parts.waiting.recover_batch(number, batch);
+}
+
+}  // namespace
+
+void recover_queue(const QueueParts& parts, std::vector<std::pair<Origin, QueueId>>& origins) {
+  parts.queue.refresh_time();
+  for (uint16_t priority = 0; priority <= parts.queue.identity.max_priority; ++priority) {
+    const auto number = static_cast<uint8_t>(priority);
+    auto log = parts.lanes.recover_log(
+        number, [&waiting = parts.waiting](const auto& park) { waiting.count_in_batch(park); });
+    if (!log) return;  // Store::unopened_log() says why, and the start is refused.
+    for (const RecoveredOrigin& found : (*log)->recovered_origins())
+      origins.emplace_back(found.origin, parts.queue.id);
+    recover_lane(parts, number, std::move(*log));
+  }
+}
+
+bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
+                             std::vector<QueueId> holders) {
+  const Position position{origin.segment, origin.ordinal, 0};
+  Lane* lane = parts.lanes.find_live(origin.lane, position);
+  if (parts.queue.gone() || !lane) return false;
+  parts.queue.refresh_time();
+  // Recovery has found the message dying, fresh or waiting. It has to leave that place.
+  const auto logged = parts.dead_letters.claim_recovered(origin.lane, position);
+  if (!logged && !lane->log->take_fresh(position, origin.body_bytes)) {
+    lane->log->take_back(position);
+    remove_from_waiting(parts, origin.lane, position);
+  }
+  // A message of a delayed exchange also has no hops, but it may have several targets.
+  if (origin.sole && !parts.queue.serves_delayed_exchange())
+    return parts.errands.resume_redrive_move(origin, std::move(holders));
+  return parts.dead_letters.resume_move(*lane, position, logged, std::move(holders));
+}
+
+}  // namespace tarry

@@ -1,0 +1,203 @@
+// The order of a queue's turn, and of its end.
+#include <utility>
+
+#include "queue/delayed_exchange.h"
+#include "queue/errands/waiting_action.h"
+#include "queue/length_limits.h"
+#include "queue/queue_actor.h"
+#include "queue/queue_shard_impl.h"
+
+namespace tarry {
+
+void QueueActor::on_turn_end() {
+  queue_.begin_turn();
+  if (queue_.gone()) return refuse_commands();
+  queue_.refresh_time();
+  if (queue_.take_disk_check()) settlement_.check_disk();
+  if (queue_.ending()) return continue_ending();
+
+  // 1. Finish what earlier turns and recovery have left.
+  work_.begin_turn(queue_.counts[Figure::published]);
+  dead_letters_.begin_turn();
+  if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
+  retries_.begin_turn();
+
+  // 2. Serve clients. A consume-ok has to precede the first delivery. A client that has cancelled
+  // the last consumer of an auto-delete queue expects the queue to be gone with the cancel-ok.
+  if (!auto_deletion_waits()) answers_.send_replies();
+  if (!gets_.empty()) {
+    deliver_and_trim();  // A get takes only what consumers leave and the limits allow.
+    gets_.run();
+  }
+  deliver_and_trim();
+
+  // 3. Move messages to other queues.
+  dead_letters_.try_held();
+  dead_letters_.send_letters();
+  errands_.run();
+
+  // 4. Answer the commands that depend on all of that, and end the queue if it is time.
+  run_late_commands();
+  if (!queue_.gone() && !queue_.ending() && auto_deletion_.take_due()) begin_ending();
+  if (queue_.gone()) return figures_.publish(parts());
+
+  // 5. Confirm, and prepare the next turn.
+  if (!queue_.identity.durable) answers_.hold_replies_for_sources(lanes_);
+  answers_.ask_barrier();
+  answers_.send_confirms();
+  work_.end_turn();
+  waiting_.end_turn();
+  expiry_.set_timer();
+  if (message_count() + settlement_.unacked() + dead_letters_.count() + errands_.move_count() == 0)
+    lanes_.note_empty();
+  figures_.publish(parts());
+}
+
+/// Deliveries come first, because a message that a consumer can take now neither expires by a TTL
+/// of 0 nor counts against a length limit.
+void QueueActor::deliver_and_trim() {
+  deliveries_.deliver();
+  const bool consumer_can_take = consumers_.next() != nullptr;
+  expiry_.expire(consumer_can_take);
+  if (expiry_.take_postponed_expiry()) retime_waiting(parts());
+  if (!consumer_can_take && !refuses_when_full(queue_.settings()))
+    drop_overflow(queue_, lanes_, work_, dead_letters_);
+}
+
+void QueueActor::run_late_commands() {
+  while (!late_commands_.empty() && !queue_.gone() && !queue_.ending()) {
+    const LateCommand command = late_commands_.front();
+    late_commands_.pop_front();
+    switch (command.kind) {
+      case LateCommand::Kind::stat:
+        answers_.reply(
+            command.from, command.token,
+            {.error = {}, .message_count = lanes_.ready(), .consumer_count = consumers_.count()});
+        break;
+      case LateCommand::Kind::cancel:
+        deliveries_.remove_consumer(command.consumer);
+        if (auto_deletion_waits()) {
+          answers_.reply_at_turn_end(command.from, command.token, {});
+        } else {
+          answers_.reply(command.from, command.token, {});
+        }
+        break;
+      case LateCommand::Kind::remove:
+        run_remove(command);
+        break;
+    }
+  }
+}
+
+void QueueActor::run_remove(const LateCommand& command) {
+  // Other dead letters do not count, because the queue sends them before it ends.
+  const auto would_lose_letters = [this] {
+    return dead_letters_.count() > 0 &&
+           (dead_letters_.holds_refused_letters() || dead_letters_.waits_for_disk());
+  };
+  QueueReply reply;
+  if (command.if_unused && consumers_.count() > 0) {
+    reply.error = PeerError::precondition_failed(queue_.label(" in use"));
+  } else if (command.if_empty && (message_count() > 0 || would_lose_letters())) {
+    reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
+  } else {
+    reply.message_count = message_count();
+    begin_ending();
+    if (!queue_.gone()) return answers_.reply_at_turn_end(command.from, command.token, reply);
+  }
+  answers_.reply(command.from, command.token, reply);
+}
+
+// -- The end of the queue
+
+/// Until the source of a move has durably dropped its copy, only the target's record shows that the
+/// message has moved. If either queue ended before that, a crash could lose the message or repeat
+/// the move (docs/dead-letters.md).
+bool QueueActor::has_unfinished_moves() {
+  if (lanes_.disk_error()) return false;  // Deleting the queue may be the way to repair the disk.
+  return dead_letters_.has_unfinished_moves() || errands_.move_count() > 0 ||
+         (queue_.settings().dead_letter_exchange && retries_.has_undecided()) ||
+         answers_.has_unreported_drops() || (queue_.waits_for_sources() && lanes_.has_open_moves());
+}
+
+/// Ends the queue at once if it can. Otherwise the queue stops accepting and delivering messages,
+/// and requests get their answers when it has ended.
+void QueueActor::begin_ending() {
+  if (!has_unfinished_moves()) return end();
+  queue_.begin_ending();
+  ++home().impl().ending_count;
+  queue_.schedule();
+}
+
+/// Replaces the usual turn while the queue is ending.
+void QueueActor::continue_ending() {
+  retries_.begin_turn();
+  if (Companion* companion = waiting_.companion()) companion->pause();
+  if (!dead_letters_.holds_refused_letters()) dead_letters_.try_held();
+  dead_letters_.send_letters();
+  if (has_unfinished_moves()) {
+    answers_.ask_barrier();
+    answers_.send_confirms();
+    return queue_.watch_disk();
+  }
+  end();
+  figures_.publish(parts());
+  QueueShard::Impl& shard = home().impl();
+  if (--shard.ending_count == 0) shard.resume_stop();
+}
+
+void QueueActor::end() {
+  queue_.mark_gone();
+  queue_.figures->gone.store(true, std::memory_order_release);
+  deliveries_.end();
+  const std::vector<PendingReply> succeeded = answers_.end();
+  errands_.end();
+  retries_.end();
+  settlement_.end();
+  close_parts();
+  release_lanes();
+  if (DeadLetterSink* broker = queue_.letter_sink()) broker->queue_removed(queue_.handle());
+  answers_.reply_after_removal(succeeded, std::nullopt);
+  refuse_commands();
+}
+
+void QueueActor::close_parts() {
+  deliveries_.close();
+  auto_deletion_.close();
+  waiting_.close();
+  expiry_.close();
+  dead_letters_.close();
+}
+
+/// The deliveries of this turn still point into the logs, so the logs live until the next one. The
+/// broker removes a durable queue's files once the removal of its definition is stored.
+void QueueActor::release_lanes() {
+  auto lanes = std::make_shared<Lanes::List>(lanes_.release());
+  // The shard owns them, because the task may never run and they must not outlive the store.
+  QueueShard::Impl& shard = home().impl();
+  shard.ended.push_back(lanes);
+  queue_.shard.post([&shard, weak = std::weak_ptr(lanes), durable = queue_.identity.durable] {
+    const auto kept = weak.lock();
+    if (!kept) return;
+    for (const auto& lane : *kept) {
+      if (lane && !durable) lane->log->destroy();
+    }
+    std::erase(shard.ended, kept);
+  });
+}
+
+/// Answers whatever has reached a queue that is gone.
+void QueueActor::refuse_commands() {
+  const QueueReply gone{.error = queue_.gone_error()};
+  answers_.send_replies();
+  gets_.refuse_all(gone);
+  while (!late_commands_.empty()) {
+    const LateCommand command = late_commands_.front();
+    late_commands_.pop_front();
+    answers_.reply(command.from, command.token, gone);
+  }
+  answers_.refuse_late_replies();
+  answers_.send_confirms();
+}
+
+}  // namespace tarry
