@@ -11,7 +11,8 @@ from typing import Iterator
 RULES_PAGE = "docs/retry-rules.md"
 # These two files have to spell out what the check refuses.
 UNCHECKED = {"tools/references.py", "tools/references_test.py"}
-FORMER_NAMES = {"retry-spec": RULES_PAGE, "design-notes": "docs/crash-safety.md"}
+FORMER_NAMES = {"retry-spec": RULES_PAGE, "design-notes": "docs/crash-safety.md",
+                "http-api H": "docs/http-api.md"}
 
 # Blanks, or a line break with the marker of a comment that continues.
 GAP = r"(?:[ \t]*\n[ \t]*(?://[/!]?|#|\*(?!/))?[ \t]*|[ \t]+)"

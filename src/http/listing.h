@@ -13,7 +13,7 @@
 namespace tarry::http {
 
 /// Which fields of an object are worth making: all, or those that `columns` and `sort` name (dotted
-/// paths, http-api H-09, H-10). A renderer asks for its top-level fields, so that sorting 10,000
+/// paths). A renderer asks for its top-level fields, so that sorting 10,000
 /// queues by one number costs one number each.
 class Fields {
  public:
@@ -53,7 +53,7 @@ class ObjectWriter {
   Json object_ = Json::object();
 };
 
-/// The query of a list: filter, sort, columns, page (http-api H-06 to H-10).
+/// The query of a list: filter, sort, columns, page.
 struct ListQuery {
   std::optional<uint64_t> page;  // from 1; none: everything, as a bare array
   uint64_t page_size = 100;      // 1..10000

@@ -18,7 +18,7 @@ using Json = nlohmann::json;
 
 enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as get
 
-/// Who asks, once logged in. Tags as RabbitMQ has them (http-api H-03, H-04).
+/// Who asks, once logged in. Tags as RabbitMQ has them.
 struct Caller {
   std::string user;
   std::vector<std::string> tags;

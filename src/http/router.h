@@ -11,7 +11,7 @@
 
 namespace tarry::http {
 
-/// The least that a caller must be (http-api H-04). Vhost access is the controller's to check.
+/// The least that a caller must be. Vhost access is the controller's to check.
 enum class Access : uint8_t {
   anyone,       // without a log-in: the pages
   management,   // any tag

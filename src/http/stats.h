@@ -75,7 +75,7 @@ std::string connection_thing(const ConnectionFigures& connection);
 std::string channel_thing(const ConnectionFigures& connection, uint16_t number);
 std::string exchange_thing(std::string_view vhost, std::string_view name);
 
-/// What a request wants of the past (http-api H-11): lengths_age and lengths_incr, msg_rates_...,
+/// What a request wants of the past: lengths_age and lengths_incr, msg_rates_...,
 /// data_rates_..., node_stats_..., in seconds. Nothing said: only rates.
 struct StatsRange {
   HistoryRange lengths, msg_rates, data_rates, node_stats;

@@ -338,7 +338,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .message_stat = "reject",
      .metric = "rejected_total"},
 
-    // -- Retries and dead letters (retry-rules 8)
+    // -- Retries and dead letters (retry-rules section 8)
     {.figure = Figure::retries_scheduled,
      .kind = FigureKind::counter,
      .help = "Retries scheduled for rejected messages",

@@ -1,4 +1,4 @@
-// Bindings (http-api H-38, H-47, H-52, H-53).
+// Bindings.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

@@ -1,4 +1,4 @@
-// What tools of RabbitMQ ask for and one node answers in a word (http-api H-27, H-50, H-75, H-76).
+// Routes that RabbitMQ's tools call and that have trivial answers on a single node.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

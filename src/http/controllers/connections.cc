@@ -1,4 +1,4 @@
-// Connections and their channels (http-api H-30 to H-33).
+// Connections and their channels.
 #include "http/controllers/common.h"
 #include "http/controllers/consumer_json.h"
 

@@ -6,7 +6,7 @@
 
 namespace tarry::http {
 
-/// Consumers as RabbitMQ shows them, with the connection they are on (http-api H-35).
+/// Consumers as RabbitMQ shows them, with the connection they are on.
 Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers);
 
 }  // namespace tarry::http

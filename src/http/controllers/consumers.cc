@@ -1,4 +1,4 @@
-// Consumers (http-api H-35).
+// Consumers.
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -11,7 +11,7 @@
 namespace tarry::http {
 namespace {
 
-/// As with connections and channels: who does not monitor sees his own (http-api H-04).
+/// As with connections and channels: users without the monitoring tag see only their own.
 std::unordered_set<ConnectionId> own_connections(Context& context, const Caller& caller) {
   std::unordered_set<ConnectionId> own;
   if (caller.monitoring()) return own;  // not asked for

@@ -1,4 +1,4 @@
-// Definitions: export and import (http-api H-28, H-29).
+// Definitions: export and import.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

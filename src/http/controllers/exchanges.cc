@@ -1,4 +1,4 @@
-// Exchanges (http-api H-37).
+// Exchanges.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

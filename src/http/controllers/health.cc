@@ -1,4 +1,4 @@
-// Health checks (http-api H-74, H-26): 200 {"status": "ok"}, or 503 with a reason.
+// Health checks: 200 {"status": "ok"}, or 503 with a reason.
 #include <charconv>
 
 #include "http/controllers/common.h"

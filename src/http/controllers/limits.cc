@@ -1,4 +1,4 @@
-// Limits of vhosts and users (http-api H-57, H-60).
+// Limits of vhosts and users.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

@@ -1,4 +1,4 @@
-// Log-ins that were tried (http-api H-64).
+// Counts of login attempts.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

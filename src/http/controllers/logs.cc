@@ -1,4 +1,4 @@
-// The broker's log from afar (http-api H-71): the last lines, and those that came since.
+// The broker's latest log lines, and those after a given line.
 #include <charconv>
 #include <set>
 

@@ -1,4 +1,4 @@
-// Publishing and getting over HTTP (http-api H-39, H-45).
+// Publishing and getting over HTTP.
 #include "http/controllers/common.h"
 #include "http/controllers/message_json.h"
 

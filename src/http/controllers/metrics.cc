@@ -1,5 +1,5 @@
-// The Prometheus endpoints (retry-rules 8). Metrics have our own names, and also RabbitMQ's where
-// dashboards rely on those.
+// The Prometheus endpoints (retry-rules section 8). Metrics have our own names, and also RabbitMQ's
+// where dashboards rely on those.
 #include <algorithm>
 #include <set>
 

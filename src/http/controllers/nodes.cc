@@ -1,4 +1,4 @@
-// The one node (http-api H-22, H-24).
+// The one node.
 #include <unistd.h>
 
 #include <thread>

@@ -1,4 +1,4 @@
-// The broker as a whole (http-api H-20, H-25, H-27).
+// The broker as a whole.
 #include "http/controllers/common.h"
 #include "http/controllers/exchange_types.h"
 #include "http/controllers/queue_json.h"

@@ -1,4 +1,4 @@
-// Runtime parameters (http-api H-67, H-68). Global ones are kept, shown and exported. Those of a
+// Runtime parameters. Global ones are kept, shown and exported. Those of a
 // component need one that takes them, and here there is none but for one use of shovels: moving the
 // messages of a queue. What an older version kept is still shown and may be deleted.
 #include "http/controllers/common.h"

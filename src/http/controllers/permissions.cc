@@ -1,4 +1,4 @@
-// Permissions (http-api H-55, H-61).
+// Permissions.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

@@ -1,4 +1,4 @@
-// Policies and operator policies (http-api H-65, H-66).
+// Policies and operator policies.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

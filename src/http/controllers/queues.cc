@@ -1,4 +1,4 @@
-// Queues and their companions: list, look at, declare, delete, purge (http-api H-40 to H-44).
+// Queues and their companions: list, look at, declare, delete, purge.
 #include "http/controllers/common.h"
 #include "http/controllers/consumer_json.h"
 #include "http/controllers/queue_json.h"

@@ -1,4 +1,4 @@
-// Topic permissions (http-api H-55, H-60, H-62).
+// Topic permissions.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

@@ -1,4 +1,4 @@
-// Users (http-api H-58, H-59, H-63).
+// Users.
 #include <set>
 
 #include "http/controllers/common.h"

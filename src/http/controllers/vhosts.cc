@@ -1,4 +1,4 @@
-// Virtual hosts (http-api H-54, H-56).
+// Virtual hosts.
 #include "http/controllers/common.h"
 #include "http/controllers/queue_json.h"
 
@@ -52,7 +52,7 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   if (info.default_queue_type == "undefined") info.default_queue_type.clear();
   info.protected_from_deletion =
       reader.flag("protected_from_deletion", info.protected_from_deletion);
-  (void)reader.flag("tracing", false);  // taken and without effect, as the README says
+  (void)reader.flag("tracing", false);  // It is accepted and has no effect.
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   // Who makes a vhost may use it, as providers expect: their next call declares something there.
   PermissionInfo all{login_of(*request).user, info.name, ".*", ".*", ".*"};

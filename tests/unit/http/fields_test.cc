@@ -1,4 +1,4 @@
-// Fields that tools of RabbitMQ read (http-api 4.2 and 4.3).
+// Fields that tools of RabbitMQ read.
 #include <gtest/gtest.h>
 
 #include "management_world.h"
