@@ -311,7 +311,9 @@ const SettingRow kRows[] = {
     {.name = "load_definitions",
      .unit = "",
      .text = "Definitions file (exported by TarryMQ, RabbitMQ or LavinMQ) to import at every "
-             "start. Existing objects are not changed. Empty means that nothing is imported.",
+             "start. Existing queues and exchanges stay as they are, but users, permissions, "
+             "policies, limits and parameters in the file replace the existing ones. Empty means "
+             "that nothing is imported.",
      .field = &S::load_definitions,
      .default_text = "",
      .may_be_empty = true},
