@@ -71,7 +71,8 @@ void add_definition_commands(CLI::App& app, Session& session) {
   out->add_flag("--one-vhost", o->one_vhost, "Export only the definitions of --vhost");
   CLI::App* in = add_command(
       app, kDefinitionGroup, "import_definitions",
-      "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; existing objects are not changed",
+      "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
+      "permissions and policies, but not queues or exchanges",
       [=, &session] { import_definitions(session, *o); });
   in->add_option("file", o->file, "File to read, or - for standard input")->required();
   in->add_flag("--one-vhost", o->one_vhost, "Import everything into --vhost");
