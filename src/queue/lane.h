@@ -17,7 +17,7 @@
 
 namespace tarry {
 
-/// (segment, ordinal) in one word, in the order of the log.
+/// Packs a position into one word that sorts in the order of the log.
 constexpr uint64_t position_key(const Position& p) { return uint64_t{p.segment} << 32 | p.ordinal; }
 constexpr Position position_of(uint64_t key) {
   return {static_cast<uint32_t>(key >> 32), static_cast<uint32_t>(key), 0};
@@ -26,15 +26,15 @@ constexpr Position nth_of(const Run& run, uint32_t n) {
   return {run.first.segment, run.first.ordinal + n, n == 0 ? run.first.offset : 0};
 }
 
-/// What was moved into a queue that is not durable, until its source has dropped its own copy for
-/// good. Pure.
+/// Remembers the messages that were moved into a transient queue, until their sources have durably
+/// dropped their own copies.
 class OpenArrivals {
  public:
   void add(const Origin& origin, uint64_t key) {
     keys_.insert(key);
     by_origin_[origin] = key;
   }
-  /// False: it is none of these.
+  /// Returns false if the move is unknown.
   bool close(const Origin& origin) {
     const auto it = by_origin_.find(origin);
     if (it == by_origin_.end()) return false;
@@ -57,15 +57,15 @@ class OpenArrivals {
   std::map<Origin, uint64_t> by_origin_;
 };
 
-/// Runs that were requeued at once, in their old order (retry-rules 24). Pure.
+/// Keeps the runs that were requeued without a delay, in their old order (retry-rules 24).
 class RequeuedRuns {
  public:
   struct Entry {
     Run run;
     uint32_t counter = 0;
     bool redelivered = false;
-    uint64_t body_bytes = 0;  // of what is left of it; may be an estimate
-    Ticket ticket = 0;  // its raised counter is durable once this has passed; 0: no need to wait
+    uint64_t body_bytes = 0;  // of the remaining records; may be an estimate
+    Ticket ticket = 0;        // must pass before the raised counter is delivered; 0 if none
   };
 
   uint64_t count() const { return count_; }
@@ -73,10 +73,10 @@ class RequeuedRuns {
   bool empty() const { return count_ == 0; }
   void add(const Entry& entry);
   const Entry& front() const { return by_position_.begin()->second; }
-  /// Takes the first record of front(); `body_bytes` is what it turned out to have (none: unknown).
+  /// Takes the first record of front(). `body_bytes` is that record's size, if it is known.
   /// Returns the bytes by which body_bytes() fell.
   uint64_t take_front(std::optional<uint64_t> body_bytes);
-  /// Takes one record from wherever it stands; none if it is not here.
+  /// Takes one record out of any run. Returns nothing if it is not here.
   std::optional<Entry> take(const Position& position);
   /// Removes and returns the runs for which `wanted` is true.
   std::vector<Entry> take_if(const std::function<bool(const Entry&)>& wanted);
@@ -125,7 +125,7 @@ class PacedRuns {
   bool pacing_ = true;
 };
 
-/// Returns whose delay is over, in due order (retry-rules 24). Pure.
+/// Keeps the retries whose delay is over, in the order of their due times (retry-rules 24).
 class DueReturns {
  public:
   struct Key {
@@ -158,29 +158,29 @@ class DueReturns {
   uint64_t body_bytes_ = 0;
 };
 
-/// One priority of a queue: its log, and what stands before the log's cursor.
+/// Holds the messages of one priority: the log, and the ready messages before the log's cursor.
 struct Lane {
   uint8_t number = 0;
   std::unique_ptr<MessageLog> log;
   RequeuedRuns requeued;
   std::unique_ptr<PacedRuns> paced;  // null until the disk refuses a return
   DueReturns returns;
-  /// Due times of returns that are out, so that one that is put back finds its place (by
-  /// position_key).
+  /// Maps the position_key of each delivered retry to its due time, so that a retry that is put
+  /// back finds its place again.
   std::unordered_map<uint64_t, uint64_t> returns_out;
   bool uncounted_returns_out = false;  // one of them may have counter 0 (it was parked over HTTP)
 
-  // Messages with their own expiration.
-  bool own_ttl_seen = false;  // since it was last empty
-  uint64_t greatest_own_expiry =
-      0;  // of all that was appended since then; UINT64_MAX: one without an end
+  /// A message with its own expiration has come since the queue was last empty.
+  bool own_ttl_seen = false;
+  /// No fresh message expires later by its own TTL. UINT64_MAX means that one of them has none.
+  uint64_t greatest_own_expiry = 0;
   std::optional<TtlSearch> ttl_search;  // set until the recovered messages have been searched
 
-  // Moves into this lane: the first whose arrival may not be durable yet (position_key), and the
-  // ticket of the last.
+  // Messages that were moved here may not be durable from this position_key on, until the ticket
+  // of the last one has passed.
   uint64_t arrivals_from = 0;
-  Ticket arrivals_ticket = 0;  // 0: all are durable
-  OpenArrivals open_arrivals;  // the same of a queue that is not durable
+  Ticket arrivals_ticket = 0;  // 0 if all are durable
+  OpenArrivals open_arrivals;  // a transient queue uses this instead
 
   /// Length limits apply to these. Paced messages are exempt, so that a full disk drops nothing.
   uint64_t unpaced() const { return log->fresh_count() + requeued.count() + returns.count(); }

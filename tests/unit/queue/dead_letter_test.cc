@@ -4,6 +4,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
 
 namespace tarry {
 namespace {
@@ -24,11 +25,7 @@ struct Letter {
     builder.message_id = "id";
     builder.priority = 4;
     const std::string header = builder.build(3);
-    std::string route;
-    route.push_back(static_cast<char>(exchange.size()));
-    route += exchange;
-    route.push_back(static_cast<char>(key.size()));
-    route += key;
+    const std::string route = make_route(exchange, key);
     Death death;
     death.queue = queue;
     death.reason = reason;
