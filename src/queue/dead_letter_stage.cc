@@ -38,7 +38,7 @@ bool DeadLetterStage::waits_for_disk() const {
          (queue_.settings().dead_letter_exchange && !lanes_.read_failure().empty());
 }
 
-// -- Ways in
+// -- Entry points
 
 void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
                            uint32_t delivery_count) {

@@ -36,35 +36,37 @@ class DeadLetterStage {
 
   /// Returns how many messages are dying, moving or held.
   uint64_t count() const { return dying_count_ + moves_.size() + held_.count(); }
-  /// Whatever can wait, such as expiry, kills no messages while this is false.
+  /// Returns false if too many letters are queued. Expiry and length limits then pause.
   bool has_room() const;
   /// A rejection cannot wait for room, so deliveries stop while this is true.
   bool is_overloaded() { return dying_.size() >= 2 * kMovesMax && stops_deliveries(); }
   /// Returns true if a letter is on its way or will be tried again soon.
   bool has_unfinished_moves() const;
-  /// Returns true if deleting the queue now would lose letters that a healthy disk would let go.
+  /// Returns true if deleting the queue now would lose letters that only wait for the disk.
   bool waits_for_disk() const;
   /// Returns true for x-dead-letter-strategy at-least-once.
   bool holds_refused_letters() const { return queue_.settings().dead_letter_at_least_once; }
 
-  // -- Ways in. The caller has taken the messages out of their place.
+  // -- Entry points. The messages must no longer be ready, waiting or unacknowledged.
 
-  /// `delivery_count` is the count that the last delivery carried.
+  /// Kills messages that a consumer has given back. `delivery_count` is the count that their last
+  /// delivery carried.
   void kill(Lane& lane, const Run& run, DeathReason reason, uint32_t delivery_count);
-  /// Kills a message that was not with a consumer. `counter` is what its next delivery would carry.
+  /// Kills a ready or waiting message. `counter` is the count that its next delivery would carry.
   void kill_undelivered(Lane& lane, const Position& position, DeathReason reason,
                         uint32_t counter) {
     kill(lane, {position, 1}, reason, lanes_.last_shown(lane, position, counter));
   }
-  /// Also logs the death, so that a confirm for it does not have to wait for the targets.
+  /// Works like kill(), but logs the death first. Use it if a confirm promises the death, so that
+  /// the confirm does not have to wait for the targets.
   void kill_and_log(Lane& lane, const Position& position, DeathReason reason,
                     uint32_t delivery_count, std::string_view error = {});
-  /// Sends on a message of a delayed exchange.
+  /// Routes a message whose x-delay has ended.
   void release_delayed(Lane& lane, const Position& position);
   /// Dead-letters a publish that the full queue has refused. Returns true if the letter was
   /// appended to the log. `header` replaces the request's.
   bool kill_refused(const PublishRequest& request, ByteSpan header);
-  /// Takes over a letter that an errand has sent and that the disk has refused.
+  /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
 
   // -- Steps
@@ -95,7 +97,7 @@ class DeadLetterStage {
                    const std::optional<HeldLetters::Letter>& logged, std::vector<QueueId> holders);
 
  private:
-  // One queue may have this much on its way.
+  // These limit the letters of one queue that their targets have not confirmed.
   static constexpr size_t kMovesMax = size_t{64} << 10;
   static constexpr uint64_t kMovingBytesMax = uint64_t{16} << 20;
 

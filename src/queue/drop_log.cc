@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/outgoing_letter.h"
 #include "queue/queue_shard_impl.h"
 
 namespace tarry {
@@ -45,8 +46,9 @@ void DropLog::flush() {
   }
   log.log(
       level,
-      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}",
-      queue_.label(), count, death_reason_name(last_cause_.reason), last_cause_.why);
+      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}{}",
+      queue_.label(), count, death_reason_name(last_cause_.reason), last_cause_.why,
+      dead_letter_target_note(queue_.settings()));
 }
 
 }  // namespace tarry

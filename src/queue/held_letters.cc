@@ -4,6 +4,7 @@
 #include <array>
 
 #include "queue/due_entries.h"
+#include "queue/outgoing_letter.h"
 #include "queue/queue_shard_impl.h"
 #include "tarrymq/storage/store.h"
 
@@ -27,8 +28,9 @@ void HeldLetters::hold(const Letter& letter, const char* why, bool for_disk) {
   if (queue_.now_ms() < last_log_ms_ + kHeldLogMs) return;
   last_log_ms_ = queue_.now_ms();
   queue_.home.impl().log->warn(
-      "{}: {} dead letter(s) are held and will be tried again, the last one for reason {}: {}",
-      queue_.label(), count(), death_reason_name(letter.reason), why);
+      "{}: {} dead letter(s) are held and will be tried again, the last one for reason {}: {}{}",
+      queue_.label(), count(), death_reason_name(letter.reason), why,
+      dead_letter_target_note(queue_.settings()));
 }
 
 void HeldLetters::add(const Letter& letter, uint64_t due_ms, uint32_t delay_ms) {

@@ -65,6 +65,13 @@ std::optional<OutgoingLetter> make_delayed_letter(const QueueContext& queue,
   return out;
 }
 
+std::string dead_letter_target_note(const QueueSettings& settings) {
+  if (!settings.dead_letter_exchange) return {};
+  const auto& key = settings.dead_letter_routing_key;
+  return " (dead-letter exchange '" + *settings.dead_letter_exchange + "', " +
+         (key ? "routing key '" + *key + "')" : "the message's own routing key)");
+}
+
 const char* dead_letter_failure(DeadLetterResult result) {
   switch (result) {
     case DeadLetterResult::stored:

@@ -30,6 +30,10 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
 std::optional<OutgoingLetter> make_delayed_letter(const QueueContext& queue,
                                                   const RecordView& record);
 
+/// Names the queue's dead-letter exchange and routing key for the end of a log line. Returns "" if
+/// there is no exchange.
+std::string dead_letter_target_note(const QueueSettings& settings);
+
 /// Says why a letter was not stored. The result is a literal.
 const char* dead_letter_failure(DeadLetterResult result);
 

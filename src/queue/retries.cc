@@ -57,7 +57,8 @@ void Retries::decide(Lane& lane, Rejection rejection) {
     return kill(lane, rejection, DeathReason::delivery_limit);
   const auto max_age_ms = settings.retry.max_age_ms;
   if (!expiry_.applies_to(lane) && !max_age_ms) return park(lane, rejection, nullptr);
-  // A commit or a confirm may be waiting. The expiry is then checked when the message is due.
+  // If the log cannot be read, the message is parked now, so that no commit or confirm is held up.
+  // Its expiry is then checked when it is due.
   if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr);
   Fetched fetched;
   switch (lane.log->read(rejection.position, fetched)) {
@@ -94,7 +95,8 @@ uint64_t Retries::delay_ms_of(const Rejection& rejection, uint32_t counter) {
   return retry.jitter_percent > 0 ? jittered_delay_ms(retry, delay_ms, jitter_() >> 20) : delay_ms;
 }
 
-/// `record` is given if the message may expire and could be read.
+/// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that
+/// wakes the queue. `record` is given if the message may expire and could be read.
 void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record) {
   const uint32_t counter = raised(rejection.counter);
   const auto delay_ms = static_cast<uint32_t>(delay_ms_of(rejection, counter));
@@ -112,8 +114,8 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
                  .body_bytes = rejection.body_bytes,
                  .lane = lane.number};
   set_wait(entry, due_ms, record ? record->expires_ms(queue_.ttl_ms()) : UINT64_MAX);
-  // The event can replace the entry if nothing in it depends on a TTL. The log may write no event
-  // for a transient message.
+  // When memory is short, the companion drops entries that it can rebuild from their events. That
+  // is not possible if a TTL applies, or for a transient message, whose event may never be written.
   entry.stored = queue_.identity.durable && !record && !expiry_.applies_to(lane) &&
                  !lanes_.may_hold_transient();
   waiting_.park(entry);

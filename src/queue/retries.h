@@ -51,10 +51,10 @@ class Retries {
   struct Rejection {
     uint8_t lane;
     Position position;
-    uint32_t counter;  // that the delivery carried
+    uint32_t counter;  // the x-delivery-count of the rejected delivery
     uint32_t body_bytes;
     uint64_t rejected_ms;
-    std::unique_ptr<OwnWord> word = nullptr;
+    std::unique_ptr<OwnWord> word = nullptr;  // set if it came as a publish to amq.retry
   };
 
   void decide(Lane& lane, Rejection rejection);

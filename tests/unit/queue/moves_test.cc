@@ -41,6 +41,19 @@ TEST_F(Moves, Rule32_TheSourceStaysUntilTheTargetsHaveStoredIt) {
   EXPECT_EQ(ready(), 0u);
 }
 
+TEST_F(Moves, Rule32_TheLogNamesTheTargetOfADroppedLetter) {
+  dead_letter_to("nowhere");
+  declare();
+  letters_->answer = DeadLetterResult::no_route;
+  const uint64_t before = last_log_line();
+  publish({"a"});
+  settle(Outcome::drop, {*get()});
+  const auto lines = recent_log_lines(before, 100, "warning");
+  ASSERT_EQ(lines.size(), 1u);
+  EXPECT_TRUE(lines[0].text.ends_with("(dead-letter exchange '', routing key 'nowhere')"))
+      << lines[0].text;
+}
+
 TEST_F(Moves, Rule32_TheLastDropsOfABurstAreLoggedToo) {
   declare();
   letters_->answer = DeadLetterResult::no_exchange;
