@@ -217,7 +217,7 @@ def retries(world):
     check(waiting[0]["attempt"] == 1, waiting)
     counted(world, "r", "messages_delayed", 1)
     out, _ = world.run("retry", "r")
-    check("so far: 1 scheduled, 0 came due, 0 postponed, 1 waiting now" in out and "dead-lettered: none" in out, out)
+    check("since the broker started: 1 scheduled, 0 came due, 0 postponed, 1 waiting now" in out and "dead-lettered: none" in out, out)
     waiting = world.json("list_delayed", "r")[0]
     shown = world.json("delayed_show", "r", waiting["id"])
     check(shown["id"] == waiting["id"] and shown["payload"] == waiting["payload"] and shown["attempt"] == 1, shown)

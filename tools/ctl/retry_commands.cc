@@ -73,8 +73,8 @@ std::string by_reason(const Json& counts) {
 void show_so_far(const Json& queue) {
   const Json stats = queue.value("retry_stats", Json::object());
   const auto number = [&](const char* key) { return cell(stats.value(key, Json(0))); };
-  std::cout << "so far: " << number("scheduled") << " scheduled, " << number("redelivered")
-            << " came due, " << number("postponed") << " postponed, "
+  std::cout << "since the broker started: " << number("scheduled") << " scheduled, "
+            << number("redelivered") << " came due, " << number("postponed") << " postponed, "
             << cell(queue.value("messages_delayed", Json(0))) << " waiting now\n"
             << "dead-lettered: " << by_reason(stats.value("dead_lettered", Json::object()))
             << "; dropped: " << by_reason(stats.value("dropped", Json::object())) << "\n";
