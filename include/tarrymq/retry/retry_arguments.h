@@ -18,7 +18,7 @@ namespace tarry {
 /// (retry-rules 5).
 inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 
-/// A queue argument as this room sees it, since it knows no AMQP types: the value of any integer
+/// A queue argument as this module sees it, since it knows no AMQP types: the value of any integer
 /// type, or else what it was, in words for an error text (for example `string "500"`, `double 0.5`,
 /// `boolean true`). An unsigned 64-bit value above INT64_MAX is passed as INT64_MAX: out of every
 /// range but those that end there.
