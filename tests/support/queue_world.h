@@ -179,7 +179,6 @@ struct RecordingLetters final : DeadLetterSink {
       return view && !view->headers.empty() ? *FieldTable::decode(view->headers) : FieldTable{};
     }
   };
-  explicit RecordingLetters(QueueShard& queues) : queues_(queues) {}
   void route(const DeadLetter& l) override {
     letters.push_back({l.source, l.token, l.reason, std::string(l.exchange),
                        std::string(as_text(as_bytes(l.header))),
@@ -204,9 +203,6 @@ struct RecordingLetters final : DeadLetterSink {
   std::vector<Letter> letters;
   std::vector<uint64_t> dropped;
   std::vector<QueueId> removed;
-
- private:
-  QueueShard& queues_;
 };
 
 /// One shard with its queue module over a real store in a temporary directory; the clock stands still
@@ -231,7 +227,7 @@ class QueueWorld : public ::testing::Test {
     if (due_budget_ > 0) store_->due().set_memory_budget(due_budget_);
     shard_ = std::make_unique<Shard>(ShardId(0), clock_);
     queues_ = std::make_unique<QueueShard>(*shard_, *store_);
-    letters_ = std::make_unique<RecordingLetters>(*queues_);
+    letters_ = std::make_unique<RecordingLetters>();
     queues_->set_dead_letter_sink(*letters_);
     queues_->add_sink(kConnection, sink_);
   }
