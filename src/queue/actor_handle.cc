@@ -29,10 +29,10 @@ void tell(QueueShard& home, const std::shared_ptr<QueueActor>& actor, Command co
 
 }  // namespace
 
-ActorHandle::ActorHandle(QueueId queue_id, QueueIdentity queue_identity, QueueShard& home,
-                         std::shared_ptr<const QueueFigures> figures,
+ActorHandle::ActorHandle(QueueId queue_id, QueueShard& home,
+                         std::shared_ptr<const QueueProfile> profile,
                          std::shared_ptr<QueueActor> actor)
-    : QueueHandle(queue_id, std::move(queue_identity), home.shard(), std::move(figures)),
+    : QueueHandle(queue_id, home.shard(), std::move(profile)),
       home_(home),
       actor_(std::move(actor)) {}
 

@@ -13,9 +13,9 @@ class QueueShard;
 /// by a plain call on the actor's own shard, and in a RemoteBatch from anywhere else.
 class ActorHandle final : public QueueHandle {
  public:
-  /// `actor` lives on `home` and writes `figures`.
-  ActorHandle(QueueId queue_id, QueueIdentity queue_identity, QueueShard& home,
-              std::shared_ptr<const QueueFigures> figures, std::shared_ptr<QueueActor> actor);
+  /// `actor` lives on `home` and writes the figures in `profile`.
+  ActorHandle(QueueId queue_id, QueueShard& home, std::shared_ptr<const QueueProfile> profile,
+              std::shared_ptr<QueueActor> actor);
 
   /// Only the queue's own shard may use the actor, once it has started.
   const std::shared_ptr<QueueActor>& actor() const { return actor_; }

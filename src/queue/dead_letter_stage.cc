@@ -213,15 +213,14 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
 void DeadLetterStage::send(OutgoingLetter& out, Move move) {
   const uint64_t token = next_token_++;
   moving_bytes_ += move.bytes;
-  moves_[token] = move;
+  moves_.get()[token] = move;
   out.send(queue_, token);
 }
 
 void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
-  const auto it = moves_.find(token);
-  TARRY_INVARIANT(it != moves_.end());
-  const Move move = it->second;
-  moves_.erase(it);
+  const auto node = moves_.get().extract(token);
+  TARRY_INVARIANT(!node.empty());
+  const Move& move = node.mapped();
   moving_bytes_ -= move.bytes;
   if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
   end_try(move, !must_hold(result));
@@ -289,7 +288,8 @@ void DeadLetterStage::log_new_deaths() {
 void DeadLetterStage::log_all_deaths() {
   if (queue_.gone() || !queue_.identity.durable || queue_.serves_delayed_exchange()) return;
   for (DyingRun& dying : dying_) log_death(dying);
-  for (auto& [token, move] : moves_) {
+  if (moves_.empty()) return;
+  for (auto& [token, move] : moves_.get()) {
     if (!move.has_source) continue;
     DyingRun dying = dying_run_of(move.letter, std::exchange(move.logged, true));
     log_death(dying);

@@ -10,6 +10,7 @@
 #include "queue/fifo.h"
 #include "queue/held_letters.h"
 #include "queue/lanes.h"
+#include "queue/lazy_container.h"
 #include "queue/outgoing_letter.h"
 #include "queue/work_share.h"
 
@@ -143,7 +144,7 @@ class DeadLetterStage {
   Fifo<DyingRun> dying_;
   uint64_t dying_count_ = 0;   // messages in dying_
   size_t old_dying_runs_ = 0;  // log_new_deaths() skips this many at the front of dying_
-  std::unordered_map<uint64_t, Move> moves_;  // by token
+  LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
   uint64_t moving_bytes_ = 0;
   uint64_t next_token_ = 1;
   bool stores_reasons_ = false;  // see begin_storing_reasons()

@@ -20,7 +20,7 @@ uint64_t activity_of(const QueueCounters& c, uint64_t messages, uint64_t consume
 
 void FigurePublisher::publish(const QueueParts& parts) {
   const QueueContext& queue = parts.queue;
-  QueueFigures& figures = *queue.figures;
+  QueueFigures& figures = queue.figures();
   const uint64_t ready = parts.lanes.ready(), unacked = parts.settlement.unacked();
   const uint64_t delayed = parts.retries.waiting_count(), consumers = parts.consumers.count();
   const Companion* companion = parts.waiting.companion();
@@ -54,7 +54,7 @@ void FigurePublisher::publish_consumer_use(const QueueContext& queue, const Cons
   const int64_t now_ns = queue.time().ns;
   use_ = had_consumers_ ? use_.changed_to(able, now_ns) : ConsumerUse::begun(able, now_ns);
   had_consumers_ = some;
-  queue.figures->publish(use_);
+  queue.figures().publish(use_);
 }
 
 }  // namespace tarry

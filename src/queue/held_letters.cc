@@ -92,19 +92,20 @@ void HeldLetters::add_recovered(uint8_t lane, const RecoveredDying& dying) {
   // The byte comes from the disk, so it may be a reason that this version does not know.
   const bool known = dying.reason < kDeathReasons.size();
   const DeathReason reason = known ? kDeathReasons[dying.reason] : DeathReason::rejected;
-  recovered_.emplace(std::pair(lane, position_key(dying.position)),
-                     Letter{lane, dying.position, reason, dying.delivery_count, dying.body_bytes});
+  recovered_.get().emplace(
+      std::pair(lane, position_key(dying.position)),
+      Letter{lane, dying.position, reason, dying.delivery_count, dying.body_bytes});
 }
 
 std::optional<HeldLetters::Letter> HeldLetters::claim_recovered(uint8_t lane,
                                                                 const Position& position) {
-  const auto node = recovered_.extract({lane, position_key(position)});
+  const auto node = recovered_.get().extract({lane, position_key(position)});
   if (!node) return std::nullopt;
   return node.mapped();
 }
 
 void HeldLetters::index_recovered() {
-  for (const auto& [place, letter] : recovered_) add(letter, queue_.now_ms(), kFirstTryMs);
+  for (const auto& [place, letter] : recovered_.get()) add(letter, queue_.now_ms(), kFirstTryMs);
   recovered_.clear();
   hurry_ = true;
 }

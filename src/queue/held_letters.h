@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "queue/lanes.h"
+#include "queue/lazy_container.h"
 #include "queue/lazy_timer.h"
 #include "queue/work_share.h"
 #include "tarrymq/storage/due_index.h"
@@ -62,7 +63,8 @@ class HeldLetters {
   const Lanes& lanes_;
   WorkShare& work_;
   std::unique_ptr<DueIndex> index_;
-  std::map<std::pair<uint8_t, uint64_t>, Letter> recovered_;  // by lane and position_key
+  // by lane and position_key
+  LazyContainer<std::map<std::pair<uint8_t, uint64_t>, Letter>> recovered_;
   LazyTimer timer_;
   uint64_t last_batch_ms_ = 0, last_log_ms_ = 0;
   uint32_t trying_ = 0;         // letters of the current batch that have no result yet

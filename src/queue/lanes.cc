@@ -88,9 +88,9 @@ void Lanes::publish_sizes() {
     memory += lane->log->memory_bytes();
     segments += lane->log->segment_count();
   }
-  queue_.figures->set(Figure::disk_bytes, disk);
-  queue_.figures->set(Figure::memory_bytes, memory);
-  queue_.figures->set(Figure::segments, segments);
+  queue_.figures().set(Figure::disk_bytes, disk);
+  queue_.figures().set(Figure::memory_bytes, memory);
+  queue_.figures().set(Figure::segments, segments);
 }
 
 Fetch Lanes::head_of(Lane& lane, Head& out) {

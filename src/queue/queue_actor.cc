@@ -33,9 +33,9 @@ Redriving* find_redrive(const Errands& errands, uint64_t id) {
 }  // namespace
 
 /// This runs on the declaring thread, so no part may touch the queue's shard before start().
-QueueActor::QueueActor(QueueShard& home, QueueId id, QueueIdentity identity, QueueSettings settings,
-                       std::shared_ptr<QueueFigures> figures)
-    : queue_(home, *this, id, std::move(identity), std::move(settings), std::move(figures)),
+QueueActor::QueueActor(QueueShard& home, QueueId id, std::shared_ptr<QueueProfile> profile,
+                       QueueSettings settings)
+    : queue_(home, *this, id, std::move(profile), std::move(settings)),
       home_open_(home.impl().open) {
   std::lock_guard lock(home.impl().actors_mutex);
   home.impl().actors.insert(this);

@@ -24,8 +24,8 @@ namespace tarry {
 /// Only the queue's shard may use it, except for the constructor, attach() and owe_definition().
 class QueueActor final : public TurnHook, public std::enable_shared_from_this<QueueActor> {
  public:
-  QueueActor(QueueShard& home, QueueId id, QueueIdentity identity, QueueSettings settings,
-             std::shared_ptr<QueueFigures> figures);
+  QueueActor(QueueShard& home, QueueId id, std::shared_ptr<QueueProfile> profile,
+             QueueSettings settings);
   ~QueueActor() override;
 
   // -- For QueueShard

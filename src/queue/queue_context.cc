@@ -8,14 +8,13 @@
 namespace tarry {
 
 QueueContext::QueueContext(QueueShard& queue_home, TurnHook& turn, QueueId queue_id,
-                           QueueIdentity queue_identity, QueueSettings settings,
-                           std::shared_ptr<QueueFigures> queue_figures)
+                           std::shared_ptr<QueueProfile> profile, QueueSettings settings)
     : home(queue_home),
       shard(queue_home.shard()),
       store(queue_home.store()),
       id(queue_id),
-      identity(std::move(queue_identity)),
-      figures(std::move(queue_figures)),
+      identity(profile->identity),
+      profile_(std::move(profile)),
       turn_(turn) {
   set_settings(std::move(settings));
 }
@@ -41,9 +40,9 @@ void QueueContext::set_settings(QueueSettings settings) {
   counts_deliveries_ =
       identity.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
   ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
-  figures->limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
-  figures->consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
-                                     std::memory_order_relaxed);
+  figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
+  figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
+                                      std::memory_order_relaxed);
 }
 
 void QueueContext::set_time(WallTime now) {

@@ -29,8 +29,8 @@ inline constexpr uint64_t kSourcePatienceMs = 10'000;
 class QueueContext {
  public:
   /// `turn` is called at the end of each turn that a part has asked for.
-  QueueContext(QueueShard& home, TurnHook& turn, QueueId id, QueueIdentity identity,
-               QueueSettings settings, std::shared_ptr<QueueFigures> figures);
+  QueueContext(QueueShard& home, TurnHook& turn, QueueId id, std::shared_ptr<QueueProfile> profile,
+               QueueSettings settings);
   /// `owner` owns the turn hook. `actor` is needed only to reach connections on other shards.
   void attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
               std::weak_ptr<QueueActor> actor);
@@ -39,9 +39,9 @@ class QueueContext {
   Shard& shard;
   StoreShard& store;
   const QueueId id;
-  const QueueIdentity identity;
-  const std::shared_ptr<QueueFigures> figures;
+  const QueueIdentity& identity;
   QueueCounters counts;
+  QueueFigures& figures() const { return profile_->figures; }
 
   /// Returns "queue 'q' in vhost '/'", followed by `rest`.
   std::string label(std::string_view rest = {}) const;
@@ -124,6 +124,7 @@ class QueueContext {
  private:
   void set_time(WallTime now);
 
+  const std::shared_ptr<QueueProfile> profile_;
   TurnHook& turn_;
   std::weak_ptr<TurnHook> owner_;
   std::weak_ptr<QueueActor> actor_;

@@ -41,12 +41,11 @@ struct EndActor {
 /// needs a function like this one, which create() and recover() choose by `identity.type`.
 std::shared_ptr<ActorHandle> make_actor_queue(QueueShard& home, QueueId id, QueueIdentity identity,
                                               QueueSettings settings) {
-  auto figures = std::make_shared<QueueFigures>();
-  std::shared_ptr<QueueActor> actor(
-      new QueueActor(home, id, identity, std::move(settings), figures),
-      EndActor{home.impl().open, &home.shard()});
-  auto handle = std::make_shared<ActorHandle>(id, std::move(identity), home, std::move(figures),
-                                              std::move(actor));
+  auto profile = std::make_shared<QueueProfile>();
+  profile->identity = std::move(identity);
+  std::shared_ptr<QueueActor> actor(new QueueActor(home, id, profile, std::move(settings)),
+                                    EndActor{home.impl().open, &home.shard()});
+  auto handle = std::make_shared<ActorHandle>(id, home, std::move(profile), std::move(actor));
   handle->actor()->attach(handle);
   return handle;
 }

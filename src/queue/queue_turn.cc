@@ -148,7 +148,7 @@ void QueueActor::continue_ending() {
 
 void QueueActor::end() {
   queue_.mark_gone();
-  queue_.figures->gone.store(true, std::memory_order_release);
+  queue_.figures().gone.store(true, std::memory_order_release);
   deliveries_.end();
   const std::vector<PendingReply> succeeded = answers_.end();
   errands_.end();

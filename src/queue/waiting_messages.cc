@@ -243,7 +243,7 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 // -- Recovery, and entries that stay in the ack log
 
 bool WaitingMessages::mark_moving(uint8_t lane, const Position& position) {
-  moving_.insert({lane, position_key(position)});
+  moving_.get().insert({lane, position_key(position)});
   return !std::exchange(tidying_, true);
 }
 

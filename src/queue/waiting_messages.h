@@ -10,6 +10,7 @@
 #include "queue/errands/errands.h"
 #include "queue/expiry.h"
 #include "queue/lanes.h"
+#include "queue/lazy_container.h"
 #include "tarrymq/retry/companion.h"
 
 namespace tarry {
@@ -75,7 +76,7 @@ class WaitingMessages {
   bool is_moving(const DueEntry& entry) const { return moving_.contains(place_of(entry)); }
   /// Returns true if the entry, which has left the companion, belongs to such a message.
   bool forget_moving(const DueEntry& entry) {
-    return !moving_.empty() && moving_.erase(place_of(entry)) > 0;
+    return !moving_.empty() && moving_.get().erase(place_of(entry)) > 0;
   }
 
   // -- Recovery
@@ -110,7 +111,7 @@ class WaitingMessages {
   const Errands& errands_;
 
   std::unique_ptr<Companion> companion_;
-  std::set<Place> moving_;
+  LazyContainer<std::set<Place>> moving_;
   size_t returns_reported_ = 0;  // this queue's part of the shard's returns_count
   uint64_t room_since_ms_ = 0;   // when consumers last made room for returns
   bool waits_for_budget_ = false;

@@ -27,6 +27,12 @@ struct WaitingOutcome;
 struct WaitingPage;
 struct WaitingQuery;
 
+/// What any thread may read about a queue. The handle and the queue's implementation share it.
+struct QueueProfile {
+  QueueIdentity identity;  // It does not change once the handle exists.
+  QueueFigures figures{};
+};
+
 /// The interface through which sessions and the broker use a queue of any type. QueueShard picks
 /// the implementation. Handles are held by shared_ptr, and the queue's state ends with the last
 /// holder.
@@ -43,10 +49,10 @@ class QueueHandle {
 
   // -- State that any thread may read. It is not virtual, because sessions read it per message.
   const QueueId id;
-  const QueueIdentity identity;
+  const QueueIdentity& identity;
   Shard& shard() const { return shard_; }
-  const QueueFigures& figures() const { return *figures_; }
-  bool gone() const { return figures_->gone.load(std::memory_order_acquire); }
+  const QueueFigures& figures() const { return profile_->figures; }
+  bool gone() const { return figures().gone.load(std::memory_order_acquire); }
 
   // -- Commands that the thread of any shard may give.
   virtual void publish(const PublishRequest& request) = 0;
@@ -113,17 +119,13 @@ class QueueHandle {
   virtual bool finish_move(const Origin& origin, std::vector<QueueId> holders) = 0;
 
  protected:
-  /// The implementation keeps its own pointer to `figures` and writes them.
-  QueueHandle(QueueId queue_id, QueueIdentity queue_identity, Shard& shard,
-              std::shared_ptr<const QueueFigures> figures)
-      : id(queue_id),
-        identity(std::move(queue_identity)),
-        shard_(shard),
-        figures_(std::move(figures)) {}
+  /// The implementation keeps its own pointer to `profile` and writes the figures.
+  QueueHandle(QueueId queue_id, Shard& shard, std::shared_ptr<const QueueProfile> profile)
+      : id(queue_id), identity(profile->identity), shard_(shard), profile_(std::move(profile)) {}
 
  private:
   Shard& shard_;
-  const std::shared_ptr<const QueueFigures> figures_;
+  const std::shared_ptr<const QueueProfile> profile_;
 };
 
 }  // namespace tarry

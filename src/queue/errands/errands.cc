@@ -42,12 +42,12 @@ void Errands::close() {
 
 uint64_t Errands::begin_move(std::shared_ptr<QueueErrand> errand, uint8_t lane,
                              const Position& position) {
-  moves_[++last_token_] = {std::move(errand), lane, position};
+  moves_.get()[++last_token_] = {std::move(errand), lane, position};
   return last_token_;
 }
 
 void Errands::move_done(uint64_t token, DeadLetterResult result) {
-  const auto node = moves_.extract(token);
+  const auto node = moves_.get().extract(token);
   if (!node) return;
   if (queue_.gone()) {
     if (result == DeadLetterResult::stored) answers_.report_drop_when_durable(token);

@@ -7,6 +7,7 @@
 
 #include "queue/answers.h"
 #include "queue/errands/errand.h"
+#include "queue/lazy_container.h"
 
 namespace tarry {
 
@@ -52,7 +53,7 @@ class Errands {
   Lanes& lanes_;
   Answers& answers_;
   std::vector<std::shared_ptr<QueueErrand>> errands_;
-  std::unordered_map<uint64_t, Move> moves_;  // by token
+  LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
   uint64_t last_token_ = kTokenBit;
 };
 

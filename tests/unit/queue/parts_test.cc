@@ -33,8 +33,9 @@ class QueuePart : public QueueWorld {
   void build() {
     letters_->answer.reset();
     declare();  // Only its handle is used, as the source of letters.
-    context_.emplace(*queues_, *turn_, QueueId(++next_id_), identity_, settings_,
-                     std::make_shared<QueueFigures>());
+    auto profile = std::make_shared<QueueProfile>();
+    profile->identity = identity_;
+    context_.emplace(*queues_, *turn_, QueueId(++next_id_), profile, settings_);
     context_->attach(queue_, turn_, {});
     turn_->queue = &*context_;
     lanes_.emplace(*context_);

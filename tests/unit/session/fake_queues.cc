@@ -65,10 +65,8 @@ namespace {
 
 class FakeHandle final : public QueueHandle {
  public:
-  FakeHandle(QueueId queue_id, QueueIdentity queue_identity, Shard& shard,
-             const std::shared_ptr<FakeQueue>& queue)
-      : QueueHandle(queue_id, std::move(queue_identity), shard, {queue, &queue->figures}),
-        queue_(queue) {}
+  FakeHandle(QueueId queue_id, Shard& shard, const std::shared_ptr<FakeQueue>& queue)
+      : QueueHandle(queue_id, shard, {queue, &queue->profile}), queue_(queue) {}
 
   FakeQueue& queue() const { return *queue_; }
 
@@ -190,8 +188,8 @@ std::shared_ptr<QueueHandle> FakeHome::make_queue(std::string name, bool retry_e
   identity.vhost = "/";
   identity.retry_enabled = retry_enabled;
   queues_.push_back(std::make_shared<FakeQueue>());
-  return std::make_shared<FakeHandle>(QueueId(++last_id), std::move(identity), shard(),
-                                      queues_.back());
+  queues_.back()->profile.identity = std::move(identity);
+  return std::make_shared<FakeHandle>(QueueId(++last_id), shard(), queues_.back());
 }
 
 void FakeHome::hold_publishes_up(bool held_up) {

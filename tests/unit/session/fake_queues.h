@@ -34,7 +34,8 @@ class FakeQueue {
     Outcome outcome;
     SettleRun run;
   };
-  QueueFigures figures;
+  QueueProfile profile;
+  QueueFigures& figures = profile.figures;
   std::vector<Published> published;
   std::vector<Settled> settled;
   std::vector<OwnWord> words;  // by amq.retry
