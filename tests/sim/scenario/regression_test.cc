@@ -146,10 +146,13 @@ TEST_F(Regression, ANewTtlDoesNotHoldUpADueRetry) {
                     step(set_policy, 0, {{ttl, 9000}, when_due})});
 }
 
+// The retry is due 1 ms after the message would expire, and its record has to be read from the
+// disk.
 TEST_F(Regression, ATtlThatIsLiftedAsItEndsDoesNotHoldUpTheRetry) {
-  expect_agreement({step(set_policy, 0, {{ttl, 300}}), step(declare, 0, {{min, 300}}),
-                    step(publish), step(get, 0, {Verdict::reject}),
-                    step(set_policy, 0, {when_due})});
+  expect_agreement({step(declare, 2, {{dead_letter, 0}}), step(publish, 2, {}, kOperator),
+                    step(set_policy, 0, {{ttl, 300}}), step(declare, 0, {{min, 250}}),
+                    step(get, 2, {Verdict::discard}, kOperator), step(wait, 0, {{ms, 1}}),
+                    step(get, 0, {Verdict::reject}, kOperator), step(set_policy, 0, {when_due})});
 }
 
 TEST_F(Regression, TheNextDueTimeFollowsADrop) {
