@@ -31,6 +31,7 @@ bool Consumer::pump() {
   for (int i = 0; i < kReceivesPerPump && link_.receive() > 0; ++i) {
     moved = true;
     each_frame(link_, [this](uint8_t type, std::string_view payload) { on_frame(type, payload); });
+    if (link_.drained()) break;
   }
   (void)link_.flush();  // what does not fit leaves at the next round: the socket's edge wakes us
   if (received_ != before) {

@@ -29,6 +29,9 @@ class Consumer {
   int fd() const { return link_.fd(); }
   /// Reads what is there and acknowledges. True if anything came.
   bool pump();
+  /// True if the last pump() left nothing in the socket.
+  bool drained() const { return link_.drained(); }
+  bool batch_begun() const { return unacked_ > 0; }
   /// Acknowledges what is left of a batch.
   void finish_batch();
 

@@ -39,7 +39,10 @@ void declare_dying(const Options& options) {
 /// Rejects what comes from the queues and counts what comes from the dead-letter queue; one thread.
 class Undertaker {
  public:
-  explicit Undertaker(const Options& options) : options_(options), ledger_(options.publishers) {
+  explicit Undertaker(const Options& options)
+      : options_(options),
+        ledger_(options.publishers),
+        due_ns_(options.publishers, std::vector<int64_t>(options.count / options.publishers + 1)) {
     auto add = [&] {
       links_.push_back(std::make_unique<Link>(options));
       return links_.back().get();
@@ -63,6 +66,7 @@ class Undertaker {
       for (size_t i = 0; i < links_.size(); ++i) {
         Link& link = *links_[i];
         bool dead = i + 1 == links_.size();
+        int64_t now = 0;  // The clock is read once for all deliveries that have arrived together.
         readers_[i].read(link, [&](const Delivery& delivery) {
           if (dead) {
             if (!ledger_.note(delivery.number))
@@ -71,6 +75,8 @@ class Undertaker {
               buried.fetch_add(1, std::memory_order_relaxed);
             return;
           }
+          if (now == 0) now = now_ns();
+          time_retry(delivery.number, now);
           size_t at = link.out.size();
           link.out += reject;
           store64(link.out.data() + at + kFrameHead + 4, delivery.tag);
@@ -82,10 +88,22 @@ class Undertaker {
   }
   std::atomic<uint64_t> rejected{0}, buried{0};
   uint64_t doubled = 0;
+  Histogram lags;  // how long after its due time each retry arrived
 
  private:
+  void time_retry(uint64_t number, int64_t now) {
+    const uint32_t publisher = MessageNumber::publisher(number);
+    const uint64_t sequence = MessageNumber::sequence(number);
+    if (publisher >= due_ns_.size() || sequence >= due_ns_[publisher].size())
+      die("received a message that was never sent");
+    int64_t& due = due_ns_[publisher][sequence];
+    if (due != 0) lags.record(now - due);
+    due = now + static_cast<int64_t>(options_.retry_min_ms) * 1'000'000;
+  }
+
   const Options& options_;
   Ledger ledger_;
+  std::vector<std::vector<int64_t>> due_ns_;  // by publisher and sequence; 0 before a rejection
   std::vector<std::unique_ptr<Link>> links_;
   std::vector<DeliveryReader> readers_;
   std::vector<pollfd> polled_;
@@ -129,6 +147,9 @@ int run_dead_letter(const Options& options) {
       .number("doubled", undertaker.doubled)
       .number("rejected", undertaker.rejected)
       .number("rejections_expected", rejections)
+      .real("lag_p50_ms", static_cast<double>(undertaker.lags.at(0.5)) * 1e-6, 3)
+      .real("lag_p99_ms", static_cast<double>(undertaker.lags.at(0.99)) * 1e-6, 3)
+      .real("lag_max_ms", static_cast<double>(undertaker.lags.max()) * 1e-6, 3)
       .rate("dead_per_s", buried, seconds)
       .real("seconds", seconds, 3)
       .costs(before, after, options.count)

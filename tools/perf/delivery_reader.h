@@ -28,6 +28,7 @@ class DeliveryReader {
       each_frame(link, [&](uint8_t type, std::string_view payload) {
         if (on_frame(type, payload)) on_delivery(static_cast<const Delivery&>(delivery_));
       });
+      if (link.drained()) break;
     }
     return moved;
   }

@@ -13,10 +13,10 @@ class Histogram {
  public:
   Histogram() : counts_(kBuckets) {}
   /// ns; what is negative counts as 0.
-  void record(int64_t ns) {
+  void record(int64_t ns, uint64_t times = 1) {
     uint64_t value = ns > 0 ? static_cast<uint64_t>(ns) : 0;
-    ++counts_[bucket(value)];
-    ++count_;
+    counts_[bucket(value)] += times;
+    count_ += times;
     max_ = std::max(max_, value);
   }
   void merge(const Histogram& other) {

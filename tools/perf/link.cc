@@ -198,7 +198,10 @@ size_t Link::receive() {
     in_end_ -= in_begin_;
     in_begin_ = 0;
   }
-  ssize_t got = receive_bytes(in_.data() + in_end_, in_.size() - in_end_);
+  const size_t room = in_.size() - in_end_;
+  ssize_t got = receive_bytes(in_.data() + in_end_, room);
+  // TLS returns one record at a time, so a short read says nothing about the socket.
+  drained_ = got < 0 || (!tls_ && static_cast<size_t>(got) < room);
   if (got < 0 && errno == EAGAIN) return 0;
   if (got <= 0)
     die(got == 0 ? "the broker closed the socket" : std::string("recv: ") + std::strerror(errno));

@@ -59,6 +59,8 @@ class Link {
   size_t send_some(std::string_view bytes);
   /// One recv into the input buffer; bytes received, 0 when there was nothing.
   size_t receive();
+  /// True if the last receive() emptied the socket, so that another one would be a wasted call.
+  bool drained() const { return drained_; }
   /// What was received and not consumed.
   std::string_view input() const { return {in_.data() + in_begin_, in_end_ - in_begin_}; }
   void consume(size_t size) { in_begin_ += size; }
@@ -81,6 +83,7 @@ class Link {
   size_t out_begin_ = 0;
   std::string in_;
   size_t in_begin_ = 0, in_end_ = 0;
+  bool drained_ = false;
 };
 
 /// Hands each whole frame of the input to `on_frame(type, payload)` and consumes it.

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <memory>
+#include <span>
 #include <thread>
 #include <vector>
 
@@ -14,23 +15,40 @@ namespace {
 
 constexpr int kIdleWaitMs = 20;
 
-/// Watches sockets for both directions, edge by edge: whoever waits has tried everything before.
+/// Tells which sockets have something to read, so that no call is spent on the others. It also ends
+/// a wait when a full socket has room again. Sockets are numbered in the order of add().
 class Watch {
  public:
   Watch() : fd_(::epoll_create1(EPOLL_CLOEXEC)) {}
   ~Watch() { ::close(fd_); }
   void add(int fd) {
     epoll_event event{};
-    event.events = EPOLLIN | EPOLLOUT | EPOLLET;
+    event.events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
+    event.data.u64 = states_.size();
     ::epoll_ctl(fd_, EPOLL_CTL_ADD, fd, &event);
+    states_.push_back(State::ready);
+    events_.emplace_back();
   }
-  void wait(int timeout_ms) {
-    epoll_event events[64];
-    ::epoll_wait(fd_, events, 64, timeout_ms);
+  /// Returns false if nothing happened within the timeout.
+  bool wait(int timeout_ms) {
+    const int count =
+        ::epoll_wait(fd_, events_.data(), static_cast<int>(events_.size()), timeout_ms);
+    for (const epoll_event& event : std::span(events_).first(std::max(count, 0)))
+      states_[event.data.u64] = (event.events & EPOLLRDHUP) != 0 ? State::closed : State::ready;
+    return count > 0;
+  }
+  bool ready(size_t socket) const { return states_[socket] != State::drained; }
+  /// A socket that the broker has closed stays ready, so that its reader gets to see the end.
+  void note_drained(size_t socket) {
+    if (states_[socket] == State::ready) states_[socket] = State::drained;
   }
 
  private:
+  enum class State : uint8_t { drained, ready, closed };
+
   int fd_;
+  std::vector<State> states_;
+  std::vector<epoll_event> events_;
 };
 
 void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers) {
@@ -44,8 +62,15 @@ void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers
   for (;;) {
     int64_t now = now_ns();
     bool in_time = now < end, moved = false, sending = false, waiting = false;
-    for (auto& publisher : publishers) {
-      moved = publisher->pump(now, in_time) || moved;
+    bool may_send_more = false;
+    for (size_t i = 0; i < publishers.size(); ++i) {
+      Publisher* publisher = publishers[i].get();
+      if (watch.ready(i)) moved = publisher->read_confirms() || moved;
+      watch.note_drained(i);
+      if (publisher->send(now, in_time)) {
+        moved = true;
+        may_send_more = may_send_more || !publisher->window_full();
+      }
       sending = sending || (in_time ? !publisher->sent_all() : !publisher->between_batches());
       waiting = waiting || !publisher->all_confirmed();
     }
@@ -56,7 +81,8 @@ void publish_all(Load& load, std::vector<std::unique_ptr<Publisher>>& publishers
       load.confirms_missing = true;
       break;
     }
-    if (!moved) watch.wait(load.options.rate > 0 ? 1 : kIdleWaitMs);
+    const int idle_ms = load.options.rate > 0 ? 1 : kIdleWaitMs;
+    watch.wait(may_send_more ? 0 : idle_ms);
   }
   if (load.publishing_ended == 0) load.publishing_ended = now_ns();
   load.counters.publishing_done = true;
@@ -69,14 +95,19 @@ void consume_all(Load& load, std::vector<std::unique_ptr<Consumer>>& consumers) 
   int64_t last_move = now_ns();
   const auto& counters = load.counters;
   for (;;) {
-    bool moved = false;
-    for (auto& consumer : consumers) moved = consumer->pump() || moved;
+    bool moved = false, unread = false, batch_begun = false;
+    for (size_t i = 0; i < consumers.size(); ++i) {
+      Consumer& consumer = *consumers[i];
+      if (watch.ready(i)) moved = consumer.pump() || moved;
+      if (consumer.drained()) watch.note_drained(i);
+      unread = unread || watch.ready(i);
+      batch_begun = batch_begun || consumer.batch_begun();
+    }
     uint64_t expected = load.already + (counters.sent - counters.refused) * load.copies();
     if (counters.publishing_done && counters.received >= expected) break;
-    if (moved) {
-      last_move = now_ns();
-      continue;
-    }
+    if (moved) last_move = now_ns();
+    // An incomplete batch is acknowledged only when no more deliveries are there.
+    if ((unread || batch_begun) && (watch.wait(0) || unread)) continue;
     for (auto& consumer : consumers) consumer->finish_batch();
     if (counters.publishing_done && now_ns() - last_move > patience) break;
     watch.wait(kIdleWaitMs);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "perf/ledger.h"
+#include "perf/process_stats.h"
 #include "perf/wire.h"
 
 namespace tarry::perf {
@@ -44,9 +45,7 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
 bool Publisher::begin_batch(int64_t now) {
   if (began_ == 0) began_ = now;
   uint64_t n = std::min(batch_messages_, count_ - sequence_);
-  if (window_ > 0)
-    n = std::min(
-        n, window_ - std::min<uint64_t>(window_, sequence_ - settled_to_ - settled_ahead_.size()));
+  if (window_ > 0) n = std::min(n, window_ - std::min<uint64_t>(window_, in_flight()));
   if (rate_ > 0) {
     auto allowed = static_cast<uint64_t>(static_cast<double>(now - began_) * 1e-9 *
                                          static_cast<double>(rate_)) +
@@ -62,14 +61,14 @@ bool Publisher::begin_batch(int64_t now) {
     }
   }
   sequence_ += n;
+  if (window_ > 0) unconfirmed_.push_back({sequence_, now_ns()});
   batch_at_ = 0;
   batch_end_ = n * stride_;
   return true;
 }
 
-bool Publisher::pump(int64_t now, bool may_begin_batches) {
+bool Publisher::send(int64_t now, bool may_begin_batches) {
   bool moved = false;
-  if (window_ > 0) read_confirms();
   for (int i = 0; i < kBatchesPerPump; ++i) {
     if (batch_at_ == batch_end_ && (!may_begin_batches || sequence_ >= count_ || !begin_batch(now)))
       break;
@@ -80,32 +79,48 @@ bool Publisher::pump(int64_t now, bool may_begin_batches) {
     if (batch_at_ == batch_end_)
       counters_.sent.fetch_add(batch_end_ / stride_, std::memory_order_relaxed);
   }
-  if (!moved) {
-    uint64_t before = settled_to_;
-    read_confirms();
-    moved = settled_to_ != before;
-  }
   return moved;
 }
 
-void Publisher::read_confirms() {
+bool Publisher::read_confirms() {
+  const uint64_t before = settled_to_;
   while (link_.receive() > 0) {
-    each_frame(link_, [this](uint8_t type, std::string_view payload) {
+    const int64_t now = now_ns();
+    each_frame(link_, [this, now](uint8_t type, std::string_view payload) {
       if (type != kMethodFrame) return;
       uint32_t key = load32(payload.data());
       if (key == kBasicAck || key == kBasicNack) {
-        settle(load64(payload.data() + 4), (payload[12] & 1) != 0, key == kBasicAck);
+        settle(load64(payload.data() + 4), (payload[12] & 1) != 0, key == kBasicAck, now);
       } else {
         Link::check_close(key, payload.substr(4));
       }
     });
+    if (link_.drained()) break;
+  }
+  return settled_to_ != before;
+}
+
+void Publisher::time_confirms(uint64_t first_tag, uint64_t last_tag, int64_t now) {
+  auto batch = std::ranges::lower_bound(unconfirmed_, first_tag, {}, &SentBatch::last_tag);
+  for (; first_tag <= last_tag; ++batch) {
+    const uint64_t end_tag = std::min(last_tag, batch->last_tag) + 1;
+    counters_.confirm_times.record(now - batch->began_ns, end_tag - first_tag);
+    first_tag = end_tag;
   }
 }
 
-void Publisher::settle(uint64_t tag, bool multiple, bool well) {
+void Publisher::settle(uint64_t tag, bool multiple, bool well, int64_t now) {
   uint64_t before = settled_to_ + settled_ahead_.size();
   if (tag <= settled_to_ || tag > sequence_ || settled_ahead_.contains(tag))
     die("received a confirm for a delivery tag that is not outstanding");
+  // Each message is timed once, so a cumulative confirm skips those that were confirmed singly.
+  uint64_t untimed = multiple ? settled_to_ + 1 : tag;
+  for (auto ahead = settled_ahead_.lower_bound(untimed);
+       ahead != settled_ahead_.end() && *ahead < tag; ++ahead) {
+    time_confirms(untimed, *ahead - 1, now);
+    untimed = *ahead + 1;
+  }
+  time_confirms(untimed, tag, now);
   if (multiple || tag == settled_to_ + 1) {
     settled_to_ = tag;
     settled_ahead_.erase(settled_ahead_.begin(), settled_ahead_.upper_bound(tag));
@@ -116,6 +131,8 @@ void Publisher::settle(uint64_t tag, bool multiple, bool well) {
   } else {
     settled_ahead_.insert(tag);
   }
+  while (!unconfirmed_.empty() && unconfirmed_.front().last_tag <= settled_to_)
+    unconfirmed_.pop_front();
   uint64_t settled = settled_to_ + settled_ahead_.size() - before;
   (well ? counters_.confirmed : counters_.refused).fetch_add(settled, std::memory_order_relaxed);
 }

@@ -1,10 +1,12 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <memory>
 #include <set>
 #include <string>
 
+#include "perf/histogram.h"
 #include "perf/link.h"
 
 namespace tarry::perf {
@@ -13,6 +15,7 @@ namespace tarry::perf {
 struct Counters {
   std::atomic<uint64_t> sent{0}, confirmed{0}, refused{0}, received{0};
   std::atomic<bool> publishing_done{false};
+  Histogram confirm_times;  // Only the publishers' thread may use it while that runs.
 };
 
 /// One connection that publishes as fast as its window, its rate and the socket allow. The messages
@@ -22,8 +25,15 @@ class Publisher {
  public:
   Publisher(const Options& options, uint32_t index, uint64_t count, Counters& counters);
   int fd() const { return link_.fd(); }
-  /// Sends until the socket is full or nothing may be sent; reads confirms. True if anything moved.
-  bool pump(int64_t now, bool may_begin_batches);
+  /// Reads all that the socket has. Returns true if anything was confirmed.
+  bool read_confirms();
+  /// Sends until the socket is full or nothing may be sent. Returns true if it sent anything.
+  bool send(int64_t now, bool may_begin_batches);
+  /// Does both, for a caller that does not know whether the socket is readable.
+  bool pump(int64_t now, bool may_begin_batches) {
+    const bool confirmed = read_confirms();
+    return send(now, may_begin_batches) || confirmed;
+  }
   bool sent_all() const { return sequence_ >= count_ && batch_at_ == batch_end_; }
   /// When the rate allows the next message, ns; 0 before the first.
   int64_t next_due() const {
@@ -31,14 +41,15 @@ class Publisher {
            static_cast<int64_t>(static_cast<double>(sequence_) * 1e9 / static_cast<double>(rate_));
   }
   bool between_batches() const { return batch_at_ == batch_end_; }
-  bool all_confirmed() const {
-    return window_ == 0 || settled_to_ + settled_ahead_.size() >= sequence_;
-  }
+  bool all_confirmed() const { return window_ == 0 || in_flight() == 0; }
+  /// True if nothing can be sent until a confirm arrives.
+  bool window_full() const { return window_ > 0 && in_flight() >= window_ && between_batches(); }
 
  private:
+  uint64_t in_flight() const { return sequence_ - settled_to_ - settled_ahead_.size(); }
   bool begin_batch(int64_t now);
-  void read_confirms();
-  void settle(uint64_t tag, bool multiple, bool well);
+  void settle(uint64_t tag, bool multiple, bool well, int64_t now);
+  void time_confirms(uint64_t first_tag, uint64_t last_tag, int64_t now);
 
   Link link_;
   Counters& counters_;
@@ -54,6 +65,11 @@ class Publisher {
   // Confirms: tags run from 1. All up to settled_to_ are settled, and those in the set.
   uint64_t settled_to_ = 0;
   std::set<uint64_t> settled_ahead_;
+  struct SentBatch {
+    uint64_t last_tag;
+    int64_t began_ns;
+  };
+  std::deque<SentBatch> unconfirmed_;
 };
 
 }  // namespace tarry::perf

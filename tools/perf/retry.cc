@@ -72,6 +72,7 @@ class Rejector {
           each_frame(*link, [&](uint8_t type, std::string_view payload) {
             on_frame(*link, type, payload);
           });
+          if (link->drained()) break;
         }
         (void)link->flush();  // the rest waits for POLLOUT
       }

@@ -14,8 +14,8 @@ int run_throughput(const Options& options) {
   Load load(options, options.publishers, options.consumers);
   load.run(options.publishers == 0 ? options.count : 0);
   uint64_t sent = load.counters.sent, received = load.counters.received;
-  Report(options)
-      .number("sent", sent)
+  Report report(options);
+  report.number("sent", sent)
       .number("confirmed", load.counters.confirmed)
       .number("refused", load.counters.refused)
       .number("received", received)
@@ -25,9 +25,9 @@ int run_throughput(const Options& options) {
       .number("redelivered", load.findings.redelivered)
       .rate("sent_per_s", sent, load.publish_seconds())
       .rate("received_per_s", received, load.receive_seconds())
-      .real("seconds", std::max(load.publish_seconds(), load.receive_seconds()), 3)
-      .costs(load.before, load.after, std::max(sent, received))
-      .print();
+      .real("seconds", std::max(load.publish_seconds(), load.receive_seconds()), 3);
+  if (options.confirm_window > 0) report.quantiles("confirm_", load.counters.confirm_times);
+  report.costs(load.before, load.after, std::max(sent, received)).print();
   if (!options.keep_queues) delete_queues(options);
   return load.well() ? 0 : 1;
 }
