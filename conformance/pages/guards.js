@@ -80,7 +80,7 @@ check('while the broker is away the pages say so, and go on by themselves when i
   await page.getByText('The broker is not responding').first().waitFor();
   expect(await page.locator('tbody tr').count() > 0, 'the last figures are gone');
   await broker.start();
-  await page.getByText('The broker is not responding').first().waitFor({state: 'detached'});
+  await page.getByText('The broker is not responding').first().waitFor({ state: 'detached' });
   await page.locator('tbody tr').first().waitFor();
 });
 
@@ -102,7 +102,7 @@ check('a call that never ends does not go unseen', async ({ browser, base }) => 
   expect(await page.locator('tbody tr').count() > 0, 'the last figures are gone');
   await page.unroute(/\/api\//);
   await page.clock.fastForward(6000);
-  await page.getByText('The broker is not responding').first().waitFor({state: 'detached'});
+  await page.getByText('The broker is not responding').first().waitFor({ state: 'detached' });
   none(troubles);
 });
 

@@ -15,33 +15,21 @@ const at = (...parts) => parts.map(encodeURIComponent).join('/');
 const PAGES = [
   ['overview', '', 'text=Queues with the most ready messages'],
   ['connections', 'connections', 'text=worker 1 of the image pipeline'],
-  [
-    'connection', async (api) => at('connections', (await api.call('GET', 'connections'))[0].name),
-    'text=Client properties'
-  ],
+  ['connection', async (api) => at('connections', (await api.call('GET', 'connections'))[0].name), 'text=Client properties'],
   ['channels', 'channels', '.badges >> text=confirm'],
   ['consumers', 'consumers', 'text=worker-1'],
   ['exchanges', 'exchanges', 'text=amq.topic'],
   ['exchange', at('exchanges', '/', 'events'), 'text=order.#'],
   ['queues', 'queues?size=25', 'text=audit'],
   ['queue', at('queues', '/', 'orders'), '.u-over >> nth=0'],
-  [
-    'queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.waiting-rows',
-    (page) => page.getByRole('button', {name: 'More'}).first().click()
-  ],
+  ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.waiting-rows', (page) => page.getByRole('button', { name: 'More' }).first().click()],
   ['queue-retry', at('queues', '/', 'orders') + '?tab=retry', '.schedule'],
-  [
-    'queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', 'text=Get messages',
-    async (page) => {
-      await page.getByLabel('How many').fill('2');
-      await page.getByRole('button', {name: 'Get', exact: true}).click();
-      await page.locator('.card').first().waitFor();
-    }
-  ],
-  [
-    'queue-dead', at('queues', '/', 'payments') + '?tab=dead', '.letter',
-    (page) => page.getByRole('button', {name: 'More'}).first().click()
-  ],
+  ['queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', 'text=Get messages', async (page) => {
+    await page.getByLabel('How many').fill('2');
+    await page.getByRole('button', { name: 'Get', exact: true }).click();
+    await page.locator('.card').first().waitFor();
+  }],
+  ['queue-dead', at('queues', '/', 'payments') + '?tab=dead', '.letter', (page) => page.getByRole('button', { name: 'More' }).first().click()],
   ['queue-bindings', at('queues', '/', 'orders') + '?tab=bindings', 'text=order.#'],
   ['queue-companion', at('queues', '/', 'amq.retry-orders'), 'text=Rejected messages of'],
   ['queue-with-a-long-name', at('queues', '/', LONG), '.u-over >> nth=0'],
@@ -56,26 +44,14 @@ const PAGES = [
   ['logs', 'logs', '.log .line >> nth=0'],
   ['nothing-here', 'no-such-page', 'text=There is no such page'],
   ['no-such-queue', at('queues', '/', 'gone'), 'text=does not exist'],
-  [
-    'dialog-declare-queue', 'queues', 'text=audit',
-    async (page) => {
-      await page.getByRole('button', {name: 'Declare a queue'}).click();
-      await page.getByLabel('retries').check();
-      await page.locator('dialog .schedule').waitFor();
-    }
-  ],
-  [
-    'dialog-publish', at('queues', '/', 'orders'), 'text=Publish',
-    (page) => page.getByRole('button', {name: 'Publish'}).click()
-  ],
-  [
-    'dialog-purge', at('queues', '/', 'orders'), 'text=Purge',
-    (page) => page.getByRole('button', {name: 'Purge'}).click()
-  ],
-  [
-    'dialog-redrive', at('queues', '/', 'payments') + '?tab=dead', '.letter',
-    (page) => page.getByRole('button', {name: 'Redrive'}).first().click()
-  ],
+  ['dialog-declare-queue', 'queues', 'text=audit', async (page) => {
+    await page.getByRole('button', { name: 'Declare a queue' }).click();
+    await page.getByLabel('retries').check();
+    await page.locator('dialog .schedule').waitFor();
+  }],
+  ['dialog-publish', at('queues', '/', 'orders'), 'text=Publish', (page) => page.getByRole('button', { name: 'Publish' }).click()],
+  ['dialog-purge', at('queues', '/', 'orders'), 'text=Purge', (page) => page.getByRole('button', { name: 'Purge' }).click()],
+  ['dialog-redrive', at('queues', '/', 'payments') + '?tab=dead', '.letter', (page) => page.getByRole('button', { name: 'Redrive' }).first().click()],
 ];
 const LOOKS = [['wide', 'light'], ['narrow', 'dark'], ['wide', 'dark'], ['narrow', 'light']];
 

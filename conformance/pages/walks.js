@@ -170,8 +170,7 @@ check('everything can be reached with the keyboard', async ({ browser, base }) =
   }
   const reached = stops.map(([name]) => name);
   equal(reached[0], 'Skip to content', 'the first stop');
-  for (const name of ['TarryMQ', 'Refresh', 'Theme', 'Log out', 'Queues', 'Logs'])
-    expect(reached.includes(name), `${name} is not reached: ${reached}`);
+  for (const name of ['TarryMQ', 'Refresh', 'Theme', 'Log out', 'Queues', 'Logs']) expect(reached.includes(name), `${name} is not reached: ${reached}`);
   equal(stops.filter(([, seen]) => !seen).map(([name]) => name), [], 'stops whose focus is not seen');
 
   await page.keyboard.press('g');
@@ -280,12 +279,7 @@ check('a connection tells its TLS, and whose certificate came with it', async ({
       await row.getByRole('link').click();
       await page.getByText('Client properties').waitFor();
       const facts = await page.locator('.facts > div').evaluateAll((rows) => Object.fromEntries(rows.map((r) => [...r.children].map((c) => c.textContent))));
-      return [
-        listed,
-        ...['TLS', 'Server name (SNI)', 'Certificate subject', 'Certificate issuer'].map(
-            (name) => facts[name]),
-        /^\d{4}-.*Z - \d{4}-.*Z$/.test(facts.Validity)
-      ];
+      return [listed, ...['TLS', 'Server name (SNI)', 'Certificate subject', 'Certificate issuer'].map((name) => facts[name]), /^\d{4}-.*Z - \d{4}-.*Z$/.test(facts.Validity)];
     };
     equal(await tls_of('bare'), ['none', 'none', undefined, undefined, undefined, false], 'without');
     equal(await tls_of('secured'), ['TLSv1.3', 'TLSv1.3, TLS_AES_256_GCM_SHA384', 'localhost', 'CN=worker,O=Shop', 'CN=ca,O=Shop', true], 'with');

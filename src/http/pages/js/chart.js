@@ -91,20 +91,12 @@ export function Chart({ title, times, lines, unit = '', say, bars = false, none 
   const when = enough && at !== null && times[shown] !== undefined ? new Date(times[shown]).toLocaleTimeString('en-GB') : '';
   return html`
     <figure class="chart">
-      <figcaption><span>${title}</span> <span class="quiet">${
-      bars && at === null ? '' : when}</span></figcaption>
-      ${
-      enough ? html`<div ref=${frame} class="plot" role="img"
-            aria-label="${title}: ${lines.map((l) => `${l.label} ${said(l)}`).join(', ')}"></div>` :
-               html`<div class="plot waiting">${
-                   none ?? 'The first data will appear in a few seconds.'}</div>`}
-      ${
-      !(bars && at === null) &&
-      html`<ul class="legend">${
-          lines.map(
-              (line) => html`
-        <li key=${line.label}><span class="mark ${line.colour} ${line.dash ? 'dash' : ''}"></span>${
-                  line.label}
+      <figcaption><span>${title}</span> <span class="quiet">${bars && at === null ? '' : when}</span></figcaption>
+      ${enough ? html`<div ref=${frame} class="plot" role="img"
+            aria-label="${title}: ${lines.map((l) => `${l.label} ${said(l)}`).join(', ')}"></div>`
+        : html`<div class="plot waiting">${none ?? 'The first data will appear in a few seconds.'}</div>`}
+      ${!(bars && at === null) && html`<ul class="legend">${lines.map((line) => html`
+        <li key=${line.label}><span class="mark ${line.colour} ${line.dash ? 'dash' : ''}"></span>${line.label}
           <b>${enough ? said(line) : '–'}</b></li>`)}</ul>`}
     </figure>`;
 }

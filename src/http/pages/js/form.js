@@ -75,23 +75,13 @@ export function Pairs({ label, rows, onChange, known = {}, hint }) {
   return html`
     <fieldset class="field pairs-field">
       <legend>${label}</legend>
-      ${
-      rows.map(
-          (row, i) => html`
+      ${rows.map((row, i) => html`
         <div class="pair" key=${i}>
-          <input aria-label="Name ${i + 1}" placeholder="name" value=${row.key} list=${
-              id} spellcheck=${false}
-            autocomplete="off" onInput=${(e) => change(i, {
-                                           key: e.target.value
-                                         })} />
-          <input aria-label="Value ${i + 1}" placeholder="value" value=${row.value} spellcheck=${
-              false} autocomplete="off"
-            onInput=${(e) => change(i, {
-                        value: e.target.value
-                      })} />
-          <select aria-label="Type ${i + 1}" value=${row.kind} onChange=${(e) => change(i, {
-                                                                            kind: e.target.value
-                                                                          })}>
+          <input aria-label="Name ${i + 1}" placeholder="name" value=${row.key} list=${id} spellcheck=${false}
+            autocomplete="off" onInput=${(e) => change(i, { key: e.target.value })} />
+          <input aria-label="Value ${i + 1}" placeholder="value" value=${row.value} spellcheck=${false} autocomplete="off"
+            onInput=${(e) => change(i, { value: e.target.value })} />
+          <select aria-label="Type ${i + 1}" value=${row.kind} onChange=${(e) => change(i, { kind: e.target.value })}>
             <option value="auto" selected=${row.kind === 'auto'}>auto</option>
             <option value="text" selected=${row.kind === 'text'}>text</option>
           </select>
@@ -99,16 +89,9 @@ export function Pairs({ label, rows, onChange, known = {}, hint }) {
             onClick=${() => onChange(rows.filter((_, k) => k !== i))}>✕</button>
           ${known[row.key] && html`<span class="hint">${known[row.key]}</span>`}
         </div>`)}
-      <button type="button" onClick=${
-      () => onChange([
-        ...rows, {key: '', value: '', kind: 'auto'}
-      ])}>Add a row</button>
-      ${
-      rows.length > 0 &&
-      html` <span class="hint">With auto, 500 is a number, true is a boolean, ["a"] is a list, and anything else is text.</span>`}
+      <button type="button" onClick=${() => onChange([...rows, { key: '', value: '', kind: 'auto' }])}>Add a row</button>
+      ${rows.length > 0 && html` <span class="hint">With auto, 500 is a number, true is a boolean, ["a"] is a list, and anything else is text.</span>`}
       ${hint && html` <span class="hint">${hint}</span>`}
-      <datalist id=${id}>${
-      Object.entries(known).map(
-          ([key, text]) => html`<option key=${key} value=${key}>${text}</option>`)}</datalist>
+      <datalist id=${id}>${Object.entries(known).map(([key, text]) => html`<option key=${key} value=${key}>${text}</option>`)}</datalist>
     </fieldset>`;
 }

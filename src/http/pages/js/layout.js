@@ -26,15 +26,10 @@ const MENU = [
 const menu_of = (can) => MENU.filter(([, , , shown]) => !shown || shown(can));
 
 function help() {
-  return ask(
-      'Keyboard shortcuts',
-      () => html`
+  return ask('Keyboard shortcuts', () => html`
     <dl class="keys">
       <div><dt><kbd>/</kbd></dt><dd>Filter the list</dd></div>
-      ${
-          menu_of(may()).map(
-              ([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${
-                  key}</kbd></dt><dd>${name}</dd></div>`)}
+      ${menu_of(may()).map(([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${key}</kbd></dt><dd>${name}</dd></div>`)}
       <div><dt><kbd>Esc</kbd></dt><dd>Close a dialog</dd></div>
       <div><dt><kbd>?</kbd></dt><dd>Show this list</dd></div>
     </dl>
@@ -90,19 +85,15 @@ function VhostChoice() {
 
 const RefreshChoice = () => {
   const seconds = useStore(refresh);
-  return html`<select aria-label="Refresh" title="Refresh interval" onChange=${
-      (e) => refresh.write(Number(e.target.value))}>
-      ${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'no refresh']].map(([
-                                                                                          n, text
-                                                                                        ]) => html`
+  return html`<select aria-label="Refresh" title="Refresh interval" onChange=${(e) => refresh.write(Number(e.target.value))}>
+      ${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'no refresh']].map(([n, text]) => html`
         <option key=${n} value=${n} selected=${n === seconds}>${text}</option>`)}
     </select>`;
 };
 
 const ThemeChoice = () => {
   const now = useStore(choice);
-  return html`<select aria-label="Theme" title="Theme" onChange=${
-      (e) => choice.write(e.target.value)}>
+  return html`<select aria-label="Theme" title="Theme" onChange=${(e) => choice.write(e.target.value)}>
       ${[['', 'system theme'], ['light', 'light'], ['dark', 'dark']].map(([key, text]) => html`
         <option key=${key} value=${key} selected=${key === now}>${text}</option>`)}
     </select>`;
@@ -112,11 +103,8 @@ function Reach() {
   const { ok, at } = useStore(reach);
   const seconds = useStore(refresh);
   if (ok) return null;
-  return html`<p class="problem bar" role="alert">The broker is not responding${
-      at ? `; the data shown is from ${clock(at)}` : ''}.
-    ${
-      seconds > 0 ? `Retrying every ${seconds} s.` :
-                    'Choose a refresh interval to try again.'}</p>`;
+  return html`<p class="problem bar" role="alert">The broker is not responding${at ? `; the data shown is from ${clock(at)}` : ''}.
+    ${seconds > 0 ? `Retrying every ${seconds} s.` : 'Choose a refresh interval to try again.'}</p>`;
 }
 
 /** What stops publishers is told on every page: who looks at a quiet queue has to know. The overview says more. */
@@ -136,31 +124,20 @@ export function Layout({ children }) {
   useKeys();
   useEffect(() => unfold(false), [parts.join('/')]);
   return html`
-    <a class="skip" href="#main" onClick=${(e) => {
-    e.preventDefault();
-    document.getElementById('main').focus();
-  }}>Skip to content</a>
+    <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
     <header class="top">
-      ${
-      narrow &&
-      html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${
-          () => unfold(!unfolded)}>Menu</button>`}
+      ${narrow && html`<button aria-expanded=${unfolded} aria-controls="menu" onClick=${() => unfold(!unfolded)}>Menu</button>`}
       <a class="brand" href="#/">TarryMQ</a>
       <span class="spring" />
       <${VhostChoice} key=${who.name} />
-      ${
-      (!narrow || unfolded) &&
-      html`<${RefreshChoice} /><${ThemeChoice} />
-        <button class="plain" onClick=${
-          help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>`}
-      <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${
-      who.name}</span>
+      ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
+        <button class="plain" onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>`}
+      <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${who.name}</span>
         <button onClick=${() => log_out('')}>Log out</button></span>
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${
-      children}</main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${children}</main>
     </div>
     <${Dialogs} />`;
 }

@@ -48,8 +48,7 @@ function Page() {
   }, [parts.join('/')]);
   if (below && one && rest.length === length) return html`<${one} key=${parts.join('/')} of=${rest} />`;
   if (!below && whole) return html`<${whole} key=${first} />`;
-  return html`<${Title}>Page not found<//><${
-      Empty}>There is no such page. <a href="#/">Go to the overview</a><//>`;
+  return html`<${Title}>Page not found<//><${Empty}>There is no such page. <a href="#/">Go to the overview</a><//>`;
 }
 
 function App() {

@@ -16,7 +16,7 @@ export const Panel = ({ title, tools, children, kind = '' }) => html`
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
 /** An error of the API, in its words; old figures may stand beside it. */
-export const Problem = ({error, stale = false, again}) => error && html`
+export const Problem = ({ error, stale = false, again }) => error && html`
   <p class="problem" role="alert">
     ${error.message}${stale && html` <span class="quiet">The data shown may be out of date.</span>`}
     ${again && html` <button class="plain" onClick=${again}>Try again</button>`}
@@ -84,41 +84,21 @@ export function QueueFeatures({ queue, all = false }) {
   const a = queue.arguments ?? {};
   return html`<span class="badges">
     ${all && queue.durable && html`<${Badge} title="Survives a restart of the broker">durable<//>`}
-    ${
-      queue.durable === false &&
-      html`<${Badge} title="Does not survive a restart of the broker">transient<//>`}
-    ${
-      queue.auto_delete &&
-      html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
-    ${
-      queue.exclusive &&
-      html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
+    ${queue.durable === false && html`<${Badge} title="Does not survive a restart of the broker">transient<//>`}
+    ${queue.auto_delete && html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
+    ${queue.exclusive && html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
-    ${
-      a['x-delayed-retry-min'] !== undefined &&
-      html`<${
-          Badge} kind="wait" title="Rejected messages are redelivered after a delay">retries<//>`}
-    ${
-      a['x-dead-letter-exchange'] !== undefined &&
-      html`<${Badge} title=${
-          `Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
-    ${
-      a['x-message-ttl'] !== undefined &&
-      html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
-    ${
-      a['x-max-priority'] !== undefined &&
-      html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}
-    ${
-      (a['x-max-length'] !== undefined || a['x-max-length-bytes'] !== undefined) &&
-      html`<${Badge} title="The queue has a length limit">limit<//>`}
-    ${
-      a['x-single-active-consumer'] &&
-      html`<${Badge} title="One consumer at a time">single active<//>`}
+    ${a['x-delayed-retry-min'] !== undefined && html`<${Badge} kind="wait" title="Rejected messages are redelivered after a delay">retries<//>`}
+    ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
+    ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
+    ${a['x-max-priority'] !== undefined && html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}
+    ${(a['x-max-length'] !== undefined || a['x-max-length-bytes'] !== undefined) && html`<${Badge} title="The queue has a length limit">limit<//>`}
+    ${a['x-single-active-consumer'] && html`<${Badge} title="One consumer at a time">single active<//>`}
   </span>`;
 }
 
 /** Parts of a page that one switches between; which one is in the address. */
-export const Tabs = ({tabs, now, at}) => html`
+export const Tabs = ({ tabs, now, at }) => html`
   <nav class="tabs" aria-label="Sections of this page">
     ${tabs.map(([key, label, number]) => html`
       <a key=${key} href=${at(key)} aria-current=${now === key ? 'page' : undefined}>

@@ -27,39 +27,21 @@ export function Rows({ label, columns, rows, row_key, sort, reverse, onSort, sel
     <div class="table-frame" tabindex="0" role="region" aria-label=${label}>
       <table class=${narrow ? 'rows narrow' : 'rows'} role="table" aria-label=${label}>
         <thead role="rowgroup"><tr role="row">
-          ${
-      selected &&
-      html`<th role="columnheader" class="pick"><input type="checkbox" aria-label="Select all rows on this page"
-              checked=${all} onChange=${
-          (e) => toggle(rows.map(row_key), e.target.checked)} /></th>`}
-          ${
-      shown.map(
-          (c) => html`
-            <th key=${c.key} role="columnheader" class=${c.num ? 'num' : ''} title=${
-              c.title} scope="col"
-              aria-sort=${
-              c.sort && sort === c.sort ? (reverse ? 'descending' : 'ascending') : undefined}>
-              ${
-              c.sort && onSort ?
-                  html`<button class="sort" onClick=${
-                      () => onSort(
-                          c.sort,
-                          sort === c.sort ? !reverse : Boolean(c.num))}>${c.label}</button>` :
-                  c.label || html`<span class="unseen">Actions</span>`}
+          ${selected && html`<th role="columnheader" class="pick"><input type="checkbox" aria-label="Select all rows on this page"
+              checked=${all} onChange=${(e) => toggle(rows.map(row_key), e.target.checked)} /></th>`}
+          ${shown.map((c) => html`
+            <th key=${c.key} role="columnheader" class=${c.num ? 'num' : ''} title=${c.title} scope="col"
+              aria-sort=${c.sort && sort === c.sort ? (reverse ? 'descending' : 'ascending') : undefined}>
+              ${c.sort && onSort
+                ? html`<button class="sort" onClick=${() => onSort(c.sort, sort === c.sort ? !reverse : Boolean(c.num))}>${c.label}</button>`
+                : c.label || html`<span class="unseen">Actions</span>`}
             </th>`)}
         </tr></thead>
         <tbody role="rowgroup">
-          ${
-      rows.map(
-          (row) =>
-              html`
+          ${rows.map((row) => html`
             <tr key=${row_key(row)} role="row" class=${selected?.has(row_key(row)) ? 'picked' : ''}>
-              ${
-                  selected &&
-                  html`<td role="cell" class="pick"><input type="checkbox" aria-label="Select ${
-                      row_key(row)}"
-                  checked=${selected.has(row_key(row))} onChange=${
-                      (e) => toggle([row_key(row)], e.target.checked)} /></td>`}
+              ${selected && html`<td role="cell" class="pick"><input type="checkbox" aria-label="Select ${row_key(row)}"
+                  checked=${selected.has(row_key(row))} onChange=${(e) => toggle([row_key(row)], e.target.checked)} /></td>`}
               ${shown.map((c, i) => {
                 const inside = c.cell(row);
                 if (narrow && inside === '') return null;
@@ -72,35 +54,18 @@ export function Rows({ label, columns, rows, row_key, sort, reverse, onSort, sel
     </div>`;
 }
 
-const Pager = ({page, pages, filtered, total, size, change}) => html`
+const Pager = ({ page, pages, filtered, total, size, change }) => html`
   <div class="pager">
-    <span class="quiet">${
-    filtered === total ? count(total) : `${count(filtered)} of ${count(total)}`}</span>
+    <span class="quiet">${filtered === total ? count(total) : `${count(filtered)} of ${count(total)}`}</span>
     ${pages > 1 && html`
-      <button aria-label="First page" disabled=${page <= 1} onClick=${() => change({
-                                                                        page: ''
-                                                                      })}>«</button>
-      <button aria-label="Previous page" disabled=${page <= 1} onClick=${() => change({
-                                                                           page: page - 1
-                                                                         })}>‹</button>
+      <button aria-label="First page" disabled=${page <= 1} onClick=${() => change({ page: '' })}>«</button>
+      <button aria-label="Previous page" disabled=${page <= 1} onClick=${() => change({ page: page - 1 })}>‹</button>
       <span>page ${count(page)} of ${count(pages)}</span>
-      <button aria-label="Next page" disabled=${page >= pages} onClick=${() => change({
-                                                                           page: page + 1
-                                                                         })}>›</button>
-      <button aria-label="Last page" disabled=${page >= pages} onClick=${() => change({
-                                                                           page: pages
-                                                                         })}>»</button>`}
-    ${
-    total > Number(PAGE_SIZES[0]) &&
-    html`
-      <select aria-label="Rows per page" value=${size} onChange=${(e) => change({
-                                                                    size: e.target.value,
-                                                                    page: ''
-                                                                  })}>
-        ${
-        PAGE_SIZES.map(
-            (n) => html`<option key=${n} value=${n} selected=${n === String(size)}>${
-                n} per page</option>`)}
+      <button aria-label="Next page" disabled=${page >= pages} onClick=${() => change({ page: page + 1 })}>›</button>
+      <button aria-label="Last page" disabled=${page >= pages} onClick=${() => change({ page: pages })}>»</button>`}
+    ${total > Number(PAGE_SIZES[0]) && html`
+      <select aria-label="Rows per page" value=${size} onChange=${(e) => change({ size: e.target.value, page: '' })}>
+        ${PAGE_SIZES.map((n) => html`<option key=${n} value=${n} selected=${n === String(size)}>${n} per page</option>`)}
       </select>`}
   </div>`;
 
@@ -157,41 +122,23 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
     ? { items: live.data, page: 1, page_count: 1, filtered_count: live.data.length, total_count: live.data.length } : live.data;
   const busy = search.name || body?.total_count > 0;   // also when the filter is what is wrong
   return html`
-    ${
-      (busy || tools) &&
-      html`<div class="toolbar">
+    ${(busy || tools) && html`<div class="toolbar">
       ${filter && busy && html`<${Filter} search=${search} change=${change} what=${what} />`}
-      ${
-          narrow && busy && sortable.length > 0 &&
-          html`
-        <select aria-label="Sort by" onChange=${
-              (e) => on_sort(
-                  e.target.value, Boolean(sortable.find((c) => c.sort === e.target.value)?.num))}>
+      ${narrow && busy && sortable.length > 0 && html`
+        <select aria-label="Sort by" onChange=${(e) => on_sort(e.target.value, Boolean(sortable.find((c) => c.sort === e.target.value)?.num))}>
           ${!sortable.some((c) => c.sort === sort) && html`<option value="">sort by …</option>`}
-          ${
-              sortable.map(
-                  (c) => html`<option key=${c.key} value=${c.sort} selected=${c.sort === sort}>by ${
-                      c.label}</option>`)}
+          ${sortable.map((c) => html`<option key=${c.key} value=${c.sort} selected=${c.sort === sort}>by ${c.label}</option>`)}
         </select>`}
       ${tools}
       <span class="spring" />
-      ${
-          busy && body &&
-          html`<${Pager} page=${body.page} pages=${body.page_count} filtered=${body.filtered_count}
+      ${busy && body && html`<${Pager} page=${body.page} pages=${body.page_count} filtered=${body.filtered_count}
           total=${body.total_count} size=${size} change=${change} />`}
     </div>`}
-    <${Loaded} live=${{
-    ...live, data: body
-  }
-  }>
-      ${
-      () => body.items.length ===
-      0 ? html`<${Empty}>${
-              search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
-              onClick=${() => change({name: '', page: ''})}>Show all</button>` :
-                            empty}<//>` :
-          html`<${Rows} label=${what} columns=${columns} rows=${body.items} row_key=${
-              row_key} sort=${sort} reverse=${reverse}
+    <${Loaded} live=${{ ...live, data: body }}>
+      ${() => body.items.length === 0
+        ? html`<${Empty}>${search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
+              onClick=${() => change({ name: '', page: '' })}>Show all</button>` : empty}<//>`
+        : html`<${Rows} label=${what} columns=${columns} rows=${body.items} row_key=${row_key} sort=${sort} reverse=${reverse}
             onSort=${on_sort} selected=${selected} onSelect=${onSelect} />`}
     <//>`;
 }

@@ -18,8 +18,7 @@ function Close({ name, close }) {
   return html`
     <${Form} close=${close} action="Close connection" danger send=${send}>
       <p>The broker closes the connection with reply code 320 and requeues its unacknowledged messages. Most clients reconnect.</p>
-      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${
-      (reason) => change({reason})} maxlength="200" />
+      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${(reason) => change({ reason })} maxlength="200" />
     <//>`;
 }
 
@@ -33,43 +32,28 @@ export function Connection({ of: [name] }) {
   };
   const mine = may().administrator || live.data?.user === session.read().name;
   return html`
-    <${Title} note="connection" tools=${
-      live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
+    <${Title} note="connection" tools=${live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>
       <span class="name">${name}</span><//>
-    <${Loaded} live=${live} missing=${
-      html`This connection is no longer open. <a href="#/connections">All connections</a>`}>${
-      (c) => html`
+    <${Loaded} live=${live} missing=${html`This connection is no longer open. <a href="#/connections">All connections</a>`}>${(c) => html`
       <${Figures}>
         <${Figure} label="State" value=${html`<${ConnectionState} of=${c} />`} />
         <${Figure} label="Channels" value=${count(c.channels)} />
-        <${Figure} label="In" value=${bytes(c.recv_oct_details?.rate) + '/s'} note=${
-          bytes(c.recv_oct)} />
-        <${Figure} label="Out" value=${bytes(c.send_oct_details?.rate) + '/s'} note=${
-          bytes(c.send_oct)} />
+        <${Figure} label="In" value=${bytes(c.recv_oct_details?.rate) + '/s'} note=${bytes(c.recv_oct)} />
+        <${Figure} label="Out" value=${bytes(c.send_oct_details?.rate) + '/s'} note=${bytes(c.send_oct)} />
       <//>
       <div class="columns">
         <${Panel} title="Connection">
-          <${Facts} of=${
-              [['Client', client_of(c)], ['User', c.user], ['Vhost', c.vhost],
-               ['Connected at', html`<${Time} at=${c.connected_at} />`],
-               ['From', `${c.peer_host}:${c.peer_port}`], ['To', c.host && `${c.host}:${c.port}`],
-               ['Not yet sent', c.send_pend > 0 && bytes(c.send_pend)], ['Protocol', c.protocol],
-               ['Authentication', c.auth_mechanism],
-               ['Heartbeat', c.timeout ? `${c.timeout} s` : 'none'],
-               ['Max frame size', bytes(c.frame_max)], ['Max channels', count(c.channel_max)],
-               ['TLS', c.ssl ? `${c.ssl_protocol}, ${c.ssl_cipher}` : 'none'],
-               ['Server name (SNI)', c.ssl_server_name],
-               ['Certificate subject', c.peer_cert_subject],
-               ['Certificate issuer', c.peer_cert_issuer],
-               [
-                 'Validity', c.peer_cert_validity
-               ]]} />
+          <${Facts} of=${[['Client', client_of(c)], ['User', c.user], ['Vhost', c.vhost], ['Connected at', html`<${Time} at=${c.connected_at} />`],
+            ['From', `${c.peer_host}:${c.peer_port}`], ['To', c.host && `${c.host}:${c.port}`], ['Not yet sent', c.send_pend > 0 && bytes(c.send_pend)], ['Protocol', c.protocol], ['Authentication', c.auth_mechanism],
+            ['Heartbeat', c.timeout ? `${c.timeout} s` : 'none'], ['Max frame size', bytes(c.frame_max)],
+            ['Max channels', count(c.channel_max)], ['TLS', c.ssl ? `${c.ssl_protocol}, ${c.ssl_cipher}` : 'none'],
+            ['Server name (SNI)', c.ssl_server_name], ['Certificate subject', c.peer_cert_subject], ['Certificate issuer', c.peer_cert_issuer],
+            ['Validity', c.peer_cert_validity]]} />
         <//>
         <${Panel} title="Client properties"><${Table} of=${c.client_properties} /><//>
       </div>
       <h2>Channels</h2>
-      <${List} what="channels" path=${path`connections/${name}/channels`} columns=${
-          CHANNEL_COLUMNS.filter((k) => k.key !== 'user' && k.key !== 'vhost')}
+      <${List} what="channels" path=${path`connections/${name}/channels`} columns=${CHANNEL_COLUMNS.filter((k) => k.key !== 'user' && k.key !== 'vhost')}
         row_key=${(k) => k.name} sort="number" empty="This connection has no open channels." />`}
     <//>`;
 }

@@ -18,69 +18,23 @@ export const ConnectionState = ({ of }) => html`<${Badge} kind=${of.state === 'r
 const oct_rate = (details) => html`<${Bytes} of=${details?.rate ?? 0} />`;
 
 const COLUMNS = [
-  {
-    key: 'name',
-    label: 'Connection',
-    sort: 'name',
-    cell: (c) => html`<${Name} to=${link(['connections', c.name])}>${c.name}<//>`
-  },
-  {key: 'client', label: 'Client', cell: (c) => html`<span class="name">${client_of(c)}</span>`},
-  {
-    key: 'user',
-    label: 'User',
-    sort: 'user',
-    cell: (c) => html`<span class="name">${c.user}</span>`
-  },
-  {
-    key: 'vhost',
-    label: 'Vhost',
-    sort: 'vhost',
-    cell: (c) => html`<span class="name">${c.vhost}</span>`
-  },
-  {key: 'state', label: 'State', sort: 'state', cell: (c) => html`<${ConnectionState} of=${c} />`},
-  {
-    key: 'tls',
-    label: 'TLS',
-    wide: true,
-    cell: (c) => (c.ssl ? c.ssl_protocol : html`<span class="quiet">none</span>`)
-  },
-  {
-    key: 'channels',
-    label: 'Channels',
-    sort: 'channels',
-    num: true,
-    cell: (c) => html`<${Count} of=${c.channels} />`
-  },
-  {
-    key: 'in',
-    label: 'In /s',
-    sort: 'recv_oct_details.rate',
-    num: true,
-    cell: (c) => oct_rate(c.recv_oct_details)
-  },
-  {
-    key: 'out',
-    label: 'Out /s',
-    sort: 'send_oct_details.rate',
-    num: true,
-    cell: (c) => oct_rate(c.send_oct_details)
-  },
-  {
-    key: 'since',
-    label: 'Connected at',
-    sort: 'connected_at',
-    num: true,
-    wide: true,
-    cell: (c) => html`<${Time} at=${c.connected_at} />`
-  },
+  { key: 'name', label: 'Connection', sort: 'name', cell: (c) => html`<${Name} to=${link(['connections', c.name])}>${c.name}<//>` },
+  { key: 'client', label: 'Client', cell: (c) => html`<span class="name">${client_of(c)}</span>` },
+  { key: 'user', label: 'User', sort: 'user', cell: (c) => html`<span class="name">${c.user}</span>` },
+  { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (c) => html`<span class="name">${c.vhost}</span>` },
+  { key: 'state', label: 'State', sort: 'state', cell: (c) => html`<${ConnectionState} of=${c} />` },
+  { key: 'tls', label: 'TLS', wide: true, cell: (c) => (c.ssl ? c.ssl_protocol : html`<span class="quiet">none</span>`) },
+  { key: 'channels', label: 'Channels', sort: 'channels', num: true, cell: (c) => html`<${Count} of=${c.channels} />` },
+  { key: 'in', label: 'In /s', sort: 'recv_oct_details.rate', num: true, cell: (c) => oct_rate(c.recv_oct_details) },
+  { key: 'out', label: 'Out /s', sort: 'send_oct_details.rate', num: true, cell: (c) => oct_rate(c.send_oct_details) },
+  { key: 'since', label: 'Connected at', sort: 'connected_at', num: true, wide: true, cell: (c) => html`<${Time} at=${c.connected_at} />` },
 ];
 
 export function Connections() {
   const vhost = useStore(scope);
   return html`
     <${Title}>Connections<//>
-    <${List} what="connections" path=${
-      vhost ? path`vhosts/${vhost}/connections` : 'connections'} columns=${COLUMNS}
+    <${List} what="connections" path=${vhost ? path`vhosts/${vhost}/connections` : 'connections'} columns=${COLUMNS}
       row_key=${(c) => c.name} sort="connected_at" reverse=${true}
       empty="No clients are connected. The overview shows the AMQP address under Listeners." />`;
 }

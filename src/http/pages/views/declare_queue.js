@@ -40,26 +40,17 @@ export function DeclareQueue({ close, vhost }) {
   return html`
     <${Form} close=${close} action="Declare" send=${send}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({name})} required />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({vhost: to})} options=${
-      (vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
-      <${
-      Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${
-      v.durable} onChange=${(durable) => change({durable})} />
-      <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${
-      v.auto_delete} onChange=${(auto_delete) => change({auto_delete})} />
-      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({dead})}
+      <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
+      <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
+      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })}
         hint="declare that queue separately; if empty, dead letters are dropped unless an argument or a policy routes them" />
-      <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${
-      retries} onChange=${set_retries} />
+      <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
-        <${RetryFields} values=${retry} change=${(changes) => set_retry({
-                                                   ...retry,
-                                                   ...changes
-                                                 })} />
+        <${RetryFields} values=${retry} change=${(changes) => set_retry({ ...retry, ...changes })} />
         <${Preview} texts=${retry} /></fieldset>`}
-      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({rows})} known=${
-      QUEUE_ARGUMENTS} />
+      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${QUEUE_ARGUMENTS} />
     <//>`;
 }

@@ -18,16 +18,9 @@ const pair_path = (vhost, b) => path`bindings/${vhost}/e/${b.source || 'amq.defa
 /** Bindings as rows; `end` is which side is shown: "source" or "destination". */
 export function Bindings({ live, vhost, end, none }) {
   const drop = async (b) => {
-    const sure = await confirm({
-      title: 'Remove this binding?',
-      action: 'Remove',
-      text: `${b.source || '(default)'} → ${b.destination}, key "${
-          b.routing_key}". Messages will no longer be routed through this binding.`
-    });
-    if (sure &&
-        await attempt(
-            () => del(pair_path(vhost, b) + path`/${b.properties_key}`), 'Binding removed.'))
-      live.again();
+    const sure = await confirm({ title: 'Remove this binding?', action: 'Remove',
+      text: `${b.source || '(default)'} → ${b.destination}, key "${b.routing_key}". Messages will no longer be routed through this binding.` });
+    if (sure && await attempt(() => del(pair_path(vhost, b) + path`/${b.properties_key}`), 'Binding removed.')) live.again();
   };
   const columns = [
     end === 'source'
@@ -40,15 +33,10 @@ export function Bindings({ live, vhost, end, none }) {
     { key: 'drop', label: '', num: true, cell: (b) => b.source !== '' && html`
         <button class="small" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
   ];
-  return html`<${Loaded} live=${live}>${
-      (list) => list.length === 0 ?
-          html`<${Empty}>${none}<//>` :
-          html`<${Rows} label="Bindings" columns=${columns} rows=${list.slice(0, 500)}
-        row_key=${
-              (b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />
-      ${
-              list.length > 500 &&
-              html`<p class="quiet">Showing the first 500 of ${list.length}.</p>`}`}<//>`;
+  return html`<${Loaded} live=${live}>${(list) => list.length === 0 ? html`<${Empty}>${none}<//>`
+    : html`<${Rows} label="Bindings" columns=${columns} rows=${list.slice(0, 500)}
+        row_key=${(b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />
+      ${list.length > 500 && html`<p class="quiet">Showing the first 500 of ${list.length}.</p>`}`}<//>`;
 }
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
@@ -65,27 +53,13 @@ export function Bind({ close, vhost, from, to }) {
   return html`
     <${Form} close=${close} action="Bind" send=${send}>
       <div class="row">
-        ${
-      to === undefined &&
-      html`<${Choice} label="Destination type" value=${v.kind} onChange=${
-          (kind) => change({kind})} options=${
-              [['queue', 'queue'],
-               [
-                 'exchange', 'exchange'
-               ]]} />`}
-        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${
-      (other) => change({other})} required list="bind-names" />
-        <${Text} label="Routing key" value=${v.key} onChange=${
-      (key) => change(
-          {key})} hint="for a topic exchange, * matches one word and # matches zero or more" />
+        ${to === undefined && html`<${Choice} label="Destination type" value=${v.kind} onChange=${(kind) => change({ kind })} options=${[['queue', 'queue'], ['exchange', 'exchange']]} />`}
+        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${(other) => change({ other })} required list="bind-names" />
+        <${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} hint="for a topic exchange, * matches one word and # matches zero or more" />
       </div>
-      <datalist id="bind-names">${
-      offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
-      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({rows})}
-        known=${{
-    'x-match': 'for a headers exchange: all or any'
-  }
-  } />
+      <datalist id="bind-names">${offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
+      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({ rows })}
+        known=${{ 'x-match': 'for a headers exchange: all or any' }} />
     <//>`;
 }
 
@@ -97,23 +71,13 @@ export function Exchange({ of: [vhost, name] }) {
   const is_default = name === 'amq.default';
   const own = !is_default && !name.startsWith('amq.');
   const bind = async () => {
-    if (await ask(
-            'Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) {
-      done('Binding added.');
-      out.again();
-    }
+    if (await ask('Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) { done('Binding added.'); out.again(); }
   };
   const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
   const remove = async () => {
     const used = out.data?.length ?? 0;
-    const sure = await confirm({
-      title: `Delete exchange ${name}?`,
-      action: 'Delete',
-      text: `Its ${
-          many(
-              used,
-              'binding')} will also be deleted, and publishing to it will fail with 404. Messages already in queues are kept.`
-    });
+    const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete',
+      text: `Its ${many(used, 'binding')} will also be deleted, and publishing to it will fail with 404. Messages already in queues are kept.` });
     if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);
   };
   return html`
@@ -122,30 +86,18 @@ export function Exchange({ of: [vhost, name] }) {
         ${!is_default && html`<button onClick=${bind}>Bind …</button>`}
         ${own && html`<button class="danger" onClick=${remove}>Delete …</button>`}`}>
       <span class="name">${is_default ? '(default)' : name}</span><//>
-    <${Loaded} live=${live} missing=${
-      html`This exchange does not exist. <a href="#/exchanges">All exchanges</a>`}>${
-      (x) => html`
+    <${Loaded} live=${live} missing=${html`This exchange does not exist. <a href="#/exchanges">All exchanges</a>`}>${(x) => html`
       <${Figures}>
         <${Figure} label="Type" value=${x.type} />
-        <${Figure} label="In" value=${
-          rate(x.message_stats?.publish_in_details?.rate ?? 0) + '/s'} />
-        <${Figure} label="Out" value=${
-          rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
+        <${Figure} label="In" value=${rate(x.message_stats?.publish_in_details?.rate ?? 0) + '/s'} />
+        <${Figure} label="Out" value=${rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
       <//>
-      <${Panel} title="Details"><${Facts} of=${
-              [['Features', html`<${ExchangeFeatures} of=${x} all />`], ['Policy', x.policy],
-               [
-                 'Arguments', html`<${Table} of=${x.arguments} />`
-               ]]} /><//>
-      ${
-          is_default ?
-              html`<${
-                  Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>` :
-              html`
-      <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${
-                  vhost} end="destination"
+      <${Panel} title="Details"><${Facts} of=${[['Features', html`<${ExchangeFeatures} of=${x} all />`],
+        ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
+      ${is_default ? html`<${Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>`
+        : html`
+      <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${vhost} end="destination"
           none="This exchange has no bindings. Unless it has an alternate exchange, messages published to it are dropped, or returned if they are mandatory." /><//>
-      <${Panel} title="Bindings to this exchange"><${Bindings} live=${into} vhost=${
-                  vhost} end="source" none="No other exchange routes to this one." /><//>`}`}
+      <${Panel} title="Bindings to this exchange"><${Bindings} live=${into} vhost=${vhost} end="source" none="No other exchange routes to this one." /><//>`}`}
     <//>`;
 }

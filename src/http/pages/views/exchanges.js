@@ -9,17 +9,12 @@ import { Badge, ExchangeLink, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
 
-export const ExchangeFeatures = ({of, all = false}) => html`<span class="badges">
+export const ExchangeFeatures = ({ of, all = false }) => html`<span class="badges">
   ${all && of.durable && html`<${Badge} title="Survives a restart of the broker">durable<//>`}
   ${!of.durable && html`<${Badge} title="Does not survive a restart of the broker">transient<//>`}
-  ${
-    of.auto_delete &&
-    html`<${Badge} title="Deleted when its last binding is removed">auto-delete<//>`}
+  ${of.auto_delete && html`<${Badge} title="Deleted when its last binding is removed">auto-delete<//>`}
   ${of.internal && html`<${Badge} title="Clients cannot publish to it">internal<//>`}
-  ${
-    of.arguments?.['alternate-exchange'] &&
-    html`<${Badge} title=${
-        `Unrouted messages go to "${of.arguments['alternate-exchange']}"`}>alternate<//>`}
+  ${of.arguments?.['alternate-exchange'] && html`<${Badge} title=${`Unrouted messages go to "${of.arguments['alternate-exchange']}"`}>alternate<//>`}
 </span>`;
 
 const COLUMNS = [
@@ -48,28 +43,16 @@ function Declare({ close, vhost }) {
   return html`
     <${Form} close=${close} action="Declare" send=${send}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({name})} required />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({vhost: to})} options=${
-      (vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
-        <${Choice} label="Type" value=${v.type} onChange=${(type) => change({type})}
-          options=${
-          [['direct', 'direct: exact routing key'], ['topic', 'topic: routing key pattern'],
-           ['fanout', 'fanout: all bindings'],
-           [
-             'headers', 'headers: header values'
-           ]]} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Choice} label="Type" value=${v.type} onChange=${(type) => change({ type })}
+          options=${[['direct', 'direct: exact routing key'], ['topic', 'topic: routing key pattern'], ['fanout', 'fanout: all bindings'], ['headers', 'headers: header values']]} />
       </div>
-      <${Check} label="durable" hint="survives a restart" value=${v.durable} onChange=${
-      (durable) => change({durable})} />
-      <${Check} label="auto-delete" hint="deleted when its last binding is removed" value=${
-      v.auto_delete} onChange=${(auto_delete) => change({auto_delete})} />
-      <${Check} label="internal" hint="clients cannot publish to it" value=${v.internal} onChange=${
-      (internal) => change({internal})} />
-      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({rows})}
-        known=${{
-    'alternate-exchange': 'exchange that receives messages that match no binding'
-  }
-  } />
+      <${Check} label="durable" hint="survives a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
+      <${Check} label="auto-delete" hint="deleted when its last binding is removed" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
+      <${Check} label="internal" hint="clients cannot publish to it" value=${v.internal} onChange=${(internal) => change({ internal })} />
+      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({ rows })}
+        known=${{ 'alternate-exchange': 'exchange that receives messages that match no binding' }} />
     <//>`;
 }
 
@@ -78,16 +61,10 @@ export function Exchanges() {
   const list = {};
   const declare = async () => {
     const name = await ask('Declare an exchange', (close) => html`<${Declare} close=${close} vhost=${vhost || '/'} />`);
-    if (name) {
-      done(`Exchange ${name} was declared.`);
-      list.again?.();
-    }
+    if (name) { done(`Exchange ${name} was declared.`); list.again?.(); }
   };
   return html`
     <${Title} tools=${html`<button onClick=${declare}>Declare an exchange …</button>`}>Exchanges<//>
-    <${List} what="exchanges" path=${vhost ? path`exchanges/${vhost}` : 'exchanges'} columns=${
-      COLUMNS} live_out=${list}
-      row_key=${
-      (x) => x.vhost + ' ' +
-          x.name} sort="name" empty="There are no exchanges that you have access to." />`;
+    <${List} what="exchanges" path=${vhost ? path`exchanges/${vhost}` : 'exchanges'} columns=${COLUMNS} live_out=${list}
+      row_key=${(x) => x.vhost + ' ' + x.name} sort="name" empty="There are no exchanges that you have access to." />`;
 }

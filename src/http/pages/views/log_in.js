@@ -19,13 +19,9 @@ export function LogIn() {
     try {
       await log_in(user, password);
     } catch (error) {
-      set_problem(
-          error.status === 401 ?
-              'Unknown user or wrong password.' :
-              error.status === 403 ?
-              `This user cannot use the web interface (${
-                  error.message}). Ask an administrator to add a tag such as "management".` :
-              error.message);
+      set_problem(error.status === 401 ? 'Unknown user or wrong password.'
+        : error.status === 403 ? `This user cannot use the web interface (${error.message}). Ask an administrator to add a tag such as "management".`
+        : error.message);
       set_busy(false);
     }
   }
@@ -35,9 +31,7 @@ export function LogIn() {
         <h1>TarryMQ</h1>
         ${why && html`<p class="note" role="status">${why}</p>`}
         <div class="field"><label for="user">User</label>
-          <input id="user" ref=${
-      first} name="username" autocomplete="username" autocapitalize="none" spellcheck=${
-      false} required
+          <input id="user" ref=${first} name="username" autocomplete="username" autocapitalize="none" spellcheck=${false} required
             value=${user} onInput=${(e) => set_user(e.target.value)} /></div>
         <div class="field"><label for="password">Password</label>
           <input id="password" type="password" name="password" autocomplete="current-password"

@@ -58,42 +58,24 @@ export function Logs() {
   return html`
     <${Title}>Logs<//>
     <div class="toolbar">
-      <div class="filter"><input type="search" data-filter aria-label="Filter lines" placeholder="Filter lines  ( / )" value=${
-      text} onInput=${(e) => set_text(e.target.value)} /></div>
+      <div class="filter"><input type="search" data-filter aria-label="Filter lines" placeholder="Filter lines  ( / )" value=${text} onInput=${(e) => set_text(e.target.value)} /></div>
       <select aria-label="Minimum level" onChange=${(e) => set_level(e.target.value)}>
-        ${
-      LEVELS.map(
-          (l) => html`<option key=${l} value=${l} selected=${l === level}>${l}${
-              l === 'critical' ? '' : ' and above'}</option>`)}
+        ${LEVELS.map((l) => html`<option key=${l} value=${l} selected=${l === level}>${l}${l === 'critical' ? '' : ' and above'}</option>`)}
       </select>
       <select aria-label="Category" onChange=${(e) => set_category(e.target.value)}>
         <option value="" selected=${category === ''}>all categories</option>
-        ${
-      categories.map(
-          (c) => html`<option key=${c} value=${c} selected=${c === category}>${c}</option>`)}
+        ${categories.map((c) => html`<option key=${c} value=${c} selected=${c === category}>${c}</option>`)}
       </select>
-      <label class="check"><input type="checkbox" checked=${follow} onChange=${
-      (e) => set_follow(e.target.checked)} /><span>follow new lines</span></label>
+      <label class="check"><input type="checkbox" checked=${follow} onChange=${(e) => set_follow(e.target.checked)} /><span>follow new lines</span></label>
       <span class="spring" /><span class="quiet">${many(shown.length, 'line')}</span>
     </div>
     <${Problem} error=${error} stale=${lines !== null} />
-    ${
-      lines === null ?
-          !error && html`<p class="quiet loading" aria-busy="true">Loading …</p>` :
-          shown.length === 0 ?
-          html`<${
-              Empty}>No recent log lines match the level and filter. The log_level setting controls what the broker logs.<//>` :
-          html`<div class="log" ref=${
-              frame} tabindex="0" role="log" aria-label="Log" onScroll=${(e) => {
-            const at_end = e.target.scrollHeight - e.target.scrollTop - e.target.clientHeight < 24;
-            if (follow && !at_end) set_follow(false);
-          }}>
-        ${
-              shown.map(
-                  (l) =>
-                      html`<div key=${l.number} class="line ${l.level}"><span class="when" title=${
-                          utc(l.at)}>${clock(l.at)}</span> <span class="level">${
-                          l.level}</span> <span class="category">${
-                          l.category}</span> <span class="text">${l.text}</span></div>`)}
+    ${lines === null ? !error && html`<p class="quiet loading" aria-busy="true">Loading …</p>`
+      : shown.length === 0 ? html`<${Empty}>No recent log lines match the level and filter. The log_level setting controls what the broker logs.<//>`
+      : html`<div class="log" ref=${frame} tabindex="0" role="log" aria-label="Log" onScroll=${(e) => {
+          const at_end = e.target.scrollHeight - e.target.scrollTop - e.target.clientHeight < 24;
+          if (follow && !at_end) set_follow(false);
+        }}>
+        ${shown.map((l) => html`<div key=${l.number} class="line ${l.level}"><span class="when" title=${utc(l.at)}>${clock(l.at)}</span> <span class="level">${l.level}</span> <span class="category">${l.category}</span> <span class="text">${l.text}</span></div>`)}
       </div>`}`;
 }

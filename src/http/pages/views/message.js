@@ -21,16 +21,9 @@ export function Payload({ m }) {
   const cut = m.payload_encoding === 'string' && m.payload_bytes > new TextEncoder().encode(shown).length;
   return html`
     <div class="payload">
-      <span class="quiet">${bytes(m.payload_bytes)}${
-      m.payload_encoding === 'base64' ? ', shown as base64' : ''}${cut ? ', truncated' : ''}</span>
-      ${
-      nice &&
-      html` <button class="plain" onClick=${() => set_raw(!raw)}>${
-          raw ? 'indented' : 'as sent'}</button>`}
-      ${
-      shown === '' ?
-          html`<p class="quiet">empty</p>` :
-          html`<pre tabindex="0" aria-label="Payload">${nice && !raw ? nice : shown}</pre>`}
+      <span class="quiet">${bytes(m.payload_bytes)}${m.payload_encoding === 'base64' ? ', shown as base64' : ''}${cut ? ', truncated' : ''}</span>
+      ${nice && html` <button class="plain" onClick=${() => set_raw(!raw)}>${raw ? 'indented' : 'as sent'}</button>`}
+      ${shown === '' ? html`<p class="quiet">empty</p>` : html`<pre tabindex="0" aria-label="Payload">${nice && !raw ? nice : shown}</pre>`}
     </div>`;
 }
 
@@ -46,10 +39,7 @@ export function Details({ m }) {
   const { 'x-death': deaths, 'x-last-error': error, ...others } = headers;
   return html`
     <div class="details">
-      ${
-      error !== undefined &&
-      html`<p class="last-error"><span class="label">Last error</span> <span class="data">${
-          String(error)}</span></p>`}
+      ${error !== undefined && html`<p class="last-error"><span class="label">Last error</span> <span class="data">${String(error)}</span></p>`}
       ${Array.isArray(deaths) && html`<h3>Dead-letter history</h3><${Deaths} list=${deaths} />`}
       <div class="side-by-side">
         <div><h3>Headers</h3><${Table} of=${others} /></div>
@@ -64,12 +54,8 @@ export const MessageCard = ({ m, number }) => {
   return html`
     <article class="card">
       <header><b>${count(number)}</b>
-        <span>exchange <span class="name">${
-      m.exchange === '' ?
-          '(default)' :
-          m.exchange}</span>, key <span class="name mono">${m.routing_key}</span></span>
-        ${
-      m.redelivered && html`<${Badge} title="This message was delivered before">redelivered<//>`}
+        <span>exchange <span class="name">${m.exchange === '' ? '(default)' : m.exchange}</span>, key <span class="name mono">${m.routing_key}</span></span>
+        ${m.redelivered && html`<${Badge} title="This message was delivered before">redelivered<//>`}
         ${death && html`<${Reason} of=${death.reason} />`}
       </header>
       <${Details} m=${m} />

@@ -42,12 +42,10 @@ function Alarms({ overview, node }) {
     said.push(`The disk is nearly full or failing${overview.disk_alarm_reason ? ` (${overview.disk_alarm_reason})` : ''}. Publishers are blocked until it recovers. Nothing is lost.`);
   }
   if (overview.memory_alarm || node?.mem_alarm) {
-    said.push(
-        'Memory use is over its limit, so publishers are blocked until it drops. Consumers keep running, and adding more of them helps.');
+    said.push('Memory use is over its limit, so publishers are blocked until it drops. Consumers keep running, and adding more of them helps.');
   }
   if (overview.read_alarm) {
-    said.push(`Some messages cannot be read: ${
-        overview.read_alarm_reason}. They are kept, and the broker will try again.`);
+    said.push(`Some messages cannot be read: ${overview.read_alarm_reason}. They are kept, and the broker will try again.`);
   }
   return said.map((text) => html`<p class="problem" role="alert" key=${text}>${text}</p>`);
 }
@@ -58,31 +56,21 @@ function Node({ node, overview }) {
   const used = (now, most, say) => (now === undefined ? undefined : most ? `${say(now)} of ${say(most)}` : say(now));
   return html`
     <${Panel} title="Node">
-      <${Facts} of=${
-          [['Name', overview.node],
-           ['Version', overview.product_version],
-           ['Uptime', duration(overview.uptime ?? node?.uptime)],
-           ['Memory', used(node?.mem_used, node?.mem_limit, bytes)],
-           ['Disk free', used(node?.disk_free, undefined, bytes)],
-           ['Disk alarm threshold', node?.disk_free_limit && bytes(node.disk_free_limit)],
-           ['File descriptors', used(node?.fd_used, node?.fd_total, count)],
-           ['Cores', node?.processors],
-           ['Process ID', node?.os_pid],
-           [
-             'Listeners',
-             listeners.length ? html`<ul class="plain-list">${
-                                    listeners.map((l) => html`<li key=${l}>${l}</li>`)}</ul>` :
-                                undefined
-           ],
-           [
-             'Connections opened',
-             churn.connection_created !== undefined &&
-                 html`${count(churn.connection_created)} <span class="quiet">${
-                     rate(churn.connection_created_details?.rate)}/s</span>`
-           ],
-           ['Queues declared', churn.queue_declared !== undefined && count(churn.queue_declared)],
-           ['Queues deleted', churn.queue_deleted !== undefined && count(churn.queue_deleted)],
-  ]} />
+      <${Facts} of=${[
+        ['Name', overview.node],
+        ['Version', overview.product_version],
+        ['Uptime', duration(overview.uptime ?? node?.uptime)],
+        ['Memory', used(node?.mem_used, node?.mem_limit, bytes)],
+        ['Disk free', used(node?.disk_free, undefined, bytes)],
+        ['Disk alarm threshold', node?.disk_free_limit && bytes(node.disk_free_limit)],
+        ['File descriptors', used(node?.fd_used, node?.fd_total, count)],
+        ['Cores', node?.processors],
+        ['Process ID', node?.os_pid],
+        ['Listeners', listeners.length ? html`<ul class="plain-list">${listeners.map((l) => html`<li key=${l}>${l}</li>`)}</ul>` : undefined],
+        ['Connections opened', churn.connection_created !== undefined && html`${count(churn.connection_created)} <span class="quiet">${rate(churn.connection_created_details?.rate)}/s</span>`],
+        ['Queues declared', churn.queue_declared !== undefined && count(churn.queue_declared)],
+        ['Queues deleted', churn.queue_deleted !== undefined && count(churn.queue_deleted)],
+      ]} />
     <//>`;
 }
 
@@ -105,23 +93,13 @@ function Definitions() {
     event.target.value = '';
     if (!chosen) return;
     const text = await chosen.text();
-    const sure = await confirm({
-      title: 'Import definitions',
-      action: 'Import',
-      danger: false,
-      text:
-          `This imports the vhosts, users, permissions, policies, exchanges, queues and bindings in ${
-              chosen.name}. Existing queues and exchanges keep their arguments.`
-    });
+    const sure = await confirm({ title: 'Import definitions', action: 'Import', danger: false,
+      text: `This imports the vhosts, users, permissions, policies, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` });
     if (!sure) return;
     try {
       const report = await call('POST', 'definitions', text);
-      if (report?.skipped?.length)
-        failed(`Imported, with these exceptions: ${
-            report.skipped.map((s) => (typeof s === 'string' ? s : JSON.stringify(s)))
-                .join('; ')}`);
-      else
-        done(`${chosen.name} was imported.`);
+      if (report?.skipped?.length) failed(`Imported, with these exceptions: ${report.skipped.map((s) => (typeof s === 'string' ? s : JSON.stringify(s))).join('; ')}`);
+      else done(`${chosen.name} was imported.`);
     } catch (error) {
       failed(error.message);
     }
@@ -132,8 +110,7 @@ function Definitions() {
       <div class="buttons left">
         <button onClick=${save}>Export</button>
         <button onClick=${() => file.current.click()}>Import …</button>
-        <input type="file" accept=".json,application/json" ref=${file} onChange=${
-      load} hidden aria-label="Definitions file" />
+        <input type="file" accept=".json,application/json" ref=${file} onChange=${load} hidden aria-label="Definitions file" />
       </div>
     <//>`;
 }
@@ -145,43 +122,28 @@ export function Overview() {
   const nodes = useLive(may().monitoring ? 'nodes' : null);
   const node = nodes.data?.[0];
   return html`
-    <${Title} note=${vhost ? `vhost ${vhost}` : ''} tools=${
-      html`<${RangeChoice} range=${range} keys=${ALL_RANGES} />`}>Overview<//>
-    <${Loaded} live=${live}>${
-      (o) => html`
+    <${Title} note=${vhost ? `vhost ${vhost}` : ''} tools=${html`<${RangeChoice} range=${range} keys=${ALL_RANGES} />`}>Overview<//>
+    <${Loaded} live=${live}>${(o) => html`
       <${Alarms} overview=${o} node=${node} />
       <${Figures}>
-        <${Figure} label="Ready" value=${
-          count(o.queue_totals?.messages_ready)} to="#/queues?sort=messages_ready&desc=1" />
-        <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${
-          count(o.queue_totals
-                    ?.messages_unacknowledged)} to="#/queues?sort=messages_unacknowledged&desc=1" />
-        <${Figure} label="Waiting" value=${
-          count(
-              o.queue_totals
-                  ?.messages_delayed)} to="#/retries" kind="wait" title="Rejected and waiting for retry" />
+        <${Figure} label="Ready" value=${count(o.queue_totals?.messages_ready)} to="#/queues?sort=messages_ready&desc=1" />
+        <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(o.queue_totals?.messages_unacknowledged)} to="#/queues?sort=messages_unacknowledged&desc=1" />
+        <${Figure} label="Waiting" value=${count(o.queue_totals?.messages_delayed)} to="#/retries" kind="wait" title="Rejected and waiting for retry" />
         <${Figure} label="Published" value=${rate(o.message_stats?.publish_details?.rate) + '/s'} />
-        <${Figure} label="Delivered" value=${
-          rate(o.message_stats?.deliver_get_details?.rate) + '/s'} />
-        ${
-          o.message_stats?.drop_unroutable_details?.rate > 0 &&
-          html`<${Figure} label="Unroutable" value=${
-              rate(o.message_stats.drop_unroutable_details.rate) + '/s'}
+        <${Figure} label="Delivered" value=${rate(o.message_stats?.deliver_get_details?.rate) + '/s'} />
+        ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${rate(o.message_stats.drop_unroutable_details.rate) + '/s'}
             kind="warn" title="Dropped because no binding matched and the message was not mandatory" />`}
         <${Figure} label="Queues" value=${count(o.object_totals?.queues)} to="#/queues" />
         <${Figure} label="Exchanges" value=${count(o.object_totals?.exchanges)} to="#/exchanges" />
-        <${Figure} label="Connections" value=${
-          count(o.object_totals?.connections)} to="#/connections" />
+        <${Figure} label="Connections" value=${count(o.object_totals?.connections)} to="#/connections" />
         <${Figure} label="Channels" value=${count(o.object_totals?.channels)} to="#/channels" />
         <${Figure} label="Consumers" value=${count(o.object_totals?.consumers)} to="#/consumers" />
       <//>
       <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} totals />
       <div class="columns">
-        <${Most} title="Queues with the most ready messages" sort="messages_ready" keep=${
-          (q) => q.messages_ready > 0} columns=${READY} vhost=${vhost}
+        <${Most} title="Queues with the most ready messages" sort="messages_ready" keep=${(q) => q.messages_ready > 0} columns=${READY} vhost=${vhost}
           none="No queue has ready messages." />
-        <${Most} title="Queues with the most waiting retries" sort="messages_delayed" keep=${
-          (q) => q.messages_delayed > 0} columns=${WAITING} vhost=${vhost}
+        <${Most} title="Queues with the most waiting retries" sort="messages_delayed" keep=${(q) => q.messages_delayed > 0} columns=${WAITING} vhost=${vhost}
           none="No messages are waiting for retry." />
       </div>
       <div class="columns">

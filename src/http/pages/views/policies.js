@@ -12,17 +12,11 @@ import { useStore } from '../js/use.js';
 import { useVhosts } from './exchanges.js';
 
 const KNOWN = {
-  'dead-letter-exchange': 'exchange that receives dead letters',
-  'dead-letter-routing-key': 'routing key for dead letters',
-  'message-ttl': 'milliseconds until a message expires',
-  expires: 'milliseconds until an unused queue is deleted',
-  'max-length': 'maximum number of ready messages',
-  'max-length-bytes': 'maximum total size of ready messages, in bytes',
-  overflow: 'drop-head, reject-publish or reject-publish-dlx',
-  'delivery-limit':
-      'maximum number of redeliveries; if the queue argument is also set, the lower value applies',
-  'alternate-exchange': 'for exchanges: the exchange that receives unroutable messages',
-  'consumer-timeout': 'milliseconds within which a delivery must be acknowledged',
+  'dead-letter-exchange': 'exchange that receives dead letters', 'dead-letter-routing-key': 'routing key for dead letters',
+  'message-ttl': 'milliseconds until a message expires', expires: 'milliseconds until an unused queue is deleted',
+  'max-length': 'maximum number of ready messages', 'max-length-bytes': 'maximum total size of ready messages, in bytes',
+  overflow: 'drop-head, reject-publish or reject-publish-dlx', 'delivery-limit': 'maximum number of redeliveries; if the queue argument is also set, the lower value applies',
+  'alternate-exchange': 'for exchanges: the exchange that receives unroutable messages', 'consumer-timeout': 'milliseconds within which a delivery must be acknowledged',
 };
 
 function Edit({ close, kind, vhost, policy }) {
@@ -35,24 +29,15 @@ function Edit({ close, kind, vhost, policy }) {
   return html`
     <${Form} close=${close} action="Apply" send=${send}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${
-      (name) => change({name})} required disabled=${Boolean(policy)} />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${
-      (to) => change({vhost: to})} disabled=${Boolean(policy)} options=${
-      (vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(policy)} />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(policy)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${
-      (pattern) => change(
-          {pattern})} required hint="a regular expression that matches names, for example ^orders" />
-        <${Choice} label="Applies to" value=${v.apply} onChange=${
-      (apply) => change({apply})} options=${applies} />
-        <${Text} label="Priority" type="number" value=${v.priority} onChange=${
-      (priority) =>
-          change({priority})} hint="the matching policy with the highest priority applies" />
+        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required hint="a regular expression that matches names, for example ^orders" />
+        <${Choice} label="Applies to" value=${v.apply} onChange=${(apply) => change({ apply })} options=${applies} />
+        <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching policy with the highest priority applies" />
       </div>
-      <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({rows})} known=${
-      KNOWN}
+      <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
         hint="To change retry delays, use the queue's Retry schedule tab instead." />
     <//>`;
 }
@@ -71,16 +56,8 @@ export function Policies() {
     }
   };
   const remove = async (p) => {
-    const sure = await confirm({
-      title: `Remove policy ${p.name}?`,
-      action: 'Remove',
-      text: `Anything that uses this policy (pattern "${
-          p.pattern}") switches immediately to the next matching policy, if there is one.`
-    });
-    if (sure &&
-        await attempt(
-            () => del(`${kind}/` + path`${p.vhost}/${p.name}`), `Policy ${p.name} was removed.`))
-      list.again?.();
+    const sure = await confirm({ title: `Remove policy ${p.name}?`, action: 'Remove', text: `Anything that uses this policy (pattern "${p.pattern}") switches immediately to the next matching policy, if there is one.` });
+    if (sure && await attempt(() => del(`${kind}/` + path`${p.vhost}/${p.name}`), `Policy ${p.name} was removed.`)) list.again?.();
   };
   const columns = [
     { key: 'name', label: 'Policy', sort: 'name', cell: (p) => html`<${Name}>${p.name}<//>` },
@@ -93,19 +70,10 @@ export function Policies() {
         <button class="small" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
   ];
   return html`
-    <${Title} tools=${
-      writes &&
-      html`<button onClick=${() => edit(null)}>Add ${
-          is_operator ? 'an operator policy' : 'a policy'} …</button>`}>Policies<//>
-    <${Tabs} tabs=${[['', 'Policies'], ['operator', 'Operator policies']]} now=${
-      is_operator ? 'operator' : ''} at=${(key) => link(['policies'], {
-                                            tab: key
-                                          })} />
-    <${List} key=${kind} what="policies" path=${
-      vhost ? `${kind}/` + path`${vhost}` : kind} columns=${columns} live_out=${list}
+    <${Title} tools=${writes && html`<button onClick=${() => edit(null)}>Add ${is_operator ? 'an operator policy' : 'a policy'} …</button>`}>Policies<//>
+    <${Tabs} tabs=${[['', 'Policies'], ['operator', 'Operator policies']]} now=${is_operator ? 'operator' : ''} at=${(key) => link(['policies'], { tab: key })} />
+    <${List} key=${kind} what="policies" path=${vhost ? `${kind}/` + path`${vhost}` : kind} columns=${columns} live_out=${list}
       row_key=${(p) => p.vhost + ' ' + p.name} sort="name"
-      empty=${
-      is_operator ?
-          'There are no operator policies. An operator policy caps the limits that arguments and policies set: the lower value applies.' :
-          'There are no policies. A policy applies settings, such as a dead-letter exchange, to all queues whose names match a pattern.'} />`;
+      empty=${is_operator ? 'There are no operator policies. An operator policy caps the limits that arguments and policies set: the lower value applies.'
+        : 'There are no policies. A policy applies settings, such as a dead-letter exchange, to all queues whose names match a pattern.'} />`;
 }

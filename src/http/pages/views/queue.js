@@ -30,89 +30,48 @@ function Now({ q, live, range, vhost, name }) {
   const dropped = Object.entries(q.retry_stats?.dropped ?? {});
   return html`
     <${Figures}>
-      <${Figure} label="Ready" value=${count(q.messages_ready)} note=${
-      bytes(q.message_bytes_ready)} />
-      <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${
-      count(q.messages_unacknowledged)} note=${bytes(q.message_bytes_unacknowledged)} />
-      ${
-      retries_on(q) &&
-      html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
-          note=${
-          q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` :
-                          'none waiting'} to=${link(['queues', vhost, name], {
-        tab: 'waiting'
-      })} />`}
-      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${
-  !q.consumers && q.messages_ready ? 'bad' : ''} />
+      <${Figure} label="Ready" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
+      <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(q.messages_unacknowledged)} note=${bytes(q.message_bytes_unacknowledged)} />
+      ${retries_on(q) && html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
+          note=${q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` : 'none waiting'} to=${link(['queues', vhost, name], { tab: 'waiting' })} />`}
+      <${Figure} label="Consumers" value=${count(q.consumers)} kind=${!q.consumers && q.messages_ready ? 'bad' : ''} />
       <${Figure} label="In" value=${per_second('publish')} note=${count(stats.publish)} />
       <${Figure} label="Out" value=${per_second('deliver_get')} note=${count(stats.deliver_get)} />
       <${Figure} label="Acked" value=${per_second('ack')} note=${count(stats.ack)} />
-      ${
-      retries_on(q) &&
-      html`<${Figure} label="Retries" title="Retries scheduled" value=${
-          per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
-      <${Figure} label="Dead-lettered" value=${count(dead)} to=${
-      link(['queues', vhost, name], {tab: 'dead'})} kind=${dead ? 'warn' : ''} />
+      ${retries_on(q) && html`<${Figure} label="Retries" title="Retries scheduled" value=${per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
+      <${Figure} label="Dead-lettered" value=${count(dead)} to=${link(['queues', vhost, name], { tab: 'dead' })} kind=${dead ? 'warn' : ''} />
     <//>
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} />
-    ${
-      retries_on(q) &&
-      html`<${Due} vhost=${vhost} name=${name} />`}
+    ${retries_on(q) && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
-        <${Facts} of=${
-          [['Features', html`<${QueueFeatures} queue=${q} all />`],
-           ['State', q.state],
-           ['Policy', q.policy],
-           ['Operator policy', q.operator_policy],
-           [
-             'Policy settings',
-             Object.keys(q.effective_policy_definition ?? {})
-                 .length > 0 &&
-             html`<${Table} of=${q.effective_policy_definition} />`
-           ],
-           ['Delivery limit', q.delivery_limit],
-           [
-             'Owner', q.owner_pid_details?.name &&
-             html`<${Name} to=${link(['connections',
-                                      q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`
-           ],
-           [
-             'Consumer capacity', q.consumers > 0 &&
-             `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`
-           ],
-           ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
-           [
-             'On disk', q.disk_bytes !== undefined &&
-             `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`
-           ],
-           ['In memory', bytes(q.memory)],
-           [
-             'Retry lateness', q.retry_stats?.lag?.count > 0 &&
-             `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${
-                 q.retry_stats.lag.p99_ms ===
-                 null ? 'over 5 min' : duration(q.retry_stats.lag.p99_ms)} (${
-                 many(q.retry_stats.lag.count, 'retry', 'retries')})`
-           ],
-           ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
-           ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
-  ]} />
+        <${Facts} of=${[
+          ['Features', html`<${QueueFeatures} queue=${q} all />`],
+          ['State', q.state],
+          ['Policy', q.policy], ['Operator policy', q.operator_policy],
+          ['Policy settings', Object.keys(q.effective_policy_definition ?? {}).length > 0 && html`<${Table} of=${q.effective_policy_definition} />`],
+          ['Delivery limit', q.delivery_limit],
+          ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
+          ['Consumer capacity', q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
+          ['Idle since', q.idle_since && html`<${Time} at=${Date.parse(q.idle_since)} />`],
+          ['On disk', q.disk_bytes !== undefined && `${bytes(q.disk_bytes)} in ${many(q.segments, 'segment')}`],
+          ['In memory', bytes(q.memory)],
+          ['Retry lateness', q.retry_stats?.lag?.count > 0 && `on average ${duration(q.retry_stats.lag.mean_ms)}, 99th percentile ${q.retry_stats.lag.p99_ms === null
+            ? 'over 5 min' : duration(q.retry_stats.lag.p99_ms)} (${many(q.retry_stats.lag.count, 'retry', 'retries')})`],
+          ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
+          ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
+        ]} />
       <//>
-      <${Panel} title="Arguments"><${Table} of=${
-      q.arguments} none="The queue was declared without arguments." /><//>
+      <${Panel} title="Arguments"><${Table} of=${q.arguments} none="The queue was declared without arguments." /><//>
     </div>`;
 }
 
 /** A companion: what waits for its owner. */
-const Companion = ({q, vhost}) => html`
-  <p><${Badge} kind="wait">internal<//> Rejected messages of <${QueueLink} vhost=${vhost} name=${
-    q.owner} />, waiting for retry.
-    To inspect or move them, use <a href=${link(['queues', vhost, q.owner], {
-  tab: 'waiting'
-})}>that queue's Waiting tab</a>.</p>
+const Companion = ({ q, vhost }) => html`
+  <p><${Badge} kind="wait">internal<//> Rejected messages of <${QueueLink} vhost=${vhost} name=${q.owner} />, waiting for retry.
+    To inspect or move them, use <a href=${link(['queues', vhost, q.owner], { tab: 'waiting' })}>that queue's Waiting tab</a>.</p>
   <${Figures}>
-    <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${
-    bytes(q.message_bytes_ready)} kind="wait" />
+    <${Figure} label="Waiting" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} kind="wait" />
     <${Figure} label="Next due" value=${html`<${Countdown} at=${q.next_due_at} />`} />
     <${Figure} label="Last due" value=${html`<${Countdown} at=${q.last_due_at} />`} />
   <//>`;
@@ -127,101 +86,44 @@ export function Queue({ of: [vhost, name] }) {
   const own = q && !q.internal;
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
-  const move = () =>
-      ask(`Move messages from ${name}`,
-          (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} move />`)
-          .then((id) => {
-            if (id) {
-              done('The move has started. Its progress is shown under Dead letters.');
-              go(['dead-letters'], {tab: 'redrives'});
-            }
-          });
+  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} move />`)
+    .then((id) => { if (id) { done('The move has started. Its progress is shown under Dead letters.'); go(['dead-letters'], { tab: 'redrives' }); } });
   const purge = async () => {
     const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
-    const sure = await confirm({
-      title: `Purge ${name}?`,
-      action: 'Purge',
-      text: q.internal ?
-          `${many(q.messages_ready, 'waiting message')} will be lost, not dead-lettered.` :
-          `${
-              many(
-                  n,
-                  'message')}, ready or waiting for a retry, will be lost. Unacknowledged messages are kept.`
-    });
+    const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
+      text: q.internal ? `${many(q.messages_ready, 'waiting message')} will be lost, not dead-lettered.`
+        : `${many(n, 'message')}, ready or waiting for a retry, will be lost. Unacknowledged messages are kept.` });
     if (sure && await attempt(() => del(`${here}/contents`), `${name} was purged.`)) live.again();
   };
   const remove = async () => {
-    const sure = await confirm({
-      title: `Delete ${name}?`,
-      action: 'Delete',
-      text: q.internal ?
-          'Its waiting messages will be lost. The queue is created again at the next rejection.' :
-          `The queue, its bindings and its ${
-              many(
-                  (q.messages ?? 0) + (q.messages_delayed ?? 0),
-                  'message')} will be lost, and its ${
-              many(q.consumers, 'consumer')} will be cancelled.`
-    });
+    const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
+      text: q.internal ? 'Its waiting messages will be lost. The queue is created again at the next rejection.'
+        : `The queue, its bindings and its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} will be lost, and its ${many(q.consumers, 'consumer')} will be cancelled.` });
     if (sure && await attempt(() => del(here), `${name} was deleted.`)) go(['queues']);
   };
   const bind = async () => {
-    if (await ask(
-            `Bind ${name}`,
-            (close) => html`<${Bind} close=${close} vhost=${vhost} to=${name} />`)) {
-      done('Binding added.');
-      bindings.again();
-    }
+    if (await ask(`Bind ${name}`, (close) => html`<${Bind} close=${close} vhost=${vhost} to=${name} />`)) { done('Binding added.'); bindings.again(); }
   };
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button><button onClick=${move}>Move …</button>`}
     <button onClick=${purge}>Purge …</button><button class="danger" onClick=${remove}>Delete …</button>`;
-  const tabs = own ?
-      [
-        ['', 'Status'],
-        ...(retries_on(q) ?
-                [['waiting', 'Waiting', q.messages_delayed], ['retry', 'Retry schedule']] :
-                []),
-        ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers],
-        ['bindings', 'Bindings']
-      ] :
-      [];
+  const tabs = own ? [['', 'Status'], ...(retries_on(q) ? [['waiting', 'Waiting', q.messages_delayed], ['retry', 'Retry schedule']] : []),
+    ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : '';
   return html`
     <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><span class="name">${name}</span><//>
-    <${Loaded} live=${live} missing=${
-      html`This queue does not exist. <a href="#/queues">All queues</a>`}>${
-      () => (
-          q.internal ?
-              html`<${Companion} q=${q} vhost=${vhost} />` :
-              html`
-      <div class="tab-row"><${Tabs} tabs=${tabs} now=${tab} at=${
-                  (key) => link(['queues', vhost, name], {
-                    tab: key
-                  })} />
+    <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />` : html`
+      <div class="tab-row"><${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
         ${tab === '' && html`<${RangeChoice} range=${range} keys=${QUEUE_RANGES} />`}</div>
-      ${
-                  tab === '' &&
-                  html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
+      ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
       ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} />`}
-      ${
-                  tab === 'messages' &&
-                  html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
+      ${tab === 'messages' && html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
-      ${
-                  tab === 'consumers' &&
-                  ((q.consumer_details ?? []).length === 0 ?
-                       html`<${
-                           Empty}>This queue has no consumers. Ready messages stay until a consumer subscribes.<//>` :
-                       html`<${Rows} label="Consumers" columns=${
-                           CONSUMER_COLUMNS.filter(
-                               (c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${
-                           q.consumer_details} row_key=${consumer_key} />`)}
-      ${
-                  tab === 'bindings' &&
-                  html`<div class="toolbar"><button onClick=${
-                      bind}>Bind to an exchange …</button></div>
-        <${Bindings} live=${bindings} vhost=${
-                      vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
+      ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
+        ? html`<${Empty}>This queue has no consumers. Ready messages stay until a consumer subscribes.<//>`
+        : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${q.consumer_details} row_key=${consumer_key} />`)}
+      ${tab === 'bindings' && html`<div class="toolbar"><button onClick=${bind}>Bind to an exchange …</button></div>
+        <${Bindings} live=${bindings} vhost=${vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
     <//>`;
 }

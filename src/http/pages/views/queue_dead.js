@@ -42,18 +42,11 @@ function Letter({ m, from }) {
   return html`
     <li class="letter">
       <div class="head">
-        <span class="when">${clock(instant(death?.time))}</span> <${Reason} of=${
-      death?.reason ?? 'no x-death'} />
-        ${
-      !from &&
-      html`<span class="quiet">dead-lettered from</span> <span class="name">${
-          death?.queue ?? '–'}</span>`}
-        ${
-      m.properties?.message_id && html`<span class="name mono">${m.properties.message_id}</span>`}
-        <span class="quiet">key <span class="mono name">${
-      death?.['routing-keys']?.[0] ?? m.routing_key}</span></span>
-        <button class="small" aria-expanded=${open} onClick=${() => set_open(!open)}>${
-      open ? 'Less' : 'More'}</button>
+        <span class="when">${clock(instant(death?.time))}</span> <${Reason} of=${death?.reason ?? 'no x-death'} />
+        ${!from && html`<span class="quiet">dead-lettered from</span> <span class="name">${death?.queue ?? '–'}</span>`}
+        ${m.properties?.message_id && html`<span class="name mono">${m.properties.message_id}</span>`}
+        <span class="quiet">key <span class="mono name">${death?.['routing-keys']?.[0] ?? m.routing_key}</span></span>
+        <button class="small" aria-expanded=${open} onClick=${() => set_open(!open)}>${open ? 'Less' : 'More'}</button>
       </div>
       ${error !== undefined && !open && html`<p class="error-text short">${String(error)}</p>`}
       ${open && html`<${Details} m=${m} />`}
@@ -86,46 +79,20 @@ export function Letters({ vhost, queue, from, title }) {
     began.current = true;
     look();
   }, [alone]);
-  const redrive = () =>
-      ask(`Redrive dead letters from ${queue}`,
-          (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${queue} />`)
-          .then((id) => {
-            if (id) {
-              done('The redrive has started.');
-              go(['dead-letters'], {tab: 'redrives'});
-            }
-          });
+  const redrive = () => ask(`Redrive dead letters from ${queue}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${queue} />`)
+    .then((id) => { if (id) { done('The redrive has started.'); go(['dead-letters'], { tab: 'redrives' }); } });
   const ready = live.data?.messages_ready;
   return html`
     <${Panel} title=${title ?? html`In <${QueueLink} vhost=${vhost} name=${queue} tab="dead" />`}
-      tools=${
-      html`<span class="quiet">${count(ready)} ready</span>
-        <button onClick=${look} disabled=${busy || !ready}>${
-          found ? 'Reload' : 'Show messages'}</button>
+      tools=${html`<span class="quiet">${count(ready)} ready</span>
+        <button onClick=${look} disabled=${busy || !ready}>${found ? 'Reload' : 'Show messages'}</button>
         <button onClick=${redrive} disabled=${!ready}>Redrive …</button>`}>
-      <${Loaded} live=${live} missing=${
-      html`This queue does not exist, so dead letters routed to it are dropped. Declare it to keep them.`}>${
-      () => html`
-        ${
-          !found &&
-          (ready ?
-               html`<p class="quiet">Viewing messages leaves them in place and does not change their retry counters.</p>` :
-               html`<${Empty}>This queue has no ready messages.<//>`)}
-        ${
-          found &&
-          (found.list.length === 0 ?
-               html`<${Empty}>${
-                   found.seen === 0 ?
-                       'This queue has no ready messages.' :
-                       `None of the ${count(found.seen)} oldest messages was dead-lettered from ${
-                           from}.`}<//>` :
-               html`<ul class="letters">${
-                   found.list.map((m, i) => html`<${Letter} key=${i} m=${m} from=${from} />`)}</ul>
-            ${
-                   ready > LOOKED &&
-                   html`<p class="quiet">Only the ${
-                       count(
-                           LOOKED)} oldest messages were read. They are listed newest first.</p>`}`)}`}<//>
+      <${Loaded} live=${live} missing=${html`This queue does not exist, so dead letters routed to it are dropped. Declare it to keep them.`}>${() => html`
+        ${!found && (ready ? html`<p class="quiet">Viewing messages leaves them in place and does not change their retry counters.</p>`
+          : html`<${Empty}>This queue has no ready messages.<//>`)}
+        ${found && (found.list.length === 0 ? html`<${Empty}>${found.seen === 0 ? 'This queue has no ready messages.' : `None of the ${count(found.seen)} oldest messages was dead-lettered from ${from}.`}<//>`
+          : html`<ul class="letters">${found.list.map((m, i) => html`<${Letter} key=${i} m=${m} from=${from} />`)}</ul>
+            ${ready > LOOKED && html`<p class="quiet">Only the ${count(LOOKED)} oldest messages were read. They are listed newest first.</p>`}`)}`}<//>
     <//>`;
 }
 
@@ -137,38 +104,15 @@ export function QueueDead({ vhost, name, q }) {
   const stats = q.retry_stats ?? {};
   return html`
     <${Panel} title="Dead-lettered by this queue">
-      ${
-      way ?
-          html`<p>Dead letters go to exchange <${ExchangeLink} vhost=${vhost} name=${
-              way.exchange} />${
-              way.key !== undefined ? html` with key <span class="mono name">${way.key}</span>` :
-                                      ' with their own key'}.</p>` :
-                                      html`<p class="quiet">This queue has no dead-letter exchange, so its dead letters are dropped. Set <span class="mono">dead-letter-exchange</span> in a policy, or declare the queue with <span class="mono">x-dead-letter-exchange</span>.</p>`                            }
-      ${
-      sum(stats.dead_lettered) === 0 && sum(stats.dropped) === 0 ?
-                                      html`<p class="quiet">None since the broker started.</p>` :
-                                      html`<${Facts} of=${
-                  [...Object.entries(stats.dead_lettered ?? {})
-                       .map(([reason, n]) => [reason, html`<${Count} of=${n} />`]),
-                   ...Object.entries(stats.dropped ?? {})
-                       .map(
-                                                       ([reason, n]) =>
-                                                           [`dropped: ${reason}`,
-                                html`<span class="bad">${count(n)}</span>`])]} />
-          <p class="quiet">Since the broker started.</p>`                            }
+      ${way ? html`<p>Dead letters go to exchange <${ExchangeLink} vhost=${vhost} name=${way.exchange} />${way.key !== undefined
+          ? html` with key <span class="mono name">${way.key}</span>` : ' with their own key'}.</p>`
+        : html`<p class="quiet">This queue has no dead-letter exchange, so its dead letters are dropped. Set <span class="mono">dead-letter-exchange</span> in a policy, or declare the queue with <span class="mono">x-dead-letter-exchange</span>.</p>`}
+      ${sum(stats.dead_lettered) === 0 && sum(stats.dropped) === 0 ? html`<p class="quiet">None since the broker started.</p>`
+        : html`<${Facts} of=${[...Object.entries(stats.dead_lettered ?? {}).map(([reason, n]) => [reason, html`<${Count} of=${n} />`]),
+            ...Object.entries(stats.dropped ?? {}).map(([reason, n]) => [`dropped: ${reason}`, html`<span class="bad">${count(n)}</span>`])]} />
+          <p class="quiet">Since the broker started.</p>`}
     <//>
-    ${
-      way && targets && targets.length === 0 &&
-      html`<${
-          Empty}>No queue is bound to that exchange with a matching key, so dead letters are dropped. Bind a queue to keep them.<//>`                            }
-    ${
-      way &&
-      (targets ?? [])
-          .slice(0, 5)
-          .map(
-                                          (target) =>
-                                              html`<${Letters} key=${target} vhost=${vhost} queue=${target} from=${name} />`)}
-    ${
-      !(targets ?? []).includes(name) &&
-      html`<${Letters} key="own" vhost=${vhost} queue=${name} title="Messages in this queue" />`                            }`;
+    ${way && targets && targets.length === 0 && html`<${Empty}>No queue is bound to that exchange with a matching key, so dead letters are dropped. Bind a queue to keep them.<//>`}
+    ${way && (targets ?? []).slice(0, 5).map((target) => html`<${Letters} key=${target} vhost=${vhost} queue=${target} from=${name} />`)}
+    ${!(targets ?? []).includes(name) && html`<${Letters} key="own" vhost=${vhost} queue=${name} title="Messages in this queue" />`}`;
 }

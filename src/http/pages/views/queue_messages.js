@@ -14,18 +14,9 @@ const MODES = [
   ['reject_requeue_false', 'Dead-letter: reject without requeue'],
 ];
 const ASKED = {
-  ack_requeue_false: [
-    'Remove these messages?', 'They are shown here once and removed from the queue.', 'Remove them'
-  ],
-  reject_requeue_true: [
-    'Reject these messages?',
-    'Each rejection counts as a failed delivery. The message waits for its retry, or is dead-lettered if it has exceeded the delivery limit.',
-    'Reject them'
-  ],
-  reject_requeue_false: [
-    'Dead-letter these messages?',
-    'They go to the dead-letter exchange, or are dropped if the queue has none.', 'Dead-letter them'
-  ],
+  ack_requeue_false: ['Remove these messages?', 'They are shown here once and removed from the queue.', 'Remove them'],
+  reject_requeue_true: ['Reject these messages?', 'Each rejection counts as a failed delivery. The message waits for its retry, or is dead-lettered if it has exceeded the delivery limit.', 'Reject them'],
+  reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are dropped if the queue has none.', 'Dead-letter them'],
 };
 
 export function QueueMessages({ vhost, name, q, done }) {
@@ -35,12 +26,7 @@ export function QueueMessages({ vhost, name, q, done }) {
   async function get(event) {
     event.preventDefault();
     const asked = ASKED[v.mode];
-    if (asked && !(await confirm({
-          title: asked[0],
-          text: `${asked[1]} (Up to ${v.count}, oldest first.)`,
-          action: asked[2]
-        })))
-      return;
+    if (asked && !(await confirm({ title: asked[0], text: `${asked[1]} (Up to ${v.count}, oldest first.)`, action: asked[2] }))) return;
     set_busy(true);
     try {
       set_got(await post(path`queues/${vhost}/${name}/get`, { count: Number(v.count), ackmode: v.mode, encoding: v.encoding, truncate: 50000 }));
@@ -53,27 +39,13 @@ export function QueueMessages({ vhost, name, q, done }) {
   return html`
     <${Panel} title="Get messages">
       <form class="inline" onSubmit=${get}>
-        <${Text} label="How many" type="number" min="1" max="1000" value=${v.count} onChange=${
-      (n) => change({
-        count: n
-      })} required />
-        <${Choice} label="Action" value=${v.mode} onChange=${(mode) => change({mode})} options=${
-      MODES} />
-        <${Choice} label="Payload" value=${v.encoding} onChange=${
-      (encoding) => change({encoding})} options=${
-          [['auto', 'as text if possible'],
-           [
-             'base64', 'as base64'
-           ]]} />
-        <button class=${ASKED[v.mode] ? 'danger' : 'primary'} disabled=${busy}>${
-      ASKED[v.mode] ? 'Get …' : 'Get'}</button>
+        <${Text} label="How many" type="number" min="1" max="1000" value=${v.count} onChange=${(n) => change({ count: n })} required />
+        <${Choice} label="Action" value=${v.mode} onChange=${(mode) => change({ mode })} options=${MODES} />
+        <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
+        <button class=${ASKED[v.mode] ? 'danger' : 'primary'} disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
       </form>
-      <p class="quiet">Gets the oldest ready messages (${
-      count(q.messages_ready)} ready). Messages waiting for retry are in the Waiting tab.</p>
+      <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready). Messages waiting for retry are in the Waiting tab.</p>
     <//>
-    ${
-      got &&
-      (got.length === 0 ?
-           html`<${Empty}>No messages are ready.<//>` :
-           got.map((m, i) => html`<${MessageCard} key=${i} m=${m} number=${i + 1} />`))}`;
+    ${got && (got.length === 0 ? html`<${Empty}>No messages are ready.<//>`
+      : got.map((m, i) => html`<${MessageCard} key=${i} m=${m} number=${i + 1} />`))}`;
 }

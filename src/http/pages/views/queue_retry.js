@@ -21,14 +21,8 @@ function Override({ close, here, data }) {
   return html`
     <${Form} close=${close} action="Apply" send=${() => put(here, retry_values(texts))}>
       <p>These values replace the declared ones for future rejections. An empty field keeps the declared value, shown as its placeholder. Messages that are already waiting keep their due times.</p>
-      <${RetryFields} values=${texts} declared=${data.declared} change=${(changes) => set({
-                                                                           ...texts,
-                                                                           ...changes
-                                                                         })} />
-      <${Preview} texts=${{
-    ...texts_of(data.declared), ...given
-  }
-  } />
+      <${RetryFields} values=${texts} declared=${data.declared} change=${(changes) => set({ ...texts, ...changes })} />
+      <${Preview} texts=${{ ...texts_of(data.declared), ...given }} />
     <//>`;
 }
 
@@ -42,12 +36,7 @@ export function QueueRetry({ vhost, name }) {
     }
   };
   const remove = async () => {
-    const sure = await confirm({
-      title: 'Remove the override?',
-      text: 'The declared values will apply to future rejections.',
-      action: 'Remove',
-      danger: false
-    });
+    const sure = await confirm({ title: 'Remove the override?', text: 'The declared values will apply to future rejections.', action: 'Remove', danger: false });
     if (sure && await attempt(() => del(here), 'Override removed.')) live.again();
   };
   return html`
@@ -56,24 +45,13 @@ export function QueueRetry({ vhost, name }) {
       return html`
         <div class="columns">
           <${Panel} title="Schedule"><${Schedule} of=${data} /><//>
-          <${Panel} title="Settings" tools=${
-          html`<button onClick=${change}>${over ? 'Change the override …' : 'Override …'}</button>
+          <${Panel} title="Settings" tools=${html`<button onClick=${change}>${over ? 'Change the override …' : 'Override …'}</button>
               ${over && html`<button onClick=${remove}>Remove the override …</button>`}`}>
             <table class="rows"><thead><tr><th scope="col">Setting</th><th scope="col" class="num">Declared</th><th scope="col" class="num">Override</th><th scope="col" class="num">Effective</th></tr></thead>
-              <tbody>${
-              [...RETRY_KEYS, ['type', 'Type']].map(
-                  ([key, label]) => html`
+              <tbody>${[...RETRY_KEYS, ['type', 'Type']].map(([key, label]) => html`
                 <tr key=${key}><th scope="row">${label}</th>
-                  ${
-                      key === 'type' ?
-                          html`<td class="num">${
-                              data.declared?.type ??
-                              html`<span class="quiet">–</span>`}</td><td class="num quiet">–</td><td class="num">${
-                              data.effective?.type ?? html`<span class="quiet">–</span>`}</td>` :
-                          html`<td class="num">${
-                              shown(key, data.declared?.[key])}</td><td class="num">${
-                              shown(key, over?.[key])}</td><td class="num strong">${
-                              shown(key, data.effective?.[key])}</td>`}
+                  ${key === 'type' ? html`<td class="num">${data.declared?.type ?? html`<span class="quiet">–</span>`}</td><td class="num quiet">–</td><td class="num">${data.effective?.type ?? html`<span class="quiet">–</span>`}</td>`
+                    : html`<td class="num">${shown(key, data.declared?.[key])}</td><td class="num">${shown(key, over?.[key])}</td><td class="num strong">${shown(key, data.effective?.[key])}</td>`}
                 </tr>`)}</tbody></table>
             <p class="quiet">Clients must still declare the queue with the declared values. An override survives restarts.</p>
           <//>

@@ -29,11 +29,8 @@ function bars_of(rows) {
 
 export function DueChart({ data }) {
   const bars = useMemo(() => bars_of(data.histogram), [JSON.stringify(data.histogram)]);
-  return html`<${Chart} title=${
-             `Messages coming due${
-                 bars.width ? `, per ${duration(bars.width)}` : ''}`} bars times=${bars.times}
-    lines=${[{label: 'due', colour: 'c4', values: bars.values}]} say=${
-      count} none="No messages are waiting." />`;
+  return html`<${Chart} title=${`Messages coming due${bars.width ? `, per ${duration(bars.width)}` : ''}`} bars times=${bars.times}
+    lines=${[{ label: 'due', colour: 'c4', values: bars.values }]} say=${count} none="No messages are waiting." />`;
 }
 
 /** The histogram alone, for the queue's first page. Read again every few seconds; a page of one row is enough for it. */
@@ -44,15 +41,8 @@ export function Due({ vhost, name }) {
 }
 
 const VERBS = [
-  [
-    'redeliver', 'Redeliver now',
-    'The messages become ready immediately and keep their retry counters.', 'redelivered', false
-  ],
-  [
-    'dead-letter', 'Dead-letter',
-    'They go to the dead-letter exchange, or are dropped if the queue has none.', 'dead-lettered',
-    true
-  ],
+  ['redeliver', 'Redeliver now', 'The messages become ready immediately and keep their retry counters.', 'redelivered', false],
+  ['dead-letter', 'Dead-letter', 'They go to the dead-letter exchange, or are dropped if the queue has none.', 'dead-lettered', true],
   ['drop', 'Drop', 'The messages are deleted permanently.', 'dropped', true],
 ];
 
@@ -63,25 +53,16 @@ function Row({ m, picked, pick }) {
   const error = m.last_error ?? '';
   return html`<${Fragment}>
     <tr role="row" class=${picked ? 'picked' : ''}>
-      <td role="cell" class="pick"><input type="checkbox" aria-label="Select the message due ${
-      clock(m.due_at)}" checked=${picked} onChange=${(e) => pick(e.target.checked)} /></td>
+      <td role="cell" class="pick"><input type="checkbox" aria-label="Select the message due ${clock(m.due_at)}" checked=${picked} onChange=${(e) => pick(e.target.checked)} /></td>
       <td role="cell" class="num"><${Countdown} at=${m.due_at} /></td>
       <td role="cell" class="num wide"><${Time} at=${m.due_at} /></td>
-      <td class="num attempt" role="cell" title="Delivered ${
-      many(m.delivery_count, 'time')} so far">${count(m.attempt)}</td>
-      <td role="cell" class="what">${
-      error ?
-          html`<span class="error-text ${open || !is_long(error) ? '' : 'short'}">${error}</span>` :
-          html`<span class="quiet">no error text</span>`}
+      <td class="num attempt" role="cell" title="Delivered ${many(m.delivery_count, 'time')} so far">${count(m.attempt)}</td>
+      <td role="cell" class="what">${error ? html`<span class="error-text ${open || !is_long(error) ? '' : 'short'}">${error}</span>` : html`<span class="quiet">no error text</span>`}
         <span class="quiet"> · key <span class="mono name">${m.routing_key}</span></span></td>
-      <td role="cell" class="num"><button class="small" aria-expanded=${open} onClick=${
-      () => set_open(!open)}>${open ? 'Less' : 'More'}</button></td>
+      <td role="cell" class="num"><button class="small" aria-expanded=${open} onClick=${() => set_open(!open)}>${open ? 'Less' : 'More'}</button></td>
     </tr>
-    ${
-      open &&
-      html`<tr role="row" class="more"><td role="cell" colspan="6"><${Details} m=${m} />
-      <p class="quiet">Rejected ${clock(m.rejected_at)} · exchange ${
-          m.exchange === '' ? '(default)' : m.exchange} · id ${m.id}</p></td></tr>`}
+    ${open && html`<tr role="row" class="more"><td role="cell" colspan="6"><${Details} m=${m} />
+      <p class="quiet">Rejected ${clock(m.rejected_at)} · exchange ${m.exchange === '' ? '(default)' : m.exchange} · id ${m.id}</p></td></tr>`}
   <//>`;
 }
 
@@ -112,74 +93,39 @@ export function QueueWaiting({ vhost, name }) {
   };
   const total = data?.total_count ?? data?.items?.length ?? 0;
   const pages = data?.page_count ?? 1;
-  if (live.error?.status === 404 && !data)
-    return html`<${Empty}>This broker cannot list waiting messages.<//>`;
-  return html`<${Loaded} live=${live}>${
-      () => total === 0 && !due ?
-          html`<${
-              Empty}>No messages are waiting. A message that a consumer rejects with requeue waits here until its retry is due.<//>` :
-          html`
+  if (live.error?.status === 404 && !data) return html`<${Empty}>This broker cannot list waiting messages.<//>`;
+  return html`<${Loaded} live=${live}>${() => total === 0 && !due ? html`<${Empty}>No messages are waiting. A message that a consumer rejects with requeue waits here until its retry is due.<//>` : html`
     <${Panel}><${DueChart} data=${data} /><//>
     <h2 class="unseen">Messages</h2>
     <div class="toolbar">
-      <select aria-label="Filter by due time" onChange=${
-              (e) => search_for({due: e.target.value, page: ''}, true)}>
-        ${
-                  [['', 'all'], ['60000', 'due within 1 min'], ['600000', 'within 10 min'],
-                   ['3600000', 'within 1 h']]
-                      .map(([key, text]) => html`
+      <select aria-label="Filter by due time" onChange=${(e) => search_for({ due: e.target.value, page: '' }, true)}>
+        ${[['', 'all'], ['60000', 'due within 1 min'], ['600000', 'within 10 min'], ['3600000', 'within 1 h']].map(([key, text]) => html`
           <option key=${key} value=${key} selected=${key === due}>${text}</option>`)}
       </select>
-      ${
-              picked.size > 0 ?
-                  html`<span>${count(picked.size)} selected</span>
-        ${
-                      VERBS.map(
-                          (v) => html`<button key=${v[0]} class=${v[4] ? 'danger' : ''} onClick=${
-                              () => act(
-                                  v, {ids: [...picked]}, count(picked.size))}>${v[1]} …</button>`)}
-        <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>` :
-                  !due &&
-                      html`<span class="quiet">All ${count(total)}:</span>
-        ${
-                          VERBS.map(
-                              (v) =>
-                                  html`<button key=${v[0]} class=${v[4] ? 'danger' : ''} onClick=${
-                                      () =>
-                                          act(v, {all: true},
-                                              `all ${count(total)}`)}>${v[1]} …</button>`)}`}
+      ${picked.size > 0 ? html`<span>${count(picked.size)} selected</span>
+        ${VERBS.map((v) => html`<button key=${v[0]} class=${v[4] ? 'danger' : ''} onClick=${() => act(v, { ids: [...picked] }, count(picked.size))}>${v[1]} …</button>`)}
+        <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`
+        : !due && html`<span class="quiet">All ${count(total)}:</span>
+        ${VERBS.map((v) => html`<button key=${v[0]} class=${v[4] ? 'danger' : ''} onClick=${() => act(v, { all: true }, `all ${count(total)}`)}>${v[1]} …</button>`)}`}
       <span class="spring" />
-      ${
-              pages > 1 &&
-              html`<div class="pager">
-        <button aria-label="Previous page" disabled=${page <= 1} onClick=${
-                  () => search_for({page: page - 1}, true)}>‹</button>
+      ${pages > 1 && html`<div class="pager">
+        <button aria-label="Previous page" disabled=${page <= 1} onClick=${() => search_for({ page: page - 1 }, true)}>‹</button>
         <span>page ${count(page)} of ${count(pages)}</span>
-        <button aria-label="Next page" disabled=${page >= pages} onClick=${
-                  () => search_for({page: page + 1}, true)}>›</button></div>`}
+        <button aria-label="Next page" disabled=${page >= pages} onClick=${() => search_for({ page: page + 1 }, true)}>›</button></div>`}
     </div>
-    ${
-              data.items.length === 0 ?
-                  html`<${Empty}>No messages are due within that time.<//>` :
-                  html`
+    ${data.items.length === 0 ? html`<${Empty}>No messages are due within that time.<//>` : html`
     <div class="table-frame" tabindex="0" role="region" aria-label="Waiting messages">
       <table class="rows waiting-rows" role="table" aria-label="Waiting messages">
         <thead role="rowgroup"><tr role="row">
-          <th role="columnheader" class="pick"><input type="checkbox" aria-label="Select all rows on this page" checked=${
-                      data.items.every((m) => picked.has(m.id))}
-            onChange=${
-                      (e) => pick(
-                          new Set(e.target.checked ? data.items.map((m) => m.id) : []))} /></th>
+          <th role="columnheader" class="pick"><input type="checkbox" aria-label="Select all rows on this page" checked=${data.items.every((m) => picked.has(m.id))}
+            onChange=${(e) => pick(new Set(e.target.checked ? data.items.map((m) => m.id) : []))} /></th>
           <th role="columnheader" class="num" scope="col">Due</th><th role="columnheader" class="num wide" scope="col">At</th><th role="columnheader" class="num" scope="col">Attempt</th><th role="columnheader" scope="col">Last error</th><th role="columnheader" scope="col"><span class="unseen">Details</span></th>
         </tr></thead>
-        <tbody role="rowgroup">${
-                      data.items.map(
-                          (m) => html`<${Row} key=${m.id} m=${m} picked=${picked.has(m.id)} pick=${
-                              (on) => {
-                                const next = new Set(picked);
-                                on ? next.add(m.id) : next.delete(m.id);
-                                pick(next);
-                              }} />`)}</tbody>
+        <tbody role="rowgroup">${data.items.map((m) => html`<${Row} key=${m.id} m=${m} picked=${picked.has(m.id)} pick=${(on) => {
+          const next = new Set(picked);
+          on ? next.add(m.id) : next.delete(m.id);
+          pick(next);
+        }} />`)}</tbody>
       </table>
     </div>`}`}<//>`;
 }

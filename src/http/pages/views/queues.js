@@ -13,100 +13,20 @@ import { DeclareQueue } from './declare_queue.js';
 const moved = (key) => (q) => html`<${Rate} of=${q.message_stats?.[key + '_details']?.rate ?? 0} />`;
 
 const COLUMNS = [
-  {
-    key: 'name',
-    label: 'Queue',
-    sort: 'name',
-    cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${
-        q.internal &&
-        html` <${Badge} kind="wait" title=${`Waiting messages of ${q.owner}`}>waiting<//>`}`
-  },
-  {
-    key: 'vhost',
-    label: 'Vhost',
-    sort: 'vhost',
-    cell: (q) => html`<span class="name">${q.vhost}</span>`
-  },
-  {
-    key: 'features',
-    label: 'Features',
-    wide: true,
-    cell: (q) => html`<${QueueFeatures} queue=${q} />${
-        q.policy && html` <${Badge} kind="given" title="Policy">${q.policy}<//>`}`
-  },
-  {
-    key: 'ready',
-    label: 'Ready',
-    sort: 'messages_ready',
-    num: true,
-    always: true,
-    cell: (q) => html`<${Count} of=${q.messages_ready} />`
-  },
-  {
-    key: 'unacked',
-    label: 'Unacked',
-    sort: 'messages_unacknowledged',
-    num: true,
-    title: 'Delivered but not yet acknowledged',
-    cell: (q) => html`<${Count} of=${q.messages_unacknowledged} />`
-  },
-  {
-    key: 'waiting',
-    label: 'Waiting',
-    sort: 'messages_delayed',
-    num: true,
-    title: 'Rejected and waiting for retry',
-    cell: (q) => html`<${Count} of=${q.messages_delayed} />`
-  },
-  {
-    key: 'due',
-    label: 'Next due',
-    sort: 'next_due_at',
-    num: true,
-    cell: (q) => (q.next_due_at ? html`<${Countdown} at=${q.next_due_at} />` : '')
-  },
-  {
-    key: 'consumers',
-    label: 'Consumers',
-    sort: 'consumers',
-    num: true,
-    cell: (q) => html`<span class=${
-        q.consumers                         ? '' :
-            q.messages_ready && !q.internal ? 'bad' :
-                                              'zero'} title=${
-        !q.consumers && q.messages_ready ? 'Messages are ready, but the queue has no consumers' :
-                                           undefined}>${count(q.consumers)}</span>`
-  },
-  {
-    key: 'publish',
-    label: 'In /s',
-    sort: 'message_stats.publish_details.rate',
-    num: true,
-    cell: moved('publish')
-  },
-  {
-    key: 'deliver',
-    label: 'Out /s',
-    sort: 'message_stats.deliver_get_details.rate',
-    num: true,
-    cell: moved('deliver_get')
-  },
-  {
-    key: 'ack',
-    label: 'Ack /s',
-    sort: 'message_stats.ack_details.rate',
-    num: true,
-    wide: true,
-    cell: moved('ack')
-  },
-  {
-    key: 'disk',
-    label: 'Disk',
-    sort: 'disk_bytes',
-    num: true,
-    wide: true,
-    cell: (q) => html`<${Bytes} of=${q.disk_bytes ?? 0} />`
-  },
+  { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${q.internal && html` <${Badge} kind="wait" title=${`Waiting messages of ${q.owner}`}>waiting<//>`}` },
+  { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (q) => html`<span class="name">${q.vhost}</span>` },
+  { key: 'features', label: 'Features', wide: true, cell: (q) => html`<${QueueFeatures} queue=${q} />${q.policy && html` <${Badge} kind="given" title="Policy">${q.policy}<//>`}` },
+  { key: 'ready', label: 'Ready', sort: 'messages_ready', num: true, always: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
+  { key: 'unacked', label: 'Unacked', sort: 'messages_unacknowledged', num: true, title: 'Delivered but not yet acknowledged',
+    cell: (q) => html`<${Count} of=${q.messages_unacknowledged} />` },
+  { key: 'waiting', label: 'Waiting', sort: 'messages_delayed', num: true, title: 'Rejected and waiting for retry', cell: (q) => html`<${Count} of=${q.messages_delayed} />` },
+  { key: 'due', label: 'Next due', sort: 'next_due_at', num: true, cell: (q) => (q.next_due_at ? html`<${Countdown} at=${q.next_due_at} />` : '') },
+  { key: 'consumers', label: 'Consumers', sort: 'consumers', num: true,
+    cell: (q) => html`<span class=${q.consumers ? '' : q.messages_ready && !q.internal ? 'bad' : 'zero'} title=${!q.consumers && q.messages_ready ? 'Messages are ready, but the queue has no consumers' : undefined}>${count(q.consumers)}</span>` },
+  { key: 'publish', label: 'In /s', sort: 'message_stats.publish_details.rate', num: true, cell: moved('publish') },
+  { key: 'deliver', label: 'Out /s', sort: 'message_stats.deliver_get_details.rate', num: true, cell: moved('deliver_get') },
+  { key: 'ack', label: 'Ack /s', sort: 'message_stats.ack_details.rate', num: true, wide: true, cell: moved('ack') },
+  { key: 'disk', label: 'Disk', sort: 'disk_bytes', num: true, wide: true, cell: (q) => html`<${Bytes} of=${q.disk_bytes ?? 0} />` },
 ];
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'operator_policy',
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'next_due_at', 'consumers', 'disk_bytes', 'message_stats.publish_details',
@@ -138,10 +58,7 @@ export function Queues() {
 
   const declare = async () => {
     const made = await ask('Declare a queue', (close) => html`<${DeclareQueue} close=${close} vhost=${vhost || '/'} />`);
-    if (made) {
-      done(`Queue ${made.name} was declared.`);
-      list.again?.();
-    }
+    if (made) { done(`Queue ${made.name} was declared.`); list.again?.(); }
   };
   const each = async (verb, text, work, what) => {
     const names = [...picked].map((key) => JSON.parse(key)[1]);
@@ -153,22 +70,14 @@ export function Queues() {
     pick(new Set());
     list.again?.();
   };
-  const tools = picked.size > 0 &&
-      html`
+  const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
-    <button onClick=${
-                    () => each(
-                        'Purge', 'All messages that are ready or waiting for retry will be lost.',
-                        (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
-    <button class="danger" onClick=${
-                    () => each(
-                        'Delete', 'The queues, their bindings and all their messages will be lost.',
-                        (v, n) => del(path`queues/${v}/${n}`), 'deleted')}>Delete …</button>
+    <button onClick=${() => each('Purge', 'All messages that are ready or waiting for retry will be lost.', (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
+    <button class="danger" onClick=${() => each('Delete', 'The queues, their bindings and all their messages will be lost.', (v, n) => del(path`queues/${v}/${n}`), 'deleted')}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   return html`
     <${Title} tools=${html`<button onClick=${declare}>Declare a queue …</button>`}>Queues<//>
     <${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${COLUMNS} row_key=${key_of} sort="name" live_out=${list}
-      fixed=${{ columns: WANTED }
-  } selected=${picked} onSelect=${pick} tools=${tools}
+      fixed=${{ columns: WANTED }} selected=${picked} onSelect=${pick} tools=${tools}
       empty="There are no queues yet. Declare one here or from a client (queue.declare)." />`;
 }

@@ -17,14 +17,10 @@ export function useRange(keys) {
   return keys.includes(search.range) ? search.range : '10m';
 }
 
-export const RangeChoice = ({range, keys}) => html`
+export const RangeChoice = ({ range, keys }) => html`
   <span class="choice" role="group" aria-label="Time range">
-    ${
-    keys.map((key) => [key, RANGES[key]])
-        .map(
-            ([key, [name]]) => html`
-      <button key=${key} aria-pressed=${key === range} onClick=${
-                () => search_for({range: key === '10m' ? '' : key}, true)}>${name}</button>`)}
+    ${keys.map((key) => [key, RANGES[key]]).map(([key, [name]]) => html`
+      <button key=${key} aria-pressed=${key === range} onClick=${() => search_for({ range: key === '10m' ? '' : key }, true)}>${name}</button>`)}
   </span>`;
 
 const stat = (of, key) => of?.message_stats?.[key + '_details'];
@@ -59,9 +55,7 @@ export function RateCharts({ id, live, range, totals = false }) {
   const moves = useHistory(id + ' moves', live, range, MOVES);
   return html`
     <div class="columns even">
-      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${
-      lines_of(gauges, depth)} say=${count} /><//>
-      <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${
-      lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
+      <${Panel}><${Chart} title="Messages" times=${depth.times} lines=${lines_of(gauges, depth)} say=${count} /><//>
+      <${Panel}><${Chart} title="Messages per second" times=${moves.times} lines=${lines_of(MOVES, moves)} say=${(v) => rate(v) + '/s'} /><//>
     </div>`;
 }

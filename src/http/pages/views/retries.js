@@ -12,77 +12,16 @@ import { Preview, RetryFields } from './schedule.js';
 
 // The list is that of the companions: one for each queue that retries.
 const COLUMNS = [
-  {
-    key: 'owner',
-    label: 'Queue',
-    sort: 'owner',
-    cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.owner} tab="waiting" />`
-  },
-  {
-    key: 'vhost',
-    label: 'Vhost',
-    sort: 'vhost',
-    cell: (q) => html`<span class="name">${q.vhost}</span>`
-  },
-  {
-    key: 'waiting',
-    label: 'Waiting',
-    sort: 'messages_ready',
-    num: true,
-    cell: (q) => html`<${Count} of=${q.messages_ready} />`
-  },
-  {
-    key: 'bytes',
-    label: 'Size',
-    sort: 'message_bytes_ready',
-    num: true,
-    cell: (q) => html`<${Bytes} of=${q.message_bytes_ready} />`
-  },
-  {
-    key: 'next',
-    label: 'Next due',
-    sort: 'next_due_at',
-    num: true,
-    cell: (q) => html`<${Countdown} at=${q.next_due_at} />`
-  },
-  {
-    key: 'last',
-    label: 'Last due',
-    sort: 'last_due_at',
-    num: true,
-    cell: (q) => html`<${Countdown} at=${q.last_due_at} />`
-  },
-  {
-    key: 'in',
-    label: 'Scheduled /s',
-    sort: 'message_stats.retry_scheduled_details.rate',
-    num: true,
-    cell: (q) => html`<${Rate} of=${q.message_stats?.retry_scheduled_details?.rate ?? 0} />`
-  },
-  {
-    key: 'out',
-    label: 'Released /s',
-    sort: 'message_stats.retry_redelivered_details.rate',
-    num: true,
-    cell: (q) => html`<${Rate} of=${q.message_stats?.retry_redelivered_details?.rate ?? 0} />`
-  },
-  {
-    key: 'scheduled',
-    label: 'Scheduled',
-    sort: 'retry_stats.scheduled',
-    num: true,
-    wide: true,
-    cell: (q) => html`<${Count} of=${q.retry_stats?.scheduled ?? 0} />`
-  },
-  {
-    key: 'postponed',
-    label: 'Postponed',
-    sort: 'retry_stats.postponed',
-    num: true,
-    wide: true,
-    title: 'Retries that were due but delayed again because the queue was full',
-    cell: (q) => html`<${Count} of=${q.retry_stats?.postponed ?? 0} />`
-  },
+  { key: 'owner', label: 'Queue', sort: 'owner', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.owner} tab="waiting" />` },
+  { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (q) => html`<span class="name">${q.vhost}</span>` },
+  { key: 'waiting', label: 'Waiting', sort: 'messages_ready', num: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
+  { key: 'bytes', label: 'Size', sort: 'message_bytes_ready', num: true, cell: (q) => html`<${Bytes} of=${q.message_bytes_ready} />` },
+  { key: 'next', label: 'Next due', sort: 'next_due_at', num: true, cell: (q) => html`<${Countdown} at=${q.next_due_at} />` },
+  { key: 'last', label: 'Last due', sort: 'last_due_at', num: true, cell: (q) => html`<${Countdown} at=${q.last_due_at} />` },
+  { key: 'in', label: 'Scheduled /s', sort: 'message_stats.retry_scheduled_details.rate', num: true, cell: (q) => html`<${Rate} of=${q.message_stats?.retry_scheduled_details?.rate ?? 0} />` },
+  { key: 'out', label: 'Released /s', sort: 'message_stats.retry_redelivered_details.rate', num: true, cell: (q) => html`<${Rate} of=${q.message_stats?.retry_redelivered_details?.rate ?? 0} />` },
+  { key: 'scheduled', label: 'Scheduled', sort: 'retry_stats.scheduled', num: true, wide: true, cell: (q) => html`<${Count} of=${q.retry_stats?.scheduled ?? 0} />` },
+  { key: 'postponed', label: 'Postponed', sort: 'retry_stats.postponed', num: true, wide: true, title: 'Retries that were due but delayed again because the queue was full', cell: (q) => html`<${Count} of=${q.retry_stats?.postponed ?? 0} />` },
 ];
 const PREFIX = '^amq\\.retry-';
 const escaped = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
@@ -91,10 +30,7 @@ function Calculator() {
   const [texts, set] = useState({ min: '500', multiplier: '2', max: '30s', limit: '5' });
   return html`
     <${Panel} title="Retry schedule calculator">
-      <${RetryFields} values=${texts} change=${(changes) => set({
-                                                 ...texts,
-                                                 ...changes
-                                               })} />
+      <${RetryFields} values=${texts} change=${(changes) => set({ ...texts, ...changes })} />
       <${Preview} texts=${texts} />
     <//>`;
 }
@@ -105,20 +41,10 @@ export function Retries() {
   const tab = search.tab === 'calculator' ? 'calculator' : '';
   return html`
     <${Title}>Retries<//>
-    <${Tabs} tabs=${[['', 'Queues with retries'], ['calculator', 'Calculator']]} now=${tab} at=${
-      (key) => link(['retries'], {
-        tab: key
-      })} />
-    ${
-      tab === 'calculator' ?
-          html`<${Calculator} />` :
-          html`
-    <${List} what="queues with retries" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${
-              COLUMNS} row_key=${(q) => q.vhost + ' ' + q.name}
+    <${Tabs} tabs=${[['', 'Queues with retries'], ['calculator', 'Calculator']]} now=${tab} at=${(key) => link(['retries'], { tab: key })} />
+    ${tab === 'calculator' ? html`<${Calculator} />` : html`
+    <${List} what="queues with retries" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${COLUMNS} row_key=${(q) => q.vhost + ' ' + q.name}
       sort="messages_ready" reverse=${true}
-      name_pattern=${(text, regex) => ({
-                       name: text ? `${PREFIX}.*(?:${regex ? text : escaped(text)})` : PREFIX,
-                       use_regex: true
-                     })}
+      name_pattern=${(text, regex) => ({ name: text ? `${PREFIX}.*(?:${regex ? text : escaped(text)})` : PREFIX, use_regex: true })}
       empty=${html`No queue has retries enabled. Declare one under <a href="#/queues">Queues</a>, or with the argument <span class="mono">x-delayed-retry-min</span>.`} />`}`;
 }

@@ -17,33 +17,17 @@ export function Schedule({ of }) {
   const rows = delays.map((delay, i) => ({ n: i + 1, delay, sum: (sum += delay) }));
   const hidden = rows.length - SHOWN;
   return html`
-    <p>${
-      of.deliveries_max !== undefined && of.deliveries_max !== null ?
-          html`At most <b>${count(of.deliveries_max)}</b> deliveries` :
-          'Unlimited deliveries'}${
-      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` :
-                    ''}; then the message is dead-lettered.</p>
-    ${
-      rows.length > 0 &&
-      html`
+    <p>${of.deliveries_max !== undefined && of.deliveries_max !== null ? html`At most <b>${count(of.deliveries_max)}</b> deliveries` : 'Unlimited deliveries'}${
+      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` : ''}; then the message is dead-lettered.</p>
+    ${rows.length > 0 && html`
       <table class="schedule">
         <thead><tr><th scope="col" class="num">Rejection</th><th scope="col" class="num">Delay</th><th scope="col" class="num">Total</th><th scope="col"><span class="unseen">Length</span></th></tr></thead>
-        <tbody>${
-          rows.slice(0, SHOWN).map(
-              (row) => html`
-          <tr key=${row.n}><td class="num">${row.n}</td><td class="num">${
-                  duration(row.delay)}</td><td class="num quiet">${duration(row.sum)}</td>
-            <td><span class="bar" style=${{
-                width: `${Math.max(1, (row.delay / longest) * 100)}%`
-              }}></span></td></tr>`)}
+        <tbody>${rows.slice(0, SHOWN).map((row) => html`
+          <tr key=${row.n}><td class="num">${row.n}</td><td class="num">${duration(row.delay)}</td><td class="num quiet">${duration(row.sum)}</td>
+            <td><span class="bar" style=${{ width: `${Math.max(1, (row.delay / longest) * 100)}%` }}></span></td></tr>`)}
         </tbody>
       </table>
-      ${
-          hidden > 0 &&
-          html`<p class="quiet">and ${count(hidden)} more${
-              delays.slice(SHOWN).every((d) => d === delays[SHOWN]) ?
-                  ` of ${duration(delays[SHOWN])} each` :
-                  ''}.</p>`}`}`;
+      ${hidden > 0 && html`<p class="quiet">and ${count(hidden)} more${delays.slice(SHOWN).every((d) => d === delays[SHOWN]) ? ` of ${duration(delays[SHOWN])} each` : ''}.</p>`}`}`;
 }
 
 export const RETRY_KEYS = [
@@ -62,9 +46,7 @@ export function retry_values(texts) {
     const text = (texts[key] ?? '').trim();
     if (text === '') continue;
     const value = is_time ? parse_duration(text) : Number(text);
-    if (!Number.isInteger(value))
-      throw new Error(`${label}: "${text}" is not a ${
-          is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
+    if (!Number.isInteger(value)) throw new Error(`${label}: "${text}" is not a ${is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
     out[key] = value;
   }
   return out;
@@ -85,8 +67,6 @@ export function Preview({ texts }) {
   const usable = JSON.parse(asked);
   const live = useLive(usable.min === undefined ? null : query('retry-preview', usable), { every: false });
   if (wrong) return html`<p class="problem">${wrong}</p>`;
-  if (usable.min === undefined)
-    return html`<p class="quiet">Enter a first delay to see the schedule.</p>`;
-  return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${
-      (data) => html`<${Schedule} of=${data} />`}<//>`;
+  if (usable.min === undefined) return html`<p class="quiet">Enter a first delay to see the schedule.</p>`;
+  return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} />`}<//>`;
 }

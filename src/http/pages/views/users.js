@@ -9,13 +9,8 @@ import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { List, Rows } from '../js/table.js';
 import { useVhosts } from './exchanges.js';
 
-const TAGS = [
-  ['administrator', 'full access'],
-  ['monitoring', 'can view everything, but not close other users\' connections'],
-  ['policymaker', 'can manage policies in the user\'s vhosts'],
-  ['management', 'can use these pages for the user\'s vhosts'],
-  ['impersonator', 'can publish with another user\'s user_id']
-];
+const TAGS = [['administrator', 'full access'], ['monitoring', 'can view everything, but not close other users\' connections'], ['policymaker', 'can manage policies in the user\'s vhosts'],
+  ['management', 'can use these pages for the user\'s vhosts'], ['impersonator', 'can publish with another user\'s user_id']];
 const tags_of = (user) => (Array.isArray(user?.tags) ? user.tags : (user?.tags ?? '').split(',').filter(Boolean));
 
 function Edit({ close, user }) {
@@ -32,18 +27,11 @@ function Edit({ close, user }) {
   const toggle = (tag, on) => change({ tags: on ? [...v.tags, tag] : v.tags.filter((t) => t !== tag) });
   return html`
     <${Form} close=${close} action=${user ? 'Save' : 'Add'} send=${send}>
-      <${Text} label="Name" value=${v.name} onChange=${
-      (name) => change({name})} required disabled=${Boolean(user)} />
-      <${Text} label="Password" type="password" autocomplete="new-password" value=${
-      v.password} onChange=${(password) => change({password})}
-        hint=${
-      user ? 'leave empty to keep the current password' :
-             'leave empty to disable password login'} />
+      <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(user)} />
+      <${Text} label="Password" type="password" autocomplete="new-password" value=${v.password} onChange=${(password) => change({ password })}
+        hint=${user ? 'leave empty to keep the current password' : 'leave empty to disable password login'} />
       <fieldset class="inset"><legend>Tags</legend>
-        ${
-      TAGS.map(
-          ([tag, hint]) => html`<${Check} key=${tag} label=${tag} hint=${hint} value=${
-              v.tags.includes(tag)} onChange=${(on) => toggle(tag, on)} />`)}
+        ${TAGS.map(([tag, hint]) => html`<${Check} key=${tag} label=${tag} hint=${hint} value=${v.tags.includes(tag)} onChange=${(on) => toggle(tag, on)} />`)}
         <p class="hint">A user without tags can use AMQP, but not these pages.</p>
       </fieldset>
     <//>`;
@@ -55,16 +43,12 @@ function EditPermission({ close, user, vhost, permission }) {
   const send = () => put(path`permissions/${v.vhost}/${user}`, { configure: v.configure, write: v.write, read: v.read });
   return html`
     <${Form} close=${close} action="Grant" send=${send}>
-      <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({vhost: to})} disabled=${
-      Boolean(permission)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+      <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(permission)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       <p class="hint">Regular expressions that match queue and exchange names. Use .* for all, or leave empty for none.</p>
       <div class="row three">
-        <${Text} label="Configure" value=${v.configure} onChange=${
-      (configure) => change({configure})} hint="declare, delete" />
-        <${Text} label="Write" value=${v.write} onChange=${
-      (write) => change({write})} hint="publish, bind a queue" />
-        <${Text} label="Read" value=${v.read} onChange=${
-      (read) => change({read})} hint="consume, get, purge" />
+        <${Text} label="Configure" value=${v.configure} onChange=${(configure) => change({ configure })} hint="declare, delete" />
+        <${Text} label="Write" value=${v.write} onChange=${(write) => change({ write })} hint="publish, bind a queue" />
+        <${Text} label="Read" value=${v.read} onChange=${(read) => change({ read })} hint="consume, get, purge" />
       </div>
     <//>`;
 }
@@ -72,43 +56,20 @@ function EditPermission({ close, user, vhost, permission }) {
 /** The permissions of a user, in a dialog. */
 function Permissions({ user }) {
   const live = useLive(path`users/${user}/permissions`);
-  const edit = (permission) => ask(
-      `Set permissions for ${user}`,
-      (close) => html`<${EditPermission} close=${close} user=${user} permission=${permission} />`);
-  const revoke = (p) => attempt(
-      () => del(path`permissions/${p.vhost}/${user}`),
-      `${user} no longer has permissions in ${p.vhost}.`);
+  const edit = (permission) => ask(`Set permissions for ${user}`, (close) => html`<${EditPermission} close=${close} user=${user} permission=${permission} />`);
+  const revoke = (p) => attempt(() => del(path`permissions/${p.vhost}/${user}`), `${user} no longer has permissions in ${p.vhost}.`);
   const mono = (text) => html`<span class="mono name">${text === '' ? '(none)' : text}</span>`;
   const columns = [
-    {key: 'vhost', label: 'Vhost', cell: (p) => html`<${Name}>${p.vhost}<//>`},
-    {key: 'configure', label: 'Configure', cell: (p) => mono(p.configure)},
-    {key: 'write', label: 'Write', cell: (p) => mono(p.write)},
-    {key: 'read', label: 'Read', cell: (p) => mono(p.read)},
-    {
-      key: 'act',
-      label: '',
-      num: true,
-      cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${
-          p.vhost}" onClick=${() => edit(p)}>Change …</button>
-        <button class="small" aria-label="Revoke in ${p.vhost}" onClick=${async () => {
-        if (await confirm({
-              title: `Revoke permissions in ${p.vhost}?`,
-              text:
-                  `${user} will lose all permissions in ${p.vhost}, including on open connections.`,
-              action: 'Revoke'
-            }))
-          revoke(p);
-      }}>Revoke …</button></span>`
-    },
+    { key: 'vhost', label: 'Vhost', cell: (p) => html`<${Name}>${p.vhost}<//>` },
+    { key: 'configure', label: 'Configure', cell: (p) => mono(p.configure) },
+    { key: 'write', label: 'Write', cell: (p) => mono(p.write) },
+    { key: 'read', label: 'Read', cell: (p) => mono(p.read) },
+    { key: 'act', label: '', num: true, cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${p.vhost}" onClick=${() => edit(p)}>Change …</button>
+        <button class="small" aria-label="Revoke in ${p.vhost}" onClick=${async () => { if (await confirm({ title: `Revoke permissions in ${p.vhost}?`, text: `${user} will lose all permissions in ${p.vhost}, including on open connections.`, action: 'Revoke' })) revoke(p); }}>Revoke …</button></span>` },
   ];
-  return html`<${Loaded} live=${live}>${
-      (list) => html`
-    ${
-          list.length === 0 ? html`<${Empty}>${user} has no permissions in any vhost.<//>` :
-                              html`<${Rows} label="Permissions" columns=${columns} rows=${
-                                  list} row_key=${(p) => p.vhost} />`}
-    <div class="buttons left"><button onClick=${
-          () => edit(null)}>Grant permissions …</button></div>`}<//>`;
+  return html`<${Loaded} live=${live}>${(list) => html`
+    ${list.length === 0 ? html`<${Empty}>${user} has no permissions in any vhost.<//>` : html`<${Rows} label="Permissions" columns=${columns} rows=${list} row_key=${(p) => p.vhost} />`}
+    <div class="buttons left"><button onClick=${() => edit(null)}>Grant permissions …</button></div>`}<//>`;
 }
 
 export function Users() {
@@ -117,20 +78,12 @@ export function Users() {
   const edit = async (user) => {
     const name = await ask(user ? `User ${user.name}` : 'Add a user', (close) => html`<${Edit} close=${close} user=${user} />`);
     if (!name) return;
-    done(
-        user ? `User ${name} was saved.` :
-               `User ${name} was added. Next, grant the user permissions in a vhost.`);
+    done(user ? `User ${name} was saved.` : `User ${name} was added. Next, grant the user permissions in a vhost.`);
     list.again?.();
   };
   const remove = async (user) => {
-    const sure = await confirm({
-      title: `Delete user ${user.name}?`,
-      action: 'Delete',
-      text: 'The user\'s permissions will be removed and their connections closed.'
-    });
-    if (sure &&
-        await attempt(() => del(path`users/${user.name}`), `User ${user.name} was deleted.`))
-      list.again?.();
+    const sure = await confirm({ title: `Delete user ${user.name}?`, action: 'Delete', text: 'The user\'s permissions will be removed and their connections closed.' });
+    if (sure && await attempt(() => del(path`users/${user.name}`), `User ${user.name} was deleted.`)) list.again?.();
   };
   const rights = (user) => ask(`Permissions of ${user.name}`, () => html`<${Permissions} user=${user.name} />`);
   const columns = [
@@ -147,6 +100,5 @@ export function Users() {
   ];
   return html`
     <${Title} tools=${html`<button onClick=${() => edit(null)}>Add a user …</button>`}>Users<//>
-    <${List} what="users" path="users" columns=${columns} row_key=${
-      (u) => u.name} sort="name" live_out=${list} empty="There are no users." />`;
+    <${List} what="users" path="users" columns=${columns} row_key=${(u) => u.name} sort="name" live_out=${list} empty="There are no users." />`;
 }

@@ -45,91 +45,29 @@ export function Vhosts() {
   const edit = async (vhost) => {
     const name = await ask(vhost ? `Vhost ${vhost.name}` : 'Add a vhost', (close) => html`<${Edit} close=${close} vhost=${vhost} limits=${vhost ? limits_of(vhost.name) : {}} />`);
     if (!name) return;
-    done(
-        vhost ? `Vhost ${name} was saved.` :
-                `Vhost ${name} was added. Grant users permissions in it under Users.`);
+    done(vhost ? `Vhost ${name} was saved.` : `Vhost ${name} was added. Grant users permissions in it under Users.`);
     list.again?.();
     limits.again();
   };
   const remove = async (v) => {
-    const sure = await confirm({
-      title: `Delete vhost ${v.name}?`,
-      action: 'Delete',
-      text: `All its exchanges, queues and ${
-          many(v.messages, 'message')} will be lost, and its connections will be closed.`
-    });
-    if (sure && await attempt(() => del(path`vhosts/${v.name}`), `Vhost ${v.name} was deleted.`))
-      list.again?.();
+    const sure = await confirm({ title: `Delete vhost ${v.name}?`, action: 'Delete',
+      text: `All its exchanges, queues and ${many(v.messages, 'message')} will be lost, and its connections will be closed.` });
+    if (sure && await attempt(() => del(path`vhosts/${v.name}`), `Vhost ${v.name} was deleted.`)) list.again?.();
   };
   const columns = [
-    {
-      key: 'name',
-      label: 'Vhost',
-      sort: 'name',
-      cell: (v) =>
-          html`<button class="plain name" title="Show only this vhost on all pages" onClick=${
-              () => {
-                scope.write(v.name);
-                location.hash = '#/';
-              }}>${v.name}</button>
-        ${shown === v.name && html` <${Badge} kind="good">selected<//>`}`
-    },
-    {
-      key: 'description',
-      label: 'Description',
-      cell: (v) => html`<span class="name">${v.description ?? ''}</span>`
-    },
-    {
-      key: 'ready',
-      label: 'Ready',
-      sort: 'messages_ready',
-      num: true,
-      cell: (v) => html`<${Count} of=${v.messages_ready} />`
-    },
-    {
-      key: 'unacked',
-      label: 'Unacked',
-      sort: 'messages_unacknowledged',
-      num: true,
-      cell: (v) => html`<${Count} of=${v.messages_unacknowledged} />`
-    },
-    {
-      key: 'in',
-      label: 'In /s',
-      sort: 'message_stats.publish_details.rate',
-      num: true,
-      cell: (v) => html`<${Rate} of=${v.message_stats?.publish_details?.rate ?? 0} />`
-    },
-    {
-      key: 'out',
-      label: 'Out /s',
-      sort: 'message_stats.deliver_get_details.rate',
-      num: true,
-      cell: (v) => html`<${Rate} of=${v.message_stats?.deliver_get_details?.rate ?? 0} />`
-    },
-    {
-      key: 'limits',
-      label: 'Limits',
-      cell: (v) => html`<span class="badges">${
-          Object.entries(limits_of(v.name))
-              .map(([key, n]) => html`<${Badge} key=${key}>${key} ${count(n)}<//>`)}</span>`
-    },
-    {
-      key: 'act',
-      label: '',
-      num: true,
-      cell: (v) => may().administrator &&
-          html`<span class="acts"><button class="small" aria-label="Change ${v.name}" onClick=${
-                       () => edit(v)}>Change …</button>
-        <button class="small" aria-label="Delete ${v.name}" onClick=${
-                       () => remove(v)}>Delete …</button></span>`
-    },
+    { key: 'name', label: 'Vhost', sort: 'name', cell: (v) => html`<button class="plain name" title="Show only this vhost on all pages" onClick=${() => { scope.write(v.name); location.hash = '#/'; }}>${v.name}</button>
+        ${shown === v.name && html` <${Badge} kind="good">selected<//>`}` },
+    { key: 'description', label: 'Description', cell: (v) => html`<span class="name">${v.description ?? ''}</span>` },
+    { key: 'ready', label: 'Ready', sort: 'messages_ready', num: true, cell: (v) => html`<${Count} of=${v.messages_ready} />` },
+    { key: 'unacked', label: 'Unacked', sort: 'messages_unacknowledged', num: true, cell: (v) => html`<${Count} of=${v.messages_unacknowledged} />` },
+    { key: 'in', label: 'In /s', sort: 'message_stats.publish_details.rate', num: true, cell: (v) => html`<${Rate} of=${v.message_stats?.publish_details?.rate ?? 0} />` },
+    { key: 'out', label: 'Out /s', sort: 'message_stats.deliver_get_details.rate', num: true, cell: (v) => html`<${Rate} of=${v.message_stats?.deliver_get_details?.rate ?? 0} />` },
+    { key: 'limits', label: 'Limits', cell: (v) => html`<span class="badges">${Object.entries(limits_of(v.name)).map(([key, n]) => html`<${Badge} key=${key}>${key} ${count(n)}<//>`)}</span>` },
+    { key: 'act', label: '', num: true, cell: (v) => may().administrator && html`<span class="acts"><button class="small" aria-label="Change ${v.name}" onClick=${() => edit(v)}>Change …</button>
+        <button class="small" aria-label="Delete ${v.name}" onClick=${() => remove(v)}>Delete …</button></span>` },
   ];
   return html`
-    <${Title} tools=${
-      may().administrator &&
-      html`<button onClick=${() => edit(null)}>Add a vhost …</button>`}>Vhosts<//>
-    <${List} what="vhosts" path="vhosts" columns=${columns} row_key=${
-      (v) => v.name} sort="name" live_out=${list}
+    <${Title} tools=${may().administrator && html`<button onClick=${() => edit(null)}>Add a vhost …</button>`}>Vhosts<//>
+    <${List} what="vhosts" path="vhosts" columns=${columns} row_key=${(v) => v.name} sort="name" live_out=${list}
       empty="You have no permissions in any vhost. An administrator can grant them under Users." />`;
 }
