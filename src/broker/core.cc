@@ -51,6 +51,12 @@ Core::~Core() {
   }
   desks.clear();
   queue_shards.clear();  // from here on an actor ends where its last handle does
+  if (options.process_ends_with_broker) {
+    // Freeing 100,000 queues takes longer than the rest of the stop. They stay reachable, so that a
+    // leak checker does not report them.
+    static auto* const kept = new std::vector<decltype(registry.vhosts)>;
+    kept->push_back(std::move(registry.vhosts));
+  }
   registry.vhosts.clear();
 }
 

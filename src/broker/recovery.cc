@@ -1,5 +1,6 @@
 #include "broker/recovery.h"
 
+#include <algorithm>
 #include <latch>
 #include <map>
 #include <set>
@@ -196,6 +197,7 @@ Result<void, std::string> Recovery::make_names() {
   for (const StoredDefinition& s : stored_[Kind::redrive]) {
     if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;
   }
+  returning_.reserve(stored_[Kind::queue].size());
   for (const StoredDefinition& s : stored_[Kind::queue]) {
     if (auto made = make_queue(s); !made) return made;
   }
@@ -272,11 +274,13 @@ void Recovery::make_queues_known(
   make_bindings();
   for (auto& [name, vhost] : core_.registry.vhosts) {
     link_holding_queues(*vhost);
-    core_.registry.refresh_policies(*vhost);
+    // make_queue() has applied the policies to the queues.
+    for (auto& named : vhost->exchanges) core_.registry.refresh_policy(*vhost, *named.second);
   }
   for (const auto& found : origins) {
     for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
   }
+  if (holders_.empty()) return;
   for (const Returning& r : returning_) handles_[r.id] = r.entry->handle;
 }
 
@@ -318,11 +322,12 @@ void Recovery::finish_moves_from(size_t shard) const {
 }
 
 void Recovery::clear_directories(const std::vector<QueueId>& directories) {
-  std::set<uint64_t> known;
-  for (const Returning& r : returning_) known.insert(r.id.value);
+  std::vector<uint64_t> known;
+  for (const Returning& r : returning_) known.push_back(r.id.value);
+  std::ranges::sort(known);
   bool unknown_queues = false;
   for (QueueId id : directories) {
-    if (known.contains(id.value) || tombstones_.contains(id.value)) continue;
+    if (std::ranges::binary_search(known, id.value) || tombstones_.contains(id.value)) continue;
     unknown_queues = true;
     log_for("broker")->warn(
         "directory {} does not belong to any defined queue; it is left untouched",

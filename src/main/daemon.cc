@@ -226,6 +226,7 @@ std::string Daemon::open() {
   broker_options.stop_timeout_ms = static_cast<uint32_t>(settings_.shutdown_timeout_ms);
   broker_options.got_bytes_max = memory_.unfinished_bytes;
   broker_options.interrupted = stop_requested;
+  broker_options.process_ends_with_broker = true;
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();
   broker_ = std::move(*broker);
