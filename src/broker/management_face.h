@@ -46,13 +46,15 @@ class ManagementFace final : public Management {
   TimeOfDay time_of_day() override;
   OverviewInfo overview(const Scope& scope) override;
   std::vector<VhostInfo> vhosts() override;
+  OverviewInfo overview_without_totals() override;
+  std::vector<VhostInfo> vhosts_without_totals() override;
   std::vector<ExchangeInfo> exchanges(const Scope& scope) override;
   std::optional<ExchangeInfo> exchange(std::string_view vhost, std::string_view name) override;
   std::vector<QueueInfo> queues(const Scope& scope) override;
   std::optional<QueueInfo> queue(std::string_view vhost, std::string_view name) override;
-  void each_queue(
-      const std::function<void(uint64_t id, const QueueNumbers& numbers)>& visit) override;
-  std::vector<BindingInfo> bindings(const Scope& scope) override;
+  void each_queue(const Scope& scope,
+                  const std::function<void(const QueueSummary&)>& visit) override;
+  std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends) override;
   std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope& scope) override;
   void consumers(const Scope& scope,
                  std::function<void(std::vector<ConsumerView>)> answer) override;
@@ -112,6 +114,8 @@ class ManagementFace final : public Management {
                 std::function<void(VhostFace& face, const Actor& actor, Answer<T> answer)> work);
   void on_first_shard(std::function<void()> work);
   std::vector<std::shared_ptr<Vhost>> in_scope(const Scope& scope) const;  // under the lock
+  OverviewInfo make_overview(const Scope& scope, bool with_totals);
+  std::vector<VhostInfo> make_vhosts(bool with_totals);
   void hide_companion(const std::string& vhost, const std::string& name);
   void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
                       Answer<uint64_t> answer);

@@ -54,10 +54,19 @@ bool has_companion(const QueueEntry& entry) {
          entry.companion_gone_at != figures[Figure::retries_scheduled];
 }
 
+QueueNumbers companion_numbers(const QueueNumbers& owner) {
+  QueueNumbers numbers;
+  for (const FigureRow& row : kFigureTable) {
+    if (row.in_companion)
+      std::ranges::copy(owner.cells(row.figure), numbers.cells(row.figure).begin());
+  }
+  show_delayed_as_ready(owner, numbers);
+  return numbers;
+}
+
 /// A companion is listed like any other queue, but as an internal one (retry-rules 21).
 QueueInfo companion_info(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
-  const QueueNumbers owner = entry.handle->figures().read();
   QueueInfo info;
   info.vhost = identity.vhost;
   info.name = companion_name(identity.name);
@@ -68,12 +77,75 @@ QueueInfo companion_info(const QueueEntry& entry) {
   info.owner = identity.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.id = entry.handle->id.value;
-  for (const FigureRow& row : kFigureTable) {
-    if (row.in_companion)
-      std::ranges::copy(owner.cells(row.figure), info.numbers.cells(row.figure).begin());
-  }
-  show_delayed_as_ready(owner, info.numbers);
+  info.numbers = companion_numbers(entry.handle->figures().read());
   return info;
+}
+
+/// Visits a queue and its companion. It avoids reading the entry, which is not in the cache.
+void summarize(const Vhost& vhost, const QueueIndex::Item& queue, std::string& name_buffer,
+               const std::function<void(const QueueSummary&)>& visit) {
+  static const std::string kNoPolicy;
+  const QueueIdentity& identity = *queue.identity;
+  const bool durable = identity.exclusive ? queue.entry->durable : identity.durable;
+  const bool holding = identity.type == QueueType::holding;
+  QueueNumbers numbers = queue.figures->read();
+  if (holding) show_delayed_as_ready(numbers, numbers);
+  visit({vhost.name, identity.name, identity.holds_for, queue.entry->policy, identity.type, durable,
+         identity.exclusive, identity.auto_delete, holding, identity.retry_enabled, numbers,
+         queue.id.value});
+  if (!identity.retry_enabled || !has_companion(*queue.entry)) return;
+  name_buffer.assign(kCompanionPrefix).append(identity.name);
+  visit({vhost.name, name_buffer, identity.name, kNoPolicy, QueueType::classic, durable,
+         identity.exclusive, identity.auto_delete, true, false, companion_numbers(numbers),
+         queue.id.value});
+}
+
+void add_queue_totals(const Vhost& vhost, QueueNumbers& totals) {
+  totals.add(vhost.past);
+  vhost.queue_index.walk({.figures = true},
+                         [&](const QueueIndex::Item& queue) { totals.add(queue.figures->read()); });
+}
+
+void add_default_binding(const Vhost& vhost, const QueueIdentity& queue,
+                         std::vector<BindingInfo>& out) {
+  // Nobody reaches a holding queue by its name.
+  if (queue.type != QueueType::holding)
+    out.push_back({vhost.name, "", queue.name, queue.name, true, {}, queue.name});
+}
+
+/// Without a value, `source` matches all exchanges.
+void add_bindings_from(const Vhost& vhost, const std::optional<std::string>& source,
+                       std::vector<BindingInfo>& out) {
+  if (!source || source->empty()) {
+    if (out.empty()) out.reserve(vhost.queues.size());
+    vhost.queue_index.walk({.name = true}, [&](const QueueIndex::Item& queue) {
+      add_default_binding(vhost, *queue.identity, out);
+    });
+  }
+  for (const auto& [name, exchange] : vhost.exchanges) {
+    if (source && *source != name) continue;
+    for (const Binding& binding : exchange->bindings())
+      out.push_back(binding_info(vhost.name, name, binding));
+  }
+}
+
+void add_bindings_to(const Vhost& vhost, const BindingEnds& ends, std::vector<BindingInfo>& out) {
+  const auto add = [&](const std::set<std::string>& sources, const Destination& destination) {
+    for (const std::string& source : sources) {
+      const Exchange* exchange = vhost.find_exchange(source);
+      if (!exchange || (ends.source && *ends.source != source)) continue;
+      for (const Binding& binding : exchange->bindings_to(destination))
+        out.push_back(binding_info(vhost.name, source, binding));
+    }
+  };
+  const std::string& name = *ends.destination;
+  if (!ends.destination_is_queue) {
+    const auto found = vhost.exchange_sources.find(name);
+    if (found != vhost.exchange_sources.end()) add(found->second, Destination::to_exchange(name));
+  } else if (const auto queue = vhost.find_queue(name)) {
+    if (!ends.source || ends.source->empty()) add_default_binding(vhost, queue->identity(), out);
+    add(queue->sources, Destination::to_queue(queue->handle->id, name));
+  }
 }
 
 ExchangeInfo exchange_info(const Vhost& vhost, const Exchange& exchange) {
@@ -138,13 +210,18 @@ BindingInfo binding_info(const std::string& vhost, const std::string& source,
 
 std::vector<std::shared_ptr<Vhost>> ManagementFace::in_scope(const Scope& scope) const {
   std::vector<std::shared_ptr<Vhost>> out;
-  for (const auto& [name, vhost] : core_.registry.vhosts) {
-    if (scope.vhost.empty() || scope.vhost == name) out.push_back(vhost);
+  if (scope.vhost.empty()) {
+    for (const auto& [name, vhost] : core_.registry.vhosts) out.push_back(vhost);
+  } else if (auto vhost = core_.registry.find_vhost(scope.vhost)) {
+    out.push_back(std::move(vhost));
   }
   return out;
 }
 
-OverviewInfo ManagementFace::overview(const Scope& scope) {
+OverviewInfo ManagementFace::overview(const Scope& scope) { return make_overview(scope, true); }
+OverviewInfo ManagementFace::overview_without_totals() { return make_overview({}, false); }
+
+OverviewInfo ManagementFace::make_overview(const Scope& scope, bool with_totals) {
   OverviewInfo info;
   info.version = TARRYMQ_VERSION;
   info.node = info.cluster_name = core_.options.node_name;
@@ -152,13 +229,11 @@ OverviewInfo ManagementFace::overview(const Scope& scope) {
       static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);
   {
     std::shared_lock lock(core_.registry.mutex);
-    if (scope.vhost.empty()) info.totals.add(core_.registry.past);
+    if (with_totals && scope.vhost.empty()) info.totals.add(core_.registry.past);
     for (const auto& vhost : in_scope(scope)) {
       info.exchanges += vhost->exchanges.size() + 1;
       info.queues += vhost->queues.size();
-      info.totals.add(vhost->past);
-      for (const auto& [name, entry] : vhost->queues)
-        info.totals.add(entry->handle->figures().read());
+      if (with_totals) add_queue_totals(*vhost, info.totals);
     }
   }
   info.consumers = info.totals[Figure::consumers];
@@ -191,16 +266,18 @@ OverviewInfo ManagementFace::overview(const Scope& scope) {
   return info;
 }
 
-std::vector<VhostInfo> ManagementFace::vhosts() {
+std::vector<VhostInfo> ManagementFace::vhosts() { return make_vhosts(true); }
+std::vector<VhostInfo> ManagementFace::vhosts_without_totals() { return make_vhosts(false); }
+
+std::vector<VhostInfo> ManagementFace::make_vhosts(bool with_totals) {
   std::shared_lock lock(core_.registry.mutex);
   std::vector<VhostInfo> out;
   for (const auto& [name, vhost] : core_.registry.vhosts) {
     VhostInfo info = vhost->about;
     info.name = name;
-    info.totals = vhost->past;
+    info.totals = {};
     info.queues = vhost->queues.size();
-    for (const auto& [queue, entry] : vhost->queues)
-      info.totals.add(entry->handle->figures().read());
+    if (with_totals) add_queue_totals(*vhost, info.totals);
     out.push_back(std::move(info));
   }
   return out;
@@ -232,10 +309,11 @@ std::vector<QueueInfo> ManagementFace::queues(const Scope& scope) {
   std::shared_lock lock(core_.registry.mutex);
   std::vector<QueueInfo> out;
   for (const auto& vhost : in_scope(scope)) {
-    for (const auto& [name, entry] : vhost->queues) {
-      out.push_back(queue_info(core_.registry, *entry));
-      if (has_companion(*entry)) out.push_back(companion_info(*entry));
-    }
+    if (out.empty()) out.reserve(vhost->queues.size());
+    vhost->queue_index.walk({.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
+      out.push_back(queue_info(core_.registry, *queue.entry));
+      if (has_companion(*queue.entry)) out.push_back(companion_info(*queue.entry));
+    });
   }
   return out;
 }
@@ -254,28 +332,25 @@ std::optional<QueueInfo> ManagementFace::queue(std::string_view vhost, std::stri
   return queue_info(core_.registry, *entry);
 }
 
-void ManagementFace::each_queue(
-    const std::function<void(uint64_t id, const QueueNumbers& numbers)>& visit) {
+void ManagementFace::each_queue(const Scope& scope,
+                                const std::function<void(const QueueSummary&)>& visit) {
   std::shared_lock lock(core_.registry.mutex);
-  for (const auto& [vhost_name, vhost] : core_.registry.vhosts) {
-    for (const auto& [name, entry] : vhost->queues)
-      visit(entry->handle->id.value, entry->handle->figures().read());
+  std::string name_buffer;
+  for (const auto& vhost : in_scope(scope)) {
+    vhost->queue_index.walk({.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
+      summarize(*vhost, queue, name_buffer, visit);
+    });
   }
 }
 
-std::vector<BindingInfo> ManagementFace::bindings(const Scope& scope) {
+std::vector<BindingInfo> ManagementFace::bindings(const Scope& scope, const BindingEnds& ends) {
   std::shared_lock lock(core_.registry.mutex);
   std::vector<BindingInfo> out;
   for (const auto& vhost : in_scope(scope)) {
-    for (const auto& [name, entry] : vhost->queues) {
-      // Nobody reaches a holding queue by its name.
-      if (entry->identity().type != QueueType::holding)
-        out.push_back({vhost->name, "", name, name, true, {}, name});
-    }
-    for (const auto& [name, exchange] : vhost->exchanges) {
-      for (const Binding& binding : exchange->bindings())
-        out.push_back(binding_info(vhost->name, name, binding));
-    }
+    if (ends.destination)
+      add_bindings_to(*vhost, ends, out);
+    else
+      add_bindings_from(*vhost, ends.source, out);
   }
   return out;
 }
@@ -333,9 +408,9 @@ void ManagementFace::consumers(const Scope& scope,
   {
     std::shared_lock lock(core_.registry.mutex);
     for (const auto& vhost : in_scope(scope)) {
-      for (const auto& [name, entry] : vhost->queues) {
-        if (entry->handle->figures()[Figure::consumers] > 0) with_some.push_back(entry->handle);
-      }
+      vhost->queue_index.walk({.figures = true}, [&](const QueueIndex::Item& queue) {
+        if ((*queue.figures)[Figure::consumers] > 0) with_some.push_back(queue.entry->handle);
+      });
     }
   }
   auto gathering = std::make_shared<Gathering>();

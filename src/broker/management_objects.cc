@@ -1,3 +1,5 @@
+#include <algorithm>
+
 #include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/getting.h"
@@ -230,12 +232,10 @@ void ManagementFace::bind(const Login& login, std::string vhost, BindingSpec bin
 
 void ManagementFace::unbind(const Login& login, std::string vhost, BindingSpec binding,
                             Answer<void> answer) {
-  bool there = false;
-  for (const BindingInfo& b : bindings({vhost})) {
-    there = there || (b.source == binding.source && b.destination == binding.destination &&
-                      b.destination_is_queue == binding.destination_is_queue &&
-                      b.routing_key == binding.routing_key);
-  }
+  const BindingEnds ends{binding.source, binding.destination, binding.destination_is_queue};
+  const bool there = std::ranges::any_of(bindings({vhost}, ends), [&](const BindingInfo& b) {
+    return b.routing_key == binding.routing_key;
+  });
   if (!there) {
     return answer(PeerError::not_found("no binding from '" + binding.source + "' to '" +
                                        binding.destination + "' with routing key '" +

@@ -76,6 +76,7 @@ void Registry::add_queue(Vhost& vhost, std::shared_ptr<QueueEntry> entry) {
   vhost.by_id[entry->handle->id] = entry->handle;
   if (entry->exclusive_owner != ConnectionId{})
     vhost.exclusive[entry->exclusive_owner].push_back(entry->handle);
+  entry->position = vhost.queue_index.add(*entry, *entry->handle);
   const std::string& name = entry->identity().name;
   vhost.queues[name] = std::move(entry);
   ++vhost.version;
@@ -84,6 +85,8 @@ void Registry::add_queue(Vhost& vhost, std::shared_ptr<QueueEntry> entry) {
 void Registry::remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& entry,
                             DefinitionBatch& batch) {
   const QueueIdentity& identity = entry->identity();
+  // While a vhost is deleted, a holding queue may already have gone with its auto-delete exchange.
+  if (vhost.find_queue(identity.name) != entry) return;
   QueueId id = entry->handle->id;
   const auto unused =
       unbind_destination(vhost, Destination::to_queue(id, identity.name), entry->stored(),
@@ -99,6 +102,7 @@ void Registry::remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& ent
     std::erase(owned->second, entry->handle);
     if (owned->second.empty()) vhost.exclusive.erase(owned);
   }
+  vhost.queue_index.remove(entry->position).position = entry->position;
   vhost.queues.erase(identity.name);
   ++vhost.version;
 }

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "broker/policies.h"
+#include "broker/queue_index.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
@@ -36,6 +37,7 @@ struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool overflow_declared = false;
+  uint32_t position = 0;         // in Vhost::queue_index
   FieldTable arguments;          // as declared
   QueueSettings declared;        // by the arguments alone
   RetryOverride retry_override;  // retry-rules 36
@@ -76,6 +78,7 @@ struct Vhost {
   /// For each exchange that is the destination of bindings, the exchanges that they come from.
   ByName<std::set<std::string>> exchange_sources;
   ByName<std::shared_ptr<QueueEntry>> queues;
+  QueueIndex queue_index;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> by_id;
   std::unordered_map<ConnectionId, std::vector<std::shared_ptr<QueueHandle>>>
       exclusive;                                      // by owner

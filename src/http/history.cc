@@ -13,6 +13,7 @@ using HistorySeries = std::vector<HistoryChange>;  // by time; empty: has been `
 
 struct HistoryThing {
   int64_t first_ms = 0;
+  int64_t changed_ms = 0;  // the last round in which a value changed
   uint64_t seen_in_round = 0;
   Keep keep = Keep::minutes;
   std::vector<int64_t> last;          // as of the last round, or of the first look
@@ -53,13 +54,22 @@ int64_t value_at(const HistorySeries& series, int64_t last, int64_t at_ms) {
   return after == series.begin() ? series.front().value : std::prev(after)->value;
 }
 
+double rate_since(HistoryBook::Round base, const HistoryThing& thing, size_t i, int64_t value,
+                  int64_t now_ms) {
+  const int64_t passed = now_ms - base.began_ms;
+  if (passed < kRateBaseMs) return 0;
+  const bool unchanged = thing.series.empty() || thing.changed_ms <= base.label_ms;
+  const int64_t then =
+      unchanged ? thing.last[i] : value_at(thing.series[i], thing.last[i], base.label_ms);
+  return static_cast<double>(value - then) * 1000 / static_cast<double>(passed);
+}
+
 }  // namespace
 
 HistoryBook::HistoryBook() = default;
 HistoryBook::~HistoryBook() = default;
 
-HistoryThing& HistoryBook::find_or_add(const std::string& name, Values values, int64_t at_ms) {
-  auto& slot = things_[name];
+HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) const {
   if (!slot || slot->last.size() != values.size()) {
     slot = std::make_unique<HistoryThing>();
     slot->first_ms = at_ms;
@@ -77,7 +87,15 @@ void HistoryBook::begin_round(SteadyTime now) {
 }
 
 void HistoryBook::record(const std::string& name, Values values, Keep keep) {
-  HistoryThing& thing = find_or_add(name, values, round_ms_);
+  record_in(things_[name], values, keep);
+}
+
+void HistoryBook::record(uint64_t queue, Values values, Keep keep) {
+  record_in(queues_[queue], values, keep);
+}
+
+void HistoryBook::record_in(Slot& slot, Values values, Keep keep) {
+  HistoryThing& thing = thing_in(slot, values, round_ms_);
   thing.keep = keep;
   thing.seen_in_round = round_number_;
   for (size_t i = 0; i < values.size(); ++i) {
@@ -95,6 +113,7 @@ void HistoryBook::record(const std::string& name, Values values, Keep keep) {
       ++changes_;
     }
     thing.last[i] = values[i];
+    thing.changed_ms = round_ms_;
   }
 }
 
@@ -103,8 +122,11 @@ void HistoryBook::end_round() {
     rounds_.push_back({round_ms_, began_ms_});
   rounds_.back().began_ms = began_ms_;
   if (rounds_.size() > 2) rounds_.pop_front();
-  std::erase_if(things_,
-                [this](const auto& entry) { return entry.second->seen_in_round < round_number_; });
+  const auto gone = [this](const auto& entry) {
+    return entry.second->seen_in_round < round_number_;
+  };
+  std::erase_if(things_, gone);
+  std::erase_if(queues_, gone);
   if (round_number_ % kThinEvery == 0 || changes_ > 2 * process_memory.sizes.history_changes)
     thin();
 }
@@ -114,27 +136,30 @@ void HistoryBook::thin() {
   const bool full = changes_ > 2 * many;
   const int64_t fine = changes_ > many ? kFineWhenManyMs : kFineMs;
   changes_ = 0;
-  for (auto& [name, thing] : things_) {
-    const bool cut = full && thing->keep != Keep::day;
-    const int64_t oldest = round_ms_ - (cut ? kKeptWhenFullMs : kept_ms(thing->keep));
-    for (HistorySeries& series : thing->series) {
-      size_t kept = 0;
-      for (size_t i = 0; i < series.size(); ++i) {
-        const bool has_next = i + 1 < series.size();
-        if (has_next) {
-          const HistoryChange& next = series[i + 1];
-          if (next.at_ms <= oldest)
-            continue;  // of what is too old, the last one is where the rest begins
-          const int64_t bucket = bucket_ms(round_ms_ - series[i].at_ms, fine);
-          if (kept > 0 && series[i].at_ms / bucket == next.at_ms / bucket) continue;
-        }
-        series[kept++] = series[i];
+  for (auto& [name, thing] : things_) thin(*thing, full, fine);
+  for (auto& [id, thing] : queues_) thin(*thing, full, fine);
+}
+
+void HistoryBook::thin(HistoryThing& thing, bool full, int64_t fine_ms) {
+  const bool cut = full && thing.keep != Keep::day;
+  const int64_t oldest = round_ms_ - (cut ? kKeptWhenFullMs : kept_ms(thing.keep));
+  for (HistorySeries& series : thing.series) {
+    size_t kept = 0;
+    for (size_t i = 0; i < series.size(); ++i) {
+      const bool has_next = i + 1 < series.size();
+      if (has_next) {
+        const HistoryChange& next = series[i + 1];
+        if (next.at_ms <= oldest)
+          continue;  // of what is too old, the last one is where the rest begins
+        const int64_t bucket = bucket_ms(round_ms_ - series[i].at_ms, fine_ms);
+        if (kept > 0 && series[i].at_ms / bucket == next.at_ms / bucket) continue;
       }
-      series.resize(kept);
-      if (cut) series.shrink_to_fit();
-      if (series.size() == 1 && series[0].at_ms <= oldest) HistorySeries().swap(series);
-      changes_ += series.size();
+      series[kept++] = series[i];
     }
+    series.resize(kept);
+    if (cut) series.shrink_to_fit();
+    if (series.size() == 1 && series[0].at_ms <= oldest) HistorySeries().swap(series);
+    changes_ += series.size();
   }
 }
 
@@ -146,8 +171,16 @@ HistoryBook::Round HistoryBook::base_for(const HistoryThing& thing, int64_t now_
 }
 
 HistoryBook::View HistoryBook::look(const std::string& name, Values values, SteadyTime now) {
+  return look_at(things_[name], values, now);
+}
+
+HistoryBook::View HistoryBook::look(uint64_t queue, Values values, SteadyTime now) {
+  return look_at(queues_[queue], values, now);
+}
+
+HistoryBook::View HistoryBook::look_at(Slot& slot, Values values, SteadyTime now) {
   const int64_t now_ms = now.ns / 1'000'000;
-  const HistoryThing& thing = find_or_add(name, values, now_ms);
+  const HistoryThing& thing = thing_in(slot, values, now_ms);
   View view;
   view.book_ = this;
   view.thing_ = &thing;
@@ -157,13 +190,15 @@ HistoryBook::View HistoryBook::look(const std::string& name, Values values, Stea
   return view;
 }
 
+double HistoryBook::rate(uint64_t queue, size_t i, int64_t value, SteadyTime now) const {
+  const auto found = queues_.find(queue);
+  if (found == queues_.end()) return 0;
+  const int64_t now_ms = now.ns / 1'000'000;
+  return rate_since(base_for(*found->second, now_ms), *found->second, i, value, now_ms);
+}
+
 double HistoryBook::View::rate(size_t i) const {
-  const int64_t passed = now_ms_ - base_.began_ms;
-  if (passed < kRateBaseMs) return 0;
-  const HistorySeries* series = thing_->series.empty() ? nullptr : &thing_->series[i];
-  const int64_t then =
-      series ? value_at(*series, thing_->last[i], base_.label_ms) : thing_->last[i];
-  return static_cast<double>(now_values_[i] - then) * 1000 / static_cast<double>(passed);
+  return rate_since(base_, *thing_, i, now_values_[i], now_ms_);
 }
 
 std::vector<HistoryBook::Sample> HistoryBook::View::samples(size_t i, HistoryRange range) const {

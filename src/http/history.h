@@ -70,18 +70,29 @@ class HistoryBook {
   void begin_round(SteadyTime now);
   /// `values`: as many each time, in one order.
   void record(const std::string& thing, Values values, Keep keep);
+  /// Queues are known by their ids, which are much quicker to look up than names.
+  void record(uint64_t queue, Values values, Keep keep);
   void end_round();
 
   View look(const std::string& thing, Values values, SteadyTime now);
-  size_t size() const { return things_.size(); }
+  View look(uint64_t queue, Values values, SteadyTime now);
+  /// Returns View::rate for one value of a queue, without making a view.
+  double rate(uint64_t queue, size_t i, int64_t value, SteadyTime now) const;
+  size_t size() const { return things_.size() + queues_.size(); }
   size_t kept_changes() const { return changes_; }
 
  private:
-  HistoryThing& find_or_add(const std::string& name, Values values, int64_t at_ms);
+  using Slot = std::unique_ptr<HistoryThing>;
+
+  HistoryThing& thing_in(Slot& slot, Values values, int64_t at_ms) const;
+  void record_in(Slot& slot, Values values, Keep keep);
+  View look_at(Slot& slot, Values values, SteadyTime now);
   void thin();
+  void thin(HistoryThing& thing, bool full, int64_t fine_ms);
   Round base_for(const HistoryThing& thing, int64_t now_ms) const;
 
-  std::unordered_map<std::string, std::unique_ptr<HistoryThing>> things_;
+  std::unordered_map<std::string, Slot> things_;
+  std::unordered_map<uint64_t, Slot> queues_;
   std::deque<Round> rounds_;             // the last two
   int64_t round_ms_ = 0, began_ms_ = 0;  // of the round that is on, as in Round
   uint64_t round_number_ = 0;

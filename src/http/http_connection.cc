@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <boost/asio/read.hpp>
+#include <boost/asio/write.hpp>
 #include <boost/beast/http/read.hpp>
 
 #include "tarrymq/runtime/limit_hits.h"
@@ -382,19 +383,37 @@ void HttpConnection::respond(Response response) {
   keeps_us_waiting();
   keep_alive_ = keep_alive_ && !core_->stopping;
   stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
-  auto done = [self = shared_from_this()](error_code ec, size_t) { self->on_written(ec); };
   const uint32_t hsts_s = stream_.has_tls() ? core_->settings.hsts_s : 0;
-  if (head_only_) {
+  const bool is_long = response.long_body.write_piece != nullptr;
+  if (head_only_ || is_long) {
     head_answer_ = {};
     fill_header(head_answer_, response, keep_alive_, hsts_s);
-    head_answer_.content_length(response.body.size());
-    return bhttp::async_write(stream_, head_answer_, std::move(done));
+    head_answer_.content_length(is_long ? response.long_body.bytes : response.body.size());
+    if (!head_only_) long_body_ = std::move(response.long_body);
+    return bhttp::async_write(
+        stream_, head_answer_,
+        [self = shared_from_this()](error_code ec, size_t) { self->write_piece(ec); });
   }
   answer_ = {};
   fill_header(answer_, response, keep_alive_, hsts_s);
   answer_.body() = std::move(response.body);
   if (response.status != 204) answer_.content_length(answer_.body().size());
-  bhttp::async_write(stream_, answer_, std::move(done));
+  bhttp::async_write(stream_, answer_,
+                     [self = shared_from_this()](error_code ec, size_t) { self->on_written(ec); });
+}
+
+/// Each piece is made only when the socket has taken the one before it.
+void HttpConnection::write_piece(error_code ec) {
+  piece_.clear();
+  if (!ec && long_body_.write_piece) long_body_.write_piece(piece_);
+  if (piece_.empty()) {
+    long_body_ = {};
+    std::string().swap(piece_);
+    return on_written(ec);
+  }
+  asio::async_write(
+      stream_, asio::buffer(piece_),
+      [self = shared_from_this()](error_code error, size_t) { self->write_piece(error); });
 }
 
 void HttpConnection::on_written(error_code ec) {

@@ -52,6 +52,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void send_continue();
   void refuse_malformed(boost::system::error_code ec);
   void respond(Response response);
+  void write_piece(boost::system::error_code ec);
   void on_written(boost::system::error_code ec);
   void close_gently();
   void end_gently();
@@ -67,7 +68,9 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   std::shared_ptr<Request> request_;
   std::optional<Response> refusal_;  // to be sent once the (small) body is out of the way
   boost::beast::http::response<boost::beast::http::string_body> answer_;
-  boost::beast::http::response<boost::beast::http::empty_body> head_answer_;  // to HEAD
+  boost::beast::http::response<boost::beast::http::empty_body> head_answer_;  // a header alone
+  LongBody long_body_;
+  std::string piece_;  // of long_body_
   boost::beast::http::response<boost::beast::http::empty_body> continue_;
   std::list<HttpConnection*>::iterator place_;  // in Core::waited_for; its end: none
   std::string peer_host_;                       // the client's, by what its proxy says

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <charconv>
-#include <numeric>
 
 namespace tarry::http {
 namespace {
@@ -69,31 +68,17 @@ bool contains_ignoring_case(std::string_view text, std::string_view part) {
 /// What is not there sorts first, then by kind, then by value.
 bool sorts_before(const Json& a, const Json& b) { return a < b; }
 
-Result<std::vector<size_t>, std::string> filter(const ListQuery& query, const Listing& listing) {
-  std::vector<size_t> kept;
-  kept.reserve(listing.count);
-  if (query.name.empty()) {
-    kept.resize(listing.count);
-    std::iota(kept.begin(), kept.end(), size_t{0});
-    return kept;
-  }
-  std::unique_ptr<re2::RE2> pattern;
-  if (query.use_regex) {
-    re2::RE2::Options options;
-    options.set_case_sensitive(false);
-    options.set_log_errors(false);
-    pattern = std::make_unique<re2::RE2>(query.name, options);
-    if (!pattern->ok())
-      return "invalid regular expression '" + query.name + "': " + pattern->error();
-  }
-  for (size_t i = 0; i < listing.count; ++i) {
-    const std::string_view name = listing.name(i);
-    const bool fits =
-        pattern ? re2::RE2::PartialMatch(re2::StringPiece(name.data(), name.size()), *pattern)
-                : contains_ignoring_case(name, query.name);
-    if (fits) kept.push_back(i);
-  }
-  return kept;
+Result<NameFilter, std::string> name_filter(const std::string& text, bool is_regex) {
+  if (!is_regex)
+    return NameFilter([text](std::string_view name) { return contains_ignoring_case(name, text); });
+  re2::RE2::Options options;
+  options.set_case_sensitive(false);
+  options.set_log_errors(false);
+  const auto pattern = std::make_shared<const re2::RE2>(text, options);
+  if (!pattern->ok()) return "invalid regular expression '" + text + "': " + pattern->error();
+  return NameFilter([pattern](std::string_view name) {
+    return re2::RE2::PartialMatch(re2::StringPiece(name.data(), name.size()), *pattern);
+  });
 }
 
 // A row of a list of queues takes some 50 us, one field of it a few.
@@ -122,6 +107,7 @@ class ListWriter {
   bool cut();
   void write_rows();
   void finish();
+  size_t off_page() const { return listing_.omitted.before_page + listing_.omitted.after_page; }
 
   const Request& request_;
   const Listing& listing_;
@@ -163,9 +149,10 @@ bool ListWriter::start() {
   auto query = ListQuery::parse(request_);
   if (!query) return refuse(Response::bad_request(query.error()));
   query_ = std::move(*query);
-  auto rows = filter(query_, listing_);
-  if (!rows) return refuse(Response::bad_request(rows.error()));
-  rows_ = std::move(*rows);
+  rows_.reserve(listing_.count);
+  for (size_t i = 0; i < listing_.count; ++i) {
+    if (!query_.matches || query_.matches(listing_.name(i))) rows_.push_back(i);
+  }
   fields_ = Fields(query_.columns);
   state_ = query_.sort.empty() ? State::cut : State::keys;
   return false;
@@ -194,14 +181,16 @@ void ListWriter::sort() {
 
 bool ListWriter::cut() {
   end_ = rows_.size();
-  pages_ = std::max<uint64_t>(1, (rows_.size() + query_.page_size - 1) / query_.page_size);
+  pages_ =
+      std::max<uint64_t>(1, (rows_.size() + off_page() + query_.page_size - 1) / query_.page_size);
   if (query_.page) {
     if (*query_.page > pages_) {
       return refuse(Response::error(400, "page_out_of_range",
                                     "page out of range: page " + std::to_string(*query_.page) +
                                         " of " + std::to_string(pages_)));
     }
-    begin_ = static_cast<size_t>((*query_.page - 1) * query_.page_size);
+    begin_ =
+        static_cast<size_t>((*query_.page - 1) * query_.page_size) - listing_.omitted.before_page;
     end_ = std::min<size_t>(rows_.size(), begin_ + static_cast<size_t>(query_.page_size));
   }
   at_ = begin_;
@@ -221,9 +210,10 @@ void ListWriter::write_rows() {
 void ListWriter::finish() {
   body_ += ']';
   if (query_.page) {
-    const Json about{{"item_count", end_ - begin_},   {"filtered_count", rows_.size()},
-                     {"total_count", listing_.count}, {"page", *query_.page},
-                     {"page_count", pages_},          {"page_size", query_.page_size}};
+    const size_t total = listing_.count + listing_.omitted.unmatched + off_page();
+    const Json about{{"item_count", end_ - begin_}, {"filtered_count", rows_.size() + off_page()},
+                     {"total_count", total},        {"page", *query_.page},
+                     {"page_count", pages_},        {"page_size", query_.page_size}};
     body_ += ',';
     body_ += json_text(about).substr(1);
   }
@@ -286,11 +276,14 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
     if (!value) return value.error();
     query.page_size = *value;
   }
-  if (const std::string* name = request.query_value("name")) query.name = *name;
+  if (const std::string* name = request.query_value("name"); name != nullptr && !name->empty()) {
+    auto filter = name_filter(*name, request.query_flag("use_regex"));
+    if (!filter) return filter.error();
+    query.matches = std::move(*filter);
+  }
   if (const std::string* sort = request.query_value("sort")) query.sort = *sort;
   if (const std::string* columns = request.query_value("columns"))
     query.columns = split_commas(*columns);
-  query.use_regex = request.query_flag("use_regex");
   query.sort_reverse = request.query_flag("sort_reverse");
   return query;
 }

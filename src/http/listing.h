@@ -53,12 +53,15 @@ class ObjectWriter {
   Json object_ = Json::object();
 };
 
+using NameFilter = std::function<bool(std::string_view name)>;
+
 /// The query of a list: filter, sort, columns, page.
 struct ListQuery {
   std::optional<uint64_t> page;  // from 1; none: everything, as a bare array
   uint64_t page_size = 100;      // 1..10000
-  std::string name;  // part of the name, or a regular expression; both whatever the case
-  bool use_regex = false;
+  /// Looks for a part of the name or for a regular expression, ignoring case. It is empty if the
+  /// query has no filter.
+  NameFilter matches;
   std::string sort;  // dotted path
   bool sort_reverse = false;
   std::vector<std::string> columns;
@@ -67,12 +70,19 @@ struct ListQuery {
   static Result<ListQuery, std::string> parse(const Request& request);
 };
 
+/// Counts the things that a Listing leaves out because it has applied part of the query itself.
+struct Omitted {
+  size_t unmatched = 0;  // by the name filter
+  size_t before_page = 0, after_page = 0;
+};
+
 /// What is listed: `count` things, each with a name and as an object. For send_list the functions
 /// hold what they refer to.
 struct Listing {
   size_t count = 0;
   std::function<std::string_view(size_t)> name;
   std::function<Json(size_t, const Fields&)> render;
+  Omitted omitted;
 };
 
 /// The whole answer: filters by name, sorts, cuts the page, renders what is on it.

@@ -54,12 +54,21 @@ struct Request {
   bool query_flag(std::string_view name) const;
 };
 
+/// A body that is made while it is sent, because it is too long to hold in memory.
+struct LongBody {
+  uint64_t bytes = 0;
+  /// Writes the next piece to an empty string, on the server's thread. It leaves the string empty
+  /// after the last piece.
+  std::function<void(std::string&)> write_piece{};
+};
+
 /// An answer, not yet bytes.
 struct Response {
   int status = 200;
   std::string content_type = "application/json";
   std::string body;
   std::vector<std::pair<std::string, std::string>> headers;
+  LongBody long_body{};  // It takes the place of `body` if it has a function.
 
   static Response json(const Json& value, int status = 200);
   static Response no_content() { return {204, "", "", {}}; }

@@ -1,92 +1,59 @@
 #pragma once
 
-#include <prometheus/metric_family.h>
-#include <prometheus/text_serializer.h>
+#include <prometheus/metric_type.h>
 
+#include <cstdint>
 #include <functional>
-#include <memory>
+#include <initializer_list>
+#include <span>
 #include <string>
+#include <string_view>
+#include <utility>
 #include <vector>
 
 #include "http/message.h"
 
+// Metrics with a sample for each of many objects. 100,000 queues have 200 MB of them, so they are
+// formatted here instead of by the Prometheus library, and sent in pieces.
 namespace tarry::http {
 
 /// The answer that a scrape gets.
-inline Response metrics_response(std::string text) {
-  Response response;
-  response.content_type = "text/plain; version=0.0.4; charset=utf-8";
-  response.body = std::move(text);
-  return response;
-}
+Response metrics_response(std::string text);
 
-/// A family of samples over many objects (one for each queue, say), made a few at a time.
+/// Returns labels as a sample has them, without the braces: vhost="/",queue="orders".
+std::string metric_labels(
+    std::initializer_list<std::pair<std::string_view, std::string_view>> labels);
+
+/// Appends the samples of one family to a text. `labels` come from metric_labels().
+class SampleWriter {
+ public:
+  SampleWriter(std::string_view name, std::string& text) : name_(name), text_(text) {}
+
+  void sample(std::string_view labels, double value) { line("", labels, value); }
+  /// `counts` has the count of each bucket alone, and one more for the values above all bounds.
+  void histogram(std::string_view labels, std::span<const double> bounds,
+                 std::span<const uint64_t> counts, double sum);
+
+ private:
+  void line(std::string_view suffix, std::string_view labels, double value);
+
+  const std::string_view name_;
+  std::string& text_;
+};
+
+/// A family of samples over many objects.
 struct MetricSeries {
   std::string name;
   const char* help;  // static
   prometheus::MetricType type;
   size_t rows;  // how many objects there are
-  /// Adds the samples of one object: one, none, or several. Holds what it refers to.
-  std::function<void(size_t row, std::vector<prometheus::ClientMetric>& samples)> add;
+  /// Writes the samples of one object: one, none, or several. It holds what it refers to, and it
+  /// must write the same text each time, because a first pass measures the answer's length.
+  std::function<void(size_t row, SampleWriter& out)> add;
 };
 
-/// Writes series, slice by slice.
-class SeriesTask : public std::enable_shared_from_this<SeriesTask> {
- public:
-  SeriesTask(Responder to, std::string head, std::vector<MetricSeries> series)
-      : responder_(std::move(to)), body_(std::move(head)), series_(std::move(series)) {}
-
-  void go_on() {
-    for (size_t lines = 0; at_ < series_.size() && lines < kLinesPerSlice;)
-      lines += write_some(series_[at_], kLinesPerSlice - lines);
-    if (at_ == series_.size()) return responder_.send(metrics_response(std::move(body_)));
-    responder_.go_on_later([self = shared_from_this()] { self->go_on(); });
-  }
-
- private:
-  static constexpr size_t kLinesPerSlice = 3000;  // a line takes about a microsecond
-
-  /// Returns how much it did, in lines.
-  size_t write_some(const MetricSeries& one, size_t lines_max) {
-    prometheus::MetricFamily family{one.name, one.help, one.type, {}};
-    size_t lines = 1;
-    while (row_ < one.rows && lines < lines_max) {
-      const size_t before = family.metric.size();
-      one.add(row_++, family.metric);
-      ++lines;
-      for (size_t i = before; i < family.metric.size(); ++i)
-        lines += family.metric[i].histogram.bucket.size();
-    }
-    if (!family.metric.empty()) append(family);
-    if (row_ == one.rows) {
-      ++at_;
-      row_ = 0;
-      begun_ = false;
-    }
-    return lines;
-  }
-
-  /// What the family is stands before its first samples alone.
-  void append(const prometheus::MetricFamily& family) {
-    const std::string text = prometheus::TextSerializer().Serialize({family});
-    size_t from = 0;
-    while (begun_ && text[from] == '#') from = text.find('\n', from) + 1;
-    body_.append(text, from);
-    begun_ = true;
-  }
-
-  const Responder responder_;
-  std::string body_;
-  const std::vector<MetricSeries> series_;
-  size_t at_ = 0, row_ = 0;
-  bool begun_ = false;  // the present one has samples in the body
-};
-
-/// Answers with `head` (whole families) and the series behind it, written in slices of some
-/// milliseconds, so that the server's thread answers others in between. A series without samples is
-/// left out.
-inline void send_metrics(Responder responder, std::string head, std::vector<MetricSeries> series) {
-  std::make_shared<SeriesTask>(std::move(responder), std::move(head), std::move(series))->go_on();
-}
+/// Answers with `head`, which has whole families, followed by the series. The server's thread
+/// answers others in between. A series without samples is left out.
+void send_metrics(Responder responder, std::string head, std::vector<MetricSeries> series);
 
 }  // namespace tarry::http

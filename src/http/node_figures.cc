@@ -30,7 +30,7 @@ uint64_t ms_of(const timeval& time) {
 }  // namespace
 
 NodeFigures node_figures(Context& context) {
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.overview_without_totals();
   NodeFigures out;
   const ResidentMemory resident = resident_memory();
   out.memory_bytes = resident.in_use_bytes;

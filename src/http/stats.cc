@@ -45,12 +45,28 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
 SteadyTime stats_now() { return stats_clock().steady_now(); }
 
 QueueValues queue_values(const QueueNumbers& numbers) {
+  static constexpr auto kFigures = [] {
+    std::array<Figure, kQueueValues> figures{};
+    size_t next = 0;
+    for (const FigureRow& row : kFigureTable) {
+      if (has_history(row)) figures[next++] = row.figure;
+    }
+    return figures;
+  }();
   QueueValues values{};
-  size_t next = 0;
-  for (const FigureRow& row : kFigureTable) {
-    if (has_history(row)) values[next++] = as_value(numbers[row.figure]);
-  }
+  for (size_t i = 0; i < kQueueValues; ++i) values[i] = as_value(numbers[kFigures[i]]);
   return values;
+}
+
+QueueValues internal_queue_values(QueueNumbers numbers) {
+  numbers.set(Figure::delayed, numbers[Figure::ready]);
+  numbers.set(Figure::ready, 0);
+  return queue_values(numbers);
+}
+
+size_t history_position(Figure figure) {
+  const auto earlier_rows = std::span(kFigureTable).first(static_cast<size_t>(figure));
+  return static_cast<size_t>(std::ranges::count_if(earlier_rows, has_history));
 }
 
 std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info) {
@@ -100,7 +116,6 @@ std::array<int64_t, kExchangeValues> exchange_values(const ExchangeInfo& exchang
   return {as_value(exchange.published_in), as_value(exchange.published_out)};
 }
 
-std::string queue_thing(uint64_t id) { return "q" + std::to_string(id); }
 std::string vhost_thing(std::string_view vhost) { return "v" + std::string(vhost); }
 std::string tenant_thing(std::string_view user) { return "t" + std::string(user); }
 std::string connection_thing(const ConnectionFigures& c) {
@@ -146,9 +161,7 @@ Json details_json(const HistoryBook::View& view, size_t value, HistoryRange rang
 }
 
 Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range) {
-  const auto earlier_rows = std::span(kFigureTable).first(static_cast<size_t>(figure));
-  return details_json(view, static_cast<size_t>(std::ranges::count_if(earlier_rows, has_history)),
-                      range);
+  return details_json(view, history_position(figure), range);
 }
 
 std::string details_name(std::string_view field) { return std::string(field) + "_details"; }
@@ -174,8 +187,12 @@ void sample_everything(Context& context, SteadyTime now) {
   for (const VhostInfo& vhost : context.broker.vhosts()) {
     book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day);
   }
-  context.broker.each_queue([&](uint64_t id, const QueueNumbers& numbers) {
-    book.record(queue_thing(id), queue_values(numbers), Keep::hour);
+  context.broker.each_queue({}, [&](const QueueSummary& queue) {
+    if (!queue.internal) {
+      book.record(queue.id, queue_values(queue.numbers), Keep::hour);
+    } else if (queue.type == QueueType::holding) {  // A companion shares the history of its owner.
+      book.record(queue.id, internal_queue_values(queue.numbers), Keep::hour);
+    }
   });
   for (const ExchangeInfo& exchange : context.broker.exchanges({})) {
     book.record(exchange_thing(exchange.vhost, exchange.name), exchange_values(exchange),

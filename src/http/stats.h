@@ -24,6 +24,11 @@ inline constexpr size_t kQueueValues = std::ranges::count_if(kFigureTable, has_h
 /// The figures with a history of a queue, a vhost or all queues, in the order of the table.
 using QueueValues = std::array<int64_t, kQueueValues>;
 QueueValues queue_values(const QueueNumbers& numbers);
+/// An internal queue lists its waiting messages as ready, but the history has them as delayed,
+/// because a companion shares the history of its owner.
+QueueValues internal_queue_values(QueueNumbers numbers);
+/// Returns where a figure with a history is in QueueValues.
+size_t history_position(Figure figure);
 
 /// What the broker as a whole has besides (its own thing in the book: these behind the queue's).
 enum OverviewValue : size_t {
@@ -67,7 +72,6 @@ std::array<int64_t, kExchangeValues> exchange_values(const ExchangeInfo& exchang
 // Names of things in the book.
 inline const std::string kOverviewThing = "o";
 inline const std::string kNodeThing = "n";
-std::string queue_thing(uint64_t id);
 std::string tenant_thing(
     std::string_view user);  // what a user who does not see all sees; known while he looks
 std::string vhost_thing(std::string_view vhost);

@@ -13,6 +13,15 @@ size_t first_cell(Figure figure, FigureShape shape) {
   return figure_cells::first(figure);
 }
 
+constexpr auto kKindOfCell = [] {
+  std::array<FigureKind, figure_cells::kLayout.all> kinds{};
+  for (const FigureRow& row : kFigureTable) {
+    for (size_t i = 0; i < figure_cells::width(row.shape); ++i)
+      kinds[figure_cells::first(row.figure) + i] = row.kind;
+  }
+  return kinds;
+}();
+
 uint64_t combine_figures(FigureKind kind, uint64_t a, uint64_t b) {
   switch (kind) {
     case FigureKind::earliest:
@@ -36,6 +45,7 @@ uint64_t QueueNumbers::operator[](Figure figure) const {
 
 uint64_t QueueNumbers::stored(Figure figure) const {
   const FigureShape shape = row_of(figure).shape;
+  if (shape == FigureShape::single) return cells_[figure_cells::first(figure)];
   std::span<const uint64_t> parts = cells(figure);
   TARRY_INVARIANT(!parts.empty());
   if (shape == FigureShape::by_reason) parts = parts.first(kDeathReasons.size());
@@ -76,11 +86,10 @@ std::span<const uint64_t> QueueNumbers::cells(Figure figure) const {
 }
 
 void QueueNumbers::add(const QueueNumbers& more) {
-  for (const FigureRow& row : kFigureTable) {
-    const size_t first = figure_cells::first(row.figure);
-    for (size_t i = first; i < first + figure_cells::width(row.shape); ++i)
-      cells_[i] = combine_figures(row.kind, cells_[i], more.cells_[i]);
-  }
+  // Totals run this for every queue. Unrolled, it has no branch on the kind.
+#pragma GCC unroll 128
+  for (size_t i = 0; i < kKindOfCell.size(); ++i)
+    cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
 }
 
 void QueueNumbers::add_counters(const QueueNumbers& more) {
@@ -106,6 +115,7 @@ uint64_t QueueFigures::operator[](Figure figure) const {
 
 QueueNumbers QueueFigures::read() const {
   QueueNumbers::Cells cells;
+#pragma GCC unroll 128
   for (size_t i = 0; i < cells.size(); ++i) cells[i] = cells_[i].load(std::memory_order_relaxed);
   return {cells,
           {consumers_able_.load(std::memory_order_relaxed),

@@ -104,6 +104,23 @@ struct QueueInfo {
   QueueNumbers numbers;
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
 };
+/// The part of a QueueInfo that can be read without copying. It is valid only during the call that
+/// receives it.
+struct QueueSummary {
+  const std::string& vhost;
+  std::string_view name;
+  const std::string& owner;
+  const std::string& policy;
+  QueueType type;
+  bool durable, exclusive, auto_delete, internal, retry_enabled;
+  const QueueNumbers& numbers;
+  uint64_t id;
+};
+/// Selects bindings by their ends. An end without a value matches all.
+struct BindingEnds {
+  std::optional<std::string> source{}, destination{};
+  bool destination_is_queue = true;
+};
 /// A queue's retries as declared, as an operator has changed them, and as they are (retry-rules
 /// 36).
 struct RetryInfo {
@@ -229,17 +246,20 @@ class Management {
   virtual TimeOfDay time_of_day() = 0;
   virtual OverviewInfo overview(const Scope& scope) = 0;
   virtual std::vector<VhostInfo> vhosts() = 0;
+  /// These two visit no queue, so they leave `totals` and `consumers` at zero.
+  virtual OverviewInfo overview_without_totals() = 0;
+  virtual std::vector<VhostInfo> vhosts_without_totals() = 0;
   virtual std::vector<ExchangeInfo> exchanges(const Scope& scope) = 0;
   virtual std::optional<ExchangeInfo> exchange(std::string_view vhost, std::string_view name) = 0;
   virtual std::vector<QueueInfo> queues(const Scope& scope) = 0;  // companions included
   virtual std::optional<QueueInfo> queue(std::string_view vhost,
                                          std::string_view name) = 0;  // companions too
-  /// The figures of every queue (no companions), without the copies that queues() makes. `visit` is
-  /// called under a lock: it must not call back.
-  virtual void each_queue(
-      const std::function<void(uint64_t id, const QueueNumbers& numbers)>& visit) = 0;
+  /// Visits what queues() would return, without its copies. `visit` runs under a lock that
+  /// declarations wait for, so it must be quick and must not call back.
+  virtual void each_queue(const Scope& scope,
+                          const std::function<void(const QueueSummary&)>& visit) = 0;
   /// Includes the implicit binding of each queue to the default exchange, but for internal ones.
-  virtual std::vector<BindingInfo> bindings(const Scope& scope) = 0;
+  virtual std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends = {}) = 0;
   /// With their channels (ConnectionFigures::channels).
   virtual std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope& scope) = 0;
   virtual std::shared_ptr<const ConnectionFigures> connection(ConnectionId id) = 0;  // or null

@@ -4,8 +4,6 @@
 namespace tarry::http {
 namespace {
 
-using KeepBinding = std::function<bool(const BindingInfo&)>;
-
 Json binding_json(const BindingInfo& binding, const Fields& fields) {
   ObjectWriter out(fields);
   out.put("source", binding.source);
@@ -19,11 +17,10 @@ Json binding_json(const BindingInfo& binding, const Fields& fields) {
 }
 
 Response list_bindings(Context& context, const Request& request, const std::string& vhost,
-                       const KeepBinding& keep) {
-  std::vector<BindingInfo> bindings = context.broker.bindings({vhost});
+                       const BindingEnds& ends) {
+  std::vector<BindingInfo> bindings = context.broker.bindings({vhost}, ends);
   VhostFilter visible(context, request.caller);
-  std::erase_if(bindings,
-                [&](const BindingInfo& b) { return !visible(b.vhost) || (keep && !keep(b)); });
+  std::erase_if(bindings, [&](const BindingInfo& b) { return !visible(b.vhost); });
   Listing listing;
   listing.count = bindings.size();
   listing.name = [&](size_t i) -> std::string_view { return bindings[i].source; };
@@ -43,10 +40,7 @@ struct Pair {
         source(exchange_of_path(request.capture(1))),
         destination(to_queue ? request.capture(2) : exchange_of_path(request.capture(2))),
         destination_is_queue(to_queue) {}
-  bool holds(const BindingInfo& b) const {
-    return b.source == source && b.destination == destination &&
-           b.destination_is_queue == destination_is_queue;
-  }
+  BindingEnds ends() const { return {source, destination, destination_is_queue}; }
 };
 
 /// The vhost, both ends, and who may look. 404 names nothing, as RabbitMQ.
@@ -62,8 +56,8 @@ std::optional<Response> pair_refusal(Context& context, const Request& request, c
 
 std::optional<BindingInfo> find_binding(Context& context, const Pair& pair,
                                         const std::string& properties_key) {
-  for (BindingInfo& binding : context.broker.bindings({pair.vhost})) {
-    if (pair.holds(binding) && binding.properties_key == properties_key) return std::move(binding);
+  for (BindingInfo& binding : context.broker.bindings({pair.vhost}, pair.ends())) {
+    if (binding.properties_key == properties_key) return std::move(binding);
   }
   return std::nullopt;
 }
@@ -120,8 +114,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                       const Pair pair(request, to_queue);
                       if (auto refusal = pair_refusal(context, request, pair))
                         return std::move(*refusal);
-                      return list_bindings(context, request, pair.vhost,
-                                           [&](const BindingInfo& b) { return pair.holds(b); });
+                      return list_bindings(context, request, pair.vhost, pair.ends());
                     });
   router.add(Method::post, pattern, Access::management,
              [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
@@ -155,10 +148,9 @@ void add_end_route(Router& router, Context& context, std::string_view pattern, b
         const bool exists = queue ? context.broker.queue(vhost, name).has_value()
                                   : context.broker.exchange(vhost, name).has_value();
         if (!exists) return Response::not_found();
-        return list_bindings(context, request, vhost, [&](const BindingInfo& b) {
-          if (as_source) return b.source == name;
-          return b.destination == name && b.destination_is_queue == queue;
-        });
+        return list_bindings(
+            context, request, vhost,
+            as_source ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
       });
 }
 

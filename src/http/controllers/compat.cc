@@ -54,7 +54,7 @@ Response empty_list(const Request&) { return Response::json(Json::array()); }
 
 void add_compat_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/version", Access::management, [&context](const Request&) {
-    return Response::json(Json{{"version", context.broker.overview({}).version}});
+    return Response::json(Json{{"version", context.broker.overview_without_totals().version}});
   });
   router.add_direct(Method::get, "/api/feature-flags", Access::management,
                     [](const Request&) { return feature_flags(); });

@@ -15,7 +15,7 @@ Response unhealthy(Json details, std::string_view reason) {
 }
 
 Response alarms(Context& context) {
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.overview_without_totals();
   Json list = Json::array();
   if (info.disk_alarm)
     list.push_back(
@@ -35,7 +35,7 @@ Response port_listener(Context& context, const Request& request) {
     return Response::bad_request("'" + text + "' is not a port number");
   }
   Json ports = Json::array();
-  for (const ListenerInfo& listener : context.broker.overview({}).listeners) {
+  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
     if (listener.port == port) return Response::json(Json{{"status", "ok"}, {"port", port}});
     ports.push_back(listener.port);
   }
@@ -52,7 +52,7 @@ std::string_view protocol_of(std::string_view name) {
 Response protocol_listener(Context& context, const Request& request) {
   const std::string& wanted = request.capture(0);
   Json protocols = Json::array();
-  for (const ListenerInfo& listener : context.broker.overview({}).listeners) {
+  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
     if (protocol_of(listener.protocol) == protocol_of(wanted)) {
       return Response::json(Json{{"status", "ok"}, {"protocol", wanted}});
     }
@@ -64,7 +64,7 @@ Response protocol_listener(Context& context, const Request& request) {
 
 /// Clients find open doors: there is an AMQP listener, and no alarm blocks publishers.
 Response ready_to_serve(Context& context) {
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.overview_without_totals();
   const bool amqp =
       std::any_of(info.listeners.begin(), info.listeners.end(), [](const ListenerInfo& listener) {
         return protocol_of(listener.protocol) == "amqp" ||
@@ -86,17 +86,24 @@ Response retries_on_time(Context& context, const Request& request) {
   if (error != std::errc{} || end != text.data() + text.size()) {
     return Response::bad_request("'" + text + "' is not a number of milliseconds");
   }
-  const uint64_t now_ms = context.broker.overview({}).now_ms;
+  const uint64_t now_ms = context.broker.now().floor_ms();
+  struct LateQueue {
+    std::string vhost, name;
+    uint64_t late_ms;
+  };
+  std::vector<LateQueue> found;
+  context.broker.each_queue({}, [&](const QueueSummary& queue) {
+    const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
+    if (queue.internal && owed_ms != 0 && owed_ms + limit_ms < now_ms)
+      found.push_back({queue.vhost, queue.owner, now_ms - owed_ms});
+  });
   Json late = Json::array();
   uint64_t worst_ms = 0;
   VhostFilter visible(context, request.caller);
-  for (const QueueInfo& queue : context.broker.queues({})) {
-    const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
-    if (!queue.internal || owed_ms == 0 || owed_ms + limit_ms >= now_ms || !visible(queue.vhost))
-      continue;
-    worst_ms = std::max(worst_ms, now_ms - owed_ms);
-    late.push_back(
-        Json{{"vhost", queue.vhost}, {"queue", queue.owner}, {"late_ms", now_ms - owed_ms}});
+  for (const LateQueue& queue : found) {
+    if (!visible(queue.vhost)) continue;
+    worst_ms = std::max(worst_ms, queue.late_ms);
+    late.push_back(Json{{"vhost", queue.vhost}, {"queue", queue.name}, {"late_ms", queue.late_ms}});
   }
   if (late.empty()) return healthy();
   return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", limit_ms}},
@@ -118,7 +125,7 @@ Response certificate_expiration(Context& context, const Request& request) {
     return Response::bad_request("'" + text + " " + unit +
                                  "': expected a number and a unit (days, weeks, months or years)");
   }
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.overview_without_totals();
   const uint64_t now_ms = context.broker.time_of_day().from_broker_ms(info.now_ms);
   const int64_t limit_s =
       static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;

@@ -12,7 +12,7 @@ Json limits_entry(const char* key, const std::string& name,
 Response list_vhost_limits(Context& context, const Request& request, const std::string& only) {
   VhostFilter visible(context, request.caller);
   std::vector<Json> out;
-  for (const VhostInfo& vhost : context.broker.vhosts()) {
+  for (const VhostInfo& vhost : context.broker.vhosts_without_totals()) {
     if (vhost.limits.empty() || (!only.empty() && vhost.name != only) || !visible(vhost.name))
       continue;
     out.push_back(limits_entry("vhost", vhost.name, vhost.limits));

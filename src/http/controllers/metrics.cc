@@ -144,7 +144,6 @@ std::string metrics_head(Context& context, const OverviewInfo& info) {
 
 // -- Single objects: /metrics/per-object, and RabbitMQ's /metrics/detailed
 
-using prometheus::ClientMetric;
 using prometheus::MetricType;
 using Names = std::set<std::string>;
 
@@ -153,75 +152,68 @@ bool chosen(const Names& vhosts, const std::string& vhost) {
   return vhosts.empty() || vhosts.contains(vhost);
 }
 
-QueueRows queue_rows(Context& context, const Names& vhosts) {
-  std::vector<QueueInfo> queues = context.broker.queues({});
-  std::erase_if(queues, [&](const QueueInfo& queue) {
-    return queue.internal || !chosen(vhosts, queue.vhost);
-  });
-  return std::make_shared<const std::vector<QueueInfo>>(std::move(queues));
-}
-
 void per_object(Context& context, std::shared_ptr<Request>, Responder responder) {
   send_metrics(std::move(responder), metrics_head(context, context.broker.overview({})),
-               queue_series(queue_rows(context, {}), ""));
+               queue_series(context.broker, {}, ""));
 }
 
 void add_vhost_status(Context& context, std::vector<MetricSeries>& out) {
-  auto vhosts = std::make_shared<const std::vector<VhostInfo>>(context.broker.vhosts());
+  std::vector<std::string> labels;
+  for (const VhostInfo& vhost : context.broker.vhosts_without_totals())
+    labels.push_back(metric_labels({{"vhost", vhost.name}}));
+  const size_t rows = labels.size();
   out.push_back({"rabbitmq_cluster_vhost_status", "1 if the virtual host is running",
-                 MetricType::Gauge, vhosts->size(),
-                 [vhosts](size_t row, std::vector<ClientMetric>& samples) {
-                   ClientMetric& sample = samples.emplace_back();
-                   sample.label = {{"vhost", (*vhosts)[row].name}};
-                   sample.gauge.value = 1;
+                 MetricType::Gauge, rows,
+                 [labels = std::move(labels)](size_t row, SampleWriter& samples) {
+                   samples.sample(labels[row], 1);
                  }});
 }
 
+/// The labels of a connection or an exchange, and its values at the time of the request.
+struct ObjectRow {
+  std::string labels;
+  std::array<uint64_t, 3> values;
+};
+using ObjectRows = std::shared_ptr<const std::vector<ObjectRow>>;
+
+MetricSeries object_series(const char* name, const char* help, MetricType type,
+                           const ObjectRows& rows, size_t value) {
+  return {name, help, type, rows->size(), [rows, value](size_t row, SampleWriter& samples) {
+            samples.sample((*rows)[row].labels, as_double((*rows)[row].values.at(value)));
+          }};
+}
+
 void add_connections(Context& context, const Names& vhosts, std::vector<MetricSeries>& out) {
-  auto all = context.broker.connections({});
-  std::erase_if(all, [&](const auto& one) { return !chosen(vhosts, one->info.vhost); });
-  const auto rows = std::make_shared<const decltype(all)>(std::move(all));
-  const auto add = [&](const char* name, const char* help, MetricType type, auto value) {
-    out.push_back(
-        {name, help, type, rows->size(),
-         [rows, type, value](size_t row, std::vector<ClientMetric>& samples) {
-           const auto& connection = (*rows)[row];
-           const ConnectionInfo& info = connection->info;
-           ClientMetric& sample = samples.emplace_back();
-           sample.label = {{"connection", info.name}, {"vhost", info.vhost}, {"user", info.user}};
-           (type == MetricType::Counter ? sample.counter.value : sample.gauge.value) =
-               value(*connection);
-         }});
-  };
-  add("rabbitmq_detailed_connection_incoming_bytes_total", "Bytes received on the connection",
-      MetricType::Counter,
-      [](const auto& one) { return static_cast<double>(connection_values(one)[kRecvOct]); });
-  add("rabbitmq_detailed_connection_outgoing_bytes_total", "Bytes sent on the connection",
-      MetricType::Counter,
-      [](const auto& one) { return static_cast<double>(connection_values(one)[kSendOct]); });
-  add("rabbitmq_detailed_connection_channels", "Open channels on the connection", MetricType::Gauge,
-      [](const auto& one) {
-        return static_cast<double>(one.channel_count.load(std::memory_order_relaxed));
-      });
+  const auto rows = std::make_shared<std::vector<ObjectRow>>();
+  for (const auto& connection : context.broker.connections({})) {
+    const ConnectionInfo& info = connection->info;
+    if (!chosen(vhosts, info.vhost)) continue;
+    rows->push_back(
+        {metric_labels({{"connection", info.name}, {"vhost", info.vhost}, {"user", info.user}}),
+         {connection->bytes_in.load(std::memory_order_relaxed),
+          connection->bytes_out.load(std::memory_order_relaxed),
+          connection->channel_count.load(std::memory_order_relaxed)}});
+  }
+  out.push_back(object_series("rabbitmq_detailed_connection_incoming_bytes_total",
+                              "Bytes received on the connection", MetricType::Counter, rows, 0));
+  out.push_back(object_series("rabbitmq_detailed_connection_outgoing_bytes_total",
+                              "Bytes sent on the connection", MetricType::Counter, rows, 1));
+  out.push_back(object_series("rabbitmq_detailed_connection_channels",
+                              "Open channels on the connection", MetricType::Gauge, rows, 2));
 }
 
 void add_exchanges(Context& context, const Names& vhosts, std::vector<MetricSeries>& out) {
-  auto all = context.broker.exchanges({});
-  std::erase_if(all, [&](const ExchangeInfo& one) { return !chosen(vhosts, one.vhost); });
-  const auto rows = std::make_shared<const std::vector<ExchangeInfo>>(std::move(all));
-  const auto add = [&](const char* name, const char* help, uint64_t ExchangeInfo::*value) {
-    out.push_back({name, help, MetricType::Counter, rows->size(),
-                   [rows, value](size_t row, std::vector<ClientMetric>& samples) {
-                     const ExchangeInfo& exchange = (*rows)[row];
-                     ClientMetric& sample = samples.emplace_back();
-                     sample.label = {{"vhost", exchange.vhost}, {"exchange", exchange.name}};
-                     sample.counter.value = as_double(exchange.*value);
-                   }});
-  };
-  add("rabbitmq_detailed_exchange_messages_published_in_total",
-      "Messages published to the exchange", &ExchangeInfo::published_in);
-  add("rabbitmq_detailed_exchange_messages_published_out_total",
-      "Copies of messages that the exchange routed to queues", &ExchangeInfo::published_out);
+  const auto rows = std::make_shared<std::vector<ObjectRow>>();
+  for (const ExchangeInfo& exchange : context.broker.exchanges({})) {
+    if (!chosen(vhosts, exchange.vhost)) continue;
+    rows->push_back({metric_labels({{"vhost", exchange.vhost}, {"exchange", exchange.name}}),
+                     {exchange.published_in, exchange.published_out}});
+  }
+  out.push_back(object_series("rabbitmq_detailed_exchange_messages_published_in_total",
+                              "Messages published to the exchange", MetricType::Counter, rows, 0));
+  out.push_back(object_series("rabbitmq_detailed_exchange_messages_published_out_total",
+                              "Copies of messages that the exchange routed to queues",
+                              MetricType::Counter, rows, 1));
 }
 
 /// The query selects the families and the vhosts, as in RabbitMQ. The names contain "detailed_".
@@ -237,7 +229,7 @@ void detailed(Context& context, std::shared_ptr<Request> request, Responder resp
   };
   std::vector<MetricSeries> out;
   if (wants({"queue_coarse_metrics", "queue_metrics", "queue_consumer_count"})) {
-    out = queue_series(queue_rows(context, vhosts), "detailed_");
+    out = queue_series(context.broker, vhosts, "detailed_");
   }
   if (wants({"vhost_status"})) add_vhost_status(context, out);
   if (wants({"connection_coarse_metrics", "connection_metrics"}))

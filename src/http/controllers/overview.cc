@@ -14,12 +14,12 @@ Result<OverviewInfo, Response> scoped_overview(Context& context, const Request& 
       return std::move(*refusal);
     return context.broker.overview({vhost});
   }
-  OverviewInfo all = context.broker.overview({});
-  if (request.caller.monitoring()) return all;
+  if (request.caller.monitoring()) return context.broker.overview({});
+  OverviewInfo all = context.broker.overview_without_totals();
   all.totals = {};
   all.exchanges = all.queues = all.consumers = all.connections = all.channels = 0;
   VhostFilter visible(context, request.caller);
-  for (const VhostInfo& one : context.broker.vhosts()) {
+  for (const VhostInfo& one : context.broker.vhosts_without_totals()) {
     if (!visible(one.name)) continue;
     const OverviewInfo part = context.broker.overview({one.name});
     all.totals.add(part.totals);
@@ -161,7 +161,8 @@ void add_overview_routes(Router& router, Context& context) {
   });
   router.add_direct(
       Method::get, "/api/cluster-name", Access::management, [&context](const Request&) {
-        return Response::json(Json{{"name", cluster_name(context, context.broker.overview({}))}});
+        return Response::json(
+            Json{{"name", cluster_name(context, context.broker.overview_without_totals())}});
       });
   router.add(Method::put, "/api/cluster-name", Access::administrator,
              bound(context, put_cluster_name));

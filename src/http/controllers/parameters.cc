@@ -71,7 +71,7 @@ void put_shovel(Context& context, const Request& request, const Json& value,
                 const Responder& responder) {
   const std::string& vhost = request.capture(1);
   std::vector<uint16_t> ports;
-  for (const ListenerInfo& listener : context.broker.overview({}).listeners) {
+  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
     if (listener.protocol == "amqp") ports.push_back(listener.port);
   }
   auto move = move_of_shovel(value, vhost, ports);

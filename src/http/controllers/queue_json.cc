@@ -86,16 +86,12 @@ bool wants_rates(const Fields& fields) {
                              [&](const auto& one) { return fields.wants(one.second); });
 }
 
-/// An internal queue lists its waiting messages as ready, but the history has them as delayed,
-/// because a companion shares the history of its owner.
 void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, const Fields& fields,
                const StatsRange& range) {
-  QueueNumbers numbers = queue.numbers;
-  if (queue.internal) {
-    numbers.set(Figure::delayed, numbers[Figure::ready]);
-    numbers.set(Figure::ready, 0);
-  }
-  const auto view = context.history.look(queue_thing(queue.id), queue_values(numbers), stats_now());
+  const QueueNumbers& numbers = queue.numbers;
+  const QueueValues values =
+      queue.internal ? internal_queue_values(numbers) : queue_values(numbers);
+  const auto view = context.history.look(queue.id, values, stats_now());
   out.lazy("message_stats", [&] {
     return message_stats_json(numbers, view, range.msg_rates, fields, queue.internal);
   });

@@ -1,5 +1,8 @@
 #include "http/controllers/queue_metrics.h"
 
+#include <deque>
+#include <memory>
+
 #include "tarrymq/queue/figure_table.h"
 
 namespace tarry::http {
@@ -41,35 +44,93 @@ std::vector<uint64_t> bucket_counts(const QueueNumbers& numbers, Figure histogra
 }
 
 /// Other queues are left out of the retry metrics, which keeps a scrape of many queues small.
-bool has_retry_metrics(const QueueInfo& queue) {
+bool has_retry_metrics(const QueueSummary& queue) {
   return queue.retry_enabled || queue.numbers[Figure::dead_lettered] > 0 ||
          queue.numbers[Figure::dropped] > 0;
 }
 
-void add_queue_samples(const FigureRow& row, const QueueInfo& queue,
-                       std::vector<prometheus::ClientMetric>& samples) {
-  const QueueNumbers& numbers = queue.numbers;
+constexpr bool has_plain_metric(const FigureRow& row) {
+  return !row.metric.empty() || !row.rabbitmq_metric.empty();
+}
+
+static_assert(std::ranges::none_of(kFigureTable,
+                                   [](const FigureRow& row) {
+                                     return has_plain_metric(row) &&
+                                            (row.shape == FigureShape::by_reason ||
+                                             row.shape == FigureShape::histogram);
+                                   }),
+              "QueueSnapshot keeps one number for a metric that is not a retry_metric");
+
+/// What the metrics show of the queues, copied at one time. A scrape holds it until it is sent.
+struct QueueSnapshot {
+  struct Column {
+    Figure figure;
+    std::vector<uint64_t> values;  // one for each of `labels`
+  };
+  struct Retrying {
+    size_t queue;  // its position in `labels`
+    QueueNumbers numbers;
+  };
+
+  QueueSnapshot(Management& broker, const std::set<std::string>& vhosts) {
+    const size_t expected = vhosts.empty() ? broker.overview_without_totals().queues : 0;
+    labels.reserve(expected);
+    for (const FigureRow& row : kFigureTable) {
+      if (has_plain_metric(row))
+        columns.emplace_back(Column{row.figure, {}}).values.reserve(expected);
+    }
+    if (vhosts.empty()) add(broker, {});
+    for (const std::string& vhost : vhosts) {
+      if (!vhost.empty()) add(broker, {vhost});
+    }
+  }
+
+  void add(Management& broker, const Scope& scope) {
+    broker.each_queue(scope, [&](const QueueSummary& queue) {
+      if (queue.internal) return;
+      if (has_retry_metrics(queue)) retrying.push_back({labels.size(), queue.numbers});
+      labels.push_back(metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}}));
+      for (Column& column : columns) column.values.push_back(queue.numbers[column.figure]);
+    });
+  }
+
+  std::vector<std::string> labels;
+  std::vector<Column> columns;
+  std::deque<Retrying> retrying;
+};
+
+void write_retry_samples(const FigureRow& row, const std::string& labels,
+                         const QueueNumbers& numbers, SampleWriter& out) {
   if (row.shape == FigureShape::by_reason) {
     for (const DeathReason reason : kDeathReasons) {
       const uint64_t count = numbers.of_reason(row.figure, reason);
       if (count == 0) continue;
-      prometheus::ClientMetric& sample = samples.emplace_back();
-      sample.label = {
-          {"reason", death_reason_name(reason)}, {"vhost", queue.vhost}, {"queue", queue.name}};
-      sample.counter.value = as_double(count);
+      out.sample(metric_labels({{"reason", death_reason_name(reason)}}) + ',' + labels,
+                 as_double(count));
     }
-    return;
-  }
-  prometheus::ClientMetric& sample = samples.emplace_back();
-  sample.label = {{"vhost", queue.vhost}, {"queue", queue.name}};
-  if (row.shape == FigureShape::histogram) {
-    sample.histogram = histogram_of(histogram_bounds_s(), bucket_counts(numbers, row.figure),
-                                    metric_value(row, numbers.sum_ms(row.figure)));
-  } else if (row.kind == FigureKind::counter) {
-    sample.counter.value = metric_value(row, numbers[row.figure]);
+  } else if (row.shape == FigureShape::histogram) {
+    out.histogram(labels, histogram_bounds_s(), numbers.buckets(row.figure),
+                  metric_value(row, numbers.sum_ms(row.figure)));
   } else {
-    sample.gauge.value = metric_value(row, numbers[row.figure]);
+    out.sample(labels, metric_value(row, numbers[row.figure]));
   }
+}
+
+MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const FigureRow& row,
+                       const std::string& name) {
+  if (name == row.retry_metric) {
+    return {name, row.help, metric_type(row), queues->retrying.size(),
+            [queues, &row](size_t i, SampleWriter& out) {
+              const QueueSnapshot::Retrying& queue = queues->retrying[i];
+              write_retry_samples(row, queues->labels[queue.queue], queue.numbers, out);
+            }};
+  }
+  const auto column =
+      std::ranges::find(queues->columns, row.figure, &QueueSnapshot::Column::figure);
+  return {name, row.help, metric_type(row), queues->labels.size(),
+          [queues, &row, column](size_t i, SampleWriter& out) {
+            out.sample(queues->labels[i], metric_value(row, column->values[i]));
+          }};
 }
 
 void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& row,
@@ -117,18 +178,13 @@ void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums) {
   }
 }
 
-std::vector<MetricSeries> queue_series(const QueueRows& queues, const std::string& infix) {
+std::vector<MetricSeries> queue_series(Management& broker, const std::set<std::string>& vhosts,
+                                       const std::string& infix) {
+  const auto queues = std::make_shared<const QueueSnapshot>(broker, vhosts);
   std::vector<MetricSeries> out;
   for (const FigureRow& row : kFigureTable) {
-    for (std::string& name : metric_names(row, infix)) {
-      const bool of_retries = name == row.retry_metric;
-      const auto add = [queues, &row, of_retries](size_t index,
-                                                  std::vector<prometheus::ClientMetric>& samples) {
-        const QueueInfo& queue = (*queues)[index];
-        if (!of_retries || has_retry_metrics(queue)) add_queue_samples(row, queue, samples);
-      };
-      out.push_back({std::move(name), row.help, metric_type(row), queues->size(), add});
-    }
+    for (const std::string& name : metric_names(row, infix))
+      out.push_back(series_of(queues, row, name));
   }
   return out;
 }

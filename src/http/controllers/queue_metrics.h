@@ -1,7 +1,7 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -12,8 +12,6 @@
 // The Prometheus metrics of queues. Their names and help texts are in figure_table.h.
 namespace tarry::http {
 
-using QueueRows = std::shared_ptr<const std::vector<QueueInfo>>;
-
 inline double as_double(uint64_t value) { return static_cast<double>(value); }
 
 /// Writes the totals of all queues, under our names and RabbitMQ's.
@@ -22,8 +20,9 @@ void put_queue_sums(MetricsText& out, const QueueNumbers& sums);
 /// Writes those of RabbitMQ's rabbitmq_global_messages_* counters that are totals of all queues.
 void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums);
 
-/// Returns the metrics with a sample for each queue. `infix` is "" or "detailed_", and it follows
-/// "tarrymq_" and "rabbitmq_" in the names.
-std::vector<MetricSeries> queue_series(const QueueRows& queues, const std::string& infix);
+/// Returns the metrics with a sample for each queue in `vhosts`, or in all vhosts if that is empty.
+/// `infix` is "" or "detailed_", and it follows "tarrymq_" and "rabbitmq_" in the names.
+std::vector<MetricSeries> queue_series(Management& broker, const std::set<std::string>& vhosts,
+                                       const std::string& infix);
 
 }  // namespace tarry::http

@@ -2,6 +2,7 @@
 #include "http/controllers/common.h"
 #include "http/controllers/consumer_json.h"
 #include "http/controllers/queue_json.h"
+#include "http/controllers/queue_selection.h"
 
 namespace tarry::http {
 namespace {
@@ -25,18 +26,19 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
                  const std::string& vhost) {
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
-  auto all = std::make_shared<std::vector<QueueInfo>>(context.broker.queues({vhost}));
+  const auto query = ListQuery::parse(*request);
+  if (!query) return responder.send(Response::bad_request(query.error()));
+  const auto all = std::make_shared<const QueueSelection>(
+      select_queues(context, request->caller, vhost, *query));
   std::vector<const QueueInfo*> order;
-  VhostFilter visible(context, request->caller);
-  for (const QueueInfo& queue : *all) {
-    if (visible(queue.vhost)) order.push_back(&queue);
-  }
+  for (const QueueInfo& queue : all->queues) order.push_back(&queue);
   std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {
     return std::tie(a->vhost, a->name) < std::tie(b->vhost, b->name);
   });
   auto rows = std::make_shared<const std::vector<const QueueInfo*>>(std::move(order));
   Listing listing;
   listing.count = rows->size();
+  listing.omitted = all->omitted;
   listing.name = [rows](size_t i) -> std::string_view { return (*rows)[i]->name; };
   const bool plain = request->query_flag("disable_stats");
   listing.render = [&context, all, rows, plain, request, range = *range](size_t i,

@@ -42,7 +42,7 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
   VhostInfo info;
-  for (VhostInfo& known : context.broker.vhosts()) {  // what is not said stays
+  for (VhostInfo& known : context.broker.vhosts_without_totals()) {  // what is not said stays
     if (known.name == request->capture(0)) info = std::move(known);
   }
   info.name = request->capture(0);
@@ -67,7 +67,7 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
 
 void set_protection(Context& context, const std::shared_ptr<Request>& request,
                     const Responder& responder, bool on) {
-  for (VhostInfo& info : context.broker.vhosts()) {
+  for (VhostInfo& info : context.broker.vhosts_without_totals()) {
     if (info.name != request->capture(0)) continue;
     info.protected_from_deletion = on;
     return context.broker.put_vhost(std::move(info), updated(responder));

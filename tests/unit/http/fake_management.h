@@ -121,6 +121,17 @@ class FakeManagement : public Management {
   TimeOfDay time_of_day() override { return {}; }
   OverviewInfo overview(const Scope&) override { return overview_info; }
   std::vector<VhostInfo> vhosts() override { return vhost_list; }
+  OverviewInfo overview_without_totals() override {
+    OverviewInfo info = overview_info;
+    info.totals = {};
+    info.consumers = 0;
+    return info;
+  }
+  std::vector<VhostInfo> vhosts_without_totals() override {
+    std::vector<VhostInfo> out = vhost_list;
+    for (VhostInfo& vhost : out) vhost.totals = {};
+    return out;
+  }
   std::vector<ExchangeInfo> exchanges(const Scope& scope) override {
     std::vector<ExchangeInfo> out;
     for (const auto& v : vhost_list) {
@@ -152,12 +163,23 @@ class FakeManagement : public Management {
     }
     return std::nullopt;
   }
-  void each_queue(const std::function<void(uint64_t, const QueueNumbers&)>& visit) override {
+  void each_queue(const Scope& scope,
+                  const std::function<void(const QueueSummary&)>& visit) override {
     for (const auto& q : queue_list) {
-      if (!q.internal) visit(q.id, q.numbers);
+      if (!scope.vhost.empty() && scope.vhost != q.vhost) continue;
+      visit({q.vhost, q.name, q.owner, q.policy, q.type, q.durable, q.exclusive, q.auto_delete,
+             q.internal, q.retry_enabled, q.numbers, q.id});
     }
   }
-  std::vector<BindingInfo> bindings(const Scope&) override { return binding_list; }
+  std::vector<BindingInfo> bindings(const Scope&, const BindingEnds& ends) override {
+    std::vector<BindingInfo> out = binding_list;
+    std::erase_if(out, [&](const BindingInfo& b) {
+      if (ends.source && *ends.source != b.source) return true;
+      return ends.destination && (*ends.destination != b.destination ||
+                                  ends.destination_is_queue != b.destination_is_queue);
+    });
+    return out;
+  }
   std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope&) override {
     return connection_list;
   }

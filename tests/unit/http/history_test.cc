@@ -127,6 +127,26 @@ TEST_F(History, AThingOfMinutesForgetsWhatIsOlder) {
   EXPECT_LT(book.kept_changes(), 140u);
 }
 
+TEST_F(History, TheRateOfAQueueIsTheSameWithAndWithoutAView) {
+  const uint64_t queue = 7;
+  EXPECT_EQ(book.rate(queue, 0, 50, clock.steady_now()), 0);
+  for (const int64_t found : {0, 100}) {
+    clock.advance_ms(HistoryBook::kRoundMs);
+    book.begin_round(clock.steady_now());
+    book.record(queue, std::span(&found, 1), Keep::hour);
+    book.end_round();
+  }
+  value = 110;
+  // The first rate is counted from the first round, because the second is less than a second old.
+  for (const double expected : {110 / 5.5, 10.0}) {
+    clock.advance_ms(500);
+    EXPECT_EQ(book.rate(queue, 0, value, clock.steady_now()), expected);
+    EXPECT_EQ(book.look(queue, std::span(&value, 1), clock.steady_now()).rate(0), expected);
+  }
+  rounds(1, 0);
+  EXPECT_EQ(book.size(), 1u) << "the queue was not recorded in the last round";
+}
+
 TEST_F(History, WhatIsGoneIsForgotten) {
   rounds(2, 1);
   EXPECT_EQ(book.size(), 1u);

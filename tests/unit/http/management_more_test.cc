@@ -482,8 +482,8 @@ TEST(ShovelMove, WhatIsMoreThanAMoveIsRefusedByName) {
 // -- Metrics of many objects
 
 using http::MetricSeries;
+using http::SampleWriter;
 using http::send_metrics;
-using prometheus::ClientMetric;
 using prometheus::MetricType;
 
 /// Runs an answer to its end; how many slices it took. None may make more than `slice_max` samples.
@@ -507,17 +507,24 @@ struct SlicedAnswer {
       ++slices;
     }
     body = answer->body;
+    while (body.size() < answer->long_body.bytes) {
+      const size_t before = made;
+      std::string piece;
+      answer->long_body.write_piece(piece);
+      EXPECT_LE(made - before, slice_max) << "a piece is short";
+      if (piece.empty()) break;
+      body += piece;
+    }
+    EXPECT_EQ(body.size(), answer->body.size() + answer->long_body.bytes);
     EXPECT_EQ(answer->content_type, "text/plain; version=0.0.4; charset=utf-8");
   }
 };
 
 MetricSeries counted(std::string name, size_t rows, size_t& made) {
-  return {std::move(name), "Help", MetricType::Gauge, rows,
-          [&made](size_t row, std::vector<ClientMetric>& samples) {
+  return {std::move(name), "Help", MetricType::Gauge, rows, [&made](size_t row, SampleWriter& out) {
             ++made;
-            ClientMetric& sample = samples.emplace_back();
-            sample.label = {{"queue", "q" + std::to_string(row)}};
-            sample.gauge.value = static_cast<double>(row);
+            out.sample(http::metric_labels({{"queue", "q" + std::to_string(row)}}),
+                       static_cast<double>(row));
           }};
 }
 
@@ -533,7 +540,7 @@ TEST(MetricSeries, AFamilyKeepsTogetherOverItsSlices) {
 TEST(MetricSeries, WhatIsLongLeavesTheThreadToOthersInBetween) {
   size_t made = 0;
   const SlicedAnswer run("", {counted("a", 10'000, made), counted("b", 10'000, made)}, made, 4'000);
-  EXPECT_EQ(made, 20'000u);
+  EXPECT_EQ(made, 40'000u) << "each is made once to measure it and once to send it";
   EXPECT_GE(run.slices, 5u);
   size_t heads = 0;
   for (size_t at = run.body.find('#'); at != std::string::npos; at = run.body.find('#', at + 1))
@@ -546,7 +553,7 @@ TEST(MetricSeries, WhatIsLongLeavesTheThreadToOthersInBetween) {
 TEST(MetricSeries, ASeriesWithoutSamplesIsLeftOut) {
   size_t made = 0;
   MetricSeries none{"none", "Help", MetricType::Counter, 10'000,
-                    [&made](size_t, std::vector<ClientMetric>&) { ++made; }};
+                    [&made](size_t, SampleWriter&) { ++made; }};
   const SlicedAnswer run("", {none, counted("b", 0, made)}, made, 4'000);
   EXPECT_EQ(run.body, "");
   EXPECT_EQ(made, 10'000u);
@@ -555,14 +562,11 @@ TEST(MetricSeries, ASeriesWithoutSamplesIsLeftOut) {
 
 TEST(MetricSeries, TheLinesOfAHistogramCount) {
   size_t made = 0;
-  const MetricSeries lag{"lag", "Help", MetricType::Histogram, 2'000,
-                         [&made](size_t row, std::vector<ClientMetric>& samples) {
-                           ++made;
-                           ClientMetric& sample = samples.emplace_back();
-                           sample.label = {{"queue", "q" + std::to_string(row)}};
-                           for (int i = 0; i < 19; ++i)
-                             sample.histogram.bucket.push_back({1, static_cast<double>(i)});
-                         }};
+  const MetricSeries lag{
+      "lag", "Help", MetricType::Histogram, 2'000, [&made](size_t, SampleWriter& out) {
+        ++made;
+        out.histogram("queue=\"orders\"", std::vector<double>(39), std::vector<uint64_t>(40), 0);
+      }};
   const SlicedAnswer run("", {lag}, made, 200);
   EXPECT_GE(run.slices, 10u);
 }

@@ -1,0 +1,177 @@
+#include "http/controllers/queue_selection.h"
+
+#include <algorithm>
+#include <limits>
+#include <memory_resource>
+#include <optional>
+
+#include "http/controllers/common.h"
+
+namespace tarry::http {
+namespace {
+
+/// Gives a queue a number or a text that sorts like one field of queue_json(). If neither function
+/// is set, the field is the same for all queues.
+struct SortKey {
+  std::function<double(const QueueSummary&)> number{};
+  std::string_view (*text)(const QueueSummary&) = nullptr;
+};
+
+/// A queue that lacks the field sorts first.
+constexpr double kAbsent = -std::numeric_limits<double>::infinity();
+
+SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
+  if (row.shape == FigureShape::consumer_use) {
+    return {[now_ns = context.broker.now().ns](const QueueSummary& queue) {
+      return queue.numbers.consumer_capacity(now_ns);
+    }};
+  }
+  return {[figure = row.figure, of_internal](const QueueSummary& queue) {
+    return queue.internal && !of_internal ? kAbsent : static_cast<double>(queue.numbers[figure]);
+  }};
+}
+
+/// `of_internal` is the figure whose history an internal queue shows in this field, if it has it.
+SortKey key_of_rate(Context& context, Figure figure, std::optional<Figure> of_internal) {
+  return {[&history = context.history, figure, has_it = of_internal.has_value(),
+           position = history_position(figure),
+           internal_position = history_position(of_internal.value_or(figure)),
+           now = stats_now()](const QueueSummary& queue) {
+    if (queue.internal && !has_it) return kAbsent;
+    return history.rate(queue.id, queue.internal ? internal_position : position,
+                        static_cast<int64_t>(queue.numbers[figure]), now);
+  }};
+}
+
+std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
+                                     const std::string& path) {
+  const Figure figure = row.figure;
+  // These two shapes are objects in `field` and in `retry_stats`.
+  const bool is_number = row.shape != FigureShape::by_reason && row.shape != FigureShape::histogram;
+  if (is_number && path == row.field) return key_of_value(context, row, true);
+  if (is_number && !row.retry_stat.empty() && path == "retry_stats." + std::string(row.retry_stat))
+    return key_of_value(context, row, true);
+  if (row.details && path == details_name(row.field) + ".rate") {
+    const bool waits = figure == Figure::messages || figure == Figure::ready;
+    return key_of_rate(context, figure, waits ? std::optional(Figure::delayed) : std::nullopt);
+  }
+  if (row.message_stat.empty()) return std::nullopt;
+  const std::string stat = "message_stats." + std::string(row.message_stat);
+  if (path == stat) return key_of_value(context, row, row.in_companion);
+  if (path == details_name(stat) + ".rate")
+    return key_of_rate(context, figure, row.in_companion ? std::optional(figure) : std::nullopt);
+  return std::nullopt;
+}
+
+/// Returns nothing if only the rendered queue has the field.
+std::optional<SortKey> sort_key(Context& context, const std::string& path) {
+  using Queue = const QueueSummary&;
+  if (path.empty() || path == "node" || path == "state") return SortKey{};
+  if (path == "name") return SortKey{.text = [](Queue q) { return q.name; }};
+  if (path == "vhost") return SortKey{.text = [](Queue q) { return std::string_view(q.vhost); }};
+  if (path == "policy") return SortKey{.text = [](Queue q) { return std::string_view(q.policy); }};
+  if (path == "type")
+    return SortKey{.text = [](Queue q) { return std::string_view(queue_type_name(q.type)); }};
+  if (path == "durable") return SortKey{[](Queue q) { return q.durable; }};
+  if (path == "exclusive") return SortKey{[](Queue q) { return q.exclusive; }};
+  if (path == "auto_delete") return SortKey{[](Queue q) { return q.auto_delete; }};
+  if (path == "internal") return SortKey{[](Queue q) { return q.internal; }};
+  for (const FigureRow& row : kFigureTable) {
+    if (auto key = key_of_figure(context, row, path)) return key;
+  }
+  return std::nullopt;
+}
+
+/// Has the name and the sort key of each queue that is still a candidate for the answer.
+class Candidates {
+ public:
+  Candidates(Management& broker, const std::string& vhost, const SortKey& key) {
+    std::string_view last_vhost;
+    broker.each_queue({vhost}, [&](const QueueSummary& queue) {
+      if (last_vhost != queue.vhost) last_vhost = keep(queue.vhost);
+      rows_.push_back({key.number ? key.number(queue) : 0,
+                       key.text ? keep(key.text(queue)) : std::string_view(), last_vhost,
+                       keep(queue.name)});
+    });
+  }
+
+  void keep_visible(VhostFilter visible) {
+    std::string vhost;
+    std::erase_if(rows_, [&](const Row& row) {
+      if (vhost != row.vhost) vhost = row.vhost;
+      return !visible(vhost);
+    });
+  }
+
+  void keep_matching(const NameFilter& matches) {
+    omitted_.unmatched = std::erase_if(rows_, [&](const Row& row) { return !matches(row.name); });
+  }
+
+  /// Finds the rows of a page without sorting the others.
+  void keep_page(uint64_t page, uint64_t page_size, bool reverse) {
+    const auto before = [reverse](const Row& a, const Row& b) {
+      if (a.number != b.number) return (a.number < b.number) != reverse;
+      if (const int order = a.text.compare(b.text); order != 0) return (order < 0) != reverse;
+      return a.vhost.data() == b.vhost.data() || a.vhost == b.vhost ? a.name < b.name
+                                                                    : a.vhost < b.vhost;
+    };
+    const auto row_at = [&](uint64_t position) {
+      return rows_.begin() + static_cast<ptrdiff_t>(std::min<uint64_t>(position, rows_.size()));
+    };
+    const auto first = row_at((page - 1) * page_size), end = row_at(page * page_size);
+    std::nth_element(rows_.begin(), end, rows_.end(), before);
+    std::nth_element(rows_.begin(), first, end, before);
+    omitted_.before_page = static_cast<size_t>(first - rows_.begin());
+    omitted_.after_page = static_cast<size_t>(rows_.end() - end);
+    rows_ = std::vector<Row>(first, end);
+  }
+
+  /// A queue that has been deleted meanwhile is left out.
+  QueueSelection fetch(Management& broker) const {
+    QueueSelection selection{{}, omitted_};
+    selection.queues.reserve(rows_.size());
+    for (const Row& row : rows_) {
+      if (auto queue = broker.queue(row.vhost, row.name))
+        selection.queues.push_back(std::move(*queue));
+      else
+        ++selection.omitted.after_page;
+    }
+    return selection;
+  }
+
+ private:
+  struct Row {
+    double number;
+    std::string_view text, vhost, name;
+  };
+
+  std::string_view keep(std::string_view text) {
+    if (text.empty()) return {};
+    auto* copy = static_cast<char*>(texts_.allocate(text.size(), 1));
+    return {copy, text.copy(copy, text.size())};
+  }
+
+  std::pmr::monotonic_buffer_resource texts_;
+  std::vector<Row> rows_;
+  Omitted omitted_;
+};
+
+}  // namespace
+
+QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
+                             const ListQuery& query) {
+  VhostFilter visible(context, caller);
+  const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
+  if (!key && !query.matches) {
+    std::vector<QueueInfo> all = context.broker.queues({vhost});
+    std::erase_if(all, [&](const QueueInfo& queue) { return !visible(queue.vhost); });
+    return {std::move(all), {}};
+  }
+  Candidates candidates(context.broker, vhost, key.value_or(SortKey{}));
+  if (!caller.monitoring()) candidates.keep_visible(visible);
+  if (query.matches) candidates.keep_matching(query.matches);
+  if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);
+  return candidates.fetch(context.broker);
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,22 @@
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "http/api.h"
+#include "http/listing.h"
+
+namespace tarry::http {
+
+/// The queues that a list needs to render.
+struct QueueSelection {
+  std::vector<QueueInfo> queues;  // in no particular order
+  Omitted omitted;
+};
+
+/// Returns the queues of `vhost` ("" for all vhosts) that the caller may see. As far as possible it
+/// applies the query's filter and page first, so that it does not copy every queue for one page.
+QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
+                             const ListQuery& query);
+
+}  // namespace tarry::http
