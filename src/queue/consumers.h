@@ -24,6 +24,8 @@ struct Consumer {
   /// These bytes are on their way to a connection on another shard. Their limit bounds the mail of
   /// a busy shard.
   uint64_t travelling_bytes = 0;
+  /// Small batches leave without a report of their arrival. They count with a later one.
+  uint64_t uncounted_bytes = 0;
 
   // These belong to the current pass.
   std::vector<Delivery> batch;

@@ -28,6 +28,15 @@ uint64_t cost_of(const RecordView& record) {
   return kDeliveryOverheadBytes + record.route.size() + record.header.size() + body;
 }
 
+/// Counts a batch that leaves for another shard, and returns the bytes whose arrival that shard has
+/// to report. A report costs this shard a wake-up, so several small batches share one.
+uint64_t count_travelling(Consumer& consumer, uint64_t bytes) {
+  consumer.uncounted_bytes += bytes;
+  if (consumer.uncounted_bytes < kTightPassBytes && connection_memory.output.ample()) return 0;
+  consumer.travelling_bytes += consumer.uncounted_bytes;
+  return std::exchange(consumer.uncounted_bytes, 0);
+}
+
 }  // namespace
 
 // -- Consumers
@@ -79,10 +88,11 @@ void Deliveries::grant(ConsumerId id, uint32_t credits) {
 void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
   Consumer* consumer = consumers_.find(id);
   if (!consumer) return;
+  const Consumer* next_before = consumers_.next();
   consumer->travelling_bytes -= bytes;
   consumer->update_charge();
   consumers_.refresh(*consumer);
-  queue_.schedule();
+  if (consumers_.next() != next_before || lanes_.highest_ready()) queue_.schedule();
 }
 
 void Deliveries::end() {
@@ -265,7 +275,7 @@ void Deliveries::send_batches() {
     batch.clear();
     batch.swap(consumer->batch);
     const uint64_t bytes = std::exchange(consumer->batch_bytes, 0);
-    if (remote) consumer->travelling_bytes += bytes;
+    const uint64_t counted = remote && bytes > 0 ? count_travelling(*consumer, bytes) : 0;
     consumers_.refresh(*consumer);
     if (batch.empty()) {
       batch.swap(consumer->batch);
@@ -273,7 +283,7 @@ void Deliveries::send_batches() {
     }
     if (remote) {
       queue_.home.impl().batches.to(*to.home).deliver(queue_.shared_actor(), to.connection, id,
-                                                      batch, bytes);
+                                                      batch, counted);
     } else if (DeliverySink* sink = queue_.home.find_sink(to.connection)) {
       sink->on_deliver(id, batch);
     } else {

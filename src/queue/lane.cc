@@ -147,7 +147,8 @@ std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position)
 }
 
 void DueReturns::add(uint64_t due_ms, const Entry& entry) {
-  by_due_.insert_or_assign({due_ms, position_key(entry.position)}, entry);
+  // Retries mostly come due in order, so the hint saves the search.
+  by_due_.insert_or_assign(by_due_.end(), {due_ms, position_key(entry.position)}, entry);
   body_bytes_ += entry.body_bytes;
 }
 

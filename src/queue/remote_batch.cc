@@ -12,6 +12,7 @@ namespace {
 constexpr size_t kBlockBytesMin = 4096, kBlockBytesMax = 256 * 1024;
 constexpr size_t kBlocksKept = 2, kSpareMax = 4;
 constexpr uint64_t kPublishOverheadBytes = 64;
+constexpr uint64_t kReportedBytesMin = uint64_t{8} << 10;
 
 }  // namespace
 
@@ -206,6 +207,7 @@ void RemoteBatch::run(Settle& entry) { entry.actor->settle(entry.outcome, entry.
 void RemoteBatch::run(Deliver& entry) {
   if (DeliverySink* sink = target_->find_sink(entry.to)) {
     sink->on_deliver(entry.consumer, entry.batch);
+    if (entry.bytes == 0) return;
     // Behind what the sink had to say of it, a pause for example.
     target_->impl()
         .batches.to(entry.actor->home())
@@ -269,8 +271,27 @@ RemoteBatch& RemoteBatches::to(QueueShard& target) {
   return *open_.back();
 }
 
+/// A report that publishes were taken costs this shard a wake-up, so several small batches share
+/// one. Batches run in order, so the report for the last of them is true for all.
+void RemoteBatches::defer_small_report(RemoteBatch& batch) {
+  uint64_t& bytes = batch.published_bytes();
+  if (bytes == 0) return;
+  PublishGate& gate = home_.impl().gate;
+  uint64_t& uncounted = uncounted_bytes_[&batch.target()];
+  if (uncounted + bytes < kReportedBytesMin) {
+    gate.taken(bytes);
+    uncounted += std::exchange(bytes, 0);
+  } else {
+    gate.sent(uncounted);
+    bytes += std::exchange(uncounted, 0);
+  }
+}
+
 void RemoteBatches::on_turn_end() {
-  for (auto& batch : open_) send_batch(std::move(batch));
+  for (auto& batch : open_) {
+    defer_small_report(*batch);
+    send_batch(std::move(batch));
+  }
   open_.clear();
 }
 

@@ -6,6 +6,7 @@
 #include <memory>
 #include <span>
 #include <type_traits>
+#include <unordered_map>
 #include <variant>
 #include <vector>
 
@@ -86,7 +87,7 @@ class RemoteBatch {
   void call(const std::shared_ptr<QueueActor>& actor, Task task);
 
   // To sinks that are registered at the target.
-  /// The actor hears QueueActor::arrived(consumer, bytes) when the sink has it.
+  /// The actor hears QueueActor::arrived(consumer, bytes) when the sink has it, unless they are 0.
   void deliver(const std::shared_ptr<QueueActor>& from, ConnectionId to, ConsumerId consumer,
                std::span<const Delivery> batch, uint64_t bytes);
   void confirm(ConnectionId to, std::span<const ConfirmRange> ranges);
@@ -96,6 +97,9 @@ class RemoteBatch {
   void note(ConnectionId to, Note what, ConsumerId consumer, uint32_t count);
   /// So many bytes of publishes that came from the target have been taken.
   void taken(uint64_t bytes) { entries_.emplace_back(Taken{bytes}); }
+
+  /// The target reports these bytes as taken when it has run the batch, unless they are 0.
+  uint64_t& published_bytes() { return published_bytes_; }
 
   /// On the target's shard, once; afterwards it is empty.
   void run();
@@ -181,9 +185,13 @@ class RemoteBatches final : public TurnHook {
   void on_turn_end() override;
 
  private:
+  void defer_small_report(RemoteBatch& batch);
+
   Shard& shard_;
   QueueShard& home_;
   std::vector<std::unique_ptr<RemoteBatch>> open_, spare_;
+  /// Bytes that were published to each shard, and that the gate will count with a later batch.
+  std::unordered_map<const QueueShard*, uint64_t> uncounted_bytes_;
 };
 
 /// Sends a batch on its way now, from any thread.

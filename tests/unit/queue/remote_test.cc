@@ -91,6 +91,25 @@ TEST_F(Remote, APublisherIsHeldUpUntilTheOtherShardHasTakenWhatCame) {
   EXPECT_EQ(figure(Figure::published), 4u);
 }
 
+TEST_F(Remote, ManySmallBatchesHoldAPublisherUpUntilTheyAreTaken) {
+  declare();
+  const std::string body(500, 'x');
+  uint64_t published = 0;
+  for (int round = 0; round < 20; ++round) {
+    uint64_t count = 0;
+    for (; count < 1000 && !far_->publishes_held_up(); ++count) {
+      far_shard_->post([&] { publish_far(body, ++published); });
+      far_shard_->run_turn_for_test();
+    }
+    // The limit is 128 KiB in every round, so the count neither loses nor keeps any bytes.
+    EXPECT_GT(count, 200u);
+    EXPECT_LT(count, 260u);
+    all_turns();
+    EXPECT_FALSE(far_->publishes_held_up());
+  }
+  EXPECT_EQ(figure(Figure::published), published);
+}
+
 TEST_F(Remote, DeadLettersDoNotHoldPublishersUp) {
   declare();
   const std::string body(256 << 10, 'x');
