@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
@@ -35,10 +36,11 @@ void Acceptor::stop() {
 
 void Acceptor::wait() {
   if (stopped_) return;
-  acceptor_.async_wait(boost::asio::ip::tcp::acceptor::wait_read,
-                       [self = shared_from_this()](const boost::system::error_code& ec) {
-                         if (!ec && !self->stopped_) self->accept_some();
-                       });
+  acceptor_.async_wait(
+      boost::asio::ip::tcp::acceptor::wait_read,
+      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
+        if (!ec && !self->stopped_) self->accept_some();
+      }));
 }
 
 void Acceptor::accept_some() {

@@ -7,6 +7,7 @@
 #include "net/tcp_link.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/proxy_header.h"
+#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
@@ -46,9 +47,10 @@ void Greeting::start() {
 }
 
 void Greeting::wait(GreetedSocket::wait_type what) {
-  socket_.async_wait(what, [self = shared_from_this()](const boost::system::error_code& ec) {
-    if (!ec) self->go_on();
-  });
+  socket_.async_wait(
+      what, shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
+        if (!ec) self->go_on();
+      }));
 }
 
 void Greeting::go_on() {

@@ -5,6 +5,7 @@
 
 #include "net/socket_state.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
@@ -41,21 +42,23 @@ void TcpLink::start(Connection::Peer peer) {
 void TcpLink::wait_readable() {
   if (waiting_readable_ || state_ == State::closed) return;
   waiting_readable_ = true;
-  socket_.async_wait(tcp::socket::wait_read,
-                     [self = shared_from_this()](const boost::system::error_code& ec) {
-                       self->waiting_readable_ = false;
-                       if (!ec) self->on_readable();
-                     });
+  socket_.async_wait(
+      tcp::socket::wait_read,
+      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
+        self->waiting_readable_ = false;
+        if (!ec) self->on_readable();
+      }));
 }
 
 void TcpLink::wait_writable() {
   if (waiting_writable_ || state_ == State::closed) return;
   waiting_writable_ = true;
-  socket_.async_wait(tcp::socket::wait_write,
-                     [self = shared_from_this()](const boost::system::error_code& ec) {
-                       self->waiting_writable_ = false;
-                       if (!ec && self->state_ != State::closed) self->request_flush();
-                     });
+  socket_.async_wait(
+      tcp::socket::wait_write,
+      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
+        self->waiting_writable_ = false;
+        if (!ec && self->state_ != State::closed) self->request_flush();
+      }));
 }
 
 void TcpLink::on_readable() {

@@ -1,14 +1,17 @@
 #include "tarrymq/runtime/shard.h"
 
+#include <algorithm>
 #include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
 #include <mutex>
+#include <utility>
 
 #include "runtime/wake_timer.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
@@ -19,23 +22,117 @@ thread_local Shard* current_shard = nullptr;
 constexpr int kHandlersPerTurn = 64;
 constexpr int kStageRounds = 4;
 
+// A borrowed turn that takes longer than this would have been worth a second thread. The borrower
+// then wakes other shards for a multiple of that time.
+constexpr int64_t kBorrowedNsMax = 250'000;
+constexpr int64_t kBorrowPauseFactor = 32, kBorrowPauseNsMax = 100'000'000;
+// A turn often leaves a task for the next one, which is not worth waking the thread for.
+constexpr int kBorrowedTurnsMax = 2;
+
+/// The right to touch a shard's state. The shard's thread holds it except while it waits.
+struct Ownership {
+  std::mutex mutex;
+  bool vacant = false;  // guarded by mutex; true only during the wait in Shard::run()
+};
+
+/// The wait that the calling thread is in, if any.
+struct Wait {
+  Shard* shard = nullptr;
+  Ownership* ownership = nullptr;
+};
+thread_local Wait current_wait;
+
 }  // namespace
 
-/// The mailbox and what ends a wait: a handler that does nothing for mail (Asio interrupts its wait
-/// for it with one call of the system, and the woken side needs none), a steady timer for the
-/// wheel.
+/// The mailbox, and the ways to get a waiting shard's work done. Mail ends the wait with a handler
+/// that does nothing, which costs the sender one system call. Timers end it through `timer`.
 struct Shard::Wakeup {
-  Wakeup(boost::asio::io_context& context, const Clock& clock)
-      : io(context), timer(context, clock) {}
+  explicit Wakeup(Shard& owner) : shard(owner), timer(*owner.io_, owner.clock_) {}
 
-  boost::asio::io_context& io;
+  bool has_work() const {
+    return !shard.local_mail_.empty() ||
+           std::ranges::any_of(shard.hooks_, [](const auto& stage) { return !stage.empty(); });
+  }
+  void run_local_mail();
+  void wake() {
+    boost::asio::post(*shard.io_, [] {});
+  }
+  void wait();
+  /// Runs `batch` and the end of a turn on the calling thread. Returns false, and leaves the batch
+  /// alone, unless the shard is idle.
+  bool lend_turn(std::vector<Task>& batch);
+  /// Tries lend_turn() of the recipient, if this shard can spare the time.
+  bool borrow_turn(Outbox& box);
+
+  Shard& shard;
   WakeTimer timer;
   using Keep = boost::asio::executor_work_guard<boost::asio::io_context::executor_type>;
   std::unique_ptr<Keep> keep;
+  Ownership ownership;
+  bool may_borrow = false;  // at the end of this turn
+  SteadyTime borrow_again_at{INT64_MIN};
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
   std::atomic<bool> signalled{false};  // a handler for it is on its way
 };
+
+void Shard::Wakeup::run_local_mail() {
+  shard.mail_.swap(shard.local_mail_);
+  for (auto& task : shard.mail_) task();
+  shard.mail_.clear();
+}
+
+void Shard::Wakeup::wait() {
+  timer.set(shard.timers_.next_due());
+  shard.time_is_stale_ = true;  // The first handler must not see the time before the wait.
+  current_wait = {std::exchange(current_shard, nullptr), &ownership};
+  ownership.vacant = true;
+  ownership.mutex.unlock();
+  shard.io_->run_one();
+  end_shard_wait();
+}
+
+void end_shard_wait() {
+  if (!current_wait.shard) return;
+  current_wait.ownership->mutex.lock();
+  current_wait.ownership->vacant = false;
+  current_shard = std::exchange(current_wait, {}).shard;
+}
+
+bool Shard::Wakeup::lend_turn(std::vector<Task>& batch) {
+  std::unique_lock lock(ownership.mutex, std::try_to_lock);
+  if (!lock || !ownership.vacant || has_work() || shard.stopping_) return false;
+  // Earlier mail must run first. It is left to the shard's own thread, because a task from outside
+  // may wait for the other shards, as recovery does.
+  if (const std::lock_guard inbox_lock(mutex); !inbox.empty()) return false;
+  Shard* borrower = std::exchange(current_shard, &shard);
+  may_borrow = false;
+  shard.local_mail_.swap(batch);
+  for (int n = 0; n < kBorrowedTurnsMax && has_work() && !shard.stopping_; ++n) {
+    shard.refresh_now();
+    run_local_mail();
+    shard.end_turn();
+  }
+  timer.set(shard.timers_.next_due());
+  shard.time_is_stale_ = true;
+  current_shard = borrower;
+  const bool unfinished = has_work() || shard.stopping_;
+  lock.unlock();
+  if (unfinished) wake();
+  return true;
+}
+
+bool Shard::Wakeup::borrow_turn(Outbox& box) {
+  if (!may_borrow || has_work() || signalled.load(std::memory_order_relaxed) ||
+      shard.steady_now_ < borrow_again_at)
+    return false;
+  const SteadyTime began = shard.clock_.steady_now();
+  if (!box.to->wakeup_->lend_turn(box.tasks)) return false;
+  const SteadyTime ended = shard.clock_.steady_now();
+  if (const int64_t took_ns = ended.ns - began.ns; took_ns > kBorrowedNsMax)
+    borrow_again_at = {ended.ns + std::min(took_ns * kBorrowPauseFactor, kBorrowPauseNsMax)};
+  return true;
+}
 
 TurnHook::~TurnHook() {
   if (scheduled_on_) scheduled_on_->drop_hook(*this);
@@ -48,7 +145,7 @@ Shard::Shard(ShardId id, const Clock& clock)
       now_(clock.wall_now()),
       steady_now_(clock.steady_now()),
       timers_(steady_now_),
-      wakeup_(std::make_unique<Wakeup>(*io_, clock)) {
+      wakeup_(std::make_unique<Wakeup>(*this)) {
   // Without work of its own a context would call itself finished, and not wait.
   wakeup_->keep = std::make_unique<Wakeup::Keep>(boost::asio::make_work_guard(*io_));
 }
@@ -106,14 +203,19 @@ void Shard::deliver(std::vector<Task>& batch) {
     }
   }
   batch.clear();
-  if (!wakeup_->signalled.exchange(true, std::memory_order_acq_rel))
-    boost::asio::post(wakeup_->io, [] {});
+  if (!wakeup_->signalled.exchange(true, std::memory_order_acq_rel)) wakeup_->wake();
 }
 
+/// Waking a thread takes longer than a small turn does. A shard that has nothing else to do
+/// therefore runs the turn of its last recipient itself, once the others have their mail.
 void Shard::flush_outboxes() {
+  Outbox* last = nullptr;
   for (auto& box : outboxes_) {
-    if (!box.tasks.empty()) box.to->deliver(box.tasks);
+    if (box.tasks.empty()) continue;
+    if (last) last->to->deliver(last->tasks);
+    last = &box;
   }
+  if (last && !wakeup_->borrow_turn(*last)) last->to->deliver(last->tasks);
 }
 
 bool Shard::take_mail() {
@@ -132,9 +234,7 @@ bool Shard::take_mail() {
   mail_.clear();
   if (!local_mail_.empty()) {
     any = true;
-    std::vector<Task> batch;
-    batch.swap(local_mail_);
-    for (auto& task : batch) task();
+    wakeup_->run_local_mail();
   }
   return any;
 }
@@ -186,17 +286,12 @@ void Shard::refresh_now() {
 }
 
 bool Shard::turn(bool may_wait) {
-  bool pending = !local_mail_.empty();
-  for (auto& stage : hooks_) pending = pending || !stage.empty();
-  if (may_wait && !pending) {
-    wakeup_->timer.set(timers_.next_due());
-    time_is_stale_ = true;  // run_one() waits and then runs a handler, which must not see the time
-                            // before the wait
-    io_->run_one();
-  }
-  bool any = false;
+  if (may_wait && !wakeup_->has_work()) wakeup_->wait();
   refresh_now();
-  for (int n = 0; n < kHandlersPerTurn && io_->poll_one() > 0; ++n) any = true;
+  int handlers = 0;
+  while (handlers < kHandlersPerTurn && io_->poll_one() > 0) ++handlers;
+  wakeup_->may_borrow = may_wait && handlers < kHandlersPerTurn;
+  bool any = handlers > 0;
   any = take_mail() || any;
   if (auto due = timers_.next_due(); due && *due <= steady_now_) {
     timers_.advance(steady_now_);
@@ -209,7 +304,9 @@ bool Shard::turn(bool may_wait) {
 void Shard::run() {
   TARRY_INVARIANT(current_shard == nullptr);
   current_shard = this;
+  const std::lock_guard lock(wakeup_->ownership.mutex);
   while (!stopping_) turn(true);
+  wakeup_->may_borrow = false;
   flush_outboxes();
   current_shard = nullptr;
 }

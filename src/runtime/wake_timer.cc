@@ -6,6 +6,8 @@
 #include <boost/system/system_error.hpp>
 #include <cerrno>
 
+#include "tarrymq/runtime/shard_handler.h"
+
 namespace tarry {
 namespace {
 
@@ -35,11 +37,11 @@ void WakeTimer::set(std::optional<SteadyTime> due) {
   if (reading_) return;
   reading_ = true;
   descriptor_.async_read_some(boost::asio::buffer(&expirations_, sizeof expirations_),
-                              [this](const boost::system::error_code& error, size_t) {
+                              shard_handler([this](const boost::system::error_code& error, size_t) {
                                 if (error == boost::asio::error::operation_aborted) return;
                                 reading_ = false;
                                 due_.reset();
-                              });
+                              }));
 }
 
 void WakeTimer::arm(int64_t in_ns) {

@@ -37,10 +37,10 @@ class TurnHook {
   TurnStage stage_{};
 };
 
-/// A thread with one io_context, its own clock reading, timer wheel and mailbox. All state of a
-/// shard is touched by its own thread alone; to another shard goes a Task in its mailbox. What one
-/// source shard posts to another arrives in the order it was posted. A turn: wait for readiness,
-/// run what is ready, timers that are due, mail; then the turn's end in stages.
+/// An event loop with a clock reading, a timer wheel and a mailbox. One thread at a time owns its
+/// state: the one in run(), or another shard's thread that borrows a turn while the first waits.
+/// Other threads post a Task, and what one shard posts to another arrives in order. The README of
+/// the runtime module describes a turn. Asio handlers must be wrapped in shard_handler().
 class Shard {
  public:
   Shard(ShardId id, const Clock& clock);
@@ -49,7 +49,7 @@ class Shard {
   Shard& operator=(const Shard&) = delete;
 
   ShardId id() const { return id_; }
-  /// The shard whose thread calls, or null on any other thread.
+  /// The shard whose turn the calling thread is running, or null.
   static Shard* current();
 
   // -- Any thread
@@ -63,7 +63,7 @@ class Shard {
   /// run() returns after the present turn. Mail that comes later is kept but not run.
   void stop();
 
-  // -- Own thread only
+  // -- Only within a turn of this shard
 
   boost::asio::io_context& io() { return *io_; }
   TimerWheel& timers() { return timers_; }

@@ -5,6 +5,7 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
 
+#include <atomic>
 #include <future>
 #include <optional>
 #include <string>
@@ -12,6 +13,7 @@
 #include <vector>
 
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
@@ -117,6 +119,104 @@ TEST(Shard, MailFromOutsideWakesAWaitingShard) {
   EXPECT_EQ(Shard::current(), nullptr);
 }
 
+/// Two running shards, of which the first posts to the second. Their clock stands still unless a
+/// test moves it, so no borrowed turn counts as long.
+class BorrowedTurn : public testing::Test {
+ protected:
+  BorrowedTurn() {
+    from.start();
+    to.start();
+  }
+
+  /// Posts from one shard to the other until the sender's thread runs the task, which needs the
+  /// recipient to be waiting. Then it calls `work` in that turn, and returns after the call.
+  bool in_borrowed_turn(const std::function<void()>& work) {
+    const auto deadline = std::chrono::steady_clock::now() + kPatience;
+    while (std::chrono::steady_clock::now() < deadline) {
+      if (post_once(work)) return true;
+      std::this_thread::yield();
+    }
+    return false;
+  }
+  bool post_once(const std::function<void()>& work) {
+    auto borrowed = std::make_shared<std::promise<bool>>();
+    auto answer = borrowed->get_future();
+    from.shard.post([this, &work, borrowed] {
+      to.shard.post([this, &work, borrowed, sender = std::this_thread::get_id()] {
+        EXPECT_EQ(Shard::current(), &to.shard);
+        const bool same_thread = std::this_thread::get_id() == sender;
+        if (same_thread) work();
+        borrowed->set_value(same_thread);
+      });
+    });
+    return answer.get();
+  }
+  void answer_borrower() {
+    from.shard.post([this] {
+      EXPECT_EQ(Shard::current()->id().value, 0);
+      done.set_value();
+    });
+  }
+  void post_from_outside() {
+    const auto task = [this, borrower = std::this_thread::get_id()] {
+      EXPECT_NE(std::this_thread::get_id(), borrower);
+      done.set_value();
+    };
+    std::thread([&] { to.shard.post(task); }).join();
+  }
+  bool comes_true() { return done.get_future().wait_for(kPatience) == std::future_status::ready; }
+
+  class Time final : public Clock {
+   public:
+    SteadyTime steady_now() const override { return {ns.load()}; }
+    WallTime wall_now() const override { return {ns.load()}; }
+    WallTime system_now() const override { return {ns.load()}; }
+    std::atomic<int64_t> ns{1'000'000'000};
+  } clock;
+  std::promise<void> done;
+  Timer timer{[this] { done.set_value(); }};
+  Hook hook{[this] { done.set_value(); }};
+  std::function<void(int)> post_chain = [this](int left) {
+    if (left == 0) return done.set_value();
+    to.shard.post([this, left] { post_chain(left - 1); });
+  };
+  RunningShard from{0, clock}, to{1, clock};
+};
+
+TEST_F(BorrowedTurn, RunsItsHooks) {
+  ASSERT_TRUE(in_borrowed_turn([&] { to.shard.at_turn_end(TurnStage::storage, hook); }));
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, CanAnswerTheBorrower) {
+  ASSERT_TRUE(in_borrowed_turn([&] { answer_borrower(); }));
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, SetsTimersThatWakeTheShard) {
+  ASSERT_TRUE(in_borrowed_turn(
+      [&] { to.shard.timers().schedule(timer, to.shard.steady_now().plus_ms(5)); }));
+  clock.ns += 5'000'000;
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, LeavesLongerWorkToTheShardsOwnThread) {
+  ASSERT_TRUE(in_borrowed_turn([&] { post_chain(100); }));
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, DoesNotRunMailFromOutside) {
+  ASSERT_TRUE(in_borrowed_turn([&] { post_from_outside(); }));
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, IsNotRepeatedSoonIfItTookLong) {
+  ASSERT_TRUE(in_borrowed_turn([&] { clock.ns += 10'000'000; }));
+  for (int i = 0; i < 20; ++i) EXPECT_FALSE(post_once([] {}));
+  clock.ns += 1'000'000'000;
+  EXPECT_TRUE(in_borrowed_turn([] {}));
+}
+
 TEST(Shard, ATimerFiresWithoutAnyOtherWorkAndNotEarly) {
   SystemClock clock;
   RunningShard shard(0, clock);
@@ -141,11 +241,11 @@ TEST(Shard, AHandlerAfterALongWaitDoesNotSeeTheTimeBeforeTheWait) {
   // The handler that ends the wait runs inside it; a deadline it sets must not lie in the past
   // already.
   SteadyTime seen{};
-  boost::asio::post(shard.io(), [&] {
-    clock.advance_ms(60'000);  // the wait, as far as the shard can tell
-    seen = shard.steady_now();
-    shard.stop();
-  });
+  boost::asio::post(shard.io(), shard_handler([&] {
+                      clock.advance_ms(60'000);  // the wait, as far as the shard can tell
+                      seen = shard.steady_now();
+                      shard.stop();
+                    }));
   shard.run();
   EXPECT_EQ(seen, clock.steady_now());
 }
