@@ -4,11 +4,12 @@
 // no space is reclaimed.
 //
 // Step 2 runs between two rounds of the barrier, when the files are what a crash would leave. It
-// hard-links each log file into a staging directory, notes its size, and makes a RocksDB checkpoint
-// of the definitions there.
+// hard-links each file of the logs and the journal into a staging directory, notes its size, and
+// makes a RocksDB checkpoint of the definitions there.
 //
 // Step 3 lets both threads continue. The noted bytes do not change: files only grow, the links keep
 // unlinked files alive, no holes are punched, and no file enters the pool to be overwritten.
+// Only gaps may be filled from the journal, and the copy of the journal overrules those bytes.
 //
 // Step 4 copies the noted bytes to the target, syncs them and reads them back.
 #include "tarrymq/storage/backup.h"
@@ -101,6 +102,7 @@ class Backup {
 
   std::string stage_on_barrier_thread() {
     if (std::string failure = link_tree("/queues"); !failure.empty()) return failure;
+    if (std::string failure = link_journal(); !failure.empty()) return failure;
     bodies_ = impl_.bodies->pinned();
     std::erase_if(bodies_, [](const auto& body) {
       return body->health == StoredBody::Health::missing_at_start;
@@ -124,6 +126,18 @@ class Backup {
       std::string failure =
           status->directory ? link_tree(child) : link_file(child, status->size_bytes);
       if (!failure.empty()) return failure;
+    }
+    return {};
+  }
+
+  std::string link_journal() {
+    journal_ends_ = impl_.barrier->journal().written_ends();
+    if (FileError error = files_.make_directory(staging_ + kJournalDirectory))
+      return cannot("create", staging_ + kJournalDirectory, error);
+    directories_.emplace_back(kJournalDirectory);
+    for (const auto& [name, bytes] : journal_ends_) {
+      if (std::string failure = link_file(kJournalDirectory + ("/" + name), bytes); !failure.empty())
+        return failure;
     }
     return {};
   }
@@ -200,7 +214,7 @@ class Backup {
     if (copied->fingerprint != fingerprint_)
       return "the definitions in " + to + " differ from those of the broker";
     // With an inventory, a start notices files that are lost when the backup is moved later.
-    if (FileError error = Inventory::write(files_, to, fingerprint_))
+    if (FileError error = Inventory::write(files_, to, fingerprint_, journal_ends_))
       return cannot("write the inventory of", to, error);
     for (auto path = directories_.rbegin(); path != directories_.rend(); ++path) {
       if (FileError error = files_.sync_directory(to + *path))
@@ -218,6 +232,7 @@ class Backup {
   std::string fingerprint_;               // of the definitions at the checkpoint
   std::vector<std::string> directories_;  // parents come before their children
   std::vector<StagedFile> staged_;
+  Inventory::Sizes journal_ends_;
   std::vector<std::shared_ptr<StoredBody>> bodies_;  // holding them keeps their files
 };
 

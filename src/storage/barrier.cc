@@ -1,9 +1,9 @@
 #include "storage/barrier.h"
 
 #include <algorithm>
-#include <latch>
 #include <utility>
 
+#include "storage/make_directories.h"
 #include "storage/out_of_room.h"
 #include "storage/read_alarm.h"
 #include "tarrymq/runtime/invariant.h"
@@ -18,9 +18,7 @@ using std::chrono::steady_clock;
 constexpr milliseconds kLazySync{120};  // with the shard's 20 ms and a round: within 200 ms
 constexpr milliseconds kRetryPauseMax{1000};  // short, because publishers are blocked meanwhile
 constexpr milliseconds kSpaceCheck{1000};
-constexpr uint64_t kBytesPerSpaceCheck = 1u << 20;
 constexpr uint64_t kChecksATrim = 10;
-constexpr uint64_t kSyncedForPoolMax = 1u << 20;
 constexpr milliseconds kDetachPatience{5000};
 constexpr size_t kSyncFilesMax = 32;  // above: one syncfs
 
@@ -37,7 +35,11 @@ bool no_room(const FileError& error) { return means_out_of_room(error) || no_des
 Barrier::Barrier(FileSystem& files, Options options)
     : files_(files),
       options_(std::move(options)),
-      open_files_(std::make_shared<OpenFiles>(options_.files_max / 2)) {
+      open_files_(std::make_shared<OpenFiles>(options_.files_max / 2)),
+      journal_(files, open_files_, options_.data_dir, options_.durability, options_.journal),
+      cleaner_(files, journal_, {.data_dir = options_.data_dir, .pauses = !options_.manual}) {
+  journal_link_.wants_room = [] {};
+  links_.push_back(&journal_link_);
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });
 }
 
@@ -54,9 +56,9 @@ bool Barrier::finish() {
   if (thread_.joinable()) {
     thread_.join();
   } else {
-    run_round(true);
+    run_last_rounds();
   }
-  return !lost_;
+  return !lost_ && !journal_.owes_commit();
 }
 
 void Barrier::attach(BarrierLink& link) {
@@ -122,6 +124,7 @@ bool Barrier::wait_for_work() {
   bool lazy = std::any_of(links_.begin(), links_.end(),
                           [](const BarrierLink* l) { return l->anything_unsynced || l->failing; });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
+  if (cleaning_due()) return !stopping_;
   wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
@@ -135,7 +138,13 @@ void Barrier::thread_main() {
     }
     run_round(false);
   }
+  run_last_rounds();
+}
+
+void Barrier::run_last_rounds() {
+  cleans_ = false;
   run_round(true);
+  if (journal_.pending()) run_round(true);  // the first one may have finished removals
 }
 
 void Barrier::each_second() {
@@ -147,95 +156,6 @@ void Barrier::each_second() {
   if (!disk_alarm()) return;
   std::lock_guard lock(mutex_);
   for (const BarrierLink* link : links_) link->wants_room();
-}
-
-void Barrier::finish_repairs(Repairs repairs) {
-  (void)run([this, left = std::move(repairs)]() mutable {  // or else the next start makes them
-    repairs_.take_over(std::move(left));
-    repairs_failure_ = repairs_.apply(files_);
-    update_alarm();
-  });
-}
-
-void Barrier::check_free_space_soon() {
-  std::lock_guard lock(mutex_);
-  if (!std::exchange(space_check_wanted_, true)) wake_.notify_one();
-}
-
-void Barrier::check_free_space_now() {
-  if (options_.manual) return check_free_space();
-  const auto checked = std::make_shared<std::latch>(1);
-  const bool queued = run([this, checked] {
-    check_free_space();
-    checked->count_down();
-  });
-  if (queued) checked->wait();
-}
-
-void Barrier::check_free_space() {
-  bytes_since_check_ = 0;
-  auto free = files_.free_bytes(options_.data_dir);
-  // What is kept for later must not be what is missing.
-  const bool scarce = any_failing_ || (free && *free < options_.disk_free_min_bytes +
-                                                           options_.pool->bytes_kept_max());
-  options_.pool->set_off(scarce);
-  if (scarce) free = files_.free_bytes(options_.data_dir);
-  if (free) {  // after an error the last answer stands
-    free_bytes_ = *free;
-    low_space_ = *free < options_.disk_free_min_bytes;
-    no_space_ = *free < (options_.disk_free_min_bytes + 1) / 2;
-  }
-  update_alarm();
-}
-
-std::string Barrier::alarm_reason() {
-  std::lock_guard lock(mutex_);
-  return alarm_reason_;
-}
-
-void Barrier::set_definitions_failure(const std::string& failure) {
-  (void)run([this, failure] {  // after finish() nobody asks for the alarm
-    definitions_failure_ = failure;
-    update_alarm();
-  });
-}
-
-void Barrier::update_alarm() {
-  std::string why = repairs_failure_.empty() ? definitions_failure_ : repairs_failure_;
-  const bool on = low_space_ || any_failing_ || !why.empty();
-  if (any_failing_) {
-    why = failure_;
-  } else if (low_space_) {
-    why = std::to_string(free_bytes_) + " bytes are free on the disk of " + options_.data_dir +
-          ", but disk_free_min_bytes is " + std::to_string(options_.disk_free_min_bytes);
-  }
-  {
-    std::lock_guard lock(mutex_);
-    alarm_reason_ = why;
-  }
-  // Publishers stop at the first mark. What was under way then, dead letters and retries go on
-  // below it: to refuse those while there is room would lose them.
-  bool refuses = no_space_ || any_failing_ || !repairs_failure_.empty();
-  // The backlog must fit above the second mark. Below it, writing early would only fill the disk.
-  const uint64_t margin = options_.disk_free_min_bytes;
-  const uint64_t fits = free_bytes_ - std::min(free_bytes_, margin) + margin / 4;
-  backlog_bytes_max_ = refuses ? UINT64_MAX : std::max(fits, kBytesPerSpaceCheck);
-  if (refuses_.exchange(refuses) != refuses && refuses) {
-    log_for("storage")->error("durable queues refuse new messages until the disk recovers: {}",
-                              why);
-  }
-  if (alarm_.exchange(on) == on) return;
-  if (on) {
-    log_for("storage")->error("disk alarm: {}", why);
-  } else {
-    log_for("storage")->warn("disk alarm is over");
-  }
-  std::function<void(bool, const std::string&)> listener;
-  {
-    std::lock_guard lock(mutex_);
-    listener = listener_;
-  }
-  if (listener) listener(on, why);
 }
 
 void Barrier::apply(BarrierLink& link, Submission& submission) {
@@ -269,87 +189,17 @@ void Barrier::apply(BarrierLink& link, Submission& submission) {
   link.sync_wanted |= submission.sync;
 }
 
-/// The ack log gets another name, so that a start knows that the segment did not vanish by itself.
-/// Then the segment's file goes; the ack log, without which everything in it would be back, only
-/// when that is durable (docs/crash-safety.md, "segment empty").
-///
-/// Who settled the last of it waits until the directory says so durably: by the ack log's name, or,
-/// where there is no ack log, by the removal alone, which is tried until it succeeds.
-void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
-                     bool may_recycle) {
-  // To make a file ready for its next life is to sync it: not what is gone before it was written.
-  may_recycle = may_recycle && files->records().unsynced_bytes() <= kSyncedForPoolMax;
-  files->drop();
-  if (!files->records().on_disk() && !files->acks().on_disk()) return;
-  const bool has_acks = files->acks().on_disk();
-  FileError error = has_acks ? files->acks().retire() : FileError{};
-  const bool marked = has_acks && !error;
-  // A rename can need a new block. Without it, a crash at this point only causes a false report.
-  if (means_out_of_room(error)) error = {};
-  if (!error && may_recycle) files->in_pool = files->records().give_to_pool();
-  if (!error) error = unlink(files->records());
-  if (!marked && error) {
-    failed(link, files->directory(), "unlink a segment in", error);
-    link.removed.push_back(files);  // run_round() tries again; nothing is synced before
-    return;
-  }
-  if (error) {
-    log_for("storage")->warn(
-        "could not unlink a segment in {}: {}; the broker will try again at the next start",
-        files->directory(), error.message());
-  } else {
-    link.removed.push_back(files);
-  }
-  link.directories.insert(files->directory());
-  if (!link.anything_unsynced) link.unsynced_since = steady_clock::now();
-  link.anything_unsynced = true;
-}
-
-/// Confirms wait for the round, so it leaves a mass removal, such as a purge, to another thread.
-FileError Barrier::unlink(LogStream& stream) {
-  constexpr uint32_t kUnlinksPerRound = 2;
-  return stream.unlink_all(++unlinks_in_round_ > kUnlinksPerRound ? options_.pool.get() : nullptr);
-}
-
-void Barrier::give_up(const std::string& directory) {
-  std::vector<BarrierLink*> links;
-  {
-    std::lock_guard lock(mutex_);
-    links = links_;
-  }
-  for (BarrierLink* link : links) {
-    for (auto* list : {&link->unwritten, &link->unsynced}) {
-      for (auto& files : *list) {
-        if (files->directory().starts_with(directory + "/")) files->drop();
-      }
-    }
-  }
-}
-
-FileError Barrier::make_directories(BarrierLink& link, const std::string& directory) {
-  if (link.created_in.contains(directory)) return {};
-  for (size_t slash = options_.data_dir.size(); slash != std::string::npos;) {
-    slash = directory.find('/', slash + 1);
-    std::string path = directory.substr(0, slash);
-    FileError error = files_.make_directory(path);
-    if (error && error != boost::system::errc::file_exists) return error;
-    if (!error) link.directories.insert(path.substr(0, path.rfind('/')));
-  }
-  constexpr size_t kRemembered = 10'000;
-  if (link.created_in.size() > kRemembered) link.created_in.clear();
-  link.created_in.insert(directory);
-  return {};
-}
-
 FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream) {
+  const LogStream::Range range = stream.unwritten_range();
   bool created = false;
   FileError error = stream.write(created);
   if (missing(error)) {
-    link.created_in.erase(files.directory());
-    if ((error = make_directories(link, files.directory()))) return error;
+    error = make_directories(files_, options_.data_dir, files.directory(), link.directories);
+    if (error) return error;
     error = stream.write(created);
   }
   if (created) link.directories.insert(files.directory());
+  if (!error) note_file_write(files, &stream == &files.acks(), range);
   return error;
 }
 
@@ -360,6 +210,10 @@ void Barrier::list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFile
     link.first_written_rank = ++last_rank_;
   }
   if (!std::exchange(files->listed_unsynced, true)) link.unsynced.push_back(files);
+  mark_unsynced(link);
+}
+
+void Barrier::mark_unsynced(BarrierLink& link) {
   if (!std::exchange(link.anything_unsynced, true)) link.unsynced_since = steady_clock::now();
 }
 
@@ -377,7 +231,11 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
   for (auto& files : std::exchange(link.unwritten, {})) {
     bool good = true, needs_descriptors = false;
     for (LogStream* stream : {&files->records(), &files->acks()}) {
-      if (!stream->unwritten()) continue;
+      if (!stream->unwritten() || write_to_journal(link, files, *stream)) continue;
+      // After kill -9, a file must not be ahead of the records that precede it in the journal.
+      if (journal_.owes_write() && !journal_link_.failing) check_journal(journal_.write());
+      good = good && !journal_link_.failing;
+      if (journal_link_.failing) break;
       FileError error = write_stream(link, *files, *stream);
       if (!error) continue;
       good = false;
@@ -488,15 +346,7 @@ void Barrier::sync_names(BarrierLink& link) {
     }
     it = link.directories.erase(it);
   }
-  for (auto& files : link.removed) {
-    if (FileError error = unlink(files->acks())) {
-      log_for("storage")->warn("could not unlink an ack log in {}: {}", files->directory(),
-                               error.message());
-    }
-    if (files->in_pool) options_.pool->prepare(*files->in_pool);
-    files->in_pool.reset();
-  }
-  link.removed.clear();
+  finish_removals(link);
 }
 
 void Barrier::publish(BarrierLink& link, bool synced) {
@@ -510,6 +360,59 @@ void Barrier::publish(BarrierLink& link, bool synced) {
   if (!done.empty()) link.done(std::move(done));
 }
 
+void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry) {
+  const bool journal_is_retried = may_retry && journal_link_.failing;
+  if (may_retry) {
+    for (BarrierLink* link : links) {
+      if (std::exchange(link->failing, false)) prepare_retry(*link);
+    }
+  }
+  if (journal_is_retried && !journal_link_.failing) {
+    sync_streams(links);  // the journal may need one of their descriptors
+    if (journal_link_.out_of_room) make_room_for_journal();
+    check_journal(journal_.write());
+  }
+  for (BarrierLink* link : links) {
+    if (!journal_link_.failing && (may_retry || !link->failing)) write_link(*link, links);
+  }
+  if (!journal_link_.failing) check_journal(journal_.write());
+}
+
+/// Returns the links for which everything that was written is durable now.
+std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& links,
+                                              bool everything, bool lazily_too) {
+  if (journal_.pending() && !journal_link_.failing) mark_unsynced(journal_link_);
+  std::vector<BarrierLink*> syncing;
+  for (BarrierLink* link : links) {
+    if (everything ? !link->failing : sync_due(*link, lazily_too)) syncing.push_back(link);
+  }
+  if (syncing.empty() || journal_link_.failing) return {};
+  const bool journal_is_due = syncing.front() == &journal_link_;
+  if (journal_is_due || journal_.owes_commit() || !journal_link_.directories.empty()) {
+    // The files' writes overlap with the journal's sync.
+    for (const BarrierLink* link : syncing) {
+      if (!journal_.pending() || link->unsynced.size() > kSyncFilesMax) continue;
+      for (const auto& files : link->unsynced) files->start_sync();
+    }
+    check_journal(journal_.commit());
+    // Whoever has written only to the journal is served by the same sync.
+    const auto is_served = [&](const BarrierLink* link) {
+      return link == &journal_link_ || (!link->failing && link->unsynced.empty() &&
+                                        link->directories.empty() && link->removed.empty());
+    };
+    for (BarrierLink* link : links) {
+      if (is_served(link) && std::ranges::find(syncing, link) == syncing.end())
+        syncing.push_back(link);
+    }
+  }
+  sync_streams(syncing);
+  for (BarrierLink* link : syncing) sync_names(*link);
+  std::erase_if(syncing, [this](auto* link) { return link->failing || journal_link_.failing; });
+  for (BarrierLink* link : syncing) link->sync_wanted = link->anything_unsynced = false;
+  if (journal_.pending()) mark_unsynced(journal_link_);
+  return syncing;
+}
+
 bool Barrier::run_round(bool lazily_too) {
   std::vector<Incoming> batch;
   std::vector<BarrierLink*> links;
@@ -520,7 +423,6 @@ bool Barrier::run_round(bool lazily_too) {
     in_round_ = true;
     if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
   }
-  bool any = !batch.empty();
   unlinks_in_round_ = 0;
   for (Incoming& item : batch) {
     if (item.link) {
@@ -531,41 +433,41 @@ bool Barrier::run_round(bool lazily_too) {
     }
   }
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
-  std::vector<BarrierLink*> syncing;
-  for (BarrierLink* link : links) {
-    if (link->failing && !may_retry) continue;
-    if (std::exchange(link->failing, false)) prepare_retry(*link);
-    write_link(*link, links);
-    if (sync_due(*link, lazily_too)) syncing.push_back(link);
-  }
-  sync_streams(syncing);
-  for (BarrierLink* link : syncing) sync_names(*link);
-  any_failing_ = std::any_of(links.begin(), links.end(),
-                             [](const BarrierLink* link) { return link->failing; });
-  out_of_room_ = std::ranges::any_of(links, [](auto* l) { return l->failing && l->out_of_room; });
-  if (bytes_since_check_ >= kBytesPerSpaceCheck) check_free_space();
-  if (!any_failing_) {
-    failed_rounds_ = 0;
-  } else if (may_retry) {
-    next_retry_ = steady_clock::now() +
-                  std::min(milliseconds(retry_pause_ms(++failed_rounds_)), kRetryPauseMax);
-  }
-  // Before anybody hears that his message is stored: his next one is not to be refused.
-  if (alarm_.load() || any_failing_) update_alarm();
-  for (BarrierLink* link : links) {
-    bool synced =
-        std::find(syncing.begin(), syncing.end(), link) != syncing.end() && !link->failing;
-    if (synced) link->sync_wanted = link->anything_unsynced = false;
-    if (!link->failing) link->failures = 0;
-    any |= synced;
-    publish(*link, synced);
+  write_links(links, may_retry);
+  const bool cleans = cleaning_due();
+  const std::vector<BarrierLink*> synced = sync_links(links, cleans, lazily_too);
+  update_failures(links, may_retry);
+  for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
+  if (cleans && synced.size() == links.size()) {
+    clean_journal();
+    update_failures(links, true);
   }
   {
     std::lock_guard lock(mutex_);
     in_round_ = false;
   }
   round_over_.notify_all();
-  return any;
+  return !batch.empty() || !synced.empty();
+}
+
+void Barrier::update_failures(const std::vector<BarrierLink*>& links, bool was_attempt) {
+  for (BarrierLink* link : links) {
+    if (journal_link_.failing && !std::exchange(link->failing, true))
+      link->out_of_room = journal_link_.out_of_room;
+    if (!link->failing) link->failures = 0;
+  }
+  any_failing_ = std::any_of(links.begin(), links.end(),
+                             [](const BarrierLink* link) { return link->failing; });
+  out_of_room_ = std::ranges::any_of(links, [](auto* l) { return l->failing && l->out_of_room; });
+  if (bytes_since_check_ >= kBytesPerSpaceCheck) check_free_space();
+  if (!any_failing_) {
+    failed_rounds_ = 0;
+  } else if (was_attempt) {
+    next_retry_ = steady_clock::now() +
+                  std::min(milliseconds(retry_pause_ms(++failed_rounds_)), kRetryPauseMax);
+  }
+  // Before anybody hears that his message is stored: his next one is not to be refused.
+  if (alarm_.load() || any_failing_) update_alarm();
 }
 
 }  // namespace tarry

@@ -13,6 +13,8 @@
 #include <thread>
 #include <vector>
 
+#include "storage/journal.h"
+#include "storage/journal_cleaner.h"
 #include "storage/repairs.h"
 #include "storage/segment_files.h"
 #include "tarrymq/runtime/task.h"
@@ -63,7 +65,6 @@ struct BarrierLink {
   std::vector<std::shared_ptr<SegmentFiles>>
       removed;                        // the ack logs go once the directory is synced
   std::set<std::string> directories;  // names changed, to be synced
-  std::set<std::string> created_in;   // directories known to be there
   /// The file that `unsynced` began with, and its rank among those of all links. syncfs reports the
   /// errors since its descriptor was opened, so it has to be called on the earliest one.
   std::shared_ptr<File> first_written;
@@ -75,10 +76,13 @@ struct BarrierLink {
   uint64_t failures = 0;  // in a row
 };
 
-/// Group commit: one thread that writes what the shards hand over, syncs the few files that
-/// somebody waits for, and says so. No linger: the next round starts when the last one ends. What
-/// could not be written or synced stays in memory and is tried again in a new file; its waiters
-/// wait.
+/// Group commit: one thread writes what the shards hand over, syncs what somebody waits for, and
+/// reports that. Small writes share the journal and large ones go to their segments' files. The next
+/// round starts as soon as the last one ends. What could not be written or synced stays in memory
+/// and is tried again in a new file, while its waiters wait.
+///
+/// barrier.cc has the rounds, barrier_alarm.cc the disk alarm, barrier_journal.cc the use of the
+/// journal, and barrier_removal.cc the removal of segments.
 class Barrier {
  public:
   struct Options {
@@ -89,6 +93,7 @@ class Barrier {
     /// Half of these descriptors cache open files. The other half is for files that were written
     /// and wait for their sync.
     size_t files_max = 0;
+    JournalSizes journal;
     std::function<void()> each_second;  // called on the barrier's thread
     bool manual = false;  // tests: no thread, the test calls run_round()
   };
@@ -126,6 +131,21 @@ class Barrier {
   bool refuses_appends() const { return refuses_.load(std::memory_order_relaxed); }
   void on_disk_alarm(std::function<void(bool, const std::string&)> listener);
   const std::shared_ptr<OpenFiles>& open_files() { return open_files_; }
+  /// Other threads may use only those of its functions that say so.
+  Journal& journal() { return journal_; }
+  /// Reads the journal of earlier runs. Call it once, before anything is submitted.
+  Result<LoadedJournal, JournalFailure> load_journal(const Inventory& inventory);
+  /// Sends small writes to the journal from now on.
+  void enable_journal();
+  /// Lets the journal retire files. Call it when the logs are open and their repairs are queued.
+  void begin_cleaning();
+  void repair_in_journal(std::vector<Repairs::JournalStep> steps);
+  /// Gives a change of the definitions its place in the journal's order.
+  void note_definitions(std::string change);
+  /// Has the journal's bytes of a segment written to its files.
+  void request_write_back(const SegmentKey& segment);
+  /// Makes the journal forget a queue. `removed` runs on the barrier's thread once that is durable.
+  void remove_queue(QueueId id, Task removed);
 
   // -- The barrier's thread, or a test
 
@@ -138,12 +158,15 @@ class Barrier {
   void give_up(const std::string& directory);
 
  private:
+  static constexpr uint64_t kBytesPerSpaceCheck = uint64_t{1} << 20;
+
   struct Incoming {
     BarrierLink* link = nullptr;
     std::unique_ptr<Submission> submission;
     Task task;
   };
   void thread_main();
+  void run_last_rounds();
   bool wait_for_work();
   void apply(BarrierLink& link, Submission& submission);
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
@@ -152,7 +175,21 @@ class Barrier {
   void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
   void list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files);
   [[nodiscard]] FileError write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream);
-  [[nodiscard]] FileError make_directories(BarrierLink& link, const std::string& directory);
+  void mark_unsynced(BarrierLink& link);
+  void finish_removals(BarrierLink& link);
+  void unlink_ack_log(SegmentFiles& files);
+  /// Returns false if the stream has to be written to its file.
+  bool write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
+                        LogStream& stream);
+  void note_file_write(const SegmentFiles& files, bool ack_log, LogStream::Range range);
+  void check_journal(const FileError& error);
+  void make_room_for_journal();
+  void write_links(const std::vector<BarrierLink*>& links, bool may_retry);
+  std::vector<BarrierLink*> sync_links(const std::vector<BarrierLink*>& links, bool everything,
+                                       bool lazily_too);
+  void update_failures(const std::vector<BarrierLink*>& links, bool was_attempt);
+  bool cleaning_due() const;
+  void clean_journal();
   bool sync_due(const BarrierLink& link, bool lazily_too) const;
   void sync_streams(const std::vector<BarrierLink*>& links);
   Result<bool> sync_at_once(const std::vector<BarrierLink*>& links);
@@ -164,6 +201,14 @@ class Barrier {
   FileSystem& files_;
   const Options options_;
   const std::shared_ptr<OpenFiles> open_files_;
+
+  Journal journal_;
+  JournalCleaner cleaner_;
+  bool cleans_ = false;
+  /// It stands for the journal among the links. While it fails, no other link passes.
+  BarrierLink journal_link_;
+  /// Removed segments whose `.gone` mark stays until the journal has forgotten them.
+  std::vector<std::shared_ptr<SegmentFiles>> forgetting_;
 
   std::mutex mutex_;  // guards this group
   std::condition_variable wake_, round_over_;

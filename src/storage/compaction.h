@@ -29,9 +29,9 @@ class Compaction {
   uint32_t end = 0;   // where the records end
   Ticket ticket = 0;  // with it, what says "gone" is durable
   bool running = false;
-  bool sync_acks = false;
   bool lacks_footer = false;  // set by punch()
-  std::string path, ack_path;
+  std::string path;
+  std::vector<std::string> sync_first;  // files that hold the events that say "gone"
   std::vector<OrdinalRun> gone;  // ascending
 };
 

@@ -24,7 +24,7 @@ RocksFailure definitions_of_another_version(const std::string& directory, const 
           "the definitions in " + directory + " have " + what + " '" + shown +
               "'; they were written by another version of TarryMQ, and this one reads format "
               "version " +
-              std::string(kDefinitionsFormat)};
+              std::string(kFirstDefinitionsFormat) + " or " + std::string(kDefinitionsFormat)};
 }
 
 Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all) {
@@ -33,7 +33,7 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
   std::string format;
   const auto status = open.db->Get({}, definition_keys::kFormat, &format);
   if (!status.ok() && !status.IsNotFound()) return definitions_read_failure(directory, status);
-  if (status.ok() && format != kDefinitionsFormat)
+  if (status.ok() && format != kDefinitionsFormat && format != kFirstDefinitionsFormat)
     return definitions_of_another_version(directory, "format version", format);
   uint64_t count = 0;
   uint32_t sum = 0;
@@ -42,11 +42,14 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
   const std::unique_ptr<rocksdb::Iterator> it(open.db->NewIterator(once));
   for (it->SeekToFirst(); it->Valid(); it->Next(), ++count) {
     const std::string_view key = it->key().ToStringView(), value = it->value().ToStringView();
-    sum = add_to_fingerprint(add_to_fingerprint(sum, key), value);
+    // A start raises the version while the inventory with the last fingerprint still exists.
+    sum = add_to_fingerprint(add_to_fingerprint(sum, key),
+                             key == definition_keys::kFormat ? kFirstDefinitionsFormat : value);
     if (key.starts_with(definition_keys::kPrefix)) {
       if (keep_all) stored.all.emplace_back(key.substr(1), value);
     } else if (key == definition_keys::kFormat) {
       stored.has_format = true;
+      stored.has_current_format = value == kDefinitionsFormat;
     } else if (key == definition_keys::kWritten && value.empty()) {
       stored.ever_written = true;
     } else if (key == definition_keys::kQueueId && value.size() == sizeof(uint64_t)) {

@@ -18,14 +18,15 @@ inline constexpr char kPrefix = 'd';
 inline constexpr std::string_view kFormat = "m/format", kWritten = "m/written",
                                   kQueueId = "m/queue-id";
 }  // namespace definition_keys
-inline constexpr std::string_view kDefinitionsFormat = "1";
+/// The version also stands for the data directory, which may have a journal from version 3 on.
+inline constexpr std::string_view kDefinitionsFormat = "3", kFirstDefinitionsFormat = "1";
 
 using DefinitionList = std::vector<std::pair<std::string, std::string>>;
 
 /// The whole content of the definitions' database.
 struct StoredDefinitions {
   DefinitionList all;  // in key order, without the prefix
-  bool has_format = false;
+  bool has_format = false, has_current_format = false;
   bool ever_written = false;
   uint64_t next_queue_id = 1;
   std::string fingerprint;

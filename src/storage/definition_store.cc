@@ -48,6 +48,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
       : options_(std::move(options)),
         created_(!stored.ever_written),
         has_format_(stored.has_format),
+        has_current_format_(stored.has_current_format),
         marked_written_(stored.ever_written),
         next_id_(stored.next_queue_id),
         ids_until_(stored.next_queue_id),
@@ -80,6 +81,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
 
   const RocksOptions options_;
   const bool created_, has_format_;
+  bool has_current_format_;  // guarded by writer_
 
   std::mutex mutex_;        // guards what follows, but writing_'s use by the one writer
   bool writable_ = false;   // begin_writing() has succeeded
@@ -109,11 +111,13 @@ std::string DefinitionState::begin_writing() {
   std::lock_guard writer(writer_);
   std::lock_guard db_lock(db_mutex_);
   std::string failure = open_if_closed(!has_format_);
-  if (failure.empty() && !has_format_) {
+  if (failure.empty() && !has_current_format_) {
     rocksdb::WriteBatch batch;
     (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);  // memory only
     failure = write(batch, true);
+    has_current_format_ = failure.empty();
   }
+  if (has_current_format_) options_.on_current_format();
   // A broker that has data starts on a full disk, so that its consumers can make room.
   if (!failure.empty() && (created_ || !has_format_ || !means_out_of_room(failure))) return failure;
   log_outcome(failure);
@@ -184,6 +188,9 @@ bool DefinitionState::write_group() {
     // At every durability level: an id given twice after a power cut would mix two queues' files.
     sync = true;
   }
+  // A start on a full disk could not raise the version, and asked for ids to get another attempt.
+  const bool raises_format = ids_until > 0 && !has_current_format_;
+  if (raises_format) (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);
   if (batch.Count() > 0) {
     std::unique_lock lock(db_mutex_);
     const std::string failure = write(batch, sync);
@@ -195,6 +202,9 @@ bool DefinitionState::write_group() {
     }
     log_synced_ = sync;
     at_start_.reset();
+    if (raises_format) options_.on_current_format();
+    has_current_format_ |= raises_format;
+    options_.on_written(batch.Data());
   }
   std::deque<PendingWrite> written;
   std::vector<Task> have_ids;

@@ -5,6 +5,7 @@
 #include <sstream>
 #include <vector>
 
+#include "storage/journal_codec.h"
 #include "storage/record_codec.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/replace_file.h"
@@ -30,11 +31,9 @@ FileError list_sizes(FileSystem& files, const std::string& data_dir, const std::
     if (entry.directory) {
       if (FileError error = list_sizes(files, data_dir, child, out)) return error;
     } else if (!entry.name.ends_with(".damaged")) {
-      auto file = files.open(data_dir + child, FileSystem::Open::read);
-      if (!file) return file.error();
-      auto bytes = (*file)->size();
-      if (!bytes) return bytes.error();
-      out += std::to_string(*bytes) + " " + child + "\n";
+      const auto status = files.status(data_dir + child);
+      if (!status) return status.error();
+      out += std::to_string(status->size_bytes) + " " + child + "\n";
     }
   }
   return {};
@@ -43,9 +42,11 @@ FileError list_sizes(FileSystem& files, const std::string& data_dir, const std::
 }  // namespace
 
 FileError Inventory::write(FileSystem& files, const std::string& data_dir,
-                           const std::string& definitions) {
+                           const std::string& definitions, const Sizes& journal) {
   std::string lines = "definitions " + (definitions.empty() ? "?" : definitions) + "\n";
   if (FileError error = list_sizes(files, data_dir, "/queues", lines)) return error;
+  for (const auto& [name, bytes] : journal)
+    lines += std::to_string(bytes) + " " + kJournalDirectory + "/" + name + "\n";
   char head[64];
   std::snprintf(head, sizeof head, "%s %d %08" PRIx32 "\n", kInventoryWord, kInventoryVersion,
                 text_checksum(lines));

@@ -21,11 +21,11 @@ class Inventory {
   /// It holds for one start: durably away before anything changes. Fine if there is none.
   [[nodiscard]] static FileError remove(FileSystem& files, const std::string& data_dir);
   /// Writes it anew, when nothing else writes to the directory any more.
-  /// `definitions`: their fingerprint, one word.
+  /// `definitions`: their fingerprint, one word. `journal`: where each of its files ends.
   [[nodiscard]] static FileError write(FileSystem& files, const std::string& data_dir,
-                                       const std::string& definitions);
+                                       const std::string& definitions, const Sizes& journal);
 
-  /// The files in `directory` (a lane's, below data_dir) at the last stop. Null: nothing is known
+  /// The files in `directory` (a lane's or the journal's) at the last stop. Null: nothing is known
   /// about it.
   const Sizes* of(const std::string& directory) const;
   /// The fingerprint of the definitions at the last stop; "" if it is not known.

@@ -42,10 +42,27 @@ Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_
   SegmentFiles::Identity identity{options.directory, number,       incarnation,
                                   options.queue_id,  options.lane, body_files};
   Store::Impl& impl = shard_.impl();
-  segment->files = std::make_shared<SegmentFiles>(impl.files, impl.barrier->open_files(), identity);
+  segment->files = std::make_shared<SegmentFiles>(impl.files, impl.barrier->open_files(),
+ impl.barrier->journal().index(), identity);
   segment->files->durable = options.durable;
   segments.push_back(std::move(segment));
   return segments.back().get();
+}
+
+/// Segments stay small while consumers keep up, because a segment that is emptied soon leaves the
+/// journal without ever getting a file. They grow with a backlog, and with the rate, which keeps
+/// their numbers from running out.
+uint32_t LogState::next_segment_bytes() const {
+  constexpr int64_t kShortLifeMs = 125, kLongLifeMs = 1000;
+  constexpr size_t kSegmentsWithoutBacklogMax = 2;
+  constexpr uint32_t kStep = 4;
+  const Store::Impl& impl = shard_.impl();
+  const SteadyTime now = shard_.shard().steady_now();
+  const bool backlog = segments.size() > kSegmentsWithoutBacklogMax || segments.back()->gone_count == 0;
+  if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
+    return std::min(segment_bytes_ * kStep, impl.segment_bytes_max);
+  if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
+  return std::max(segment_bytes_ / kStep, impl.segment_bytes_min);
 }
 
 /// The segment that takes the next record; closes the last one if it is full.
@@ -59,8 +76,9 @@ Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
     last->sealed = true;
     touch(*last, false);
     shard_.list_sweep(*this);
-    segment_bytes_ = std::min(segment_bytes_ * 4, shard_.impl().segment_bytes_max);
+    segment_bytes_ = next_segment_bytes();
   }
+  segment_opened_ = shard_.shard().steady_now();
   Segment* segment = new_segment(next_number_++, random_incarnation(), body_file);
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.

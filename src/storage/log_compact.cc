@@ -74,7 +74,7 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
 }  // namespace
 
 Result<uint64_t> Compaction::punch() {
-  if (sync_acks) {
+  for (const std::string& ack_path : sync_first) {
     auto acks = store_files.open(ack_path, FileSystem::Open::write);
     const FileError error = acks ? (*acks)->sync_data() : acks.error();
     // On a full disk the last part may not have been created yet.
@@ -118,7 +118,8 @@ bool LogState::worth_compacting(const Segment& segment) const {
   const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
   return (options.durable || alarm) && segment.has_files && segment.end >= kWorthBytes &&
          segment.gone_count > segment.compacted_gone + (alarm ? rest / 8 : usual) &&
-         delivered_in(segment) >= segment.count && segment.files->records().single_part();
+         delivered_in(segment) >= segment.count && segment.files->records().on_disk() &&
+         segment.files->records().single_part();
 }
 
 bool LogState::may_compact(const Segment& segment) const {
@@ -140,6 +141,13 @@ bool LogState::compact(Segment& segment) {
     Compaction& begun = *segment.compaction;
     const bool may_begin = shard_.passed(begun.ticket) || shard_.impl().barrier->out_of_room();
     if (begun.running || !may_begin || shard_.impl().backup_running) return true;
+    // Bytes in the journal would overrule the holes, and the footer may be among them.
+    Barrier& barrier = *shard_.impl().barrier;
+    if (segment.files->records().in_journal() ||
+        barrier.journal().index().holds(segment.files->key(), false)) {
+      barrier.request_write_back(segment.files->key());
+      return true;
+    }
     begun.running = true;
     Shard& shard = shard_.shard();
     shard_.store().on_store_thread([work = segment.compaction, &shard, &impl = shard_.impl()] {
@@ -169,8 +177,9 @@ bool LogState::compact(Segment& segment) {
   // Level os: what is "gone" may be in the kernel alone, which a power cut would forget, and the
   // holes not.
   if (shard_.store().options().durability == Durability::os) {
-    work->sync_acks = segment.files->acks().on_disk();
-    work->ack_path = segment.files->acks().path();
+    LogStream& acks = segment.files->acks();
+    if (acks.on_disk()) work->sync_first.push_back(acks.path());
+    if (acks.in_journal()) work->sync_first.push_back(shard_.impl().barrier->journal().last_path());
   }
   work->gone = gone_runs(segment);
   segment.compaction = std::move(work);

@@ -72,15 +72,11 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
   for (const auto& reading : error_readings_) {
     if (reading->segment == segment.number && reading->place == place) return Fetch::pending;
   }
-  LogStream::Reader reader = segment.files->acks().reader(place);
-  if (reader.file) {
-    std::byte bytes[kTextBytes];
-    const auto n = reader.file->pread_nowait(bytes, place);
-    if (n) {
-      if (auto text = text_in({bytes, *n}, false)) {
-        keep_read_error(segment.number, place, std::move(*text));
-        return Fetch::ok;
-      }
+  std::byte bytes[kTextBytes];
+  if (const auto n = segment.files->acks().read(bytes, place, Blocking::no)) {
+    if (auto text = text_in({bytes, *n}, false)) {
+      keep_read_error(segment.number, place, std::move(*text));
+      return Fetch::ok;
     }
   }
   auto reading = std::make_shared<ErrorReading>();

@@ -34,7 +34,7 @@ std::string ReadRequest::read_window() {
   auto window = std::make_unique<std::byte[]>(bytes);
   LogStream& stream = files->records();
   for (uint64_t at = start, end = at + bytes; at < end;) {
-    const uint64_t part_end = std::min(stream.reader(at).end, end);
+    const uint64_t part_end = std::min(stream.part_end(at), end);
     const auto read = stream.read({window.get() + (at - start), part_end - at}, at);
     if (!read) return read_failure_text(stream.path(at), read.error());
     at = part_end;
@@ -148,8 +148,8 @@ bool LogState::is_being_read(const Segment& segment, uint32_t offset) const {
 Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long,
                      ReadWindow& into) {
   if (is_being_read(segment, offset)) return Fetch::pending;
-  LogStream::Reader reader = segment.files->records().reader(offset);
-  uint64_t end = std::min<uint64_t>(segment.published_offset, reader.end);
+  LogStream& stream = segment.files->records();
+  uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
   if (end <= offset) return Fetch::none;
   bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
   if (is_long && !shard_.long_reads().admit(*this, bytes)) return Fetch::pending;
@@ -158,9 +158,9 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_
       process_memory.read_windows.left() == 0 && !walking_from_start_) {
     return reading_.empty() ? request_window(segment, offset, bytes, is_long) : Fetch::pending;
   }
-  if (reader.file) {
+  if (stream.is_open(offset)) {
     auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
-    auto n = reader.file->pread_nowait({data.get(), bytes}, offset);
+    auto n = stream.read({data.get(), bytes}, offset, Blocking::no);
     // A part of it will do if that holds the head and is no mere scrap.
     if (n && (*n == bytes || *n >= kPageBytes)) {
       into = {std::move(data), segment.number, offset, static_cast<uint32_t>(*n), is_long};

@@ -14,6 +14,7 @@ LogRecovery::LogRecovery(LogState& log, ShardStore& shard)
     : log_(log),
       shard_(shard),
       files_(shard.impl().files),
+      journal_(shard.impl().barrier->journal().index()),
       inventory_(shard.impl().inventory.of(log.options.directory)) {}
 
 FileError LogState::recover(std::string& why) {
@@ -49,7 +50,7 @@ FileError LogRecovery::run() {
     std::sort(files.ack_parts.begin(), files.ack_parts.end());
     if (files.retired) {
       finish_removal(number, files);
-    } else if (FileError error = files.record_parts.empty() ? put_aside_acks(number, files)
+    } else if (FileError error = files.record_parts.empty() && !files.journal.has_records ? put_aside_acks(number, files)
                                                             : recover_segment(number, files)) {
       return error;
     }
@@ -70,17 +71,20 @@ Result<std::vector<std::byte>> LogRecovery::read_all(Stream& stream) {
 FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   Opening opening(files_, segment_base_name(log_.options.directory, number));
   opening.number = number;
-  const auto incarnation = incarnation_of_acks(number, found);
+  const bool journaled = found.journal.incarnation != 0;
+  const auto incarnation = journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
   if (!incarnation) return incarnation.error();
   if (FileError error =
           open_stream(number, false, found.record_parts, *incarnation, opening.records)) {
     return error;
   }
   if (opening.records.parts.empty()) return quarantine(number, found);
-  opening.segment = log_.new_segment(number, opening.records.incarnation);
+  // The journal does not say whether its records refer to body files.
+  opening.segment = log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
   if (FileError error = read_trailer(opening)) return error;
   if (opening.sealed) {
-    report_open_ends();
+    // Seals reach the journal and the files at different times, so only files show their order.
+    if (opening.records.journal.empty()) report_open_ends();
   } else if (FileError error = scan(opening)) {
     return error;
   }
@@ -91,6 +95,12 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.files->records().restore(opening.records.parts, segment.end, false);
   if (FileError error = read_acks(opening, found)) return error;
   if (FileError error = take_stock(opening)) return error;
+  if (found.journal.incarnation == opening.records.incarnation) {
+    segment.files->journaled = true;
+    journal_.adopt(segment.files);
+  } else if (journaled) {
+    forget_in_journal(number);  // these events are about another segment with the same number
+  }
   segment.found_notes = segment.notes;
   segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
@@ -171,7 +181,7 @@ FileError LogRecovery::scan(Opening& opening) {
 void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) {
   const std::string path = opening.records.path();
   if (!size_at_stop(path)) {
-    open_ends_.push_back(path);
+    if (opening.records.journal.empty()) open_ends_.push_back(path);
   } else if (from < to) {
     report_file(path, "is damaged from byte " + std::to_string(from) +
                           " to its end; that part is discarded");
@@ -193,7 +203,18 @@ void LogRecovery::seal(Opening& opening, SegmentIndex& index, uint32_t end) {
   opening.index.assign(index.encoded().begin(), index.encoded().end());
   opening.index_known = true;
   if (opening.summary.count == 0) return;  // nothing in it: its files go
-  repairs.seal({opening.records.path(), end, opening.records.size != end, std::move(footer)});
+  const Stream& records = opening.records;
+  if (records.journal.empty())
+    return repairs.seal({records.path(), end, records.size != end, std::move(footer)});
+  if (records.file_size > end) repairs.truncate(records.path(), end);
+  repairs.in_journal([files = opening.segment->files, end,
+                      footer = std::move(footer)](Journal& journal) mutable {
+    if (files->dropped()) return;
+    LogStream& stream = files->records();
+    stream.add_owned(end, std::move(footer));
+    stream.end_here();
+    stream.write_to(journal, stream.has_durable_file());
+  });
 }
 
 FileError LogRecovery::load_index(Opening& opening) {

@@ -28,12 +28,14 @@ class LogRecovery {
   struct Found {
     std::vector<uint32_t> record_parts, ack_parts;
     bool retired = false;  // it was being removed
+    JournalIndex::Summary journal;  // its incarnation is 0 if the journal holds nothing of it
   };
   /// A stream of which the parts that rule are known.
   struct Stream : StreamReader {
     using StreamReader::StreamReader;
     uint64_t incarnation = 0;
-    uint64_t size = 0;  // of the last part
+    uint64_t size = 0;       // of the last part, with what the journal adds to it
+    uint64_t file_size = 0;  // without that
     uint64_t end() const { return parts.size() > 1 ? std::max(size, parts.back().start) : size; }
   };
   struct Opening {
@@ -48,7 +50,6 @@ class LogRecovery {
     bool index_written = false;  // and its whole index
     ParkPlaces parks;
     std::vector<std::byte> acks;  // the ack log
-    std::vector<LogStream::Part> ack_parts;
     bool in_batch = false;  // its parked records are only counted
     ParkedBatch batch;
     std::unordered_map<uint32_t, AckDying> dying;
@@ -67,12 +68,16 @@ class LogRecovery {
 
   // log_recovery_files.cc: which files there are, and what their headers say
   [[nodiscard]] FileError list(std::map<uint32_t, Found>& found);
+  SegmentKey key_of(uint32_t number) const {
+    return {log_.options.queue_id, log_.options.lane, number};
+  }
   void report_vanished(const std::vector<DirectoryEntry>& entries);
   void finish_removal(uint32_t number, const Found& found);
   [[nodiscard]] FileError put_aside_acks(uint32_t number, const Found& found);
   [[nodiscard]] FileError open_stream(uint32_t number, bool ack_log,
                                       const std::vector<uint32_t>& parts, uint64_t incarnation,
                                       Stream& out);
+  static void add_journal(Stream& stream);
   enum class Fit : uint8_t { good, made_new, no };
   Result<Fit> judge_header(PartFile& part, const FileHeader& expected);
   Result<Fit> rebuild_header(PartFile& part, const FileHeader& expected);
@@ -81,6 +86,7 @@ class LogRecovery {
   [[nodiscard]] FileError open_part(const std::string& path, PartFile& part);
   /// Has the file unlinked if it is `empty`, and renamed to *.damaged otherwise.
   void discard(const std::string& path, bool empty);
+  void forget_in_journal(uint32_t number);
   void report_file(const std::string& path, const std::string& what);
   /// The size at the last clean stop, if that is known.
   std::optional<uint64_t> size_at_stop(const std::string& path) const;
@@ -116,6 +122,7 @@ class LogRecovery {
   LogState& log_;
   ShardStore& shard_;
   FileSystem& files_;
+  JournalIndex& journal_;
   const Inventory::Sizes* const inventory_;  // of this log at the last clean stop; null: unknown
   std::vector<std::string> open_ends_;       // what to report if a later segment was sealed
   std::set<std::string> discarded_;

@@ -25,7 +25,6 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   auto all = read_all(stream);
   if (!all) return all.error();
   opening.acks = std::move(*all);
-  opening.ack_parts = stream.parts;
   const std::vector<std::byte>& bytes = opening.acks;
   uint32_t seed = segment.files->seed();
   size_t at = kFileHeaderBytes;
@@ -51,12 +50,19 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   const std::string last_path = stream.path();
   if (at < bytes.size() && size_at_stop(last_path))
     report_damaged_acks(opening.number, at, bytes.size());
-  if (at < bytes.size()) {
+  if (at < stream.file_size) {
     // So that a later start does not take it for damage. If it fails, that only says too much.
     repairs.truncate(last_path, at);
   }
-  bool cut = at < bytes.size() || stream.parts.back().index != found.ack_parts.back();
-  if (stream.parts.back().index != found.ack_parts.back()) {
+  if (at < stream.journal.end()) {
+    repairs.in_journal([files = segment.files](Journal& journal) {
+      if (!files->dropped()) files->acks().cut_in(journal);
+    });
+  }
+  const bool last_is_torn =
+      !found.ack_parts.empty() && stream.parts.back().index != found.ack_parts.back();
+  bool cut = at < bytes.size() || last_is_torn;
+  if (last_is_torn) {
     stream.parts.push_back(
         {found.ack_parts.back(), at});  // its header is torn: a number that is taken
   }
@@ -282,14 +288,11 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
 void LogRecovery::keep_batch(Opening& opening) {
   Segment& segment = *opening.segment;
   ParkedKept& kept = *segment.parked;
-  kept.base = segment_base_name(log_.options.directory, segment.number);
-  kept.record_parts = opening.records.parts;
-  kept.ack_parts = opening.ack_parts;
+  kept.files = segment.files;
   kept.ack_end = segment.events_offset;
   kept.records_end = segment.end;
   kept.index_bytes = opening.summary.index_bytes;
   if (!opening.index_written) kept.index = std::make_shared<std::vector<std::byte>>(opening.index);
-  kept.seed = segment.files->seed();
   kept.queue_ttl_ms = log_.options.queue_ttl_ms;
   kept.count = static_cast<uint32_t>(opening.batch.count);
   opening.batch.segment = segment.number;

@@ -92,6 +92,12 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
 FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   log_.next_number_ = std::max({number_from_clock(shard_.shard().clock()),
                                 shard_.impl().segment_floor.load(), log_.next_number_});
+  if (log_.options.durable) {
+    for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
+      log_.next_number_ = std::max(log_.next_number_, segment.number + 1);
+      found[segment.number].journal = std::move(segment);
+    }
+  }
   auto entries = files_.list(log_.options.directory);
   if (!entries && not_there(entries.error())) {
     report_vanished({});
@@ -130,7 +136,17 @@ void LogRecovery::finish_removal(uint32_t number, const Found& found) {
   for (uint32_t part : found.record_parts)
     records.push_back(LogStream::part_name(base, false, part));
   for (uint32_t part : found.ack_parts) acks.push_back(LogStream::part_name(base, true, part));
-  repairs.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+  if (found.journal.incarnation == 0)
+    return repairs.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+  // Until the journal has forgotten the segment, only the mark keeps it from coming back. The other
+  // files go at once, because the journal may need their space.
+  repairs.unlink_in_order(log_.options.directory, {records, acks});
+  Repairs last;
+  last.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+  repairs.in_journal([key = key_of(number), last, &files = files_](Journal& journal) {
+    journal.append({.kind = JournalKind::remove_segment, .segment = key});
+    journal.when_committed([last = last, &files]() mutable { (void)last.apply(files); });
+  });
 }
 
 /// Opens the file for writing, so that wrong permissions refuse the start, and reads its header.
@@ -172,7 +188,22 @@ FileError LogRecovery::put_aside_acks(uint32_t number, const Found& found) {
     if (!empty && !std::exchange(reported, true))
       report_file(LogStream::part_name(base, false, 0), "is missing, but its ack log exists");
   }
+  if (!found.journal.has_acks) return {};
+  if (found.journal.has_file) {
+    // The events stay in the journal, where they apply again if the file is put back.
+    if (!reported)
+      report_file(LogStream::part_name(base, false, 0),
+                  "is missing, but the journal has events about its messages");
+  } else {
+    forget_in_journal(number);  // the records never became durable
+  }
   return {};
+}
+
+void LogRecovery::forget_in_journal(uint32_t number) {
+  repairs.in_journal([key = key_of(number)](Journal& journal) {
+    journal.append({.kind = JournalKind::remove_segment, .segment = key});
+  });
 }
 
 void LogRecovery::discard(const std::string& path, bool empty) {
@@ -241,11 +272,21 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
                                    const std::vector<uint32_t>& parts, uint64_t incarnation,
                                    Stream& out) {
   std::string base = segment_base_name(log_.options.directory, number);
+  const auto journaled = log_.options.durable ? journal_.summary(key_of(number)) : std::nullopt;
+  if (journaled && journaled->incarnation == incarnation)
+    out.journal = journal_.slice(key_of(number), ack_log);
+  if (!out.journal.empty()) out.incarnation = incarnation;
   for (uint32_t index : parts) {
     PartFile part;
     if (FileError error = open_part(LogStream::part_name(base, ack_log, index), part)) return error;
     shard_.impl().pool->forget_end(part.path);  // of an earlier opening by this process
     const HeaderCheck check = part.check;
+    if (index == 0 && check != HeaderCheck::good && out.journal.begins_at(kFileHeaderBytes)) {
+      // A crash came before the file's first sync. The header is written again with those bytes.
+      out.size = out.file_size = std::max<uint64_t>(part.size, kFileHeaderBytes);
+      out.parts.push_back({});
+      continue;
+    }
     if (check == HeaderCheck::unused) {
       // It was taken to be written over, and nothing in it was durable yet.
       discard(part.path, true);
@@ -270,7 +311,7 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
       // Made, but its first sync never returned: nothing in it was confirmed. Else damage.
       const bool empty = part.size <= kFileHeaderBytes ||
                          (check == HeaderCheck::bad && all_zero(part.header_bytes));
-      if (index == 0 && (!ack_log || empty)) continue;  // a segment: quarantine()
+      if (index == 0 && out.journal.empty() && (!ack_log || empty)) continue;  // a segment: quarantine()
       if (!empty)
         report_file(
             part.path,
@@ -281,10 +322,17 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
     }
     if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was rebuilt");
     out.incarnation = part.header.incarnation;
-    out.size = std::max<uint64_t>(part.size, kFileHeaderBytes);
+    out.size = out.file_size = std::max<uint64_t>(part.size, kFileHeaderBytes);
     out.parts.push_back({index, part.header.start});
   }
+  if (!out.journal.empty()) add_journal(out);
   return {};
+}
+
+void LogRecovery::add_journal(Stream& stream) {
+  if (stream.parts.empty() || stream.parts.front().start > kFileHeaderBytes)
+    stream.parts.insert(stream.parts.begin(), {.on_disk = false});
+  stream.size = stream.journal.sealed ? stream.journal.end() : std::max(stream.size, stream.journal.end());
 }
 
 /// No header is readable, nor to be made anew. What is there is kept aside, never served.

@@ -140,6 +140,7 @@ class LogState {
   };
 
   // log_append.cc
+  uint32_t next_segment_bytes() const;
   Segment& open_segment(uint32_t record_bytes, bool body_file);
   Segment* new_segment(uint32_t number, uint64_t incarnation, bool body_files = false);
   Chunk& chunk_for(Segment& segment, uint32_t bytes);
@@ -231,6 +232,7 @@ class LogState {
   uint64_t last_published_ms_ = 0;
   uint32_t next_number_ = 1;
   uint32_t segment_bytes_;
+  SteadyTime segment_opened_;
   uint32_t chunk_bytes_ = ChunkPool::kSmallest;
   uint64_t activity_ = 0, activity_at_tick_ = 0;
   std::vector<Segment*> dirty_segments_;

@@ -2,12 +2,16 @@
 
 #include <algorithm>
 
+#include "storage/journal_index.h"
+#include "storage/stream_reader.h"
+
 namespace tarry {
 
-LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string base,
+LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files,
+                     const JournalIndex& journal, std::string base,
                      // cppcheck-suppress passedByValue  // a handful of numbers, kept
                      FileHeader header)
-    : files_(files), cached_(std::move(open_files)), base_(std::move(base)), header_(header) {}
+    : files_(files), journal_(journal), cached_(std::move(open_files)), base_(std::move(base)), header_(header) {}
 
 std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t part) {
   std::string name = base;
@@ -18,8 +22,9 @@ std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t
 void LogStream::restore(std::vector<Part> parts, uint64_t clean_end, bool cut) {
   parts_ = std::move(parts);
   end_ = durable_end_ = clean_end;
-  on_disk_ = true;
-  part_created_ = true;
+  on_disk_ = has_durable_file_ = std::ranges::any_of(parts_, &Part::on_disk);
+  part_created_ = parts_.back().on_disk;
+  in_journal_ = journal_.holds(key(), header_.ack_log);
   if (cut) start_new_part();
 }
 
@@ -60,22 +65,28 @@ Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
   }
   std::shared_ptr<File> opened = std::move(*file);
   if (!part_created_) {
-    FileHeader header = header_;
-    header.written_over = written_over_;
-    header.part = part.index;
-    header.start = part.start;
-    std::byte bytes[kFileHeaderBytes];
-    encode_file_header(bytes, header);
-    ByteSpan piece(bytes);
-    if (FileError error = opened->pwritev({&piece, 1}, 0)) return error;
-    part_created_ = true;
+    if (FileError error = write_header(*opened, part)) return error;
     on_disk_ = true;
+    part_created_ = true;
+    std::lock_guard lock(mutex_);
+    parts_.back().on_disk = true;
     created = true;
     writing_ = opened;
     unsynced_ = true;
   }
   cached_.put({opened, part.index, true});
   return opened;
+}
+
+FileError LogStream::write_header(File& file, const Part& part) const {
+  FileHeader header = header_;
+  header.written_over = written_over_ && part.index == 0;
+  header.part = part.index;
+  header.start = part.start;
+  std::byte bytes[kFileHeaderBytes];
+  encode_file_header(bytes, header);
+  ByteSpan piece(bytes);
+  return file.pwritev({&piece, 1}, 0);
 }
 
 FileError LogStream::write(bool& created) {
@@ -127,8 +138,10 @@ std::optional<std::string> LogStream::give_to_pool() {
 }
 
 void LogStream::clear_durable() {
-  if (unwritten_from_)
+  if (unwritten_from_) {
     durable_end_ = pieces_[unwritten_from_ - 1].offset + pieces_[unwritten_from_ - 1].bytes;
+    has_durable_file_ = true;
+  }
   pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(unwritten_from_));
   unwritten_from_ = 0;
   writing_.reset();
@@ -158,6 +171,7 @@ void LogStream::start_new_part() {
     written_over_ = false;
     parts_.push_back({parts_.back().index + 1, durable_end_});
   }
+  parts_.back().on_disk = false;
   part_created_ = false;
   writing_.reset();
   unsynced_ = false;
@@ -182,7 +196,13 @@ FileError LogStream::retire() {
     FileError error = files_.rename(part_name(base_, true, part), retired_name(base_));
     if (error != boost::system::errc::no_such_file_or_directory) return error;
   }
-  return {};
+  const FileError error = files_.open(retired_name(base_), FileSystem::Open::create).error();
+  return error == boost::system::errc::no_such_file_or_directory ? FileError{} : error;
+}
+
+void LogStream::empty_retired() {
+  if (const auto file = files_.open(retired_name(base_), FileSystem::Open::write))
+    (void)(*file)->truncate(0);  // it is unlinked later in any case
 }
 
 FileError LogStream::unlink_all(SegmentPool* discard_to) {
@@ -206,26 +226,68 @@ LogStream::Reader LogStream::reader(uint64_t offset) {
   std::lock_guard lock(mutex_);
   size_t i = parts_.size() - 1;
   while (i > 0 && parts_[i].start > offset) --i;
-  return {cached_.get(parts_[i].index).file, parts_[i].index,
+  return {cached_.get(parts_[i].index).file, parts_[i],
           i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX};
 }
 
 std::string LogStream::path(uint64_t offset) {
-  return part_name(base_, header_.ack_log, reader(offset).part);
+  return part_name(base_, header_.ack_log, reader(offset).part.index);
 }
 
-Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset) {
-  Reader from = reader(offset);
+Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint64_t offset,
+                                    Blocking blocking) {
+  if (blocking == Blocking::no) {
+    if (from.file) return from.file->pread_nowait(out, offset);
+    return make_error_code(boost::system::errc::resource_unavailable_try_again);
+  }
   if (!from.file) {
     // Opening it for reading works even after the file system has become read-only.
-    auto file = files_.open(part_name(base_, header_.ack_log, from.part), FileSystem::Open::read);
+    auto file =
+        files_.open(part_name(base_, header_.ack_log, from.part.index), FileSystem::Open::read);
     if (!file) return file.error();
     from.file = std::move(*file);
-    cached_.put({from.file, from.part, false});
+    cached_.put({from.file, from.part.index, false});
   }
   auto bytes = from.file->pread(out, offset);
   if (!bytes) cached_.clear();  // the descriptor may be stale, so the next attempt opens a new one
   return bytes;
+}
+
+Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocking blocking) {
+  constexpr size_t kPiecesWithoutBlockingMax = 128;  // each takes a system call on the shard
+  if (!in_journal()) return read_file(reader(offset), out, offset, blocking);
+  const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset, offset + out.size());
+  const Reader from = reader(offset);
+  // The journal forgets a segment that was removed, and the missing file reports that.
+  if (!slice.known || (slice.empty() && from.part.on_disk))
+    return read_file(from, out, offset, blocking);
+  const size_t journal_bytes = slice.empty() ? 0 : std::min(slice.end() - offset, out.size());
+  size_t bytes = 0;
+  if (from.part.on_disk && !slice.covers(offset, out.size())) {
+    const auto got = read_file(from, out, offset, blocking);
+    if (got) bytes = *got;
+    if (!got && blocking == Blocking::yes) return got;
+  }
+  if (blocking == Blocking::no) {
+    // What the file did not give may just not be in memory, so zeros cannot stand in for it.
+    const bool complete =
+        !from.part.on_disk || bytes >= journal_bytes ||
+        slice.covers(offset + bytes, journal_bytes - bytes);
+    if (!complete || slice.pieces.size() > kPiecesWithoutBlockingMax)
+      return make_error_code(boost::system::errc::resource_unavailable_try_again);
+  }
+  if (bytes < journal_bytes && !slice.covers(offset + bytes, journal_bytes - bytes))
+    std::ranges::fill(out.subspan(bytes, journal_bytes - bytes), std::byte{0});
+  if (FileError error = slice.overlay(out, offset, blocking)) return error;
+  return std::max(bytes, journal_bytes);
+}
+
+StreamReader LogStream::snapshot() {
+  StreamReader snapshot(files_, base_, header_.ack_log);
+  if (in_journal()) snapshot.journal = journal_.slice(key(), header_.ack_log);
+  std::lock_guard lock(mutex_);
+  snapshot.parts = parts_;
+  return snapshot;
 }
 
 }  // namespace tarry

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "storage/journal_slice.h"
 #include "storage/open_files.h"
 #include "storage/record_codec.h"
 #include "storage/segment_pool.h"
@@ -14,18 +15,24 @@
 
 namespace tarry {
 
+class Journal;
+class JournalIndex;
+class StreamReader;
+
 /// One append-only byte stream of a segment (its records, or its ack events) in one file or, after
 /// failed writes or syncs, in several: a *part* holds the bytes from its start offset on, at the
 /// same offsets, and what an earlier part holds from there on is void. So a position stays what it
-/// is when its bytes move. Barrier's thread, but for reading (reader()), which any thread may do.
+/// is when its bytes move. Small writes go to the journal instead, whose bytes overrule all parts
+/// until they are written back. Any thread may read; the rest is for the barrier's thread.
 class LogStream {
  public:
   struct Part {
     uint32_t index = 0;
     uint64_t start = kFileHeaderBytes;
+    bool on_disk = true;  // false while it has no file
   };
-  LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string base,
-            FileHeader header);
+  LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, const JournalIndex& journal,
+            std::string base, FileHeader header);
   LogStream(const LogStream&) = delete;
   LogStream& operator=(const LogStream&) = delete;
 
@@ -46,6 +53,27 @@ class LogStream {
   bool unsynced() const { return unsynced_; }
   /// Writes what was added. `created` is set if a file was made.
   [[nodiscard]] FileError write(bool& created);
+  /// The offsets between which write() would write.
+  struct Range {
+    uint32_t offset = 0, end = 0;
+  };
+  Range unwritten_range() const;
+  /// Reports whether what was added is less than `bytes_max`, and the file needs no sync anyway.
+  bool suits_journal(uint32_t bytes_max) const;
+  /// Appends what was added to the journal, which is responsible for it from then on.
+  void write_to(Journal& journal, bool segment_has_file);
+  /// Makes the journal forget the bytes from the stream's end on.
+  void cut_in(Journal& journal);
+  /// Writes the journal's bytes to the files, and adds those to `written` for their sync. `created`
+  /// is set if their directory needs a sync too. Requires that nothing else waits for a sync.
+  [[nodiscard]] FileError write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
+                                     std::vector<std::shared_ptr<File>>& written, bool& created);
+  /// Says that what write_back() wrote is durable, names included.
+  void written_back();
+  /// Reports whether the files may lack bytes that only the journal has. Any thread.
+  bool in_journal() const { return in_journal_.load(std::memory_order_acquire); }
+  /// Reports whether some bytes are durable in a file.
+  bool has_durable_file() const { return has_durable_file_; }
   /// The file that was written. It stays open until its sync or release_file(), because the kernel
   /// may forget the write errors of a closed file.
   const std::shared_ptr<File>& unsynced_file() const { return writing_; }
@@ -64,17 +92,14 @@ class LogStream {
   /// Gives the file to the pool, if it is one that is worth it. The name it has there.
   std::optional<std::string> give_to_pool();
   /// Of an ack log: renames one of its parts to `.gone`, which says that the segment is being
-  /// removed.
+  /// removed. If the ack log has no file, it makes an empty one of that name.
   [[nodiscard]] FileError retire();
+  /// Gives back the space of what retire() renamed.
+  void empty_retired();
   /// Unlinks all parts, last what retire() renamed. Missing ones are fine. `discard_to` may
   /// take the files and unlink them later.
   [[nodiscard]] FileError unlink_all(SegmentPool* discard_to = nullptr);
   bool on_disk() const { return on_disk_; }
-  /// Any thread, as reading.
-  std::vector<Part> parts() {
-    std::lock_guard lock(mutex_);
-    return parts_;
-  }
   /// Any thread, as reading.
   bool single_part() {
     std::lock_guard lock(mutex_);
@@ -84,15 +109,15 @@ class LogStream {
 
   // -- Reading, any thread
 
-  struct Reader {
-    std::shared_ptr<File> file;  // null if it is not open; holding it keeps a descriptor in use
-    uint32_t part = 0;
-    uint64_t end = UINT64_MAX;  // where the part ceases to rule
-  };
-  Reader reader(uint64_t offset);
-  /// Reads from the part that rules at `offset`, and opens it if necessary. Returns fewer bytes
-  /// only at the end of the file. It may block.
-  Result<size_t> read(std::span<std::byte> out, uint64_t offset);
+  /// Returns where the part that rules at `offset` ceases to.
+  uint64_t part_end(uint64_t offset) { return reader(offset).end; }
+  /// Reports whether read() may succeed at `offset` without blocking.
+  bool is_open(uint64_t offset) { return in_journal() || reader(offset).file != nullptr; }
+  /// Reads from the part that rules at `offset` and from the journal. If it may block, it opens
+  /// files as needed and returns fewer bytes only at the end of the stream.
+  Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking = Blocking::yes);
+  /// Returns a reader of all that is durable now, which does not use the cache of open files.
+  StreamReader snapshot();
   /// The file that rules at `offset`; by default the one that is written.
   std::string path(uint64_t offset = UINT64_MAX);
   uint64_t durable_end() const { return durable_end_; }
@@ -107,11 +132,27 @@ class LogStream {
     size_t bytes;
     std::vector<std::byte> owned;
   };
+  struct Reader {
+    std::shared_ptr<File> file;  // null if it is not open; holding it keeps a descriptor in use
+    Part part;
+    uint64_t end = UINT64_MAX;  // where the part ceases to rule
+  };
+  Reader reader(uint64_t offset);
+  Result<size_t> read_file(Reader from, std::span<std::byte> out, uint64_t offset,
+                           Blocking blocking);
+  SegmentKey key() const { return {header_.queue_id, header_.lane, header_.number}; }
+  JournalRecord journal_record(uint64_t offset) const;
   Result<std::shared_ptr<File>> open_part(bool& created);
+  [[nodiscard]] FileError write_header(File& file, const Part& part) const;
+  [[nodiscard]] FileError write_back_part(size_t index, const JournalSlice& slice,
+                                          std::vector<std::byte>& buffer,
+                                          std::vector<std::shared_ptr<File>>& written,
+                                          bool& created);
   [[nodiscard]] FileError write_end();
   void start_new_part();
 
   FileSystem& files_;
+  const JournalIndex& journal_;
   OpenFiles::Slot cached_;
   const std::string base_;
   const FileHeader header_;
@@ -123,13 +164,15 @@ class LogStream {
   size_t unwritten_from_ = 0;
   bool unsynced_ = false;
   std::shared_ptr<File> writing_;
-  bool on_disk_ = false;
+  std::atomic<bool> on_disk_ = false, in_journal_ = false;
+  bool has_durable_file_ = false;
+  std::vector<size_t> parts_written_back_;  // by the last write_back()
   bool part_created_ = false;
   uint64_t end_ = kFileHeaderBytes;
   std::atomic<uint64_t> durable_end_ = kFileHeaderBytes;
 
   std::mutex mutex_;  // the rest; taken once a batch or read window
-  std::vector<Part> parts_{Part{}};
+  std::vector<Part> parts_{Part{.on_disk = false}};
 };
 
 }  // namespace tarry

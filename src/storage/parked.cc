@@ -37,8 +37,8 @@ void ParkPlaces::erase(OrdinalRun run) {
 std::string ParkedReading::run() {
   read = {};  // an earlier attempt may have failed halfway
   unreadable = 0;
-  StreamReader ack_log(files_, kept_.base, true, kept_.ack_parts);
-  StreamReader records(files_, kept_.base, false, kept_.record_parts);
+  StreamReader ack_log = kept_.files->acks().snapshot();
+  StreamReader records = kept_.files->records().snapshot();
   std::vector<Wanted> wanted;
   if (kept_.live) {
     wanted = list_live(find_places(ack_log));
@@ -47,7 +47,7 @@ std::string ParkedReading::run() {
   } else {
     std::vector<std::byte> footer(kHeadBytes + kept_.index_bytes + kTrailerBytes);
     if (!records.read(footer, kept_.records_end)) return records.failure();
-    if (!check_record(footer, kept_.seed))
+    if (!check_record(footer, kept_.files->seed()))
       return "the index in " + records.path() + " is damaged; a restart rebuilds it";
     wanted =
         list_indexed(ByteSpan(footer).subspan(kHeadBytes, kept_.index_bytes), find_places(ack_log));
@@ -64,18 +64,18 @@ ParkPlaces ParkedReading::find_places(StreamReader& ack_log) const {
   constexpr size_t kPieceBytes = 512 << 10, kOverlapBytes = 64 << 10;
   ParkPlaces places;
   std::vector<std::byte> piece;
-  for (size_t i = 0; i < kept_.ack_parts.size(); ++i) {
-    const bool last = i + 1 == kept_.ack_parts.size();
+  for (size_t i = 0; i < ack_log.parts.size(); ++i) {
+    const bool last = i + 1 == ack_log.parts.size();
     const size_t end =
-        std::min<size_t>(kept_.ack_end, last ? SIZE_MAX : kept_.ack_parts[i + 1].start);
+        std::min<size_t>(kept_.ack_end, last ? SIZE_MAX : ack_log.parts[i + 1].start);
     size_t piece_end = 0;
-    for (size_t at = kept_.ack_parts[i].start; at < end;) {
+    for (size_t at = ack_log.parts[i].start; at < end;) {
       if (piece_end < std::min(end, at + kOverlapBytes)) {
         piece_end = std::min(end, at + kPieceBytes);
         piece.resize(piece_end - at);
         if (!ack_log.read(piece, at)) return {};
       }
-      const auto event = decode_event(ByteSpan(piece).last(piece_end - at), kept_.seed);
+      const auto event = decode_event(ByteSpan(piece).last(piece_end - at), kept_.files->seed());
       if (!event) {
         ++at;  // damage: recovery has reported it
         continue;
@@ -187,8 +187,7 @@ bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
   if (!segment->parked) {
     segment->parked = std::make_unique<ParkedKept>();
     segment->parked->live = true;
-    segment->parked->base = segment_base_name(options.directory, number);
-    segment->parked->seed = segment->files->seed();
+    segment->parked->files = segment->files;
   }
   ParkedKept& kept = *segment->parked;
   kept.last_due_ms = std::max(kept.last_due_ms, last_due_ms);
@@ -199,13 +198,10 @@ bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
 
 void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done) {
   Segment* segment = find(number);
-  if (segment && segment->parked && segment->parked->live) {
-    // The end comes first: a part that begins afterwards holds nothing below it.
+  if (segment && segment->parked && segment->parked->live)
     segment->parked->ack_end = static_cast<uint32_t>(segment->files->acks().durable_end());
-    segment->parked->ack_parts = segment->files->acks().parts();
-  }
   auto work = std::make_shared<ParkedReading>(
-      shard_.impl().files, segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
+      segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
   work->log = this;
   work->segment = number;
   work->done = std::move(done);
@@ -222,6 +218,7 @@ void LogState::parked_read(ParkedReading& work) {
   ParkedRead read = std::move(work.read);
   if (!segment || !segment->parked || work.outdated) {
     read = {};
+    work.unreadable = 0;  // the journal has forgotten a removed segment
   } else {
     for (const RecoveredPark& park : read.records) {
       segment->parked->ordinals.reset(park.position.ordinal);

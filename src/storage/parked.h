@@ -35,12 +35,10 @@ class ParkPlaces {
 /// ack log before `ack_end` was durable when it was found and never changes, so that it can be read
 /// again for as long as the segment is there; the bits say which records are meant.
 struct ParkedKept {
-  std::string base;  // of the segment's files
-  std::vector<LogStream::Part> record_parts, ack_parts;
+  std::shared_ptr<SegmentFiles> files;
   uint32_t ack_end = 0, records_end = 0, index_bytes = 0;
   /// The index of a segment that recovery had to scan. Its footer may not have reached the disk.
   std::shared_ptr<const std::vector<std::byte>> index;
-  uint32_t seed = 0;
   uint64_t queue_ttl_ms = UINT64_MAX;
   uint64_t last_due_ms = 0;
   bool live = false;   // kept while running: the ends are those at the time of a read
@@ -51,8 +49,7 @@ struct ParkedKept {
 /// Reads the first of them.
 class ParkedReading final : public LogReading {
  public:
-  ParkedReading(FileSystem& files, const ParkedKept& kept, size_t at_most)
-      : files_(files), kept_(kept), at_most_(at_most) {}
+  ParkedReading(const ParkedKept& kept, size_t at_most) : kept_(kept), at_most_(at_most) {}
   std::string run() override;
   void finish() override;
 
@@ -71,7 +68,6 @@ class ParkedReading final : public LogReading {
   void take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log, StreamReader& records);
   RecoveredPark describe(const Wanted& wanted, StreamReader& ack_log, StreamReader& records);
 
-  FileSystem& files_;
   const ParkedKept kept_;
   const size_t at_most_;
   struct Found {

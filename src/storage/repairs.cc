@@ -107,7 +107,8 @@ void Repairs::unlink_in_order(const std::string& directory,
   auto run = [directory, groups = std::move(groups)](FileSystem& files) -> FileError {
     for (const auto& group : groups) {
       for (const std::string& path : group) {
-        if (FileError error = files.unlink(path)) return error;
+        const FileError error = files.unlink(path);
+        if (error && error != boost::system::errc::no_such_file_or_directory) return error;
       }
       if (&group == &groups.back()) break;
       if (FileError error = files.sync_directory(directory)) return error;
@@ -120,6 +121,7 @@ void Repairs::unlink_in_order(const std::string& directory,
 void Repairs::take_over(Repairs other) {
   std::ranges::move(other.steps_, std::back_inserter(steps_));
   std::ranges::move(other.seals_, std::back_inserter(seals_));
+  std::ranges::move(other.journal_steps_, std::back_inserter(journal_steps_));
 }
 
 std::string Repairs::apply(FileSystem& files) {

@@ -3,11 +3,14 @@
 #include <cstdint>
 #include <functional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
+
+class Journal;
 
 /// The changes that recovery wants to make to files. Recovery only collects them, so a start that
 /// is refused changes nothing. A log works without its repairs: one that fails is logged, and the
@@ -31,8 +34,14 @@ class Repairs {
   };
   void seal(Seal segment) { seals_.push_back(std::move(segment)); }
 
+  /// Appends records to the journal. It runs on the barrier's thread, after the changes to files
+  /// and before any new write to the log.
+  using JournalStep = std::function<void(Journal&)>;
+  void in_journal(JournalStep step) { journal_steps_.push_back(std::move(step)); }
+  std::vector<JournalStep> take_journal_steps() { return std::exchange(journal_steps_, {}); }
+
   void take_over(Repairs other);
-  /// Makes the changes and forgets them. If seals are kept, it returns the reason, and otherwise
+  /// Makes the changes to files and forgets them. If seals are kept, it returns the reason, and otherwise
   /// "". It blocks.
   std::string apply(FileSystem& files);
 
@@ -43,6 +52,7 @@ class Repairs {
   };
   std::vector<Step> steps_;
   std::vector<Seal> seals_;
+  std::vector<JournalStep> journal_steps_;
 };
 
 }  // namespace tarry

@@ -32,6 +32,11 @@ struct RocksOptions {
   ReadAlarm* read_alarm = nullptr;
   /// Is told why a write of definitions failed, and "" when one succeeds again.
   std::function<void(const std::string&)> on_write_failure = [](const std::string&) {};
+  /// Is called once the stored format version keeps older releases from opening the directory.
+  std::function<void()> on_current_format = [] {};
+  /// Gets each group of changes as RocksDB encodes it, after it was written and before any of its
+  /// waiters run.
+  std::function<void(std::string)> on_written = [](const std::string&) {};
 };
 
 /// Why the definitions cannot be used.

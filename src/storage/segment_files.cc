@@ -27,13 +27,14 @@ std::string segment_base_name(const std::string& directory, uint32_t number) {
 }
 
 SegmentFiles::SegmentFiles(FileSystem& files, const std::shared_ptr<OpenFiles>& open_files,
-                           const Identity& identity)
+                           const JournalIndex& journal, const Identity& identity)
     : directory_(identity.directory),
+      key_{identity.queue_id, identity.lane, identity.number},
       incarnation_(identity.incarnation),
       seed_(checksum_seed(identity.incarnation)),
-      records_(files, open_files, segment_base_name(identity.directory, identity.number),
+      records_(files, open_files, journal, segment_base_name(identity.directory, identity.number),
                header_of(identity, false)),
-      acks_(files, open_files, segment_base_name(identity.directory, identity.number),
+      acks_(files, open_files, journal, segment_base_name(identity.directory, identity.number),
             header_of(identity, true)) {}
 
 void SegmentFiles::write_pending_skip() {

@@ -26,7 +26,7 @@ class SegmentFiles {
     bool body_files = false;  // its records may refer to body files
   };
   SegmentFiles(FileSystem& files, const std::shared_ptr<OpenFiles>& open_files,
-               const Identity& identity);
+               const JournalIndex& journal, const Identity& identity);
 
   /// Records at `offset`, of which the ordinals in `dead` (ascending, disjoint) are gone for good
   /// and are not written. Sets their checksums in place. `bytes` must live until durable. Returns
@@ -46,6 +46,7 @@ class SegmentFiles {
   void drop();
 
   const std::string& directory() const { return directory_; }
+  const SegmentKey& key() const { return key_; }
   uint32_t seed() const { return seed_; }
   uint64_t incarnation() const { return incarnation_; }
   LogStream& records() { return records_; }
@@ -55,12 +56,14 @@ class SegmentFiles {
   // The barrier's own notes.
   bool durable = true;                 // false: nobody waits for its syncs
   std::optional<std::string> in_pool;  // the name of its file there, until that is prepared
+  bool journaled = false;              // the journal's index knows it
   bool listed_unwritten = false, listed_unsynced = false;
 
  private:
   void write_pending_skip();
 
   const std::string directory_;
+  const SegmentKey key_;
   const uint64_t incarnation_;
   const uint32_t seed_;
   LogStream records_;

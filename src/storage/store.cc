@@ -1,5 +1,6 @@
 #include "tarrymq/storage/store.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <future>
@@ -125,12 +126,15 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
     bodies->retry_unlinks();
   };
   barrier_options.manual = manual;
+  barrier_options.journal = options.journal;
   barrier = std::make_unique<Barrier>(files, barrier_options);
 }
 
 void Store::Impl::repair(Repairs wanted) {
   if (writing) {
+    auto steps = wanted.take_journal_steps();
     if (!wanted.apply(files).empty()) barrier->finish_repairs(std::move(wanted));
+    if (!steps.empty()) barrier->repair_in_journal(std::move(steps));
     return;
   }
   std::lock_guard guard(start_mutex);
@@ -199,6 +203,18 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 
 namespace {
 
+FileError read_journal(Store::Impl& impl, std::string* why) {
+  const auto loaded = impl.barrier->load_journal(impl.inventory);
+  if (!loaded) {
+    if (why) *why = loaded.error().text;
+    return loaded.error().code;
+  }
+  for (const std::string& finding : loaded->damage) log_for("storage")->error("{}", finding);
+  impl.journal_damage = loaded->damage.size();
+  if (impl.journal_damage > 0) impl.bodies->doubt_references();
+  return {};
+}
+
 FileError read_databases(Store::Impl& impl, std::string* why) {
   const auto refuse = [why](const RocksFailure& failure) {
     if (why)
@@ -218,6 +234,8 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .run_after = std::bind_front(&StoreThread::run_after, &impl.store_thread),
       .read_alarm = &impl.read_alarm,
       .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
+      .on_current_format = std::bind_front(&Barrier::enable_journal, impl.barrier.get()),
+      .on_written = std::bind_front(&Barrier::note_definitions, impl.barrier.get()),
   });
   if (!rocks) return refuse(rocks.error());
   impl.open_databases = std::move(rocks->begin_writing);
@@ -244,6 +262,7 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
   }
   impl.inventory = std::move(*inventory);
   if (FileError error = manual ? FileError{} : read_databases(impl, why)) return error;
+  if (FileError error = read_journal(impl, why)) return error;
   if (impl.options.defer_writing) return store;
   std::string failure = store->begin_writing();
   if (failure.empty()) return store;
@@ -269,6 +288,8 @@ std::string Store::begin_writing() {
     return "cannot remove " + data_dir + "/inventory: " + error.message();
   impl.writing = true;
   impl.repair(std::exchange(impl.repairs, {}));
+  if (!impl.open_databases) impl.barrier->enable_journal();
+  impl.barrier->begin_cleaning();
   impl.barrier->check_free_space_now();  // so that the alarm is on before the first client comes
   return {};
 }
@@ -289,7 +310,8 @@ Store::~Store() {
   const std::string definitions = impl_->fingerprint ? impl_->fingerprint() : "";
   impl_->due.reset();
   if (!clean) return;
-  if (FileError error = Inventory::write(impl_->files, impl_->options.data_dir, definitions)) {
+  if (FileError error = Inventory::write(impl_->files, impl_->options.data_dir, definitions,
+ impl_->barrier->journal().written_ends())) {
     log_for("storage")->warn(
         "could not write the inventory: {}; the next start cannot check for missing files",
         error.message());
@@ -339,6 +361,10 @@ Result<std::vector<QueueId>> Store::queue_directories() {
     uint64_t id = std::strtoull(entry.name.c_str(), &end, 16);
     if (entry.directory && entry.name.size() == 16 && end && !*end) ids.push_back(QueueId{id});
   }
+  for (const SegmentKey& segment : impl_->barrier->journal().index().segments())
+    ids.emplace_back(segment.queue_id);
+  std::ranges::sort(ids, {}, &QueueId::value);
+  ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
   return ids;
 }
 
@@ -347,7 +373,7 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
   // First through the barrier: what was handed over before may still be on its way to these files,
   // and a write that finds its directory gone would pass for a disk that fails. Refused at the end
   // of the process: the tombstone makes the next start do it.
-  (void)impl_->barrier->run([impl = impl_.get(), path = queue_directory(id),
+  (void)impl_->barrier->run([impl = impl_.get(), id, path = queue_directory(id),
                              transient = transient_directory(id),
                              removed = std::move(removed)]() mutable {
     impl->barrier->give_up(path);
@@ -355,7 +381,13 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
     impl->pool->forget_below(path);
     impl->pool->forget_below(transient);
     impl->remover.remove(transient, {});
-    impl->remover.remove(path, std::move(removed));
+    if (!removed) return impl->remover.remove(path, {});
+    // The directory goes first, because the journal may need its space.
+    impl->remover.remove(path, [impl, id, removed = std::move(removed)]() mutable {
+      impl->barrier->remove_queue(id, [impl, removed = std::move(removed)]() mutable {
+        impl->store_thread.run(std::move(removed));
+      });
+    });
   });
 }
 

@@ -31,8 +31,11 @@ bool StreamReader::read(std::span<std::byte> out, uint64_t offset) {
     const uint64_t from = std::max(offset, parts[i].start);
     const uint64_t to =
         std::min(offset + out.size(), i + 1 < parts.size() ? parts[i + 1].start : UINT64_MAX);
-    if (from < to) error_ = read_part(parts[i].index, out.subspan(from - offset, to - from), from);
+    if (from >= to || !parts[i].on_disk) continue;
+    error_ = read_part(parts[i].index, out.subspan(from - offset, to - from), from);
+    if (error_) failed_path_ = open_path_;
   }
+  if (!error_) error_ = journal.overlay(out, offset, Blocking::yes, &failed_path_);
   return !error_;
 }
 

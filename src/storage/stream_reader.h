@@ -12,15 +12,15 @@ namespace tarry {
 /// Returns "cannot read PATH: CAUSE".
 std::string read_failure_text(const std::string& path, const FileError& error);
 
-/// Reads a stream from the files of its parts, with one of them open at a time. It blocks.
+/// Reads a stream from the journal and from the files of its parts, with one of those open at a
+/// time. It blocks.
 ///
 /// Bytes past the end of a file read as zeros and so fail their checksum: a short file is damage. A
 /// failed open or read is not. The reader remembers it, and fails every later call.
 class StreamReader {
  public:
-  StreamReader(FileSystem& files, std::string base, bool ack_log,
-               std::vector<LogStream::Part> stream_parts = {})
-      : parts(std::move(stream_parts)), files_(files), base_(std::move(base)), ack_log_(ack_log) {}
+  StreamReader(FileSystem& files, std::string base, bool ack_log)
+      : files_(files), base_(std::move(base)), ack_log_(ack_log) {}
 
   /// Fills `out`, taking each byte from the part that rules at its offset. False after an error.
   [[nodiscard]] bool read(std::span<std::byte> out, uint64_t offset);
@@ -32,9 +32,10 @@ class StreamReader {
 
   const FileError& error() const { return error_; }
   /// Names the file and the cause of the error; "" if there was none.
-  std::string failure() const { return error_ ? read_failure_text(open_path_, error_) : ""; }
+  std::string failure() const { return error_ ? read_failure_text(failed_path_, error_) : ""; }
 
   std::vector<LogStream::Part> parts;
+  JournalSlice journal;
 
  private:
   [[nodiscard]] FileError read_part(uint32_t index, std::span<std::byte> out, uint64_t offset);
@@ -42,7 +43,7 @@ class StreamReader {
   FileSystem& files_;
   const std::string base_;
   const bool ack_log_;
-  std::string open_path_;
+  std::string open_path_, failed_path_;
   std::unique_ptr<File> file_;
   FileError error_;
   std::vector<std::byte> buffer_;

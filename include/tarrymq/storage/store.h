@@ -24,6 +24,16 @@ enum class Durability : uint8_t {
   os,     // confirmed = in the kernel: survives a crash of the process
 };
 
+/// The sizes of the journal (storage/JOURNAL.md).
+struct JournalSizes {
+  /// A stream's write of this size or more goes to its own file. 0 sends every write there.
+  uint32_t write_bytes = uint32_t{64} << 10;
+  /// The journal begins a new file when the last one has this size.
+  uint32_t file_bytes = uint32_t{8} << 20;
+  /// Data stays in the journal until about this much has followed it. It is at least three files.
+  uint64_t kept_bytes = uint64_t{40} << 20;
+};
+
 struct StoreOptions {
   std::string data_dir;
   Durability durability = Durability::fsync;
@@ -41,6 +51,7 @@ struct StoreOptions {
   uint64_t record_memory_bytes = UINT64_MAX;
   /// If set, opening the store and its logs changes no file until Store::begin_writing().
   bool defer_writing = false;
+  JournalSizes journal = {};
 };
 
 /// The data directory of one process: its lock, the barrier thread (group commit), the store thread
@@ -74,7 +85,8 @@ class Store {
   /// The same for a queue that is not durable, `transient/<id>`: what a former run left there is
   /// removed at open.
   std::string transient_directory(QueueId id) const;
-  /// The ids for which there is a directory of the first kind. At start, before the shards run.
+  /// The ids that have a directory of the first kind or data in the journal, in ascending order.
+  /// Call it at the start, before the shards run.
   Result<std::vector<QueueId>> queue_directories();
   /// Says why the first durable log that failed to open did so; "" if none failed. A start must be
   /// refused then, or the queue would seem empty. Any thread.

@@ -1,0 +1,254 @@
+#include "storage/journal.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "storage/out_of_room.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/random_seed.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kJournalBatchBytes = size_t{1} << 20;  // a longer batch is committed at once
+constexpr uint64_t kExtensionBytesMin = uint64_t{64} << 10, kExtensionBytesMax = uint64_t{1} << 20;
+constexpr size_t kSpareJournalFilesMax = 2;
+
+}  // namespace
+
+Journal::Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string data_dir,
+                 Durability durability, const JournalSizes& sizes)
+    : files_(files),
+      open_files_(std::move(open_files)),
+      data_dir_(std::move(data_dir)),
+      directory_(data_dir_ + kJournalDirectory),
+      durability_(durability),
+      sizes_(sizes),
+      index_(sizes.write_bytes / 4 * 3) {}
+
+Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory) {
+  auto loaded = load_journal(files_, open_files_, data_dir_, inventory.of(directory_), index_);
+  if (!loaded) return loaded;
+  spare_paths_ = loaded->spare_paths;
+  if (!index_.files().empty()) next_sequence_ = index_.files().back()->name().sequence + 1;
+  return loaded;
+}
+
+void Journal::append(JournalRecord record, std::span<const ByteSpan> payload) {
+  if (pending_.size() >= std::min<size_t>(kJournalBatchBytes, sizes_.file_bytes) && !unreported_)
+    unreported_ = commit();
+  const size_t head_at = pending_.size(), payload_at = head_at + kJournalHeadBytes;
+  pending_.resize(payload_at);
+  for (const ByteSpan& piece : payload) pending_.insert(pending_.end(), piece.begin(), piece.end());
+  record.payload_bytes = static_cast<uint32_t>(pending_.size() - payload_at);
+  record.payload_checksum = journal_payload_checksum(ByteSpan(pending_).subspan(payload_at));
+  encode_journal_head(pending_.data() + head_at, record);
+  if ((record.kind == JournalKind::write && !record.copy) ||
+      record.kind == JournalKind::remove_segment) {
+    owed_bytes_ = pending_.size();
+  }
+  needs_sync_ |= record.copy;
+}
+
+void Journal::when_committed(Task task) { when_committed_.push_back(std::move(task)); }
+
+FileError Journal::failed(const char* action, const std::string& path, const FileError& error) {
+  failed_action_ = action;
+  failed_path_ = path;
+  return error;
+}
+
+FileError Journal::begin_file() {
+  FileError error = files_.make_directory(directory_);
+  if (error && error != boost::system::errc::file_exists) return failed("create", directory_, error);
+  const JournalFileName name{next_sequence_, static_cast<uint32_t>(random_seed()) | 1};
+  auto file = std::make_shared<JournalFile>(files_, open_files_, directory_, name);
+  bool reused = false;
+  if (!spare_paths_.empty()) {
+    reused = !files_.rename(spare_paths_.back(), file->path());
+    spare_paths_.pop_back();  // after an error, the next start finds it again
+  }
+  auto opened = files_.open(file->path(), FileSystem::Open::create);
+  if (!opened && !reused) return failed("create", file->path(), opened.error());
+  ++next_sequence_;
+  names_unsynced_ = true;
+  index_.add_file(file);
+  if (!opened) return failed("open", file->path(), opened.error());
+  active_ = std::move(*opened);
+  if (const auto size = reused ? active_->size() : Result<uint64_t>(uint64_t{0}))
+    file->size_bytes = *size;
+  file->keep_open(active_);
+  return {};
+}
+
+/// Writes zeros ahead of the records, because a sync is much cheaper when it changes neither the
+/// size nor the blocks of the file.
+void Journal::extend_to(uint64_t end) {
+  static const std::array<std::byte, kExtensionBytesMin> kZeros{};
+  JournalFile& file = *index_.files().back();
+  if (end <= file.size_bytes) return;
+  const uint64_t step = std::clamp(file.size_bytes, kExtensionBytesMin, kExtensionBytesMax);
+  const uint64_t wanted = std::min<uint64_t>((end / step + 1) * step, sizes_.file_bytes);
+  file.size_bytes = end;
+  if (wanted <= end || durability_ != Durability::fsync) return;
+  std::vector<ByteSpan> zeros;
+  for (uint64_t at = end; at < wanted; at += kZeros.size())
+    zeros.emplace_back(kZeros.data(), std::min<uint64_t>(kZeros.size(), wanted - at));
+  if (!active_->pwritev(zeros, end)) file.size_bytes = wanted;  // the records do not need them
+}
+
+FileError Journal::write_pending() {
+  if (unreported_) return std::exchange(unreported_, {});
+  if (written_bytes_ == pending_.size()) return {};
+  if (active_ && written_bytes_ == 0 && index_.files().back()->end >= sizes_.file_bytes) {
+    if (FileError error = end_file()) return error;
+  }
+  if (!active_) {
+    if (FileError error = begin_file()) return error;
+  }
+  const JournalFile& file = *index_.files().back();
+  for (size_t at = written_bytes_; at < pending_.size();
+       at += decode_journal_head(pending_.data() + at).bytes()) {
+    seal_journal_head(pending_.data() + at, file.name().seed, static_cast<uint32_t>(file.end + at));
+  }
+  extend_to(file.end + pending_.size());
+  const ByteSpan unwritten = ByteSpan(pending_).subspan(written_bytes_);
+  bytes_unsynced_ = true;
+  if (FileError error = active_->pwritev({&unwritten, 1}, file.end + written_bytes_)) {
+    (void)failed("write to", file.path(), error);
+    if (!means_out_of_room(error)) abandon_file();
+    return error;
+  }
+  written_bytes_ = pending_.size();
+  return {};
+}
+
+FileError Journal::write() { return durability_ == Durability::fsync ? write_pending() : commit(); }
+
+FileError Journal::commit() {
+  if (FileError error = write_pending()) return error;
+  if (!pending_.empty() && (durability_ == Durability::fsync || needs_sync_)) {
+    if (FileError error = sync()) return error;
+  }
+  show_pending();
+  return {};
+}
+
+void Journal::show_pending() {
+  if (!pending_.empty()) index_.commit(pending_);
+  pending_.clear();
+  if (pending_.capacity() > 2 * kJournalBatchBytes) pending_.shrink_to_fit();
+  written_bytes_ = owed_bytes_ = 0;
+  needs_sync_ = false;
+  for (Task& task : std::exchange(when_committed_, {})) task();
+}
+
+FileError Journal::sync() {
+  if (bytes_unsynced_) {
+    if (FileError error = active_->sync_data()) {
+      (void)failed("sync", index_.files().back()->path(), error);
+      abandon_file();
+      return error;
+    }
+    bytes_unsynced_ = false;
+  }
+  return sync_names();
+}
+
+FileError Journal::sync_names() {
+  if (!names_unsynced_) return {};
+  if (FileError error = files_.sync_directory(directory_))
+    return failed("sync directory", directory_, error);
+  if (FileError error = directory_unsynced_ ? files_.sync_directory(data_dir_) : FileError{})
+    return failed("sync directory", data_dir_, error);
+  names_unsynced_ = directory_unsynced_ = false;
+  return {};
+}
+
+/// Nothing is known about the file after its committed records, so the pending ones go to a new
+/// file. If they also survive here, a start applies them twice, which does no harm.
+void Journal::abandon_file() {
+  JournalFile& file = *index_.files().back();
+  const std::shared_ptr<File> abandoned = std::exchange(active_, nullptr);
+  written_bytes_ = 0;
+  bytes_unsynced_ = false;
+  if (file.end == 0 && !files_.unlink(file.path())) {
+    index_.drop_last_file();
+  } else if (!abandoned->truncate(file.end)) {
+    file.size_bytes = file.end;
+  }
+}
+
+FileError Journal::end_file() {
+  if (FileError error = sync()) return error;
+  active_.reset();
+  return {};
+}
+
+FileError Journal::retire_oldest_file(bool may_reuse) {
+  // This also makes the last retirement durable. A file that outlived a later one would bring back
+  // what that one removed.
+  if (FileError error = pending_.empty() ? sync() : sync_names()) return error;
+  const JournalFile& file = *index_.files().front();
+  const std::string spare_path = file.path() + ".spare";
+  const bool reuse = may_reuse && spare_paths_.size() < kSpareJournalFilesMax &&
+                     file.size_bytes >= sizes_.file_bytes / 2 &&
+                     file.size_bytes <= uint64_t{sizes_.file_bytes} * 2;
+  const FileError error = reuse ? files_.rename(file.path(), spare_path) : files_.unlink(file.path());
+  if (error && error != boost::system::errc::no_such_file_or_directory)
+    return failed("remove", file.path(), error);
+  index_.drop_oldest_file();
+  names_unsynced_ = true;
+  if (!reuse || error) return {};
+  // The file may be overwritten only when no start can find it under its old name.
+  if (FileError unsynced = sync_names()) {
+    (void)files_.unlink(spare_path);
+    return unsynced;
+  }
+  spare_paths_.push_back(spare_path);
+  return {};
+}
+
+void Journal::drop_spares() {
+  for (const std::string& path : std::exchange(spare_paths_, {})) {
+    if (FileError error = files_.unlink(path))
+      log_for("storage")->warn("could not unlink {}: {}", path, error.message());
+  }
+}
+
+void Journal::make_room() {
+  drop_spares();
+  for (size_t at = 0; at < pending_.size();) {
+    const JournalRecord record = decode_journal_head(pending_.data() + at);
+    if (record.kind == JournalKind::remove_segment || record.kind == JournalKind::remove_queue)
+      index_.apply(record, {});
+    at += record.bytes();
+  }
+  while (!index_.files().empty() && !index_.oldest_file_is_read() &&
+         index_.segments_in_oldest_file().empty()) {
+    if (writes_oldest_file()) {
+      if (index_.files().back()->end == 0) return;  // it holds only what still has to be written
+      active_.reset();
+      written_bytes_ = 0;
+      bytes_unsynced_ = false;
+    }
+    if (retire_oldest_file(false)) return;  // the next attempt to write comes here again
+  }
+}
+
+Inventory::Sizes Journal::written_ends() const {
+  Inventory::Sizes ends;
+  for (const auto& file : index_.files()) {
+    const bool is_active = active_ && file == index_.files().back();
+    ends[file->name().text()] = file->end + (is_active ? written_bytes_ : 0);
+  }
+  return ends;
+}
+
+std::string Journal::last_path() const {
+  const auto file = index_.file_from(index_.end().file);
+  return file ? file->path() : "";
+}
+
+}  // namespace tarry

@@ -1,0 +1,106 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "storage/inventory.h"
+#include "storage/journal_index.h"
+#include "storage/journal_load.h"
+#include "tarrymq/runtime/task.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+
+/// Writes the journal, in which one sync commits the small writes of any number of queues
+/// (JOURNAL.md). Records wait in memory until they are committed, so a failed write or sync is
+/// repeated in a new file without help from the caller. Only the barrier's thread may call it,
+/// unless a function says otherwise.
+class Journal {
+ public:
+  Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::string data_dir,
+          Durability durability, const JournalSizes& sizes);
+
+  /// Reads what earlier runs wrote. The thread that opens the store calls it before anything else.
+  Result<LoadedJournal, JournalFailure> load(const Inventory& inventory);
+  /// Allows new writes. Before that, releases without a journal can still open the data directory.
+  void enable() { enabled_ = sizes_.write_bytes > 0; }
+  bool enabled() const { return enabled_; }
+  const JournalSizes& sizes() const { return sizes_; }
+  /// Any thread may call it, and the index says which of its functions are safe there.
+  JournalIndex& index() { return index_; }
+
+  // -- Appending
+
+  /// Adds a record whose payload is the concatenation of `payload`.
+  void append(JournalRecord record, std::span<const ByteSpan> payload = {});
+  /// Runs `task` once everything appended so far is committed.
+  void when_committed(Task task);
+  /// Reports whether any record is not committed yet.
+  bool pending() const { return !pending_.empty() || !when_committed_.empty(); }
+  /// Reports whether a confirm depends on one of them.
+  bool owes_commit() const { return owed_bytes_ > 0; }
+  /// Reports whether one of those may not be with the kernel yet.
+  bool owes_write() const { return written_bytes_ < owed_bytes_; }
+  /// Hands the pending records to the kernel. At durability `os`, that commits them.
+  [[nodiscard]] FileError write();
+  /// Makes the pending records durable and shows them to readers.
+  [[nodiscard]] FileError commit();
+  /// The action and the path of the last call that failed.
+  const char* failed_action() const { return failed_action_; }
+  const std::string& failed_path() const { return failed_path_; }
+
+  // -- Files
+
+  /// Removes the oldest file, or keeps it as a spare. Requires that no segment has bytes in it, and
+  /// that no reader holds it.
+  [[nodiscard]] FileError retire_oldest_file(bool may_reuse);
+  /// Lets the next record begin a new file. Requires that no record is pending.
+  [[nodiscard]] FileError end_file();
+  /// Reports whether new records go to the oldest file.
+  bool writes_oldest_file() const { return active_ && index_.files().size() == 1; }
+  void drop_spares();
+  /// For a full disk: removes the oldest files as far as only removed segments have bytes in them,
+  /// even if the records of those removals cannot be written.
+  void make_room();
+  /// Returns the name of each file and the end of what was written to it.
+  Inventory::Sizes written_ends() const;
+  /// Returns the path of the only file that may have unsynced bytes, or "". Any thread may call it.
+  std::string last_path() const;
+
+ private:
+  [[nodiscard]] FileError begin_file();
+  [[nodiscard]] FileError write_pending();
+  void extend_to(uint64_t end);
+  [[nodiscard]] FileError sync();
+  [[nodiscard]] FileError sync_names();
+  void show_pending();
+  void abandon_file();
+  FileError failed(const char* action, const std::string& path, const FileError& error);
+
+  FileSystem& files_;
+  const std::shared_ptr<OpenFiles> open_files_;
+  const std::string data_dir_, directory_;
+  const Durability durability_;
+  const JournalSizes sizes_;
+  JournalIndex index_;
+  bool enabled_ = false;
+
+  std::shared_ptr<File> active_;  // the index's last file, or null if the next write begins one
+  uint32_t next_sequence_ = 1;
+  std::vector<std::string> spare_paths_;
+  bool bytes_unsynced_ = false, names_unsynced_ = false, directory_unsynced_ = true;
+
+  std::vector<std::byte> pending_;  // encoded records that follow the committed ones
+  size_t written_bytes_ = 0;        // of those
+  size_t owed_bytes_ = 0;           // up to the last record that a confirm depends on
+  bool needs_sync_ = false;  // an older file will be retired because of a pending record
+  std::vector<Task> when_committed_;
+  FileError unreported_;  // of a commit that append() began
+  const char* failed_action_ = "";
+  std::string failed_path_;
+};
+
+}  // namespace tarry

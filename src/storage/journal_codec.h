@@ -1,0 +1,80 @@
+#pragma once
+
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "tarrymq/runtime/bytes.h"
+
+namespace tarry {
+
+// The bytes of the journal. JOURNAL.md describes them.
+
+inline constexpr uint8_t kJournalVersion = 3;
+inline constexpr uint32_t kJournalHeadBytes = 44;
+inline constexpr const char* kJournalDirectory = "/journal";
+
+/// Names a segment without naming its files.
+struct SegmentKey {
+  uint64_t queue_id = 0;
+  uint8_t lane = 0;
+  uint32_t number = 0;
+  friend std::strong_ordering operator<=>(const SegmentKey&, const SegmentKey&) = default;
+};
+
+enum class JournalKind : uint8_t {
+  write = 1,           // the payload is the bytes of a stream from `offset` on
+  in_file = 2,         // bytes from `offset` on went to the file; the payload is their count
+  applied = 3,         // the segment's files hold everything that earlier records say about it
+  remove_segment = 4,  // the segment is gone
+  remove_queue = 5,    // all segments of the queue are gone
+  definitions = 6,     // the payload is a change of the definitions
+};
+
+/// The head of a record.
+struct JournalRecord {
+  JournalKind kind = JournalKind::write;
+  SegmentKey segment = {};
+  uint64_t incarnation = 0;
+  uint32_t offset = 0;
+  bool ack_log = false;   // the stream is the segment's ack log, and otherwise its records
+  bool copy = false;      // it repeats bytes of older records, so that their file can be retired
+  bool seals = false;     // the stream ends with these bytes
+  bool has_file = false;  // the segment's records had a durable file when this was written
+  uint32_t payload_bytes = 0;
+  uint32_t payload_checksum = 0;
+
+  uint64_t bytes() const { return uint64_t{kJournalHeadBytes} + payload_bytes; }
+};
+
+/// A place in the journal. Places only grow, also across restarts.
+struct JournalPosition {
+  uint32_t file = 0;  // its sequence number
+  uint32_t offset = 0;
+  friend std::strong_ordering operator<=>(const JournalPosition&, const JournalPosition&) = default;
+};
+
+uint32_t journal_payload_checksum(ByteSpan payload);
+/// Writes all of a head that does not depend on its place.
+void encode_journal_head(std::byte* out, const JournalRecord& record);
+/// Ties an encoded head to its offset in the file that has `seed`.
+void seal_journal_head(std::byte* head, uint32_t seed, uint32_t offset);
+/// Reports whether the bytes are an intact head that was sealed for this place.
+bool journal_head_is_intact(const std::byte* head, uint32_t seed, uint32_t offset);
+/// Corrects a head in which one byte is wrong. Returns false if no such change makes it intact.
+bool repair_journal_head(std::byte* head, uint32_t seed, uint32_t offset);
+/// Describes what this version does not define in an intact head. Returns "" if it knows all of it.
+std::string unknown_in_journal_head(const std::byte* head);
+JournalRecord decode_journal_head(const std::byte* head);
+
+struct JournalFileName {
+  uint32_t sequence = 0;
+  /// It seeds the checksums of the heads. A new name therefore voids everything in a reused file.
+  uint32_t seed = 0;
+
+  std::string text() const;
+  static std::optional<JournalFileName> parse(const std::string& name);
+};
+
+}  // namespace tarry

@@ -1,0 +1,154 @@
+#include "storage/journal_load.h"
+
+#include <algorithm>
+#include <optional>
+
+#include "storage/stream_reader.h"
+#include "storage/unknown_content.h"
+#include "tarrymq/storage/store_error.h"
+
+namespace tarry {
+namespace {
+
+/// Applies the records of one file to the index.
+///
+/// Bad bytes are a torn tail unless an intact record follows them or the file is known to be
+/// longer. In those cases they are damage, and everything that can still be read is used.
+class JournalFileScan {
+ public:
+  JournalFileScan(const JournalFile& file, std::span<std::byte> bytes, JournalIndex& index,
+                  LoadedJournal& loaded)
+      : file_(file), bytes_(bytes), index_(index), loaded_(loaded) {}
+
+  /// `complete` says that the bytes end with the last record. Returns "" or the reason to refuse
+  /// the start.
+  std::string run(bool complete) {
+    size_t at = 0;
+    while (at + kJournalHeadBytes <= bytes_.size()) {
+      std::byte* head = bytes_.data() + at;
+      const auto offset = static_cast<uint32_t>(at);
+      const bool head_intact = journal_head_is_intact(head, file_.name().seed, offset);
+      if (!head_intact && (at != expected_ || !repair_journal_head(head, seed(), offset))) {
+        ++at;
+        continue;
+      }
+      if (const std::string unknown = unknown_in_journal_head(head); !unknown.empty())
+        return unknown_content_text(file_.path(), at, unknown);
+      const JournalRecord record = decode_journal_head(head);
+      const bool whole = record.bytes() <= bytes_.size() - at;
+      const bool intact = whole && journal_payload_checksum(bytes_.subspan(
+                                       at + kJournalHeadBytes, record.payload_bytes)) ==
+                                       record.payload_checksum;
+      if (!whole) break;
+      if (head_intact && intact) {
+        accept_doubtful(at);
+        index_.apply(record, {file_.name().sequence, offset});
+        end_ = at + record.bytes();
+      } else {
+        doubtful_.push_back({record, offset, intact});
+      }
+      expected_ = at += record.bytes();
+    }
+    if (complete) accept_doubtful(bytes_.size());
+    // Only its checksum may have been wrong, and a record that is whole is never a torn one.
+    for (const Doubtful& one : doubtful_) {
+      if (!one.intact) break;
+      index_.apply(one.record, {file_.name().sequence, one.offset});
+      end_ = one.offset + one.record.bytes();
+    }
+    index_.set_end(static_cast<uint32_t>(end_));
+    return {};
+  }
+
+ private:
+  struct Doubtful {
+    JournalRecord record;
+    uint32_t offset = 0;
+    bool intact = false;  // its payload is
+  };
+  uint32_t seed() const { return file_.name().seed; }
+
+  /// Treats everything between the last intact record and `to` as damage. Records with a damaged
+  /// payload still count, because each message in them has a checksum of its own.
+  void accept_doubtful(size_t to) {
+    if (end_ == to) return;
+    for (const Doubtful& one : doubtful_)
+      index_.apply(one.record, {file_.name().sequence, one.offset}, one.intact);
+    doubtful_.clear();
+    loaded_.damage.push_back(file_.path() + " is damaged between bytes " + std::to_string(end_) +
+                             " and " + std::to_string(to) +
+                             "; messages there may be lost or delivered again");
+    loaded_.last_damaged_file = file_.name().sequence;
+    end_ = to;
+  }
+
+  const JournalFile& file_;
+  const std::span<std::byte> bytes_;
+  JournalIndex& index_;
+  LoadedJournal& loaded_;
+  size_t end_ = 0;       // of the last record that was applied
+  size_t expected_ = 0;  // where the next record begins if nothing is damaged
+  std::vector<Doubtful> doubtful_;
+};
+
+std::optional<JournalFailure> load_journal_file(FileSystem& files, JournalFile& file,
+                                                std::optional<uint64_t> end_at_stop,
+                                                std::vector<std::byte>& buffer, JournalIndex& index,
+                                                LoadedJournal& loaded) {
+  const auto cannot_read = [&](const FileError& error) {
+    return JournalFailure{error, read_failure_text(file.path(), error)};
+  };
+  const auto opened = files.open(file.path(), FileSystem::Open::read);
+  if (!opened) return cannot_read(opened.error());
+  const auto size = (*opened)->size();
+  if (!size) return cannot_read(size.error());
+  file.size_bytes = *size;
+  // The missing end of a truncated file reads as zeros, and so is reported like other damage.
+  buffer.assign(std::min<uint64_t>(end_at_stop.value_or(*size), UINT32_MAX), std::byte{0});
+  if (const auto read = (*opened)->pread(buffer, 0); !read) return cannot_read(read.error());
+  std::string refusal = JournalFileScan(file, buffer, index, loaded).run(end_at_stop.has_value());
+  if (refusal.empty()) return {};
+  return JournalFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
+}
+
+}  // namespace
+
+Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
+                                                   const std::shared_ptr<OpenFiles>& open_files,
+                                                   const std::string& data_dir,
+                                                   const Inventory::Sizes* at_stop,
+                                                   JournalIndex& index) {
+  const std::string directory = data_dir + kJournalDirectory;
+  auto entries = files.list(directory);
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (!entries) return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
+  LoadedJournal loaded;
+  Inventory::Sizes unseen = at_stop != nullptr ? *at_stop : Inventory::Sizes{};
+  std::vector<std::byte> buffer;
+  for (const DirectoryEntry& entry : *entries) {
+    if (entry.name.ends_with(".spare")) loaded.spare_paths.push_back(directory + "/" + entry.name);
+    const auto name = JournalFileName::parse(entry.name);
+    if (!name) continue;
+    if (!index.files().empty() && index.files().back()->name().sequence == name->sequence) {
+      return JournalFailure{make_error_code(StoreError::damaged),
+                            index.files().back()->path() + " and " + entry.name +
+                                " have the same number; one of them is from another data directory"};
+    }
+    const auto listed = unseen.extract(entry.name);
+    index.add_file(std::make_shared<JournalFile>(files, open_files, directory, *name));
+    if (auto failure = load_journal_file(files, *index.files().back(),
+                                         listed ? std::optional(listed.mapped()) : std::nullopt,
+                                         buffer, index, loaded)) {
+      return std::move(*failure);
+    }
+  }
+  for (const auto& [name, bytes] : unseen) {
+    if (bytes == 0) continue;
+    std::string& line = loaded.damage.emplace_back(directory);
+    line += "/" + name + " existed at the last stop (" + std::to_string(bytes) +
+            " bytes) but is missing";
+  }
+  return loaded;
+}
+
+}  // namespace tarry

@@ -1,0 +1,113 @@
+// Moves the bytes of a stream into the journal, and from there to the stream's files.
+#include <algorithm>
+#include <utility>
+
+#include "storage/journal.h"
+#include "storage/log_stream.h"
+
+namespace tarry {
+
+LogStream::Range LogStream::unwritten_range() const {
+  return {static_cast<uint32_t>(pieces_[unwritten_from_].offset), static_cast<uint32_t>(end_)};
+}
+
+bool LogStream::suits_journal(uint32_t bytes_max) const {
+  if (unsynced_ || unwritten_from_ > 0) return false;
+  uint64_t bytes = 0;
+  for (const Piece& piece : pieces_) bytes += piece.bytes;
+  return bytes < bytes_max;
+}
+
+JournalRecord LogStream::journal_record(uint64_t offset) const {
+  return {.kind = JournalKind::write,
+          .segment = key(),
+          .incarnation = header_.incarnation,
+          .offset = static_cast<uint32_t>(offset),
+          .ack_log = header_.ack_log};
+}
+
+void LogStream::write_to(Journal& journal, bool segment_has_file) {
+  static thread_local std::vector<ByteSpan> group;
+  in_journal_.store(true, std::memory_order_release);
+  for (size_t next = 0; next < pieces_.size();) {
+    JournalRecord record = journal_record(pieces_[next].offset);
+    group.clear();
+    for (uint64_t at = record.offset; next < pieces_.size() && pieces_[next].offset == at; ++next) {
+      const Piece& piece = pieces_[next];
+      group.emplace_back(piece.owned.empty() ? piece.data : piece.owned.data(), piece.bytes);
+      at += piece.bytes;
+    }
+    record.seals = ends_here_ && next == pieces_.size();
+    record.has_file = segment_has_file;
+    journal.append(record, group);
+  }
+  pieces_.clear();
+  durable_end_ = end_;
+}
+
+void LogStream::cut_in(Journal& journal) { journal.append(journal_record(durable_end_)); }
+
+FileError LogStream::write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
+                                std::vector<std::shared_ptr<File>>& written, bool& created) {
+  parts_written_back_.clear();
+  for (size_t i = 0; i < parts_.size(); ++i) {
+    if (FileError error = write_back_part(i, slice, buffer, written, created)) return error;
+  }
+  return {};
+}
+
+FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
+                                     std::vector<std::byte>& buffer,
+                                     std::vector<std::shared_ptr<File>>& written, bool& created) {
+  constexpr uint32_t kWriteBytes = uint32_t{512} << 10;
+  const Part part = parts_[index];
+  const bool last = index + 1 == parts_.size();
+  const uint64_t part_end = last ? UINT64_MAX : parts_[index + 1].start;
+  const std::string path = part_name(base_, header_.ack_log, part.index);
+  std::shared_ptr<File> file;
+  uint64_t written_end = 0;
+  for (const JournalSlice::Run& run : slice.runs(kWriteBytes)) {
+    const uint64_t from = std::max<uint64_t>(run.offset, part.start);
+    const uint64_t to = std::min(uint64_t{run.offset} + run.bytes, part_end);
+    if (from >= to) continue;
+    if (!file) {
+      auto opened =
+          files_.open(path, part.on_disk ? FileSystem::Open::write : FileSystem::Open::create);
+      if (!opened) return opened.error();
+      file = written.emplace_back(std::move(*opened));
+      on_disk_ = true;
+      parts_written_back_.push_back(index);
+      // If a part's first bytes are still in the journal, its header may never have been synced.
+      if (!part.on_disk || from == part.start) {
+        created = true;
+        if (FileError error = write_header(*file, part)) return error;
+      }
+    }
+    buffer.resize(to - from);
+    if (FileError error = slice.overlay(buffer, from, Blocking::yes)) return error;
+    const ByteSpan piece(buffer);
+    if (FileError error = file->pwritev({&piece, 1}, from)) return error;
+    blocks_bytes_ += buffer.size();
+    written_end = to;
+  }
+  if (!file || !last) return {};
+  if (slice.sealed) {
+    if (FileError error = file->truncate(written_end)) return error;
+    if (std::exchange(written_over_, false)) pool_->forget_end(path);
+  } else if (written_over_) {
+    pool_->note_end(path, std::max(written_end, pool_->end_of(path).value_or(0)));
+  }
+  return {};
+}
+
+void LogStream::written_back() {
+  if (!parts_written_back_.empty()) {
+    has_durable_file_ = true;
+    const std::lock_guard lock(mutex_);
+    for (const size_t index : std::exchange(parts_written_back_, {})) parts_[index].on_disk = true;
+    part_created_ = parts_.back().on_disk;
+  }
+  in_journal_.store(false, std::memory_order_release);
+}
+
+}  // namespace tarry
