@@ -136,7 +136,8 @@ class Backup {
       return cannot("create", staging_ + kJournalDirectory, error);
     directories_.emplace_back(kJournalDirectory);
     for (const auto& [name, bytes] : journal_ends_) {
-      if (std::string failure = link_file(kJournalDirectory + ("/" + name), bytes); !failure.empty())
+      if (std::string failure = link_file(kJournalDirectory + ("/" + name), bytes);
+          !failure.empty())
         return failure;
     }
     return {};

@@ -77,9 +77,9 @@ struct BarrierLink {
 };
 
 /// Group commit: one thread writes what the shards hand over, syncs what somebody waits for, and
-/// reports that. Small writes share the journal and large ones go to their segments' files. The next
-/// round starts as soon as the last one ends. What could not be written or synced stays in memory
-/// and is tried again in a new file, while its waiters wait.
+/// reports that. Small writes share the journal and large ones go to their segments' files. The
+/// next round starts as soon as the last one ends. What could not be written or synced stays in
+/// memory and is tried again in a new file, while its waiters wait.
 ///
 /// barrier.cc has the rounds, barrier_alarm.cc the disk alarm, barrier_journal.cc the use of the
 /// journal, and barrier_removal.cc the removal of segments.

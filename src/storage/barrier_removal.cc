@@ -84,7 +84,8 @@ void Barrier::finish_removals(BarrierLink& link) {
   for (auto& files : std::exchange(link.removed, {})) {
     if (files->in_pool) options_.pool->prepare(*files->in_pool);
     files->in_pool.reset();
-    // The record comes only now, because it also drops the events that keep the file's records gone.
+    // The record comes only now, because it also drops the events that keep the file's records
+    // gone.
     if (files->journaled || (files->durable && journal_.enabled()))
       journal_.append(removal_of(*files));
     if (!files->journaled) {

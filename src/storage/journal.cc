@@ -61,7 +61,8 @@ FileError Journal::failed(const char* action, const std::string& path, const Fil
 
 FileError Journal::begin_file() {
   FileError error = files_.make_directory(directory_);
-  if (error && error != boost::system::errc::file_exists) return failed("create", directory_, error);
+  if (error && error != boost::system::errc::file_exists)
+    return failed("create", directory_, error);
   const JournalFileName name{next_sequence_, static_cast<uint32_t>(random_seed()) | 1};
   auto file = std::make_shared<JournalFile>(files_, open_files_, directory_, name);
   bool reused = false;
@@ -195,7 +196,8 @@ FileError Journal::retire_oldest_file(bool may_reuse) {
   const bool reuse = may_reuse && spare_paths_.size() < kSpareJournalFilesMax &&
                      file.size_bytes >= sizes_.file_bytes / 2 &&
                      file.size_bytes <= uint64_t{sizes_.file_bytes} * 2;
-  const FileError error = reuse ? files_.rename(file.path(), spare_path) : files_.unlink(file.path());
+  const FileError error =
+      reuse ? files_.rename(file.path(), spare_path) : files_.unlink(file.path());
   if (error && error != boost::system::errc::no_such_file_or_directory)
     return failed("remove", file.path(), error);
   index_.drop_oldest_file();

@@ -96,7 +96,7 @@ class Journal {
   std::vector<std::byte> pending_;  // encoded records that follow the committed ones
   size_t written_bytes_ = 0;        // of those
   size_t owed_bytes_ = 0;           // up to the last record that a confirm depends on
-  bool needs_sync_ = false;  // an older file will be retired because of a pending record
+  bool needs_sync_ = false;         // an older file will be retired because of a pending record
   std::vector<Task> when_committed_;
   FileError unreported_;  // of a commit that append() began
   const char* failed_action_ = "";

@@ -34,13 +34,15 @@ uint64_t JournalCleaner::excess_bytes() const {
     // Every run begins a file, and the minimum keeps short runs from piling them up.
     total += scarce_ ? file->size_bytes : std::max<uint64_t>(file->end, sizes.file_bytes / 4);
   }
-  const uint64_t base = scarce_ ? std::min(kScarceJournalBytes, sizes.kept_bytes) : sizes.kept_bytes;
+  const uint64_t base =
+      scarce_ ? std::min(kScarceJournalBytes, sizes.kept_bytes) : sizes.kept_bytes;
   return total - std::min(total, base + 2 * journal_.index().resident_bytes());
 }
 
 bool JournalCleaner::oldest_file_is_due() const {
   const auto& files = journal_.index().files();
-  return !files.empty() && (files.front()->name().sequence <= retire_through_ || excess_bytes() > 0);
+  return !files.empty() &&
+         (files.front()->name().sequence <= retire_through_ || excess_bytes() > 0);
 }
 
 bool JournalCleaner::has_work() const {
@@ -82,10 +84,12 @@ void JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
 
 void JournalCleaner::move_segments(std::set<std::string>& unsynced_directories) {
   constexpr uint64_t kDoublingsMax = 8;
-  const uint64_t doublings = std::min(excess_bytes() * 2 / journal_.sizes().file_bytes, kDoublingsMax);
-  const size_t segments_max = files_.syncfs_reports_errors()
-                                  ? kStepWrittenSegments << doublings
-                                  : std::min(kStepWrittenSegments << doublings, kSegmentsSyncedSinglyMax);
+  const uint64_t doublings =
+      std::min(excess_bytes() * 2 / journal_.sizes().file_bytes, kDoublingsMax);
+  const size_t segments_max =
+      files_.syncfs_reports_errors()
+          ? kStepWrittenSegments << doublings
+          : std::min(kStepWrittenSegments << doublings, kSegmentsSyncedSinglyMax);
   std::vector<std::shared_ptr<SegmentFiles>> large;
   for (uint64_t copied = 0;
        !to_move_.empty() && copied < kStepCopiedBytes << doublings && large.size() < segments_max;
@@ -143,7 +147,8 @@ FileError JournalCleaner::write_streams(SegmentFiles& segment,
     bool created = false;
     FileError error = stream.write_back(slice, buffer_, written, created);
     if (error == boost::system::errc::no_such_file_or_directory) {
-      error = make_directories(files_, options_.data_dir, segment.directory(), unsynced_directories);
+      error =
+          make_directories(files_, options_.data_dir, segment.directory(), unsynced_directories);
       if (!error) error = stream.write_back(slice, buffer_, written, created);
     }
     if (created) unsynced_directories.insert(segment.directory());

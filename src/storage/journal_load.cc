@@ -36,9 +36,9 @@ class JournalFileScan {
         return unknown_content_text(file_.path(), at, unknown);
       const JournalRecord record = decode_journal_head(head);
       const bool whole = record.bytes() <= bytes_.size() - at;
-      const bool intact = whole && journal_payload_checksum(bytes_.subspan(
-                                       at + kJournalHeadBytes, record.payload_bytes)) ==
-                                       record.payload_checksum;
+      const bool intact =
+          whole && journal_payload_checksum(bytes_.subspan(
+                       at + kJournalHeadBytes, record.payload_bytes)) == record.payload_checksum;
       if (!whole) break;
       if (head_intact && intact) {
         accept_doubtful(at);
@@ -121,7 +121,8 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
   const std::string directory = data_dir + kJournalDirectory;
   auto entries = files.list(directory);
   if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
-  if (!entries) return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
+  if (!entries)
+    return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
   LoadedJournal loaded;
   Inventory::Sizes unseen = at_stop != nullptr ? *at_stop : Inventory::Sizes{};
   std::vector<std::byte> buffer;
@@ -130,9 +131,10 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
     const auto name = JournalFileName::parse(entry.name);
     if (!name) continue;
     if (!index.files().empty() && index.files().back()->name().sequence == name->sequence) {
-      return JournalFailure{make_error_code(StoreError::damaged),
-                            index.files().back()->path() + " and " + entry.name +
-                                " have the same number; one of them is from another data directory"};
+      return JournalFailure{
+          make_error_code(StoreError::damaged),
+          index.files().back()->path() + " and " + entry.name +
+              " have the same number; one of them is from another data directory"};
     }
     const auto listed = unseen.extract(entry.name);
     index.add_file(std::make_shared<JournalFile>(files, open_files, directory, *name));

@@ -43,7 +43,7 @@ Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_
                                   options.queue_id,  options.lane, body_files};
   Store::Impl& impl = shard_.impl();
   segment->files = std::make_shared<SegmentFiles>(impl.files, impl.barrier->open_files(),
- impl.barrier->journal().index(), identity);
+                                                  impl.barrier->journal().index(), identity);
   segment->files->durable = options.durable;
   segments.push_back(std::move(segment));
   return segments.back().get();
@@ -58,7 +58,8 @@ uint32_t LogState::next_segment_bytes() const {
   constexpr uint32_t kStep = 4;
   const Store::Impl& impl = shard_.impl();
   const SteadyTime now = shard_.shard().steady_now();
-  const bool backlog = segments.size() > kSegmentsWithoutBacklogMax || segments.back()->gone_count == 0;
+  const bool backlog =
+      segments.size() > kSegmentsWithoutBacklogMax || segments.back()->gone_count == 0;
   if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
     return std::min(segment_bytes_ * kStep, impl.segment_bytes_max);
   if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;

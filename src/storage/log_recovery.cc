@@ -50,8 +50,9 @@ FileError LogRecovery::run() {
     std::sort(files.ack_parts.begin(), files.ack_parts.end());
     if (files.retired) {
       finish_removal(number, files);
-    } else if (FileError error = files.record_parts.empty() && !files.journal.has_records ? put_aside_acks(number, files)
-                                                            : recover_segment(number, files)) {
+    } else if (FileError error = files.record_parts.empty() && !files.journal.has_records
+                                     ? put_aside_acks(number, files)
+                                     : recover_segment(number, files)) {
       return error;
     }
   }
@@ -72,7 +73,8 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   Opening opening(files_, segment_base_name(log_.options.directory, number));
   opening.number = number;
   const bool journaled = found.journal.incarnation != 0;
-  const auto incarnation = journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
+  const auto incarnation =
+      journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
   if (!incarnation) return incarnation.error();
   if (FileError error =
           open_stream(number, false, found.record_parts, *incarnation, opening.records)) {
@@ -80,7 +82,8 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   }
   if (opening.records.parts.empty()) return quarantine(number, found);
   // The journal does not say whether its records refer to body files.
-  opening.segment = log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
+  opening.segment =
+      log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
   if (FileError error = read_trailer(opening)) return error;
   if (opening.sealed) {
     // Seals reach the journal and the files at different times, so only files show their order.
@@ -207,14 +210,14 @@ void LogRecovery::seal(Opening& opening, SegmentIndex& index, uint32_t end) {
   if (records.journal.empty())
     return repairs.seal({records.path(), end, records.size != end, std::move(footer)});
   if (records.file_size > end) repairs.truncate(records.path(), end);
-  repairs.in_journal([files = opening.segment->files, end,
-                      footer = std::move(footer)](Journal& journal) mutable {
-    if (files->dropped()) return;
-    LogStream& stream = files->records();
-    stream.add_owned(end, std::move(footer));
-    stream.end_here();
-    stream.write_to(journal, stream.has_durable_file());
-  });
+  repairs.in_journal(
+      [files = opening.segment->files, end, footer = std::move(footer)](Journal& journal) mutable {
+        if (files->dropped()) return;
+        LogStream& stream = files->records();
+        stream.add_owned(end, std::move(footer));
+        stream.end_here();
+        stream.write_to(journal, stream.has_durable_file());
+      });
 }
 
 FileError LogRecovery::load_index(Opening& opening) {

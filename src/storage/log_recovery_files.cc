@@ -137,7 +137,8 @@ void LogRecovery::finish_removal(uint32_t number, const Found& found) {
     records.push_back(LogStream::part_name(base, false, part));
   for (uint32_t part : found.ack_parts) acks.push_back(LogStream::part_name(base, true, part));
   if (found.journal.incarnation == 0)
-    return repairs.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
+    return repairs.unlink_in_order(log_.options.directory,
+                                   {records, acks, {LogStream::retired_name(base)}});
   // Until the journal has forgotten the segment, only the mark keeps it from coming back. The other
   // files go at once, because the journal may need their space.
   repairs.unlink_in_order(log_.options.directory, {records, acks});
@@ -311,7 +312,8 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
       // Made, but its first sync never returned: nothing in it was confirmed. Else damage.
       const bool empty = part.size <= kFileHeaderBytes ||
                          (check == HeaderCheck::bad && all_zero(part.header_bytes));
-      if (index == 0 && out.journal.empty() && (!ack_log || empty)) continue;  // a segment: quarantine()
+      if (index == 0 && out.journal.empty() && (!ack_log || empty))
+        continue;  // a segment: quarantine()
       if (!empty)
         report_file(
             part.path,
@@ -332,7 +334,8 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
 void LogRecovery::add_journal(Stream& stream) {
   if (stream.parts.empty() || stream.parts.front().start > kFileHeaderBytes)
     stream.parts.insert(stream.parts.begin(), {.on_disk = false});
-  stream.size = stream.journal.sealed ? stream.journal.end() : std::max(stream.size, stream.journal.end());
+  stream.size =
+      stream.journal.sealed ? stream.journal.end() : std::max(stream.size, stream.journal.end());
 }
 
 /// No header is readable, nor to be made anew. What is there is kept aside, never served.

@@ -11,7 +11,11 @@ LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files,
                      const JournalIndex& journal, std::string base,
                      // cppcheck-suppress passedByValue  // a handful of numbers, kept
                      FileHeader header)
-    : files_(files), journal_(journal), cached_(std::move(open_files)), base_(std::move(base)), header_(header) {}
+    : files_(files),
+      journal_(journal),
+      cached_(std::move(open_files)),
+      base_(std::move(base)),
+      header_(header) {}
 
 std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t part) {
   std::string name = base;
@@ -270,9 +274,8 @@ Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocki
   }
   if (blocking == Blocking::no) {
     // What the file did not give may just not be in memory, so zeros cannot stand in for it.
-    const bool complete =
-        !from.part.on_disk || bytes >= journal_bytes ||
-        slice.covers(offset + bytes, journal_bytes - bytes);
+    const bool complete = !from.part.on_disk || bytes >= journal_bytes ||
+                          slice.covers(offset + bytes, journal_bytes - bytes);
     if (!complete || slice.pieces.size() > kPiecesWithoutBlockingMax)
       return make_error_code(boost::system::errc::resource_unavailable_try_again);
   }

@@ -41,7 +41,8 @@ class Repairs {
   std::vector<JournalStep> take_journal_steps() { return std::exchange(journal_steps_, {}); }
 
   void take_over(Repairs other);
-  /// Makes the changes to files and forgets them. If seals are kept, it returns the reason, and otherwise
+  /// Makes the changes to files and forgets them. If seals are kept, it returns the reason, and
+  /// otherwise
   /// "". It blocks.
   std::string apply(FileSystem& files);
 

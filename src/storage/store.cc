@@ -311,7 +311,7 @@ Store::~Store() {
   impl_->due.reset();
   if (!clean) return;
   if (FileError error = Inventory::write(impl_->files, impl_->options.data_dir, definitions,
- impl_->barrier->journal().written_ends())) {
+                                         impl_->barrier->journal().written_ends())) {
     log_for("storage")->warn(
         "could not write the inventory: {}; the next start cannot check for missing files",
         error.message());

@@ -15,6 +15,7 @@
 
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
+#include "support/journal_sizes.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
@@ -52,6 +53,7 @@ class StorageWorld {
     options.defer_writing = true;
     options.data_dir = "/d";
     options.durability = durability;
+    options.journal = journal;
     options.record_memory_bytes = record_memory_bytes;
     // One start lists what is parked, the next reads it when it is asked for.
     options.parked_listed_max = ++starts_ % 2 == 0 ? 0 : 1024;
@@ -350,6 +352,7 @@ class StorageWorld {
   uint64_t record_memory_bytes = UINT64_MAX;
   uint32_t segment_bytes = 0;  // of all; 0: as they are
   Durability durability = Durability::fsync;
+  JournalSizes journal = kNoJournal;
 
  private:
   FaultyFileSystem& fs_;
@@ -368,13 +371,17 @@ struct CrashOptions {
   Durability durability = Durability::fsync;
   bool kills_only = false;  // the kernel survives
   uint32_t segment_bytes = 0;
+  /// The scenario runs once with each of these.
+  std::vector<JournalSizes> journals = {kNoJournal, kTinyJournal};
 };
 
 /// Runs the scenario with a crash at its call 1, 2, 3, ... until it finishes; after each, with each
 /// way of losing what was not synced, opens and checks; then also with a crash at each call of that
 /// opening.
-inline void crash_everywhere(const char* name, const Scenario& scenario, const Check& check,
-                             CrashOptions options = {}) {
+inline void crash_everywhere_with(const JournalSizes& journal, const char* name,
+                                  const Scenario& scenario, const Check& check,
+                                  const CrashOptions& options) {
+  SCOPED_TRACE("the journal takes writes below " + std::to_string(journal.write_bytes));
   (void)set_log_level("off");  // damage is reported at each of many thousand runs
   uint64_t points = 0, openings = 0;
   bool finished = false;
@@ -387,6 +394,7 @@ inline void crash_everywhere(const char* name, const Scenario& scenario, const C
       StorageWorld world(fs);
       world.durability = options.durability;
       world.segment_bytes = options.segment_bytes;
+      world.journal = journal;
       ASSERT_EQ(fs.make_directory("/d"), FileError{});
       ASSERT_EQ(fs.sync_directory("/"), FileError{});
       fs.crash_at(n);
@@ -405,6 +413,7 @@ inline void crash_everywhere(const char* name, const Scenario& scenario, const C
         StorageWorld world(disk);
         world.durability = options.durability;
         world.segment_bytes = options.segment_bytes;
+        world.journal = journal;
         world.promises = promises;
         world.deleted = deleted;
         world.body_bytes = body_bytes;
@@ -432,6 +441,7 @@ inline void crash_everywhere(const char* name, const Scenario& scenario, const C
         {
           StorageWorld world(*again);
           world.segment_bytes = options.segment_bytes;
+          world.journal = journal;
           world.deleted = deleted;
           again->crash_at(m);
           bool started = world.start();
@@ -453,6 +463,12 @@ inline void crash_everywhere(const char* name, const Scenario& scenario, const C
   std::printf("%s: %llu crash points, %llu openings checked\n", name,
               static_cast<unsigned long long>(points), static_cast<unsigned long long>(openings));
   EXPECT_GT(points, 10u);
+}
+
+inline void crash_everywhere(const char* name, const Scenario& scenario, const Check& check,
+                             const CrashOptions& options = {}) {
+  for (const JournalSizes& journal : options.journals)
+    crash_everywhere_with(journal, name, scenario, check, options);
 }
 
 }  // namespace tarry

@@ -11,6 +11,7 @@
 #include "sim/sim_disk.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
+#include "support/journal_sizes.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/management.h"
@@ -52,6 +53,7 @@ class Machine {
     StoreOptions options;
     options.defer_writing = true;
     options.data_dir = "/d";
+    if (limits.small_segments) options.journal = kTinyJournal;
     if (limits.little_memory) options.tail_memory_bytes = options.parked_listed_max = 0;
     auto store = open_manual_store(options, *disk_.files);
     if (!store) return false;

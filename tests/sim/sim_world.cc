@@ -25,6 +25,11 @@ SimWorld::SimWorld(uint64_t seed, bool verbose)
   // Small ones are often full, and their files written over by later ones.
   segment_bytes_ =
       random_.one_in(4) ? 64u << 10 : static_cast<uint32_t>(random_.between(500, 3000));
+  if (!random_.one_in(4)) {  // or else the journal keeps the sizes of a real broker
+    journal_.write_bytes = random_.one_in(4) ? 0 : uint32_t{256} << random_.below(6);
+    journal_.file_bytes = uint32_t{1024} << random_.below(6);
+    journal_.kept_bytes = uint64_t{journal_.file_bytes} * 3;
+  }
   tail_memory_ = random_.one_in(3) ? 100'000 : 64 << 20;
   session_.handshake_timeout_ms = 0x7fffffff;
   session_.outbound_high_bytes = random_.one_in(3) ? 2000 : 1 << 20;

@@ -13,6 +13,7 @@ bool SimWorld::start() {
   options.defer_writing = true;
   options.data_dir = "/d";
   options.durability = durability_;
+  options.journal = journal_;
   options.tail_memory_bytes = tail_memory_;
   options.parked_listed_max = parked_listed_max_;
   auto store = open_manual_store(options, fs_);

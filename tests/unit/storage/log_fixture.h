@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "storage/store_impl.h"
+#include "support/journal_sizes.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/file_system.h"
@@ -25,6 +26,7 @@ class LogTest : public testing::Test {
   LogTest() {
     std::string pattern = (std::filesystem::temp_directory_path() / "tarry-log-XXXXXX").string();
     dir_ = ::mkdtemp(pattern.data());
+    options_.journal = kNoJournal;
   }
   ~LogTest() override {
     stop();

@@ -1,0 +1,130 @@
+// Crashes the store while the journal is written, cleaned and applied.
+#include "fault/journal_world.h"
+
+namespace tarry {
+namespace {
+
+void check_promises(StorageWorld& world) { world.check(); }
+
+class JournalCrashes : public testing::TestWithParam<uint32_t> {};
+
+TEST_P(JournalCrashes, AtEveryCallOfRandomTraffic) {
+  const auto scenario = [seed = GetParam()](StorageWorld& world) {
+    RandomTraffic traffic(world, seed);
+    for (int step = 0; step < 14; ++step) {
+      if (!traffic.step()) return;
+    }
+    EXPECT_GT(journal_of(world).begin().offset, 0U) << "no file was retired";
+  };
+  crash_everywhere("journal traffic", scenario, check_promises,
+                   {.segment_bytes = 900, .journals = {kTinyJournal}});
+}
+
+INSTANTIATE_TEST_SUITE_P(Seeds, JournalCrashes, testing::Values(1, 2));
+
+TEST(JournalCrash, WhileABacklogIsWrittenToItsFiles) {
+  const auto scenario = [](StorageWorld& world) {
+    for (uint32_t id = 1; id <= 30; ++id) {
+      if (!world.append(id) || !world.commit()) return;
+      if (id % 5 == 0) world.settle(world.deliver());
+    }
+    EXPECT_TRUE(world.store().files().status(world.store().queue_directory(QueueId{1})));
+  };
+  crash_everywhere("journal write-back", scenario, check_promises,
+                   {.segment_bytes = 1200, .journals = {kTinyJournal}});
+}
+
+TEST(JournalCrash, WhileAnIdleQueueIsCopiedForward) {
+  const auto scenario = [](StorageWorld& world) {
+    if (!world.append(1) || !world.append(2) || !world.commit()) return;
+    world.park(world.deliver(), 9000, 1);
+    const RecordParts busy{.published_ms = 1000, .persistent = true};
+    for (int n = 0; n < 25; ++n) {
+      const auto position = world.log(1).append(busy);
+      if (!position || !world.commit()) return;
+      Fetched fetched;
+      if (world.peek(fetched, 1) != Fetch::ok) return;
+      world.log(1).take();
+      world.log(1).settle({*position, 1});
+    }
+    EXPECT_GT(journal_of(world).begin().offset, 0U) << "no file was retired";
+    EXPECT_FALSE(world.store().files().status(world.store().queue_directory(QueueId{1})));
+  };
+  crash_everywhere("journal copies", scenario, check_promises,
+                   {.segment_bytes = 150, .journals = {kTinyJournal}});
+}
+
+/// Each run ends with a crash at a random call, and the next one goes on with what is left.
+TEST(JournalCrash, ManyTimesInARow) {
+  (void)set_log_level("off");
+  for (uint32_t seed = 1; seed <= 40 && !HasFailure(); ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    std::mt19937 random(seed);
+    FaultyFileSystem fs;
+    StorageWorld settings(fs);
+    settings.journal = kTinyJournal;
+    settings.segment_bytes = 900;
+    for (int run = 0; run < 12 && !HasFailure(); ++run) {
+      fs.crash_at(1 + random() % 120);
+      {
+        Reopened world(fs, settings);
+        RandomTraffic traffic(world, static_cast<uint32_t>(random()));
+        for (bool running = world.start(); running;) running = traffic.step();
+        settings.promises = world.promises;
+      }
+      const std::span ways(FaultyFileSystem::kAllWays);
+      fs.reboot(ways[random() % ways.size()], static_cast<uint32_t>(random()));
+      const auto copy = fs.clone();
+      Reopened checked(*copy, settings);
+      ASSERT_TRUE(checked.start());
+      checked.check();
+      // What was not promised may be there or not, so the next run promises nothing about it.
+      for (auto& [id, promise] : settings.promises) {
+        if (!promise.durable || promise.settle_asked != promise.settle_durable ||
+            promise.park_asked != promise.park_durable ||
+            promise.counter_asked != promise.counter_durable) {
+          promise = {.settle_asked = true, .counter_asked = UINT32_MAX, .park_asked = true};
+        }
+      }
+    }
+  }
+}
+
+TEST(JournalCrash, ACutAtEveryByteOfTheTailKeepsWhatCameBefore) {
+  (void)set_log_level("off");
+  FaultyFileSystem fs;
+  StorageWorld world(fs);
+  world.journal = {};
+  ASSERT_TRUE(world.start());
+  std::map<uint32_t, std::map<uint32_t, Promise>> promised_at{{0, {}}};  // by the journal's end
+  for (uint32_t id = 1; id <= 8; ++id) {
+    ASSERT_TRUE(world.append(id));
+    if (id % 3 == 0) world.settle(world.deliver());
+    if (id == 7) world.park(world.deliver(), 7000, 1);
+    ASSERT_TRUE(world.commit());
+    promised_at[journal_of(world).end().offset] = world.promises;
+  }
+  const std::vector<std::string> paths = files_ending_with(fs, ".jnl");
+  ASSERT_EQ(paths.size(), 1U);
+  for (uint32_t cut = 0; cut <= promised_at.rbegin()->first && !HasFailure(); ++cut) {
+    SCOPED_TRACE("cut at " + std::to_string(cut));
+    const auto disk = fs.clone();
+    disk->reboot(FaultyFileSystem::Survives::everything, 0);
+    disk->cut(paths[0], cut);
+    Reopened after(*disk, world);
+    const auto& promised = std::prev(promised_at.upper_bound(cut))->second;
+    for (auto& [id, promise] : after.promises) {
+      const Promise earlier = promised.contains(id) ? promised.at(id) : Promise{};
+      promise.durable = earlier.durable;
+      promise.settle_durable = earlier.settle_durable;
+      promise.park_durable = earlier.park_durable;
+      promise.counter_durable = earlier.counter_durable;
+    }
+    ASSERT_TRUE(after.start());
+    EXPECT_EQ(after.store().impl().journal_damage + after.log().damaged_count(), 0U);
+    after.check();
+  }
+}
+
+}  // namespace
+}  // namespace tarry

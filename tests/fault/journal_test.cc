@@ -1,0 +1,207 @@
+// Checks what the journal promises when nothing fails: few syncs, few files and a bounded size.
+#include <thread>
+
+#include "fault/journal_world.h"
+#include "storage/journal_reader.h"
+
+namespace tarry {
+namespace {
+
+using std::chrono::milliseconds;
+
+class JournalUse : public testing::Test {
+ protected:
+  JournalUse() { world.journal = {}; }
+  void count_calls() {
+    fs.set_fault([this](const std::string& kind, const std::string&) {
+      ++calls[kind];
+      return FileError{};
+    });
+  }
+  uint64_t journal_bytes() {
+    uint64_t bytes = 0;
+    for (const std::string& path : fs.all_files())
+      bytes += path.starts_with("/d/journal/") ? fs.size_of(path) : 0;
+    return bytes;
+  }
+  void publish_and_consume(uint32_t id, size_t log) {
+    ASSERT_TRUE(world.append(id, log) && world.commit());
+    world.settle(world.deliver(log), log);
+    world.turn(20);
+  }
+
+  std::map<std::string, int> calls;
+  FaultyFileSystem fs;
+  StorageWorld world{fs};
+};
+
+TEST_F(JournalUse, OneWriteAndOneSyncCommitAllQueues) {
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  count_calls();
+  const uint64_t size = journal_bytes();
+  for (uint32_t log = 0; log < StorageWorld::kLogs; ++log) ASSERT_TRUE(world.append(2 + log, log));
+  world.settle(world.deliver());
+  ASSERT_TRUE(world.commit());
+  EXPECT_EQ(calls, (std::map<std::string, int>{{"sync", 1}, {"write", 1}}));
+  EXPECT_EQ(journal_bytes(), size) << "the write needed new blocks";
+}
+
+TEST_F(JournalUse, ALargeWriteGoesStraightToItsSegment) {
+  world.body_bytes = JournalSizes().write_bytes;
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  EXPECT_EQ(files_ending_with(fs, ".seg").size(), 1U);
+  EXPECT_TRUE(journal_of(world).segments().empty());
+}
+
+TEST_F(JournalUse, ConsumedAndIdleQueuesNeverGetFiles) {
+  world.journal = {.write_bytes = 4000, .file_bytes = 4000, .kept_bytes = 16'000};
+  world.segment_bytes = 1500;
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  for (uint32_t id = 2; id < 2000; ++id) {
+    publish_and_consume(id, 1);
+    ASSERT_LT(journal_bytes(), 40'000U);
+  }
+  EXPECT_GT(journal_of(world).begin().file, 50U);
+  EXPECT_TRUE(fs.list("/d/queues")->empty());
+  world.stop();
+  ASSERT_TRUE(world.start());
+  EXPECT_EQ(world.look().fresh, std::vector<uint32_t>{1});
+}
+
+TEST_F(JournalUse, ABacklogOfSmallWritesMovesToFiles) {
+  world.journal = {.write_bytes = 4000, .file_bytes = 4000, .kept_bytes = 16'000};
+  world.segment_bytes = 8000;
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 2000; ++id) {
+    ASSERT_TRUE(world.append(id) && world.commit());
+    ASSERT_LT(journal_bytes(), 45'000U);
+  }
+  EXPECT_GT(files_ending_with(fs, ".seg").size(), 15U);
+  world.pass_time(500);
+  world.pass_time(500);  // the log has let go of its memory by now
+  world.check();
+}
+
+TEST_F(JournalUse, SegmentsStaySmallWhileConsumersKeepUp) {
+  world.body_bytes = 2000;
+  ASSERT_TRUE(world.start());
+  uint64_t largest = 0;
+  for (uint32_t id = 1; id <= 400; ++id) {
+    publish_and_consume(id, 0);
+    largest = std::max(largest, world.log().disk_bytes());
+  }
+  EXPECT_GT(largest, 32'000U);
+  EXPECT_LT(largest, 70'000U);
+}
+
+TEST_F(JournalUse, ItShrinksWhenSpaceIsScarce) {
+  world.body_bytes = 20'000;
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  for (uint32_t id = 2; id < 300; ++id) {
+    publish_and_consume(id, 1);
+    world.pass_time(250);
+  }
+  ASSERT_GT(journal_bytes(), 5'000'000U);
+  fs.set_free_bytes(60'000'000);
+  world.store().impl().barrier->check_free_space();
+  for (int i = 0; i < 10; ++i) world.pass_time(250);
+  EXPECT_LT(journal_bytes(), 200'000U);
+  EXPECT_EQ(world.look().fresh, std::vector<uint32_t>{1});
+}
+
+TEST_F(JournalUse, SpaceIsReclaimedInASegmentWhoseFooterIsInTheJournal) {
+  world.body_bytes = 1000;
+  world.segment_bytes = 100'000;
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 100; ++id) {
+    ASSERT_TRUE(world.append(id));
+    if (id >= 80) {
+      ASSERT_TRUE(world.commit());
+    }
+  }
+  world.park(world.deliver(), 9000, 1);
+  for (int i = 1; i < 100; ++i) world.settle(world.deliver());
+  ASSERT_TRUE(world.commit());
+  for (int i = 0; i < 8; ++i) world.pass_time(250);
+  EXPECT_GT(fs.bytes_punched(), 80'000U);
+  world.stop();
+  ASSERT_TRUE(world.start());
+  world.check();
+}
+
+TEST_F(JournalUse, ADeletedQueueIsForgottenBeforeItsTombstoneMayGo) {
+  ASSERT_TRUE(world.start() && world.append(1) && world.append(2, 1) && world.commit());
+  world.stop();
+  world.deleted.insert(1);
+  ASSERT_TRUE(world.start());
+  EXPECT_EQ(*world.store().queue_directories(), (std::vector{QueueId{1}, QueueId{2}}));
+  std::unique_ptr<FaultyFileSystem> disk;
+  world.store().remove_queue_directory(QueueId{2}, [&] { disk = fs.clone(); });
+  for (int i = 0; i < 4; ++i) world.pass_time(1);
+  ASSERT_TRUE(disk);
+  disk->reboot(FaultyFileSystem::Survives::nothing, 0);
+  Reopened after(*disk, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_EQ(*after.store().queue_directories(), std::vector{QueueId{1}});
+}
+
+/// Rebuilds all streams from what a reader gets, as a copy of the store on another machine would.
+TEST_F(JournalUse, AReaderGetsEveryChangeOnceAndInOrder) {
+  world.journal = kTinyJournal;
+  world.segment_bytes = 900;
+  ASSERT_TRUE(world.start());
+  JournalReader reader(journal_of(world), journal_of(world).begin());
+  JournalReader late = reader;
+  std::map<std::pair<SegmentKey, bool>, uint64_t> ends;
+  std::map<JournalKind, int> kinds;
+  JournalPosition last;
+  RandomTraffic traffic(world, 5);
+  for (int step = 0; step < 100; ++step) {
+    ASSERT_TRUE(traffic.step());
+    for (;;) {
+      const auto change = reader.next(milliseconds(0));
+      ASSERT_TRUE(change) << change.error().message();
+      if (!change->has_value()) break;
+      const auto& [position, record, payload] = change->value();
+      EXPECT_LT(std::exchange(last, position), position);
+      ++kinds[record.kind];
+      if (record.kind == JournalKind::remove_segment) continue;
+      uint64_t& end = ends[{record.segment, record.ack_log}];
+      // Only records that were settled before they were written leave gaps.
+      EXPECT_TRUE(record.ack_log ? record.offset == std::max<uint64_t>(end, 64)
+                                 : record.offset >= end);
+      end = record.offset + (record.kind == JournalKind::write ? payload.size()
+                                                               : load_le<uint32_t>(payload.data()));
+    }
+    EXPECT_EQ(reader.position(), journal_of(world).end());
+  }
+  EXPECT_EQ(kinds.size(), 3U);
+  EXPECT_GT(kinds[JournalKind::in_file], 0);
+  EXPECT_EQ(late.next(milliseconds(0)).error(), boost::system::errc::result_out_of_range);
+}
+
+TEST_F(JournalUse, AReaderWaitsForTheNextCommitAndGoesOnAfterARestart) {
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  JournalReader reader(journal_of(world), journal_of(world).end());
+  EXPECT_FALSE(reader.next(milliseconds(1))->has_value());
+  std::string got;
+  std::thread waiting([&] {
+    const auto change = reader.next(std::chrono::minutes(1));
+    if (change && change->has_value()) got = as_text(change->value().payload);
+  });
+  const bool stored = world.append(2) && world.commit();
+  waiting.join();
+  ASSERT_TRUE(stored);
+  EXPECT_TRUE(got.ends_with(world.body(2)));
+
+  const JournalPosition position = reader.position();
+  world.stop();
+  ASSERT_TRUE(world.start());
+  world.round();
+  const auto seal = JournalReader(journal_of(world), position).next(milliseconds(0));
+  ASSERT_TRUE(seal && seal->has_value());
+  EXPECT_TRUE(seal->value().record.seals);
+}
+
+}  // namespace
+}  // namespace tarry
