@@ -38,7 +38,8 @@ TEST(JournalCrash, WhileAnIdleQueueIsCopiedForward) {
   const auto scenario = [](StorageWorld& world) {
     if (!world.append(1) || !world.append(2) || !world.commit()) return;
     world.park(world.deliver(), 9000, 1);
-    const RecordParts busy{.published_ms = 1000, .persistent = true};
+    RecordParts busy;
+    busy.persistent = true;
     for (int n = 0; n < 25; ++n) {
       const auto position = world.log(1).append(busy);
       if (!position || !world.commit()) return;
