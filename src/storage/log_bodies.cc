@@ -5,7 +5,6 @@
 
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
-#include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -86,7 +85,7 @@ class LogBodies::Copy final : public Reading {
   /// A record never spans two parts of a stream.
   std::string read(std::span<std::byte> out, uint64_t within) {
     const auto got = files_->records().read(out, offset_ + within);
-    return got ? "" : read_failure_text(files_->records().path(offset_), got.error());
+    return got ? "" : got.error();
   }
 
   BodyStore& store_;

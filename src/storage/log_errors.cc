@@ -7,7 +7,6 @@
 #include "storage/log_state.h"
 #include "storage/read_request.h"
 #include "storage/store_impl.h"
-#include "storage/stream_reader.h"
 
 namespace tarry {
 namespace {
@@ -28,7 +27,7 @@ std::optional<std::string> text_in(ByteSpan bytes, bool whole) {
 std::string ErrorReading::run() {
   std::byte bytes[kTextBytes];
   const auto n = files->acks().read(bytes, place);
-  if (!n) return read_failure_text(files->acks().path(place), n.error());
+  if (!n) return n.error();
   text = *text_in({bytes, *n}, true);
   return {};
 }
@@ -73,7 +72,7 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
     if (reading->segment == segment.number && reading->place == place) return Fetch::pending;
   }
   std::byte bytes[kTextBytes];
-  if (const auto n = segment.files->acks().read(bytes, place, Blocking::no)) {
+  if (const auto n = segment.files->acks().read_nowait(bytes, place)) {
     if (auto text = text_in({bytes, *n}, false)) {
       keep_read_error(segment.number, place, std::move(*text));
       return Fetch::ok;

@@ -36,7 +36,7 @@ std::string ReadRequest::read_window() {
   for (uint64_t at = start, end = at + bytes; at < end;) {
     const uint64_t part_end = std::min(stream.part_end(at), end);
     const auto read = stream.read({window.get() + (at - start), part_end - at}, at);
-    if (!read) return read_failure_text(stream.path(at), read.error());
+    if (!read) return read.error();
     at = part_end;
   }
   const std::string unknown = unknown_in_record({window.get(), bytes}, files->seed());
@@ -160,7 +160,7 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_
   }
   if (stream.is_open(offset)) {
     auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
-    auto n = stream.read({data.get(), bytes}, offset, Blocking::no);
+    auto n = stream.read_nowait({data.get(), bytes}, offset);
     // A part of it will do if that holds the head and is no mere scrap.
     if (n && (*n == bytes || *n >= kPageBytes)) {
       into = {std::move(data), segment.number, offset, static_cast<uint32_t>(*n), is_long};

@@ -85,7 +85,11 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   opening.segment =
       log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
   if (FileError error = read_trailer(opening)) return error;
-  if (opening.sealed) {
+  const bool vanished = found.journal.has_file && found.record_parts.empty();
+  if (vanished && !size_at_stop(opening.records.path()))
+    report_file(opening.records.path(),
+                "is missing; the messages that the journal still holds are kept");
+  if (opening.sealed && !vanished) {
     // Seals reach the journal and the files at different times, so only files show their order.
     if (opening.records.journal.empty()) report_open_ends();
   } else if (FileError error = scan(opening)) {

@@ -257,7 +257,15 @@ Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint6
   return bytes;
 }
 
-Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocking blocking) {
+Result<size_t, std::string> LogStream::read(std::span<std::byte> out, uint64_t offset) {
+  std::string failed_path;
+  const auto bytes = read(out, offset, Blocking::yes, &failed_path);
+  if (bytes) return *bytes;
+  return read_failure_text(failed_path.empty() ? path(offset) : failed_path, bytes.error());
+}
+
+Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
+                               std::string* failed_journal_path) {
   constexpr size_t kPiecesWithoutBlockingMax = 128;  // each takes a system call on the shard
   if (!in_journal()) return read_file(reader(offset), out, offset, blocking);
   const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset, offset + out.size());
@@ -281,7 +289,7 @@ Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocki
   }
   if (bytes < journal_bytes && !slice.covers(offset + bytes, journal_bytes - bytes))
     std::ranges::fill(out.subspan(bytes, journal_bytes - bytes), std::byte{0});
-  if (FileError error = slice.overlay(out, offset, blocking)) return error;
+  if (FileError error = slice.overlay(out, offset, blocking, failed_journal_path)) return error;
   return std::max(bytes, journal_bytes);
 }
 

@@ -111,11 +111,15 @@ class LogStream {
 
   /// Returns where the part that rules at `offset` ceases to.
   uint64_t part_end(uint64_t offset) { return reader(offset).end; }
-  /// Reports whether read() may succeed at `offset` without blocking.
+  /// Reports whether read_nowait() has a chance at `offset`.
   bool is_open(uint64_t offset) { return in_journal() || reader(offset).file != nullptr; }
-  /// Reads from the part that rules at `offset` and from the journal. If it may block, it opens
-  /// files as needed and returns fewer bytes only at the end of the stream.
-  Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking = Blocking::yes);
+  /// Reads from the part that rules at `offset` and from the journal, and opens files as needed.
+  /// Returns fewer bytes only at the end of the stream. The error names the file and the cause.
+  Result<size_t, std::string> read(std::span<std::byte> out, uint64_t offset);
+  /// Reads only what is in memory, which may be fewer bytes or none.
+  Result<size_t> read_nowait(std::span<std::byte> out, uint64_t offset) {
+    return read(out, offset, Blocking::no, nullptr);
+  }
   /// Returns a reader of all that is durable now, which does not use the cache of open files.
   StreamReader snapshot();
   /// The file that rules at `offset`; by default the one that is written.
@@ -138,6 +142,8 @@ class LogStream {
     uint64_t end = UINT64_MAX;  // where the part ceases to rule
   };
   Reader reader(uint64_t offset);
+  Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
+                      std::string* failed_journal_path);
   Result<size_t> read_file(Reader from, std::span<std::byte> out, uint64_t offset,
                            Blocking blocking);
   SegmentKey key() const { return {header_.queue_id, header_.lane, header_.number}; }

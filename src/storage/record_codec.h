@@ -14,7 +14,7 @@ namespace tarry {
 inline constexpr uint32_t kFormatVersion = 2;
 /// Only a segment that refers to body files needs version 2. All other files keep this one.
 inline constexpr uint32_t kFirstFormatVersion = 1;
-inline constexpr const char* kReadableVersions = "versions 1 to 3";
+inline constexpr const char* kReadableVersions = "version 1, 2 or 3";
 inline constexpr uint32_t kFileHeaderBytes = 64;
 inline constexpr uint32_t kHeadBytes = 32;
 inline constexpr uint32_t kOriginBytes = 24;

@@ -52,7 +52,29 @@ TEST(JournalCrash, WhileAnIdleQueueIsCopiedForward) {
     EXPECT_FALSE(world.store().files().status(world.store().queue_directory(QueueId{1})));
   };
   crash_everywhere("journal copies", scenario, check_promises,
-                   {.segment_bytes = 150, .journals = {kTinyJournal}});
+                   {.segment_bytes = 150,
+                    .journals = {{.write_bytes = 1000, .file_bytes = 500, .kept_bytes = 1500}}});
+}
+
+/// What a crash has left is a promise for the next run, even if no client was told about it.
+std::map<uint32_t, Promise> promises_of_what_is_on(FaultyFileSystem& disk,
+                                                   const StorageWorld& before) {
+  if (const auto lock = disk.open("/d/lock", FileSystem::Open::write)) {
+    EXPECT_EQ((*lock)->sync_file_system(), FileError{});
+  }
+  const auto copy = disk.clone();
+  Reopened world(*copy, before);
+  if (!world.start()) return {};
+  const StorageWorld::Found found = world.look();
+  for (auto& [id, promise] : world.promises) {
+    promise = {.durable = true};
+    promise.settle_asked = promise.settle_durable = !found.counters.contains(id);
+    if (promise.settle_asked) continue;
+    promise.counter_asked = promise.counter_durable = found.counters.at(id);
+    promise.park_asked = promise.park_durable = found.parked.contains(id);
+    if (promise.park_asked) promise.due_ms = found.parked.at(id).due_ms;
+  }
+  return world.promises;
 }
 
 /// Each run ends with a crash at a random call, and the next one goes on with what is left.
@@ -79,14 +101,7 @@ TEST(JournalCrash, ManyTimesInARow) {
       Reopened checked(*copy, settings);
       ASSERT_TRUE(checked.start());
       checked.check();
-      // What was not promised may be there or not, so the next run promises nothing about it.
-      for (auto& [id, promise] : settings.promises) {
-        if (!promise.durable || promise.settle_asked != promise.settle_durable ||
-            promise.park_asked != promise.park_durable ||
-            promise.counter_asked != promise.counter_durable) {
-          promise = {.settle_asked = true, .counter_asked = UINT32_MAX, .park_asked = true};
-        }
-      }
+      settings.promises = promises_of_what_is_on(fs, settings);
     }
   }
 }

@@ -133,6 +133,7 @@ TEST_F(JournalFaults, ConsumersMakeRoomOnADiskThatOnlyTheJournalFills) {
   world.settle(world.deliver());
   EXPECT_FALSE(passes());
   for (int i = 1; i < 30; ++i) world.settle(world.deliver());
+  for (int i = 0; i < 3; ++i) world.pass_time(250);  // an idle log closes its empty segment
   EXPECT_TRUE(passes());
   fs.set_fault({});
   ASSERT_TRUE(world.commit());
@@ -202,6 +203,18 @@ TEST_F(JournalFaults, AMissingOrTruncatedFileIsReportedAfterACleanStop) {
   ASSERT_EQ(fs.unlink(path), FileError{});
   ASSERT_TRUE(world.start());
   EXPECT_EQ(world.store().impl().journal_damage, 1U);
+}
+
+TEST_F(JournalFaults, AVanishedSegmentFileIsReportedAndTheRestIsKept) {
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 8; ++id) ASSERT_TRUE(world.append(id) && (id < 6 || world.commit()));
+  const auto disk = fs.clone();
+  disk->reboot(FaultyFileSystem::Survives::everything, 0);
+  ASSERT_EQ(disk->unlink(files_ending_with(fs, ".seg").at(0)), FileError{});
+  Reopened after(*disk, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_GT(after.log().damaged_count(), 0U);
+  EXPECT_EQ(after.look().fresh, (std::vector<uint32_t>{7, 8}));
 }
 
 TEST_F(JournalFaults, ARecordOfAnotherVersionRefusesTheStart) {

@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "storage/store_impl.h"
+#include "support/journal_sizes.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/file_system.h"
@@ -33,6 +34,7 @@ class BackupTest : public testing::Test {
     StoreOptions options;
     options.data_dir = data_dir;
     options.disk_free_min_bytes = 0;
+    options.journal = journal_;
     std::string why;
     auto store = Store::open(options, posix_file_system(), &why);
     ASSERT_TRUE(store) << why << store.error().message();
@@ -61,11 +63,14 @@ class BackupTest : public testing::Test {
     parts.persistent = true;
     ASSERT_TRUE(log_->append(parts));
   }
+  static std::chrono::steady_clock::time_point deadline() {
+    return std::chrono::steady_clock::now() + std::chrono::minutes(1);
+  }
   /// Turns until everything is on the disk.
   void make_durable() {
     bool durable = false;
     store_shard_->when_durable([&durable] { durable = true; });
-    for (int turn = 0; turn < 100'000 && !durable; ++turn) {
+    for (const auto end = deadline(); !durable && std::chrono::steady_clock::now() < end;) {
       shard_->run_turn_for_test();
       std::this_thread::yield();
     }
@@ -78,7 +83,8 @@ class BackupTest : public testing::Test {
   }
   std::vector<std::string> bodies() {
     std::vector<std::string> all;
-    for (int turn = 0; turn < 100'000 && log_->fresh_count() > 0; ++turn) {
+    for (const auto end = deadline();
+         log_->fresh_count() > 0 && std::chrono::steady_clock::now() < end;) {
       Fetched fetched;
       if (log_->peek(fetched) == Fetch::ok) {
         all.emplace_back(as_text(fetched.record.body.bytes()));
@@ -91,6 +97,7 @@ class BackupTest : public testing::Test {
   std::string data() const { return directory_ + "/data"; }
 
   uint32_t segment_bytes_ = 0;  // of all; 0: as they are
+  JournalSizes journal_;
   SystemClock clock_;
   std::string directory_;
   std::atomic<bool> cancel_{false};
@@ -125,6 +132,7 @@ TEST_F(BackupTest, HasWhatWasDurableAndNothingOfWhatCameLater) {
 
 // Such a file is longer than what was written to it, and the rest is about to be written over.
 TEST_F(BackupTest, OfAFileThatIsWrittenOverHasWhatWasWrittenAlone) {
+  journal_ = kNoJournal;
   segment_bytes_ = 8u << 10;
   open(data());
   const std::string former(900, 'x');
@@ -195,6 +203,7 @@ TEST_F(BackupTest, ThatIsCancelledLeavesNothing) {
 }
 
 TEST_F(BackupTest, WhatGotLostOnTheWayIsNoticedAtTheStart) {
+  journal_ = kNoJournal;
   open(data());
   append("one");
   make_durable();
@@ -207,6 +216,39 @@ TEST_F(BackupTest, WhatGotLostOnTheWayIsNoticedAtTheStart) {
   }
   open(directory_ + "/copy");
   EXPECT_GE(log_->damaged_count(), 1u);
+}
+
+TEST_F(BackupTest, AJournalFileThatGotLostOnTheWayIsNoticedAtTheStart) {
+  open(data());
+  append("one");
+  make_durable();
+  ASSERT_EQ(back_up_to("copy"), "");
+  close();
+  ASSERT_GT(std::filesystem::remove_all(directory_ + "/copy/journal"), 1U);
+  open(directory_ + "/copy");
+  EXPECT_EQ(store_->impl().journal_damage, 1U);
+}
+
+TEST_F(BackupTest, IsWholeWhileTheJournalIsCleanedAndReused) {
+  journal_ = kTinyJournal;
+  segment_bytes_ = 2000;
+  open(data());
+  std::vector<std::string> published;
+  const auto publish = [&] {
+    append(published.emplace_back("message " + std::to_string(published.size())));
+    make_durable();
+  };
+  for (int i = 0; i < 60; ++i) publish();
+  auto backup = std::async(std::launch::async, [this] { return back_up_to("copy"); });
+  while (backup.wait_for(std::chrono::seconds(0)) != std::future_status::ready) publish();
+  ASSERT_EQ(backup.get(), "");
+  close();
+  open(directory_ + "/copy");
+  EXPECT_EQ(store_->impl().journal_damage + log_->damaged_count(), 0U);
+  const std::vector<std::string> found = bodies();
+  ASSERT_GE(found.size(), 60U);
+  published.resize(found.size());
+  EXPECT_EQ(found, published);
 }
 
 TEST_F(BackupTest, NamesOfOneThatACrashCutShortGoAtTheStart) {

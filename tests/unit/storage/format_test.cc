@@ -5,8 +5,10 @@
 #include <array>
 #include <filesystem>
 
+#include "storage/journal_reader.h"
 #include "storage/record_codec.h"
 #include "storage/segment_index.h"
+#include "storage/store_impl.h"
 #include "tarrymq/storage/file_system.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_error.h"
@@ -61,6 +63,32 @@ TEST(StoreFormat, DefinitionsOfAnotherFormatAreRefusedWithWordsAndLeftAlone) {
     ASSERT_TRUE(db.Put({}, "m/format", "1").ok());
   });
   EXPECT_TRUE(Store::open(options, posix_file_system()));
+  with_database([](rocksdb::DB& db) {
+    std::string format;
+    ASSERT_TRUE(db.Get({}, "m/format", &format).ok());
+    EXPECT_EQ(format, "3") << "older releases would open the directory and miss the journal";
+  });
+  std::filesystem::remove_all(directory);
+}
+
+TEST(StoreFormat, DefinitionsTakeTheirPlaceInTheJournalBeforeTheirWaitersRun) {
+  std::string pattern = (std::filesystem::temp_directory_path() / "tarry-format-XXXXXX").string();
+  const std::string directory = ::mkdtemp(pattern.data());
+  {
+    const auto store = Store::open({.data_dir = directory + "/data"}, posix_file_system());
+    ASSERT_TRUE(store);
+    Barrier& barrier = *(*store)->impl().barrier;
+    JournalReader reader(barrier.journal().index(), barrier.journal().index().begin());
+    (*store)->definitions().write({.puts = {{"a key", "a value"}}, .erases = {}},
+                                  [&barrier] { barrier.remove_queue(QueueId{9}, [] {}); });
+    const auto first = reader.next(std::chrono::minutes(1));
+    ASSERT_TRUE(first && first->has_value());
+    EXPECT_EQ(first->value().record.kind, JournalKind::definitions);
+    EXPECT_NE(as_text(first->value().payload).find("a value"), std::string_view::npos);
+    const auto second = reader.next(std::chrono::minutes(1));
+    ASSERT_TRUE(second && second->has_value());
+    EXPECT_EQ(second->value().record.kind, JournalKind::remove_queue);
+  }
   std::filesystem::remove_all(directory);
 }
 

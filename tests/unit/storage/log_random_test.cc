@@ -30,6 +30,11 @@ class LogRandomTest : public LogTest {
     out_.clear();
     served_ = 0;
     // Of some runs short memory, so that what is written is dropped from it.
+    if (!random_.one_in(3)) {
+      options_.journal.write_bytes = uint32_t{1024} << random_.below(7);
+      options_.journal.file_bytes = uint32_t{8192} << random_.below(4);
+      options_.journal.kept_bytes = uint64_t{options_.journal.file_bytes} * 3;
+    }
     options_.tail_memory_bytes = random_.one_in(2) ? 16u << 10 : 4u << 20;
     // And of some small segments, so that their files are written over.
     segment_bytes_ = random_.one_in(2) ? 4u << 10 : 0;
