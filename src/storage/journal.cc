@@ -77,6 +77,7 @@ FileError Journal::begin_file() {
   index_.add_file(file);
   if (!opened) return failed("open", file->path(), opened.error());
   active_ = std::move(*opened);
+  synced_end_ = 0;
   if (const auto size = reused ? active_->size() : Result<uint64_t>(uint64_t{0}))
     file->size_bytes = *size;
   file->keep_open(active_);
@@ -146,14 +147,23 @@ void Journal::show_pending() {
 }
 
 FileError Journal::sync() {
-  if (bytes_unsynced_) {
-    if (FileError error = active_->sync_data()) {
-      (void)failed("sync", index_.files().back()->path(), error);
-      abandon_file();
-      return error;
-    }
-    bytes_unsynced_ = false;
+  if (!bytes_unsynced_) return sync_names();
+  JournalFile& file = *index_.files().back();
+  // At durability `os`, records are confirmed before their sync. A sync that fails may drop them
+  // from the kernel, so they are written again. In all other cases this range is empty.
+  std::vector<std::byte> confirmed(file.end - std::min<uint32_t>(file.end, synced_end_));
+  if (FileError error =
+          confirmed.empty() ? FileError{} : file.read(confirmed, synced_end_, Blocking::yes))
+    return failed("read", file.path(), error);
+  if (FileError error = active_->sync_data()) {
+    (void)failed("sync", file.path(), error);
+    written_bytes_ = 0;
+    const ByteSpan again(confirmed);
+    if (confirmed.empty() || active_->pwritev({&again, 1}, synced_end_)) abandon_file();
+    return error;
   }
+  synced_end_ = static_cast<uint32_t>(file.end + written_bytes_);
+  bytes_unsynced_ = false;
   return sync_names();
 }
 

@@ -89,6 +89,7 @@ class Journal {
   bool enabled_ = false;
 
   std::shared_ptr<File> active_;  // the index's last file, or null if the next write begins one
+  uint32_t synced_end_ = 0;       // of that file
   uint32_t next_sequence_ = 1;
   std::vector<std::string> spare_paths_;
   bool bytes_unsynced_ = false, names_unsynced_ = false, directory_unsynced_ = true;

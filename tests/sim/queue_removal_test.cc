@@ -1,5 +1,6 @@
 // Deletes a queue in each way, with a crash or an error at every call of the disk. The queue is
-// then either whole, or gone together with its directory and its tombstone.
+// then either whole, or gone together with its directory, its records in the journal and its
+// tombstone.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -18,6 +19,7 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
     (void)set_log_level("off");
     Machine machine(before_, kShards);
     ASSERT_TRUE(machine.start());
+    const std::string large(JournalSizes().write_bytes, 'x');  // it goes straight to a file
     if (GetParam() == "exchange") {
       ExchangeDeclare later;
       later.name = "later";
@@ -29,13 +31,17 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
       PropertiesBuilder properties;
       properties.delivery_mode = 2;
       properties.headers.emplace().set("x-delay", FieldValue::int64(1'000'000));
-      machine.management().publish(machine.login(), {"/", "later", "", properties.build(1), "x"},
-                                   [](const auto&) {});
-      machine.run();
+      for (const std::string& body : {std::string("x"), large}) {
+        machine.management().publish(machine.login(),
+                                     {"/", "later", "", properties.build(body.size()), body},
+                                     [](const auto&) {});
+        machine.run();
+      }
       queue_ = "amq.delayed-later";
     } else {
       machine.declare(queue_);
       machine.publish(queue_);
+      machine.publish(queue_, large);
     }
     ASSERT_EQ(directories(before_), 1u);
   }
@@ -55,6 +61,10 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
   }
   static void expect_no_trace(const MachineDisk& disk) {
     EXPECT_EQ(directories(disk), 0u);
+    const auto copy = disk.files->clone();
+    JournalIndex journal(0);
+    ASSERT_TRUE(load_journal(*copy, std::make_shared<OpenFiles>(1), "/d", nullptr, journal));
+    EXPECT_TRUE(journal.segments().empty());
     for (const auto& [key, value] : disk.definitions.values)
       EXPECT_FALSE(key.starts_with("tombstone"));
   }
@@ -71,7 +81,7 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
       ASSERT_TRUE(machine.start());
       machine.run();
       if (machine.management().queue("/", queue_))
-        EXPECT_EQ(machine.left_in(queue_), 1u);
+        EXPECT_EQ(machine.left_in(queue_), 2u);
       else
         expect_no_trace(disk);
     }

@@ -129,11 +129,11 @@ class Machine {
     run();
     ASSERT_TRUE(done) << name;
   }
-  void publish(const std::string& queue) {
+  void publish(const std::string& queue, const std::string& body = "hello") {
     PropertiesBuilder properties;
     properties.delivery_mode = 2;
     bool done = false;
-    management().publish(login_, {"/", "", queue, properties.build(5), "hello"},
+    management().publish(login_, {"/", "", queue, properties.build(body.size()), body},
                          [&done](auto d) { done = d.has_value(); });
     run();
     ASSERT_TRUE(done);
