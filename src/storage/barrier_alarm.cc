@@ -38,12 +38,15 @@ void Barrier::check_free_space() {
   const bool scarce = any_failing_ || (free && *free < options_.disk_free_min_bytes +
                                                            options_.pool->bytes_kept_max());
   options_.pool->set_off(scarce);
-  cleaner_.set_scarce(scarce && cleans_);
   if (scarce) free = files_.free_bytes(options_.data_dir);
   if (free) {  // after an error the last answer stands
     free_bytes_ = *free;
     low_space_ = *free < options_.disk_free_min_bytes;
     no_space_ = *free < (options_.disk_free_min_bytes + 1) / 2;
+  }
+  if (cleans_) {
+    cleaner_.set_space(free_bytes_, scarce);
+    if (!any_failing_ && !no_space_) journal_.keep_reserve();
   }
   update_alarm();
 }

@@ -78,9 +78,9 @@ bool Barrier::cleaning_due() const { return cleans_ && !any_failing_ && cleaner_
 void Barrier::clean_journal() {
   check_journal(journal_.commit());
   if (!journal_link_.failing) {
-    cleaner_.step(journal_link_.directories, !options_.pool->closed.load());
+    if (cleaner_.step(journal_link_.directories, !options_.pool->closed.load()))
+      bytes_since_check_ = kBytesPerSpaceCheck;
     check_journal(journal_.write());
-    bytes_since_check_ = kBytesPerSpaceCheck;
   }
   if (journal_.pending() || !journal_link_.directories.empty()) mark_unsynced(journal_link_);
 }

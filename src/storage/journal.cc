@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "storage/out_of_room.h"
-#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random_seed.h"
 
 namespace tarry {
@@ -13,7 +12,6 @@ namespace {
 
 constexpr size_t kJournalBatchBytes = size_t{1} << 20;  // a longer batch is committed at once
 constexpr uint64_t kExtensionBytesMin = uint64_t{64} << 10, kExtensionBytesMax = uint64_t{1} << 20;
-constexpr size_t kSpareJournalFilesMax = 2;
 
 }  // namespace
 
@@ -31,6 +29,7 @@ Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory) 
   auto loaded = load_journal(files_, open_files_, data_dir_, inventory.of(directory_), index_);
   if (!loaded) return loaded;
   spare_paths_ = loaded->spare_paths;
+  has_reserve_ = loaded->has_reserve;
   if (!index_.files().empty()) next_sequence_ = index_.files().back()->name().sequence + 1;
   return loaded;
 }
@@ -87,17 +86,22 @@ FileError Journal::begin_file() {
 /// Writes zeros ahead of the records, because a sync is much cheaper when it changes neither the
 /// size nor the blocks of the file.
 void Journal::extend_to(uint64_t end) {
-  static const std::array<std::byte, kExtensionBytesMin> kZeros{};
   JournalFile& file = *index_.files().back();
   if (end <= file.size_bytes) return;
   const uint64_t step = std::clamp(file.size_bytes, kExtensionBytesMin, kExtensionBytesMax);
   const uint64_t wanted = std::min<uint64_t>((end / step + 1) * step, sizes_.file_bytes);
   file.size_bytes = end;
   if (wanted <= end || durability_ != Durability::fsync) return;
+  if (!write_zeros(*active_, end, wanted))
+    file.size_bytes = wanted;  // the records do not need them
+}
+
+FileError Journal::write_zeros(File& file, uint64_t from, uint64_t to) {
+  static const std::array<std::byte, kExtensionBytesMin> kZeros{};
   std::vector<ByteSpan> zeros;
-  for (uint64_t at = end; at < wanted; at += kZeros.size())
-    zeros.emplace_back(kZeros.data(), std::min<uint64_t>(kZeros.size(), wanted - at));
-  if (!active_->pwritev(zeros, end)) file.size_bytes = wanted;  // the records do not need them
+  for (uint64_t at = from; at < to; at += kZeros.size())
+    zeros.emplace_back(kZeros.data(), std::min<uint64_t>(kZeros.size(), to - at));
+  return file.pwritev(zeros, from);
 }
 
 FileError Journal::write_pending() {
@@ -195,58 +199,6 @@ FileError Journal::end_file() {
   if (FileError error = sync()) return error;
   active_.reset();
   return {};
-}
-
-FileError Journal::retire_oldest_file(bool may_reuse) {
-  // This also makes the last retirement durable. A file that outlived a later one would bring back
-  // what that one removed.
-  if (FileError error = pending_.empty() ? sync() : sync_names()) return error;
-  const JournalFile& file = *index_.files().front();
-  const std::string spare_path = file.path() + ".spare";
-  const bool reuse = may_reuse && spare_paths_.size() < kSpareJournalFilesMax &&
-                     file.size_bytes >= sizes_.file_bytes / 2 &&
-                     file.size_bytes <= uint64_t{sizes_.file_bytes} * 2;
-  const FileError error =
-      reuse ? files_.rename(file.path(), spare_path) : files_.unlink(file.path());
-  if (error && error != boost::system::errc::no_such_file_or_directory)
-    return failed("remove", file.path(), error);
-  index_.drop_oldest_file();
-  names_unsynced_ = true;
-  if (!reuse || error) return {};
-  // The file may be overwritten only when no start can find it under its old name.
-  if (FileError unsynced = sync_names()) {
-    (void)files_.unlink(spare_path);
-    return unsynced;
-  }
-  spare_paths_.push_back(spare_path);
-  return {};
-}
-
-void Journal::drop_spares() {
-  for (const std::string& path : std::exchange(spare_paths_, {})) {
-    if (FileError error = files_.unlink(path))
-      log_for("storage")->warn("could not unlink {}: {}", path, error.message());
-  }
-}
-
-void Journal::make_room() {
-  drop_spares();
-  for (size_t at = 0; at < pending_.size();) {
-    const JournalRecord record = decode_journal_head(pending_.data() + at);
-    if (record.kind == JournalKind::remove_segment || record.kind == JournalKind::remove_queue)
-      index_.apply(record, {});
-    at += record.bytes();
-  }
-  while (!index_.files().empty() && !index_.oldest_file_is_read() &&
-         index_.segments_in_oldest_file().empty()) {
-    if (writes_oldest_file()) {
-      if (index_.files().back()->end == 0) return;  // it holds only what still has to be written
-      active_.reset();
-      written_bytes_ = 0;
-      bytes_unsynced_ = false;
-    }
-    if (retire_oldest_file(false)) return;  // the next attempt to write comes here again
-  }
 }
 
 Inventory::Sizes Journal::written_ends() const {

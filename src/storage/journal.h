@@ -63,8 +63,13 @@ class Journal {
   bool writes_oldest_file() const { return active_ && index_.files().size() == 1; }
   void drop_spares();
   /// For a full disk: removes the oldest files as far as only removed segments have bytes in them,
-  /// even if the records of those removals cannot be written.
+  /// even if the records of those removals cannot be written. If that frees nothing, the next write
+  /// goes to the reserve.
   void make_room();
+  /// Sets a file aside for a full disk, once the journal is large enough for that to pay.
+  void keep_reserve();
+  /// Returns how many bytes can be appended without new blocks.
+  uint64_t room_bytes() const;
   /// Returns the name of each file and the end of what was written to it.
   Inventory::Sizes written_ends() const;
   /// Returns the path of the only file that may have unsynced bytes, or "". Any thread may call it.
@@ -74,6 +79,10 @@ class Journal {
   [[nodiscard]] FileError begin_file();
   [[nodiscard]] FileError write_pending();
   void extend_to(uint64_t end);
+  [[nodiscard]] static FileError write_zeros(File& file, uint64_t from, uint64_t to);
+  /// Returns true if it removed a file.
+  bool drop_dead_files();
+  std::string reserve_path() const { return directory_ + "/" + kJournalReserveName; }
   [[nodiscard]] FileError sync();
   [[nodiscard]] FileError sync_names();
   void show_pending();
@@ -92,6 +101,7 @@ class Journal {
   uint32_t synced_end_ = 0;       // of that file
   uint32_t next_sequence_ = 1;
   std::vector<std::string> spare_paths_;
+  bool has_reserve_ = false;
   bool bytes_unsynced_ = false, names_unsynced_ = false, directory_unsynced_ = true;
 
   std::vector<std::byte> pending_;  // encoded records that follow the committed ones

@@ -20,8 +20,10 @@ constexpr std::chrono::seconds kCleanerWarningPause{10};
 
 }  // namespace
 
-void JournalCleaner::set_scarce(bool scarce) {
+void JournalCleaner::set_space(uint64_t free_bytes, bool scarce) {
+  free_bytes_ = free_bytes;
   scarce_ = scarce;
+  lacks_room_ = false;
   if (scarce) journal_.drop_spares();
 }
 
@@ -46,7 +48,8 @@ bool JournalCleaner::oldest_file_is_due() const {
 }
 
 bool JournalCleaner::has_work() const {
-  if (!journal_.enabled() || (requested_.empty() && !oldest_file_is_due())) return false;
+  if (!journal_.enabled() || lacks_room_ || (requested_.empty() && !oldest_file_is_due()))
+    return false;
   return !options_.pauses || std::chrono::steady_clock::now() >= paused_until_;
 }
 
@@ -62,24 +65,45 @@ void JournalCleaner::warn(const std::string& what, const FileError& error) {
       error.message());
 }
 
-void JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_reuse) {
+/// Cleaning needs space before it frees any, and must leave some for the acknowledgements.
+bool JournalCleaner::has_room_for(const std::vector<SegmentKey>& segments) const {
+  if (!scarce_) return true;
+  uint64_t to_copy = 0, to_write = 0;
+  for (const SegmentKey& key : segments) {
+    if (const auto segment = journal_.index().summary(key))
+      (segment->small ? to_copy : to_write) += segment->bytes;
+  }
+  return to_write + to_copy - std::min(to_copy, journal_.room_bytes()) <= free_bytes_ / 2;
+}
+
+bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_reuse) {
   JournalIndex& index = journal_.index();
   if (!requested_.empty()) {
+    // Compaction frees more than this takes, so it does not wait for room.
     const auto segment = index.summary(requested_.extract(requested_.begin()).value());
     if (segment && segment->owner && !segment->owner->dropped())
       write_back({segment->owner}, unsynced_directories);
-    return;
+    return true;
   }
-  if (!oldest_file_is_due()) return;
+  if (!oldest_file_is_due()) return false;
+  if (to_move_.empty()) {
+    to_move_ = index.segments_in_oldest_file();
+    lacks_room_ = !has_room_for(to_move_) || (journal_.writes_oldest_file() && !to_move_.empty() &&
+                                              free_bytes_ < kScarceJournalBytes);
+    if (lacks_room_) to_move_.clear();
+  }
+  if (lacks_room_) return false;
   FileError error = journal_.writes_oldest_file() ? journal_.end_file() : FileError{};
-  if (!error) {
-    if (to_move_.empty()) to_move_ = index.segments_in_oldest_file();
-    if (!to_move_.empty()) return move_segments(unsynced_directories);
-    if (index.oldest_file_is_read()) return pause();
+  if (!error && !to_move_.empty()) {
+    move_segments(unsynced_directories);
+  } else if (!error && index.oldest_file_is_read()) {
+    pause();
+  } else if (!error) {
     buffer_ = {};
     error = journal_.retire_oldest_file(may_reuse && !scarce_);
   }
   if (error) warn(std::string(journal_.failed_action()) + " " + journal_.failed_path(), error);
+  return true;
 }
 
 void JournalCleaner::move_segments(std::set<std::string>& unsynced_directories) {
@@ -201,7 +225,10 @@ void JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>
                      .incarnation = segment->incarnation()});
   }
   // A segment that cannot be written must not keep the oldest file, or the journal would grow.
-  for (const SegmentFiles* segment : failed) (void)copy_forward(segment->key());
+  // On a nearly full disk the copy would fail too, and take the room of the acknowledgements.
+  for (const SegmentFiles* segment : failed) {
+    if (!scarce_) (void)copy_forward(segment->key());
+  }
 }
 
 }  // namespace tarry

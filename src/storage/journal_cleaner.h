@@ -24,7 +24,7 @@ class JournalCleaner {
       : files_(files), journal_(journal), options_(std::move(options)) {}
 
   /// While space is scarce, the journal keeps no spare files and as little else as it can.
-  void set_scarce(bool scarce);
+  void set_space(uint64_t free_bytes, bool scarce);
   /// Retires all files up to this one soon, whatever the journal's size is.
   void retire_through(uint32_t sequence) { retire_through_ = sequence; }
   /// Moves a segment to its files soon, however little the journal holds of it.
@@ -34,12 +34,14 @@ class JournalCleaner {
   /// Does some of the work. Requires that the journal has no pending record, and that everything
   /// written to segment files is durable, names included. Directories whose sync failed stay in
   /// `unsynced_directories`. `may_reuse` is false while retired files must not be overwritten.
-  void step(std::set<std::string>& unsynced_directories, bool may_reuse);
+  /// Returns true if it may have used disk space.
+  bool step(std::set<std::string>& unsynced_directories, bool may_reuse);
 
  private:
   /// Returns by how many bytes the journal exceeds its limit.
   uint64_t excess_bytes() const;
   bool oldest_file_is_due() const;
+  bool has_room_for(const std::vector<SegmentKey>& segments) const;
   void move_segments(std::set<std::string>& unsynced_directories);
   void write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
                   std::set<std::string>& unsynced_directories);
@@ -56,7 +58,9 @@ class JournalCleaner {
   FileSystem& files_;
   Journal& journal_;
   const Options options_;
+  uint64_t free_bytes_ = UINT64_MAX;
   bool scarce_ = false;
+  bool lacks_room_ = false;  // until the next call of set_space()
   uint32_t retire_through_ = 0;
   std::vector<SegmentKey> to_move_;  // out of the oldest file
   std::set<SegmentKey> requested_;

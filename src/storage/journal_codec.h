@@ -14,6 +14,7 @@ namespace tarry {
 inline constexpr uint8_t kJournalVersion = 3;
 inline constexpr uint32_t kJournalHeadBytes = 44;
 inline constexpr const char* kJournalDirectory = "/journal";
+inline constexpr const char* kJournalReserveName = "reserve";
 
 /// Names a segment without naming its files.
 struct SegmentKey {

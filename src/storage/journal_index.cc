@@ -54,6 +54,7 @@ JournalIndex::Summary JournalIndex::summarize(const Entries::value_type& entry) 
           .has_records = !known.stream(false).extents.empty(),
           .has_acks = !known.stream(true).extents.empty(),
           .has_file = known.has_file,
+          .bytes = known.bytes,
           .small = known.bytes < small_bytes_,
           .owner = known.owner.lock()};
 }

@@ -32,6 +32,7 @@ class JournalIndex {
     uint64_t incarnation = 0;
     bool has_records = false, has_acks = false;  // the journal holds bytes of that stream
     bool has_file = false;                       // JournalRecord::has_file
+    uint64_t bytes = 0;                          // that it takes in the journal
     bool small = false;
     std::shared_ptr<SegmentFiles> owner;  // null if its log is not open
   };

@@ -128,6 +128,7 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
   std::vector<std::byte> buffer;
   for (const DirectoryEntry& entry : *entries) {
     if (entry.name.ends_with(".spare")) loaded.spare_paths.push_back(directory + "/" + entry.name);
+    loaded.has_reserve |= entry.name == kJournalReserveName;
     const auto name = JournalFileName::parse(entry.name);
     if (!name) continue;
     if (!index.files().empty() && index.files().back()->name().sequence == name->sequence) {

@@ -14,6 +14,7 @@ struct LoadedJournal {
   std::vector<std::string> damage;  // one line for each finding
   uint32_t last_damaged_file = 0;   // its sequence number, or 0 if no file is damaged
   std::vector<std::string> spare_paths;
+  bool has_reserve = false;
 };
 
 struct JournalFailure {

@@ -140,6 +140,58 @@ TEST_F(JournalFaults, ConsumersMakeRoomOnADiskThatOnlyTheJournalFills) {
   check_after_power_cut();
 }
 
+TEST_F(JournalFaults, TheReserveFreesAFullDiskBehindAnIdleMessage) {
+  world.journal = {.write_bytes = 4000, .file_bytes = 16'000, .kept_bytes = 48'000};
+  world.body_bytes = 300;
+  ASSERT_TRUE(world.start() && world.append(1));
+  for (uint32_t id = 2; id <= 200; ++id) {
+    ASSERT_TRUE(world.append(id, 1) && world.commit());
+    if (id == 50) world.store().impl().barrier->check_free_space();
+  }
+  ASSERT_TRUE(fs.exists("/d/journal/reserve"));
+  // Only the blocks of the reserve can be written, until a full journal file is removed.
+  const std::vector<std::string> old_files = files_ending_with(fs, ".jnl");
+  bool full = true;
+  fs.set_free_bytes(0);
+  fs.set_fault([&](const std::string& kind, const std::string& path) {
+    const bool is_old = std::ranges::find(old_files, path) != old_files.end();
+    if (kind == "unlink" && is_old) full = false;
+    const bool needs_block =
+        kind == "create" || (kind == "write" && (is_old || !path.ends_with(".jnl")));
+    return full && needs_block ? system_error(ENOSPC) : FileError{};
+  });
+  world.log(1).purge();
+  EXPECT_TRUE(passes());
+  for (int i = 0; i < 10; ++i) {
+    world.store().impl().barrier->check_free_space();
+    world.pass_time(250);
+  }
+  EXPECT_FALSE(full);
+  fs.set_fault({});
+  fs.set_free_bytes(UINT32_MAX);
+  world.promises = {{1, {.durable = true}}};
+  check_after_power_cut();
+}
+
+TEST_F(JournalFaults, CleaningLeavesTheLastRoomToAcknowledgements) {
+  world.journal = {.write_bytes = 4000, .file_bytes = 16'000, .kept_bytes = 48'000};
+  world.segment_bytes = 50'000;
+  world.body_bytes = 300;
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 100; ++id) ASSERT_TRUE(world.append(id) && world.commit());
+  fs.set_free_bytes(10'000);
+  world.store().impl().barrier->check_free_space();
+  for (int i = 0; i < 100; ++i) {  // the events take the journal over its size
+    world.park(world.deliver(), 9000, 1);
+    ASSERT_TRUE(world.commit());
+  }
+  EXPECT_TRUE(files_ending_with(fs, ".seg").empty());
+  fs.set_free_bytes(10'000'000);
+  world.store().impl().barrier->check_free_space();
+  for (int i = 0; i < 10; ++i) world.pass_time(1);
+  EXPECT_EQ(files_ending_with(fs, ".seg").size(), 1U);
+}
+
 TEST_F(JournalFaults, AReadErrorLeavesTheMessageInPlace) {
   (void)stop_with_six_messages();
   ASSERT_TRUE(world.start());

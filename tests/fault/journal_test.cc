@@ -105,7 +105,7 @@ TEST_F(JournalUse, ItShrinksWhenSpaceIsScarce) {
   fs.set_free_bytes(60'000'000);
   world.store().impl().barrier->check_free_space();
   for (int i = 0; i < 10; ++i) world.pass_time(250);
-  EXPECT_LT(journal_bytes(), 200'000U);
+  EXPECT_LT(journal_bytes() - fs.size_of("/d/journal/reserve"), 200'000U);
   EXPECT_EQ(world.look().fresh, std::vector<uint32_t>{1});
 }
 
