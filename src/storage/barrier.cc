@@ -32,6 +32,11 @@ bool no_room(const FileError& error) { return means_out_of_room(error) || no_des
 
 }  // namespace
 
+bool BarrierLink::has_changes() const {
+  return anything_unsynced || !unwritten.empty() ||
+         std::ranges::any_of(outstanding, [](const auto& one) { return !one->calls.empty(); });
+}
+
 Barrier::Barrier(FileSystem& files, Options options)
     : files_(files),
       options_(std::move(options)),
@@ -386,7 +391,14 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
   for (BarrierLink* link : links) {
     if (everything ? !link->failing : sync_due(*link, lazily_too)) syncing.push_back(link);
   }
-  if (syncing.empty() || journal_link_.failing) return {};
+  if (journal_link_.failing) {
+    // A link without changes does not wait. That lets the broker stop cleanly on a full disk when
+    // only the repairs of its start are unwritten.
+    std::erase_if(syncing, [](const BarrierLink* link) { return link->has_changes(); });
+    for (BarrierLink* link : syncing) link->sync_wanted = false;
+    return syncing;
+  }
+  if (syncing.empty()) return {};
   const bool journal_is_due = syncing.front() == &journal_link_;
   if (journal_is_due || journal_.owes_commit() || !journal_link_.directories.empty()) {
     // The files' writes overlap with the journal's sync.
@@ -452,7 +464,7 @@ bool Barrier::run_round(bool lazily_too) {
 
 void Barrier::update_failures(const std::vector<BarrierLink*>& links, bool was_attempt) {
   for (BarrierLink* link : links) {
-    if (journal_link_.failing && !std::exchange(link->failing, true))
+    if (journal_link_.failing && link->has_changes() && !std::exchange(link->failing, true))
       link->out_of_room = journal_link_.out_of_room;
     if (!link->failing) link->failures = 0;
   }

@@ -60,6 +60,8 @@ struct BarrierLink {
  private:
   friend class Barrier;
   using Instant = std::chrono::steady_clock::time_point;
+  /// Reports whether the shard has handed over anything that is not durable yet.
+  bool has_changes() const;
   std::deque<std::unique_ptr<Submission>> outstanding;
   std::vector<std::shared_ptr<SegmentFiles>> unwritten, unsynced;
   std::vector<std::shared_ptr<SegmentFiles>>
