@@ -6,7 +6,8 @@
 Load: confirmed persistent publishes into a queue with retries and a limit, into one with priorities besides (what runs out
 goes to `dead`, on another shard), through a fanout exchange into two plain queues, into one whose messages expire to
 `expired`, and into `stage1`, from which workers move them to `stage2` in transactions; consumers that ack, reject with and
-without requeue, by what the message's number says. After the last kill everything is drained. It must hold that
+without requeue, by what the message's number says. journal_load.py adds many queues with small batches, idle queues and a
+backlog of small writes. After the last kill everything is drained. It must hold that
   - no confirmed message is lost: each was acked by a consumer, or is drained from its queue or from `dead`;
   - nothing is doubled by the broker: while it runs, no message is with two consumers or in two places; the drain sees
     each at most once;
@@ -14,7 +15,9 @@ without requeue, by what the message's number says. After the last kill everythi
     raised count;
   - no retry and no expiry is early;
   - what a committed transaction has taken does not come back;
-  - the daemon calls nothing damaged.
+  - the daemon calls nothing damaged;
+  - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
+    machine is too slow for that within --kills, the loop goes on until it has happened.
 Prints one line a round and a last line `PASS ...` or `FAIL ...`; the exit status follows.
 """
 import argparse
@@ -29,6 +32,7 @@ import time
 import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+import journal_load  # noqa: E402
 from process import Broker  # noqa: E402
 from wire import Closed, Confirm, Delivery, Gone, Wire  # noqa: E402
 
@@ -36,6 +40,7 @@ WORK, PRIO, DEAD, LEFT, RIGHT = "work", "prio", "dead", "left", "right"
 TTL, EXPIRED, STAGE1, STAGE2 = "ttl", "expired", "stage1", "stage2"
 RETRYING = (WORK, PRIO)
 TTL_MS = 150
+EXTRA_KILLS_MAX = 100
 MIN_MS, LIMIT = 40, 3
 ARGS = {"x-delayed-retry-min": MIN_MS, "x-delayed-retry-multiplier": 1, "x-delivery-limit": LIMIT,
         "x-dead-letter-exchange": "", "x-dead-letter-routing-key": DEAD}
@@ -210,7 +215,7 @@ def left(broker):
         return sum(sum(queue.values()) for queue in json.load(answer))
 
 
-def drain(broker, ledger):
+def drain(broker, ledger, journal=None):
     """Everything that is left, by queue; waits until retries, expiries and dead letters are through, too."""
     seen = collections.defaultdict(list)
     w = Wire(broker.port)
@@ -218,13 +223,16 @@ def drain(broker, ledger):
     w.qos(1, 0)
     for q in (WORK, PRIO, DEAD, LEFT, RIGHT, TTL, EXPIRED, STAGE1, STAGE2):
         w.consume(1, q, tag=q)
+    if journal:
+        journal.begin_run()
+        w.consume_each(1, journal_load.QUEUES)
     quiet = time.monotonic() + 1.5
     end = time.monotonic() + 120
     events = w.take_early()
     while time.monotonic() < quiet or (left(broker) > 0 and time.monotonic() < end):
         for e in events:
             if isinstance(e, Delivery):
-                n = number(e.body)
+                n = journal.check_delivery(e) if e.consumer in journal_load.QUEUES else number(e.body)
                 seen[e.consumer].append(n)
                 early = time.monotonic() - ledger.published_at.get(n, 0) < TTL_MS / 1000.0
                 if e.consumer == EXPIRED and early:
@@ -310,13 +318,18 @@ def main():
     o = a.parse_args()
     rnd = random.Random(o.seed)
     ledger, broker = Ledger(), Broker(o.broker, o.broker_args.split())
+    journal, cleaning = journal_load.JournalLoad(ledger.fault, o.seed), journal_load.Cleaning(broker)
     print("seed %d" % o.seed, flush=True)
     try:
         broker.start()
         declare_all(broker)
-        for kill in range(1, o.kills + 1):
+        journal.declare(broker.port)
+        kill = 0
+        while kill < o.kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
+            kill += 1
             stop = threading.Event()
-            threads = start_clients(broker, ledger, stop)
+            journal.begin_run()
+            threads = [journal.start(broker.port, stop)] + start_clients(broker, ledger, stop)
             time.sleep(rnd.uniform(0.05, o.seconds_between))
             kill_it(broker, ledger)
             stop.set()
@@ -324,6 +337,8 @@ def main():
                 t.join(20)
             whole(broker, ledger)
             ledger.settled.clear()
+            cleaning.look_after_kill()
+            cleaning.prepare_start(kill + 1)
             began = time.monotonic()
             broker.start()
             print("kill %d: %d published, %d confirmed, %d deliveries, up again in %.0f ms, %d faults"
@@ -331,8 +346,10 @@ def main():
                      len(ledger.faults)), flush=True)
             if ledger.faults:
                 break
-        seen = drain(broker, ledger)
-        check(ledger, seen)
+        check(ledger, drain(broker, ledger, journal))
+        journal.check_drained()
+        if cleaning.missing():
+            ledger.fault("the kills did not meet the journal's cleaning: " + cleaning.summary())
         kill_it(broker, ledger)
         whole(broker, ledger)
     finally:
@@ -344,8 +361,8 @@ def main():
         print("FAIL kill_loop seed %d: %d faults; data kept in %s" % (o.seed, len(ledger.faults), broker.dir))
         return 1
     shutil.rmtree(broker.dir, ignore_errors=True)
-    print("PASS kill_loop: %d kills, %d confirmed, %d deliveries, 0 lost, 0 doubled"
-          % (o.kills, len(ledger.confirmed), ledger.deliveries))
+    print("PASS kill_loop: %d kills, %d confirmed, %d deliveries, 0 lost, 0 doubled; journal: %s"
+          % (kill, len(ledger.confirmed) + journal.confirmed, ledger.deliveries, cleaning.summary()))
     return 0
 
 

@@ -304,6 +304,12 @@ class Wire:
     def consume(self, ch, queue, tag="c", no_ack=False):
         self.call(ch, 60, 20, b"\0\0" + short(queue) + short(tag) + bytes([2 if no_ack else 0]) + table(None), (60, 21))
 
+    def consume_each(self, ch, queues):
+        """Subscribes without waiting for the answers. Each consumer's tag is the name of its queue."""
+        for queue in queues:
+            self.method(ch, 60, 20, b"\0\0" + short(queue) + short(queue) + b"\x08" + table(None), flush=False)
+        self.flush()
+
     def ack(self, ch, tag, multiple=False, flush=True):
         self.method(ch, 60, 80, struct.pack(">QB", tag, multiple), flush)
 
