@@ -86,7 +86,8 @@ class Load:
         channel.confirm_delivery()
         number = 0
         while not self.stopping.is_set():
-            body = b"%d %s" % (number, b"x" * (20_000 if number % 10 == 0 else 50))
+            # The largest go to segment files and the others to the journal, so a backup needs both.
+            body = b"%d %s" % (number, b"x" * (70_000 if number % 25 == 0 else 20_000 if number % 10 == 0 else 50))
             channel.basic_publish("", "work", body, pika.BasicProperties(delivery_mode=2))
             self.confirmed.append(number)
             number += 1
@@ -284,12 +285,13 @@ def crc32c(data, seed):
 
 
 def other_formats(folder):
+    body = b"kept" * 20_000   # large enough to go to a segment file
     with Broker(folder) as broker:
         with connect(broker) as connection:
             channel = connection.channel()
             channel.confirm_delivery()
             channel.queue_declare("q", durable=True)
-            channel.basic_publish("", "q", b"kept", pika.BasicProperties(delivery_mode=2))
+            channel.basic_publish("", "q", body, pika.BasicProperties(delivery_mode=2))
         check(broker.stop() == 0, "the end")
         segments = [os.path.join(at, name) for at, _, names in os.walk(os.path.join(folder, "data", "queues"))
                     for name in names if name.endswith(".seg")]
@@ -313,7 +315,7 @@ def other_formats(folder):
             file.write(whole)
         broker.start()
         with connect(broker) as connection:
-            check(connection.channel().basic_get("q", auto_ack=True)[2] == b"kept", "the message after the refusals")
+            check(connection.channel().basic_get("q", auto_ack=True)[2] == body, "the message after the refusals")
 
 
 def main():

@@ -7,6 +7,7 @@ While it lasts: nothing unstored is confirmed (the publish is nacked, or its con
 it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-rules 28), and
 the log says what is wrong. Afterwards everything goes on by itself: publishes are confirmed, declarations answered. Then
 kill -9: what was confirmed is there, what was acknowledged is not back.
+Cases that name a place run once with the messages in the journal and once with them in segment files.
 The faults come from tests/fault/disk_shim.c (preloaded into the daemon); "full" is also a real file system in memory of
 8 MiB, where mounting is allowed. A line "PASS|FAIL|SKIP disk: NAME" each; exit status 1 after a failure.
 """
@@ -19,10 +20,12 @@ import subprocess
 import sys
 import threading
 import time
+from functools import partial
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "support"))
 from process import Broker  # noqa: E402
+from stored_files import JOURNAL, PLACES, SEGMENTS  # noqa: E402
 from wire import Confirm, Delivery, Gone, Method, Wire, short, table  # noqa: E402
 
 DEADLINE_S = 60
@@ -53,13 +56,16 @@ def until(condition, why, seconds=DEADLINE_S):
 class Disk:
     """What the shim is told."""
 
-    def __init__(self, folder, data):
+    def __init__(self, folder, data, place=None):
+        """With a `place`, the files of the other place keep working."""
         self.path = os.path.join(folder, "word")
         with open(self.path, "wb") as file:
             file.write(b"0")
         with open(self.path, "r+b") as file:
             self.map = mmap.mmap(file.fileno(), 1)
         self.environment = {"LD_PRELOAD": build_shim(folder), "DISK_SHIM_WORD": self.path, "DISK_SHIM_DIR": data}
+        if place:
+            self.environment["DISK_SHIM_SPARE"] = place.other
 
     def say(self, word):
         self.map[0:1] = word
@@ -76,7 +82,7 @@ def build_shim(folder):
 
 
 @contextlib.contextmanager
-def broker_on(binary, mount=None, flags=()):
+def broker_on(binary, mount=None, flags=(), place=None):
     """A broker that runs, and what tells its disk what to do (None where it has a file system of its own)."""
     broker, disk = Broker(binary, flags), None
     data = os.path.join(broker.dir, "data")
@@ -86,7 +92,7 @@ def broker_on(binary, mount=None, flags=()):
             if subprocess.run(mount + [data], stderr=subprocess.DEVNULL).returncode != 0:
                 raise Skip("mounting is not allowed here")
         else:
-            disk = Disk(broker.dir, data)
+            disk = Disk(broker.dir, data, place)
             broker.environment = disk.environment
         broker.start()
         yield broker, disk
@@ -107,28 +113,26 @@ class Publisher:
         self.wire = Wire(port)
         self.ch = self.wire.open()
         self.wire.confirm(self.ch)
-        self.sent, self.confirmed, self.refused = [], set(), 0
+        self.tag, self.unanswered, self.confirmed, self.refused = 0, {}, set(), 0
 
-    def publish(self, queue, n):
-        self.sent.append((queue, n))
-        self.wire.publish(self.ch, "", queue, b"%s %d " % (queue.encode(), n) + BODY, flush=True)
+    def publish(self, queue, n, place=JOURNAL):
+        self.tag += 1
+        self.unanswered[self.tag] = (queue, n)
+        filling = BODY if place is JOURNAL else b"x" * place.body_bytes
+        self.wire.publish(self.ch, "", queue, b"%s %d " % (queue.encode(), n) + filling, flush=True)
 
-    def look(self, seconds=0.0):
+    def look(self, seconds=0.05):
         for e in self.wire.poll(seconds):
             if isinstance(e, Confirm):
-                first = e.tag if not e.multiple else 1
-                for tag in range(first, e.tag + 1):
-                    what = self.sent[tag - 1]
-                    if what is None:
-                        continue
+                for tag in [tag for tag in self.unanswered if tag == e.tag or (e.multiple and tag < e.tag)]:
+                    what = self.unanswered.pop(tag)
                     if e.ok:
                         self.confirmed.add(what)
                     else:
                         self.refused += 1
-                    self.sent[tag - 1] = None
 
     def waiting(self):
-        return sum(1 for what in self.sent if what)
+        return len(self.unanswered)
 
     def settle_one(self, queue, n, why="no confirm, though the disk is well again"):
         """Publishes one more, which must be taken, now that all before it is settled too."""
@@ -187,7 +191,7 @@ def name_of(body):
     return queue.decode(), int(n)
 
 
-def prepare(broker):
+def prepare(broker, place=JOURNAL):
     """A plain queue and one with retries, each with confirmed messages."""
     wire = Wire(broker.port)
     ch = wire.open()
@@ -196,9 +200,11 @@ def prepare(broker):
     wire.close()
     publisher = Publisher(broker.port)
     for n in range(40):
-        publisher.publish("plain", n)
-        publisher.publish("work", n)
-    publisher.settle("not confirmed on a good disk")
+        publisher.publish("plain", n, place)
+        publisher.publish("work", n, place)
+        if n % 10 == 9:
+            publisher.settle("not confirmed on a good disk")
+    check(bool(SEGMENTS.files(broker)) == (place is SEGMENTS), "the messages are not in " + place.name)
     check(len(publisher.confirmed) == 80, "refused on a good disk")
     return publisher
 
@@ -225,7 +231,7 @@ def after_kill(broker, publisher, consumers):
     broker.kill()
     broker.start()
     acked = set().union(*(c.acked for c in consumers))
-    for queue in ("plain", "work"):
+    for queue in sorted({m[0] for m in confirmed}):
         expected = {m for m in confirmed if m[0] == queue} - acked
         found = drain(broker.port, queue, expected)
         check(len(found) == len(set(found)), "doubled in %s" % queue)
@@ -236,20 +242,24 @@ def after_kill(broker, publisher, consumers):
 
 
 def answered(wire, cls, mid):
-    return any(isinstance(e, Method) and (e.cls, e.mid) == (cls, mid) for e in wire.poll(0))
+    return any(isinstance(e, Method) and (e.cls, e.mid) == (cls, mid) for e in wire.poll(0.05))
 
 
-def fails(binary, word, cause):
+def names_failure(broker, suffix, cause):
+    return "%s: %s" % (suffix, cause) in broker.log()
+
+
+def fails(word, cause, place, binary):
     """Writes or syncs fail outright for a while."""
-    with broker_on(binary) as (broker, disk):
-        publisher = prepare(broker)
+    with broker_on(binary, place=place) as (broker, disk):
+        publisher = prepare(broker, place)
         plain, work = Consumer(broker.port, "plain", 5), Consumer(broker.port, "work", 1)
         disk.say(word)
-        publisher.publish("plain", 1000)
+        publisher.publish("plain", 1000, place)
         # Nobody is told that it is stored; the next ones are nacked or wait, the log says why.
         until(lambda: "disk alarm" in broker.log(), "no disk alarm in the log")
-        until(lambda: cause in broker.log(), "the log names no cause")
-        publisher.publish("plain", 1001)
+        until(lambda: names_failure(broker, place.suffix, cause), "the log does not name the file and the cause")
+        publisher.publish("plain", 1001, place)
         # A definition waits too, and only its own channel with it.
         definer = Wire(broker.port)
         ch = definer.open()
@@ -279,46 +289,42 @@ def fails(binary, word, cause):
         after_kill(broker, publisher, (plain, work))
 
 
-def full(binary):
-    fails(binary, b"F", "No space left")
-
-
-def eio_write(binary):
-    fails(binary, b"E", "Input/output error")
-
-
-def eio_sync(binary):
-    fails(binary, b"Y", "Input/output error")
-
-
-def no_descriptors(binary):
-    """New files cannot be opened: a queue that has one goes on, one that needs one waits."""
-    with broker_on(binary) as (broker, disk):
+def no_descriptors(place, binary):
+    """New files cannot be opened: consumers go on, and a publish that needs a new file waits."""
+    with broker_on(binary, place=place) as (broker, disk):
         publisher = prepare(broker)
         wire = Wire(broker.port)
         wire.declare(wire.open(), "other")
         wire.close()
         plain = Consumer(broker.port, "plain", 5)
         disk.say(b"M")
-        publisher.publish("other", 1)
-        until(lambda: "Too many open files" in broker.log(), "the log does not say it")
+        n = 0
+        end = time.monotonic() + DEADLINE_S
+        while not names_failure(broker, place.suffix, "Too many open files"):   # the journal's file must fill up first
+            check(time.monotonic() < end, "the log does not name the file and the cause")
+            while publisher.waiting() < (20 if place is JOURNAL else 1):
+                n += 1
+                publisher.publish("other", n, place)
+            publisher.look()
         for _ in range(20):
             plain.ack(plain.next("consumers do not go on"))
         publisher.look()
-        check(("other", 1) not in publisher.confirmed, "confirmed without a file")
+        check(publisher.waiting() and ("other", n) not in publisher.confirmed, "confirmed without a file")
         disk.say(b"0")
-        publisher.settle_one("other", 2)
+        publisher.settle("no confirm, though files can be opened again")
+        until(lambda: "disk alarm is over" in broker.log(), "the alarm stays")
+        publisher.settle_one("other", n + 1)
         after_kill(broker, publisher, (plain,))
 
 
-def slow(binary):
+def slow(place, binary):
     """A sync takes 2 s: confirms take that long, deliveries and acknowledgements do not."""
-    with broker_on(binary) as (broker, disk):
-        publisher = prepare(broker)
+    with broker_on(binary, place=place) as (broker, disk):
+        publisher = prepare(broker, place)
         plain, work = Consumer(broker.port, "plain", 5), Consumer(broker.port, "work", 1)
         disk.say(b"S")
         began = time.monotonic()
-        publisher.publish("plain", 3000)
+        publisher.publish("plain", 3000, place)
         for _ in range(30):
             plain.ack(plain.next("consumers do not go on"))
         publisher.look()
@@ -330,6 +336,29 @@ def slow(binary):
         disk.say(b"0")
         publisher.settle_one("plain", 3001)
         after_kill(broker, publisher, (plain, work))
+
+
+def write_back_fails(binary):
+    """Segment files cannot be written or synced when the journal is cleaned, so the messages stay in the journal."""
+    for word in (b"E", b"Y"):
+        with broker_on(binary, place=SEGMENTS) as (broker, disk):
+            publisher = prepare(broker)
+            disk.say(word)
+            [first_file] = JOURNAL.files(broker)
+            end = time.monotonic() + DEADLINE_S
+            while first_file.exists():
+                check(time.monotonic() < end, "the journal keeps its oldest file")
+                # A directory that cannot be synced raises the disk alarm. Failing writes must not hold anybody up.
+                if word == b"Y" and "disk alarm" in broker.log():
+                    disk.say(b"0")
+                while publisher.waiting() < 25:
+                    publisher.publish("plain", publisher.tag)
+                publisher.look()
+            check("the data stays in the journal" in broker.log(), "the log does not report the failed write-back")
+            publisher.settle("the journal takes no more messages")
+            check(word == b"Y" or not publisher.refused, "a publish was refused")
+            disk.say(b"0")
+            after_kill(broker, publisher, ())
 
 
 def flood(binary):
@@ -354,7 +383,7 @@ def flood(binary):
         end = time.monotonic() + 8   # a few syncs; without the pause all would be taken in one second
         while sender.is_alive() and time.monotonic() < end:
             plain.ack(plain.next("consumers do not go on"))
-            publisher.publish("plain", len(publisher.sent) + 100000)
+            publisher.publish("plain", publisher.tag + 100000)
             sender.join(0.02)
         disk.say(b"0")
         sender.join(DEADLINE_S)
@@ -366,7 +395,7 @@ def flood(binary):
         after_kill(broker, publisher, (plain,))
 
 
-def full_for_real(binary):
+def full_for_real(place, binary):
     """A file system of 8 MiB in memory is filled by a publisher until it is refused; consumers make room again."""
     mount = ["mount", "-t", "tmpfs", "-o", "size=8m", "tarrymq-test"]
     with broker_on(binary, mount, ("--disk-free-min-bytes", "1000000")) as (broker, _):
@@ -375,8 +404,8 @@ def full_for_real(binary):
         end = time.monotonic() + DEADLINE_S
         while "disk alarm" not in broker.log() and publisher.refused == 0:
             check(time.monotonic() < end, "never full")
-            for _ in range(50 if publisher.waiting() < 100 else 0):
-                publisher.publish("plain", n)
+            while publisher.waiting() < (25 if place is JOURNAL else 4):
+                publisher.publish("plain", n, place)
                 n += 1
             publisher.look(0.05)
         until(lambda: "disk alarm" in broker.log(), "no disk alarm")
@@ -385,7 +414,7 @@ def full_for_real(binary):
         end = time.monotonic() + DEADLINE_S
         while "disk alarm is over" not in broker.log() or publisher.waiting() > 0:
             check(time.monotonic() < end, "room came back and nobody noticed, or no word on what was published before")
-            publisher.look(0.05)
+            publisher.look(0.001)
             try:
                 plain.ack(plain.next("", 0.05))
             except Fail:
@@ -394,15 +423,18 @@ def full_for_real(binary):
         after_kill(broker, publisher, (plain,))
 
 
-CASES = (
-    ("full: refused, consumers go on, and on by itself", full),
-    ("writes fail: the same", eio_write),
-    ("syncs fail: the same", eio_sync),
+CASES_FOR_EACH_PLACE = (
+    ("full: refused, consumers go on, and on by itself", partial(fails, b"F", "No space left")),
+    ("writes fail: the same", partial(fails, b"E", "Input/output error")),
+    ("syncs fail: the same", partial(fails, b"Y", "Input/output error")),
     ("no descriptors: who needs none goes on", no_descriptors),
     ("a sync takes 2 s: only confirms wait for it", slow),
-    ("a publisher faster than a slow disk waits for it", flood),
     ("a real full file system", full_for_real),
 )
+CASES = [("%s (%s)" % (name, place.name), partial(run, place)) for name, run in CASES_FOR_EACH_PLACE for place in PLACES] + [
+    ("a failed write-back loses nothing", write_back_fails),
+    ("a publisher faster than a slow disk waits for it", flood),
+]
 
 
 def main():

@@ -1,9 +1,11 @@
 /* A disk that fails when told to: LD_PRELOAD into the daemon.
  *   DISK_SHIM_DIR   files below it are on the bad disk
+ *   DISK_SHIM_SPARE if it is set, files that have this text in their path are not on the bad disk
  *   DISK_SHIM_WORD  a file of one byte, shared with the test, that says what is wrong at present:
  *     '0' nothing   'F' no room: writes fail with ENOSPC   'E' EIO on writes   'Y' EIO on syncs
  *     'S' a sync takes 2 s   'M' EMFILE on open
- *     'R' EIO on reads of segments and ack logs   'A' EIO on all reads   'D' EIO on reads of directories
+ *     'R' EIO on reads of segments, ack logs and the journal   'D' EIO on reads of their directories
+ *     'A' EIO on all reads
  *     'W' EIO on writes to RocksDB's write-ahead log
  */
 #define _GNU_SOURCE
@@ -23,11 +25,13 @@
 
 static volatile const char* word;
 static const char* dir;
+static const char* spare;
 static size_t dir_bytes;
 
 __attribute__((constructor)) static void begin(void) {
   const char* path = getenv("DISK_SHIM_WORD");
   dir = getenv("DISK_SHIM_DIR");
+  spare = getenv("DISK_SHIM_SPARE");
   if (!path || !dir) return;
   dir_bytes = strlen(dir);
   int (*real_open)(const char*, int, ...) = (int (*)(const char*, int, ...))dlsym(RTLD_NEXT, "open");
@@ -40,19 +44,25 @@ __attribute__((constructor)) static void begin(void) {
 
 static char now(void) { return word ? *word : '0'; }
 
+static int is_bad_path(const char* path) {
+  return strncmp(path, dir, dir_bytes) == 0 && !(spare && strstr(path + dir_bytes, spare));
+}
+
 /* Whether the file is on the bad disk and has `part` in its path. */
 static int is_below(int fd, const char* part) {
   char link[64], path[PATH_MAX] = "";
   snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
   ssize_t n = readlink(link, path, sizeof path - 1);
-  return n > 0 && (size_t)n > dir_bytes && strncmp(path, dir, dir_bytes) == 0 && strstr(path + dir_bytes, part);
+  return n > 0 && (size_t)n > dir_bytes && is_bad_path(path) && strstr(path + dir_bytes, part);
 }
 
 static int on_bad_disk(int fd) { return is_below(fd, ""); }
 
+static int holds_messages(int fd) { return is_below(fd, "/queues/") || is_below(fd, "/journal"); }
+
 static int read_fails(int fd) {
   char w = now();
-  if ((w != 'R' && w != 'A') || !is_below(fd, w == 'R' ? "/queues/" : "")) return 0;
+  if ((w != 'R' && w != 'A') || !(w == 'R' ? holds_messages(fd) : on_bad_disk(fd))) return 0;
   errno = EIO;
   return 1;
 }
@@ -85,7 +95,7 @@ ssize_t preadv2(int fd, const struct iovec* v, int n, off_t at, int flags) {
   return read_fails(fd) ? -1 : REAL(preadv2)(fd, v, n, at, flags);
 }
 struct dirent* readdir(DIR* directory) {
-  if (now() != 'D' || !is_below(dirfd(directory), "/queues/")) return REAL(readdir)(directory);
+  if (now() != 'D' || !holds_messages(dirfd(directory))) return REAL(readdir)(directory);
   errno = EIO;
   return NULL;
 }
@@ -108,7 +118,7 @@ int sync_file_range(int fd, off64_t at, off64_t n, unsigned flags) {
 }
 
 static int open_fails(const char* path) {
-  if (now() != 'M' || strncmp(path, dir, dir_bytes) != 0) return 0;
+  if (now() != 'M' || !is_bad_path(path)) return 0;
   errno = EMFILE;
   return 1;
 }

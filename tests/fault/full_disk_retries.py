@@ -13,11 +13,13 @@ import json
 import os
 import sys
 import time
+from functools import partial
 from typing import Any, Callable, Dict, List, Optional, Tuple
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from disk_faults import DEADLINE_S, Disk, Fail, Skip, broker_on, check, until  # noqa: E402
 from process import Broker  # noqa: E402
+from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
 from wire import Closed, Confirm, Delivery, Method, Unconfirmed, Wire, short, table  # noqa: E402
 
 TO_DEAD: Dict[str, Any] = {"x-dead-letter-exchange": "amq.fanout"}
@@ -87,20 +89,27 @@ def await_figure(broker: Broker, queue: str, name: str, value: int) -> None:
     until(lambda: api(broker, queue)[1].get(name, 0) == value, "%s of %s is not %d" % (name, queue, value))
 
 
-def fill(broker: Broker, queue: str, arguments: Dict[str, Any], count: int, padding: int = 0) -> None:
+def fill(broker: Broker, queue: str, arguments: Dict[str, Any], count: int, padding: int = 0, batch: int = 0) -> None:
     """Declares the queue and publishes confirmed messages whose bodies are their numbers."""
     client, unconfirmed = Client(broker), Unconfirmed()
     client.declare(1, queue, arguments)
     client.confirm(1)
     for n in range(count):
         client.publish(1, "", queue, b"%d" % n + b" " * padding)
-    client.flush()
-    unconfirmed.sent = count
-    while len(unconfirmed):
-        confirm = client.next()
-        check(confirm.ok, "a healthy disk refused a publish")
-        unconfirmed.settle(confirm)
+        unconfirmed.sent += 1
+        if len(unconfirmed) != batch and n + 1 < count:
+            continue
+        client.flush()
+        while len(unconfirmed):
+            confirm = client.next()
+            check(confirm.ok, "a healthy disk refused a publish")
+            unconfirmed.settle(confirm)
     client.close()
+
+
+def fill_place(broker: Broker, place: Place, queue: str, arguments: Dict[str, Any], count: int) -> None:
+    fill(broker, queue, arguments, count, place.body_bytes, batch=1 if place is JOURNAL else 0)
+    check(bool(SEGMENTS.files(broker)) == (place is SEGMENTS), "the messages are not in " + place.name)
 
 
 def restart(broker: Broker, flags: List[str]) -> None:
@@ -189,15 +198,16 @@ def transactions(binary: str) -> None:
         check(client.depth(1, "work") == 1, "amq.retry dropped the message")
 
 
-def duplicate(binary: str) -> None:
+def duplicate(place: Place, binary: str) -> None:
     """A duplicate is not confirmed while the first copy is only in memory."""
-    with broker_on(binary, flags=ONE_SHARD) as (broker, disk):
+    with broker_on(binary, flags=ONE_SHARD, place=place) as (broker, disk):
         client = Client(broker)
         client.declare(1, "once", {"x-message-deduplication": True})
         client.confirm(1)
+        body = bytes(place.body_bytes if place is SEGMENTS else 0)
         disk.say(b"F")
         for _ in range(2):
-            client.publish(1, "", "once", b"", {"x-deduplication-header": "a"})
+            client.publish(1, "", "once", body, {"x-deduplication-header": "a"})
         client.flush()
         until(lambda: "refuse new messages" in broker.log(), "the broker did not notice the failure")
         check(not any(isinstance(e, Confirm) and e.ok for e in client.poll(0.2)), "confirmed, but not stored")
@@ -266,12 +276,12 @@ def cpu_seconds(broker: Any) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def unreadable(binary: str) -> None:
+def unreadable(place: Place, binary: str) -> None:
     """Every request is answered while reads fail, the broker stays idle, and it keeps all messages."""
-    with broker_on(binary) as (broker, disk):
+    with broker_on(binary, place=place) as (broker, disk):
         for queue in ("plain", "purged", "deleted"):
-            fill(broker, queue, {}, 60, 100_000)
-        fill(broker, "work", LONG_RETRY, 3000)
+            fill_place(broker, place, queue, {}, 100)
+        fill(broker, "work", LONG_RETRY, 3000, padding=100, batch=100 if place is JOURNAL else 0)
         reject_all(broker, "work", 3000)
         restart(broker, [])
         disk.say(b"R")
@@ -282,7 +292,7 @@ def unreadable(binary: str) -> None:
                 got = client.get(queue)
             check(isinstance(got, Closed) and EIO in got.text and not got.connection, "basic.get gave %s" % (got,))
             client.close()
-            await_figure(broker, queue, "messages_ready", 60)
+            await_figure(broker, queue, "messages_ready", 100)
         client = Client(broker)
         client.consume(1, "plain")
         began, used = time.monotonic(), cpu_seconds(broker)
@@ -300,15 +310,15 @@ def unreadable(binary: str) -> None:
         check(broker.stop() == 0, "the broker did not stop cleanly")
         disk.say(b"0")
         broker.start()
-        await_figure(broker, "plain", "messages_ready", 60)
+        await_figure(broker, "plain", "messages_ready", 100)
         await_figure(broker, "work", "messages_delayed", 3000)
 
 
-def unreadable_rejections(binary: str) -> None:
+def unreadable_rejections(place: Place, binary: str) -> None:
     """Rejections commit although their messages cannot be read, and everything continues when they can."""
-    with broker_on(binary) as (broker, disk):
+    with broker_on(binary, place=place) as (broker, disk):
         Client(broker).bind("dead", "amq.fanout")
-        fill(broker, "work", LONG_RETRY, 100, 100_000)
+        fill_place(broker, place, "work", LONG_RETRY, 100)
         restart(broker, [])
         client = Client(broker)
         client.transact()
@@ -340,13 +350,14 @@ def main() -> int:
         "rejections without free space, kill -9": lambda b: rejections(b, many, writes_fail=False, kill=True),
         "a requeue is the first write to fail": first_failed_write,
         "transactions at the delivery limit": transactions,
-        "a duplicate waits for the first copy": duplicate,
         "dead letters arrive once": lambda b: dead_letters(b, kill=False),
         "dead letters arrive once, kill -9": lambda b: dead_letters(b, kill=True),
         "operators get answers": operator,
-        "reads fail, requests get answers": unreadable,
-        "reads fail, settlements are kept": unreadable_rejections,
     }
+    for place in PLACES:
+        cases[f"a duplicate waits for the first copy ({place.name})"] = partial(duplicate, place)
+        cases[f"reads fail, requests get answers ({place.name})"] = partial(unreadable, place)
+        cases[f"reads fail, settlements are kept ({place.name})"] = partial(unreadable_rejections, place)
     failed = False
     for name, run in cases.items():
         if args.only not in name:

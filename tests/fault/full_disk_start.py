@@ -4,7 +4,8 @@
     tests/fault/full_disk_start.py --broker build/release/tarrymq [--only NAME] [--full-size]
 
 The disk is a small ext4 image. Where it cannot be mounted, disk_shim.c fails the writes, and the cases that need a
-disk with a size are skipped. --full-size lets the fast publishers fill 300 MiB instead of 100 MiB.
+disk with a size are skipped. Cases that name a place have their backlog there.
+--full-size lets the fast publishers fill 300 MiB instead of 100 MiB.
 """
 import argparse
 import errno
@@ -20,17 +21,20 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from broker_cases import TESTS, api, check, connect, faulty_disk, receive, request, run_cases, until  # noqa: E402
 from process import Broker, end_with_parent  # noqa: E402
 from small_machine import MIB, SmallDisk  # noqa: E402
+from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
 from wire import Confirm, Unconfirmed, Wire, short, table  # noqa: E402
 
 GROUP = "start on a full disk"
 COUNT = 1000   # messages of 10 kB
-DURABLE, EXCLUSIVE = 2, 4
+ROOM_TO_MOVE_MIB = 11   # The journal has no holes. It frees space by writing that backlog to segment files first.
+DURABLE, EXCLUSIVE, NO_WAIT = 2, 4, 16
 RETRIES = {"x-delayed-retry-min": 3_600_000, "x-delivery-limit": 5}
 
 
-def small_disk(broker: Broker) -> SmallDisk:
-    broker.args += ["--disk-free-min-bytes", str(4 * MIB), "--workers", "2"]
-    return SmallDisk(broker, 48)
+def small_disk(broker: Broker, place: Place = SEGMENTS, margin_mib: int = 4) -> SmallDisk:
+    """A backlog stays in the journal only while the disk is far from full."""
+    broker.args += ["--disk-free-min-bytes", str(margin_mib * MIB), "--workers", "2"]
+    return SmallDisk(broker, 300 if place is JOURNAL else 48)
 
 
 def bind(wire: Wire, queue: str) -> None:
@@ -46,28 +50,28 @@ def declare_all(wire: Wire) -> Wire:
     return wire
 
 
-def publish(broker: Broker, queue: str, count: int) -> None:
-    wire, unconfirmed = connect(broker), Unconfirmed()
-    wire.confirm(1)
-
-    def confirmed() -> bool:
-        for event in wire.poll(1):
-            check(isinstance(event, Confirm) and event.ok, event)
-            unconfirmed.settle(event)
-        return not unconfirmed
-
-    for number in range(count):
-        wire.publish(1, "", queue, b"%10000d" % number, flush=True)
-        unconfirmed.sent += 1
-        if number % 100 == 99 or number == count - 1:
-            until(confirmed, "confirms are missing")
+def publish(broker: Broker, queue: str, count: int, place: Place = JOURNAL) -> None:
+    """Commits batches whose size sends them to `place`."""
+    wire, batch = connect(broker), 5 if place is JOURNAL else 100
+    wire.call(1, 90, 10, b"", (90, 11))
+    for first in range(0, count, batch):
+        for number in range(first, min(first + batch, count)):
+            wire.publish(1, "", queue, b"%10000d" % number)
+        wire.call(1, 90, 20, b"", (90, 21))
     wire.close()
 
 
-def store_backlog(broker: Broker) -> None:
+def store_backlog(broker: Broker, place: Place) -> None:
     declare_all(connect(broker.start())).close()
-    publish(broker, "q", COUNT)
+    publish(broker, "q", COUNT, place)
     publish(broker, "kept", 3)
+    check(bool(SEGMENTS.files(broker)) == (place is SEGMENTS), "the backlog is not in " + place.name)
+
+
+def await_room(broker: Broker) -> None:
+    """The backlog had 10 MB. Of a backlog in the journal, the part that shares a file with the queue `kept` stays."""
+    limit_mib = 4 if JOURNAL.files(broker)[0].stat().st_size > MIB else 1
+    until(lambda: broker.disk_mib() < limit_mib, "no room was made")
 
 
 def alarm(broker: Broker) -> Any:
@@ -94,7 +98,7 @@ def consume(wire: Wire, queue: str = "q", count: int = COUNT, keep_every: int = 
 def expect_recovery(broker: Broker, disk: SmallDisk) -> None:
     """On a real disk the clients' work must end the alarm."""
     if not disk.real:
-        until(lambda: broker.disk_mib() < 1, "no room was made")
+        await_room(broker)
         disk.make_room()
     until(lambda: not alarm(broker), "the alarm does not end")
 
@@ -112,9 +116,9 @@ def expect_intact(broker: Broker, left: int = 0) -> None:
         check(words not in broker.log(), f"the log says '{words}'")
 
 
-def consumers_make_room(broker: Broker) -> None:
-    with small_disk(broker) as disk:
-        store_backlog(broker)
+def consumers_make_room(place: Place, broker: Broker) -> None:
+    with small_disk(broker, place) as disk:
+        store_backlog(broker, place)
         for clean in (False, False, True):
             check(not (broker.stop() if clean else broker.kill()), "the broker did not end as expected")
             start_without_room(broker, disk)
@@ -131,9 +135,9 @@ def consumers_make_room(broker: Broker) -> None:
         expect_intact(broker)
 
 
-def room_is_taken_at_once(broker: Broker) -> None:
+def room_is_taken_at_once(place: Place, broker: Broker) -> None:
     """No write ever succeeds, and the log file is on the same disk."""
-    store_backlog(broker)
+    store_backlog(broker, place)
     broker.stop()
     broker.environment = faulty_disk(broker, "F")
     broker.args += ["--log-file", broker.dir + "/data/broker.log"]
@@ -144,11 +148,11 @@ def room_is_taken_at_once(broker: Broker) -> None:
     bind(wire, "mine")
     consume(wire)
     wire.call(1, 20, 40, b"\0\xc8\0\0\0\0\0", (20, 41))
-    until(lambda: broker.disk_mib() < 1, "no room was made")
+    await_room(broker)
     check("No space left" in broker.log(), "stderr does not get the lines that the log file refuses")
     logs = list(Path(broker.dir, "data", "definitions-and-index").glob("*.log"))
     check(len(logs) <= 2, "failed attempts to open the definitions leave files behind")
-    check(not waiting.poll(0), "a queue that is not stored was confirmed")
+    check(not waiting.poll(0.05), "a queue that is not stored was confirmed")
     with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
         word.write("0")
     waiting.expect(1, 50, 11)
@@ -156,9 +160,9 @@ def room_is_taken_at_once(broker: Broker) -> None:
     expect_intact(broker)
 
 
-def operator_makes_room(action: str, broker: Broker) -> None:
-    with small_disk(broker) as disk:
-        store_backlog(broker)
+def operator_makes_room(action: str, place: Place, broker: Broker) -> None:
+    with small_disk(broker, place) as disk:
+        store_backlog(broker, place)
         broker.kill()
         start_without_room(broker, disk)
         wire, method = connect(broker), {"purge": 30, "delete": 40}[action]
@@ -188,9 +192,9 @@ def released_data(broker: Broker) -> None:
         check(broker.stop() == 0 and "damaged" not in broker.log(), "the stop was not clean")
 
 
-def no_inodes(broker: Broker) -> None:
-    with small_disk(broker) as disk:
-        store_backlog(broker)
+def no_inodes(place: Place, broker: Broker) -> None:
+    with small_disk(broker, place) as disk:
+        store_backlog(broker, place)
         broker.kill()
         subprocess.run(["rm", "-r", broker.dir + "/data/definitions-and-index/due"], check=True)
         other = Path(broker.dir, "disk", "other")
@@ -203,7 +207,7 @@ def no_inodes(broker: Broker) -> None:
         broker.args += ["--log-file", str(other / "log")]
         check("No space left" in alarm(broker.start()), "the alarm has no reason")
         consume(declare_all(connect(broker)))
-        until(lambda: broker.disk_mib() < 1, "no room was made")
+        await_room(broker)
         for number in range(100):
             (other / str(number)).unlink()
         expect_recovery(broker, disk)
@@ -211,28 +215,31 @@ def no_inodes(broker: Broker) -> None:
         check("disk alarm is over" in (other / "log").read_text(), "the log file was not created later")
 
 
-def no_segment_becomes_empty(broker: Broker) -> None:
-    with small_disk(broker) as disk:
-        store_backlog(broker)
+def no_segment_becomes_empty(place: Place, broker: Broker) -> None:
+    with small_disk(broker, place, ROOM_TO_MOVE_MIB + 2 if place is JOURNAL else 4) as disk:
+        store_backlog(broker, place)
         broker.kill()
         start_without_room(broker, disk)
         wire = connect(broker)
         consume(wire, keep_every=5)
+        if place is JOURNAL:
+            disk.make_room(ROOM_TO_MOVE_MIB * MIB)
         expect_recovery(broker, disk)
         expect_intact(broker, COUNT // 5)
 
 
-def open_segments_are_pinned(durable: bool, broker: Broker) -> None:
+def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> None:
     broker.args += ["--tail-memory-bytes", str(4 * MIB)]
-    with small_disk(broker) as disk:
+    free_mib, used_mib_max = (ROOM_TO_MOVE_MIB, 4) if place is JOURNAL else (3, 1)
+    with small_disk(broker, place, free_mib + 1) as disk:
         wire = connect(broker.start())
         wire.declare(1, "q", durable=durable)
-        publish(broker, "q", COUNT)
+        publish(broker, "q", COUNT, place)
         consume(wire, keep_every=50)
 
         def compacted() -> bool:
-            disk.fill(3 * MIB)   # keeps the alarm on
-            return bool(broker.disk_mib() < 1)
+            disk.fill(free_mib * MIB)   # keeps the alarm on
+            return bool(broker.disk_mib() < used_mib_max)
 
         until(compacted, "a few messages keep their segments")
         disk.make_room()
@@ -266,6 +273,42 @@ def fast_publisher(size_mib: int, durable: bool, broker: Broker) -> None:
         check("refuse" not in broker.log(), "the publisher used more than half of the margin")
 
 
+def many_queues_fill_the_disk(broker: Broker) -> None:
+    """Each queue holds so little that it stays in the journal, which has to shrink when they are consumed."""
+    with small_disk(broker) as disk:
+        wire, queues = connect(broker.start()), list[str]()
+        declare_all(wire)
+        publish(broker, "kept", 3)
+        wire.confirm(1)
+        unconfirmed = Unconfirmed()
+        while not alarm(broker):
+            check(len(queues) < 5000, "the alarm does not begin")
+            for _ in range(10):
+                queues.append(f"many-{len(queues)}")
+                wire.method(1, 50, 10, b"\0\0" + short(queues[-1]) + bytes([DURABLE | NO_WAIT]) + table(None))
+                wire.publish(1, "", queues[-1], bytes(40_000), flush=True)
+                unconfirmed.sent += 1
+
+            def answered() -> bool:
+                for event in wire.poll(0.1):
+                    check(isinstance(event, Confirm) and event.ok, event)
+                    unconfirmed.settle(event)
+                return not unconfirmed or bool(alarm(broker))
+
+            until(answered, "confirms are missing")
+        check(not SEGMENTS.files(broker), "the messages are not in the journal")
+        consumer, confirmed = connect(broker), len(queues) - len(unconfirmed)
+        consumer.consume_each(1, queues[:confirmed])
+        consumer.ack(1, receive(consumer, confirmed)[-1].tag, multiple=True)
+        expect_recovery(broker, disk)
+        until(lambda: broker.disk_mib() < 8, "the journal does not shrink")
+        expect_intact(broker)
+
+
+def for_each_place(cases: dict[str, Callable[[Place, Broker], None]]) -> dict[str, Callable[[Broker], None]]:
+    return {f"{name} ({place.name})": partial(case, place) for name, case in cases.items() for place in PLACES}
+
+
 def can_mount(binary: str) -> bool:
     broker = Broker(binary)
     try:
@@ -282,20 +325,22 @@ def main() -> int:
     parser.add_argument("--full-size", action="store_true")
     options = parser.parse_args()
     size_mib = 300 if options.full_size else 100
-    cases: dict[str, Callable[[Broker], None]] = {
+    cases = for_each_place({
         "consumers make room after repeated starts": consumers_make_room,
         "another process takes all room at once": room_is_taken_at_once,
         "a purge makes room": partial(operator_makes_room, "purge"),
         "a delete makes room": partial(operator_makes_room, "delete"),
-        "released data and load_definitions": released_data,
-    }
-    mounted: dict[str, Callable[[Broker], None]] = {
+    }) | {"released data and load_definitions": released_data}
+    mounted = for_each_place({
         "no inodes": no_inodes,
         "no segment becomes empty": no_segment_becomes_empty,
         "a few messages in a durable queue": partial(open_segments_are_pinned, True),
-        "a few messages in a transient queue": partial(open_segments_are_pinned, False),
+    })
+    mounted |= {
+        "a few messages in a transient queue": partial(open_segments_are_pinned, False, SEGMENTS),
         "a fast publisher to a durable queue": partial(fast_publisher, size_mib, True),
         "a fast publisher to a transient queue": partial(fast_publisher, size_mib, False),
+        "small writes to many queues fill the disk": many_queues_fill_the_disk,
     }
     if can_mount(options.broker):
         cases |= mounted

@@ -13,6 +13,7 @@ import resource
 import shutil
 import sys
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any, Callable, Iterator
 
@@ -20,6 +21,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from broker_cases import api, check, refused_start, until  # noqa: E402
 from disk_faults import Disk, Fail  # noqa: E402
 from process import Broker  # noqa: E402
+from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
 from wire import Closed, Delivery, Wire, short, table  # noqa: E402
 
 DEADLINE_S = 240
@@ -39,8 +41,8 @@ def limited_broker(binary: str, descriptors: int = 1024) -> Iterator[Broker]:
         broker.end()
 
 
-def attach_disk(broker: Broker) -> Disk:
-    disk = Disk(broker.dir, os.path.join(broker.dir, "data"))
+def attach_disk(broker: Broker, place: Place) -> Disk:
+    disk = Disk(broker.dir, os.path.join(broker.dir, "data"), place)
     broker.environment = disk.environment
     return disk
 
@@ -70,9 +72,7 @@ def declare(wire: Wire, count: int, arguments: Any = None) -> list[str]:
 
 def subscribe(broker: Broker, queues: list[str]) -> Wire:
     wire = connect(broker)
-    for queue in queues:
-        wire.method(1, 60, 20, b"\0\0" + short(queue) + short(queue) + b"\x08" + table(None), flush=False)
-    wire.flush()
+    wire.consume_each(1, queues)
     return wire
 
 
@@ -103,62 +103,81 @@ def survives_restarts(broker: Broker, queues: list[str], bodies: list[bytes]) ->
     check("Too many open files" not in broker.log(), "the broker ran out of descriptors")
 
 
-def many_queues(binary: str, full: bool) -> None:
+def body_for(place: Place, text: bytes) -> bytes:
+    return text.ljust(place.body_bytes if place is SEGMENTS else 0)
+
+
+def expect_segment_files(broker: Broker, place: Place, logs: int) -> None:
+    count = len(SEGMENTS.files(broker))
+    check(count >= logs if place is SEGMENTS else count == 0, "%d logs have %d segment files" % (logs, count))
+
+
+def many_queues(place: Place, binary: str, full: bool) -> None:
     with limited_broker(binary, 4096 if full else 256) as broker:
-        wire = connect(broker.start())
-        queues = declare(wire, 100000 if full else 400)
+        wire, body = connect(broker.start()), body_for(place, b"one")
+        queues = declare(wire, 400 if not full else 100000 if place is JOURNAL else 10000)
         for queue in queues:
-            wire.publish(1, "", queue, b"one")
+            wire.publish(1, "", queue, body)
         commit(wire)
-        survives_restarts(broker, queues, [b"one"])
+        expect_segment_files(broker, place, len(queues))
+        survives_restarts(broker, queues, [body])
 
 
-def fanout(binary: str, full: bool) -> None:
+def fanout(place: Place, binary: str, full: bool) -> None:
     with limited_broker(binary, 4096 if full else 256) as broker:
-        wire = connect(broker.start())
-        queues = declare(wire, 50000 if full else 400)
+        wire, body = connect(broker.start()), body_for(place, b"all")
+        queues = declare(wire, 400 if not full else 50000 if place is JOURNAL else 10000)
         for queue in queues:
             wire.method(1, 50, 20, b"\0\0" + short(queue) + short("amq.fanout") + short("") + b"\1" + table(None))
-        wire.publish(1, "amq.fanout", "", b"all")
+        wire.publish(1, "amq.fanout", "", body)
         commit(wire)
-        survives_restarts(broker, queues, [b"all"])
+        expect_segment_files(broker, place, len(queues))
+        survives_restarts(broker, queues, [body])
 
 
-def priorities(binary: str, _full: bool) -> None:
-    with limited_broker(binary) as broker:
+def priorities(place: Place, binary: str, _full: bool) -> None:
+    with limited_broker(binary, 256) as broker:
         wire = connect(broker.start())
-        queues = declare(wire, 5, {"x-max-priority": 255})
+        queues = declare(wire, 2, {"x-max-priority": 255})
+        bodies = [body_for(place, b"%d" % priority) for priority in range(255)]
         for queue in queues:
-            for priority in range(255):
-                wire.publish(1, "", queue, bytes([priority]), priority=priority)
+            for priority, body in enumerate(bodies):
+                wire.publish(1, "", queue, body, priority=priority)
         commit(wire)
-        survives_restarts(broker, queues, [bytes([priority]) for priority in range(255)])
+        expect_segment_files(broker, place, len(queues) * len(bodies))
+        survives_restarts(broker, queues, bodies)
 
 
-def fill(broker: Broker) -> list[bytes]:
-    """Commits 20,000 messages to q0."""
+def fill(broker: Broker, place: Place, first: int = 0, count: int = 20000) -> list[bytes]:
+    """Commits messages to q0, in batches whose size sends them to `place`."""
     wire = connect(broker)
     declare(wire, 1)
-    bodies = [b"%0200d" % n for n in range(20000)]
-    for first in range(0, len(bodies), 1000):
-        for body in bodies[first:first + 1000]:
+    bodies = [b"%0200d" % n for n in range(first, first + count)]
+    batch = 100 if place is JOURNAL else 1000
+    for start in range(0, count, batch):
+        for body in bodies[start:start + batch]:
             wire.publish(1, "", "q0", body)
         commit(wire)
     wire.close()
+    expect_segment_files(broker, place, 1)
     return bodies
 
 
-def failing_reads(binary: str, _full: bool) -> None:
+def failing_reads(place: Place, binary: str, _full: bool) -> None:
     for word, cause in ((b"R", "Input/output error"), (b"M", "Too many open files")):
-        with limited_broker(binary) as broker:
-            disk = attach_disk(broker)
-            bodies = fill(broker.start())
-            restart(broker)
+        with limited_broker(binary, 256) as broker:
+            disk = attach_disk(broker, place)
+            broker.start()
+            # Each run begins a journal file, and the broker has too few descriptors to keep twelve of them open.
+            runs, bodies = 12 if place is JOURNAL else 1, list[bytes]()
+            for _ in range(runs):
+                bodies += fill(broker, place, len(bodies), 24000 // runs)
+                restart(broker)
             disk.say(word)
             wire = subscribe(broker, ["q0"])
             until(lambda: api(broker, "overview")["read_alarm"], "no read alarm was raised")
             reason = api(broker, "overview")["read_alarm_reason"]
-            check(".seg: " + cause in reason and "'q0'" in reason, "the alarm says: " + reason)
+            check(place.suffix + ": " + cause in reason and "'q0'" in reason, "the alarm says: " + reason)
             disk.say(b"0")
             check([delivery.body for delivery in receive(wire, len(bodies))] == bodies, "other messages came")
             until(lambda: not api(broker, "overview")["read_alarm"], "the read alarm did not end")
@@ -176,11 +195,11 @@ def expect_refusal(broker: Broker, words: str) -> None:
         check(not changed, "the refused start changed %s" % sorted(changed))
 
 
-def failing_start(binary: str, _full: bool) -> None:
+def failing_start(place: Place, binary: str, _full: bool) -> None:
     for clean in (True, False):
         with limited_broker(binary) as broker:
-            disk = attach_disk(broker)
-            bodies = fill(broker.start())
+            disk = attach_disk(broker, place)
+            bodies = fill(broker.start(), place)
             check(not (broker.stop() if clean else broker.kill()), "the broker ended badly")
             for word in (b"R", b"D", b"A"):
                 disk.say(word)
@@ -194,7 +213,7 @@ def other_refusals(binary: str, _full: bool) -> None:
         definitions, older = Path(broker.dir, "data", "definitions-and-index"), Path(broker.dir, "older")
         broker.start().stop()
         shutil.copytree(definitions, older)
-        fill(broker.start())
+        fill(broker.start(), JOURNAL)
         broker.stop()
         Path(broker.dir, "cut.json").write_text('{"queues": [')
         for name in ("missing.json", "cut.json"):
@@ -212,9 +231,10 @@ def deleted_queues(binary: str, full: bool) -> None:
         for _ in range(50 if full else 3):
             wire = connect(broker)
             queues = declare(wire, 100)
-            for queue in queues:
-                wire.publish(1, "", queue, b"gone")
+            for number, queue in enumerate(queues):
+                wire.publish(1, "", queue, body_for(PLACES[number % 2], b"gone"))
             commit(wire)
+            expect_segment_files(broker, SEGMENTS, len(queues) // 2)
             for queue in queues[1:]:
                 wire.method(1, 50, 40, b"\0\0" + short(queue) + b"\4", flush=False)
             wire.call(1, 50, 40, b"\0\0" + short(queues[0]) + b"\0", (50, 41))
@@ -223,12 +243,15 @@ def deleted_queues(binary: str, full: bool) -> None:
             until(lambda: not os.listdir(os.path.join(broker.dir, "data", "queues")), "directories are left")
 
 
-CASES: dict[str, Callable[[str, bool], None]] = {
+CASES_FOR_EACH_PLACE = {
     "more queues than descriptors": many_queues,
     "a fanout to more queues than descriptors": fanout,
     "more priorities than descriptors": priorities,
     "reads fail for a while": failing_reads,
     "reads fail during a start": failing_start,
+}
+CASES: dict[str, Callable[[str, bool], None]] = {
+    **{f"{name} ({place.name})": partial(run, place) for name, run in CASES_FOR_EACH_PLACE.items() for place in PLACES},
     "a refusal stays a refusal": other_refusals,
     "a kill leaves no directory of a deleted queue": deleted_queues,
 }

@@ -173,10 +173,12 @@ class SmallDisk:
                         raise
                     step //= 2
 
-    def make_room(self) -> None:
-        """Gives back what fill() took."""
+    def make_room(self, some_bytes: int = 0) -> None:
+        """Gives back what fill() took, or only `some_bytes` of it."""
         if not self.real:
             return self._tell_shim("0")
+        if some_bytes:
+            return os.truncate(self._ballast, self._ballast.stat().st_size - some_bytes)
         self._ballast.unlink(missing_ok=True)
 
     def _tell_shim(self, fault: str) -> None:
