@@ -118,8 +118,7 @@ bool LogState::worth_compacting(const Segment& segment) const {
   const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
   return (options.durable || alarm) && segment.has_files && segment.end >= kWorthBytes &&
          segment.gone_count > segment.compacted_gone + (alarm ? rest / 8 : usual) &&
-         delivered_in(segment) >= segment.count && segment.files->records().on_disk() &&
-         segment.files->records().single_part();
+         delivered_in(segment) >= segment.count && segment.files->records().single_part();
 }
 
 bool LogState::may_compact(const Segment& segment) const {
@@ -161,6 +160,8 @@ bool LogState::compact(Segment& segment) {
     return true;
   }
   if (!worth_compacting(segment)) return false;
+  // Cleaning the journal may yet give it a file, and during an alarm nothing else would ask again.
+  if (!segment.files->records().on_disk()) return shard_.store().disk_alarm();
   if (!may_compact(segment)) {
     if (!shard_.store().disk_alarm()) return false;
     if (!segment.seal_handed) seal_for_compaction(segment);
