@@ -26,7 +26,7 @@ from wire import Confirm, Unconfirmed, Wire, short, table  # noqa: E402
 
 GROUP = "start on a full disk"
 COUNT = 1000   # messages of 10 kB
-ROOM_TO_MOVE_MIB = 11   # The journal has no holes. It frees space by writing that backlog to segment files first.
+ROOM_TO_MOVE_MIB = 24   # The journal has no holes. It writes that backlog to segment files if twice as much is free.
 DURABLE, EXCLUSIVE, NO_WAIT = 2, 4, 16
 RETRIES = {"x-delayed-retry-min": 3_600_000, "x-delivery-limit": 5}
 
@@ -68,10 +68,9 @@ def store_backlog(broker: Broker, place: Place) -> None:
     check(bool(SEGMENTS.files(broker)) == (place is SEGMENTS), "the backlog is not in " + place.name)
 
 
-def await_room(broker: Broker) -> None:
-    """The backlog had 10 MB. Of a backlog in the journal, the part that shares a file with the queue `kept` stays."""
-    limit_mib = 4 if JOURNAL.files(broker)[0].stat().st_size > MIB else 1
-    until(lambda: broker.disk_mib() < limit_mib, "no room was made")
+def made_room(broker: Broker, place: Place) -> bool:
+    """The backlog had 10 MB. A journal that held it keeps its newest file and its reserve."""
+    return bool(broker.disk_mib() < (5 if place is JOURNAL else 1))
 
 
 def alarm(broker: Broker) -> Any:
@@ -95,10 +94,10 @@ def consume(wire: Wire, queue: str = "q", count: int = COUNT, keep_every: int = 
             wire.ack(1, one.tag)
 
 
-def expect_recovery(broker: Broker, disk: SmallDisk) -> None:
+def expect_recovery(broker: Broker, disk: SmallDisk, place: Place) -> None:
     """On a real disk the clients' work must end the alarm."""
     if not disk.real:
-        await_room(broker)
+        until(lambda: made_room(broker, place), "no room was made")
         disk.make_room()
     until(lambda: not alarm(broker), "the alarm does not end")
 
@@ -130,7 +129,7 @@ def consumers_make_room(place: Place, broker: Broker) -> None:
                                {"routing_key": "q", "properties": {}, "payload": "", "payload_encoding": "string"})
         check(status == 500 and "disk alarm" in body["reason"], body)
         consume(declare_all(connect(broker)))
-        expect_recovery(broker, disk)
+        expect_recovery(broker, disk, place)
         publisher.expect(0, 10, 61)
         expect_intact(broker)
 
@@ -148,7 +147,7 @@ def room_is_taken_at_once(place: Place, broker: Broker) -> None:
     bind(wire, "mine")
     consume(wire)
     wire.call(1, 20, 40, b"\0\xc8\0\0\0\0\0", (20, 41))
-    await_room(broker)
+    until(lambda: made_room(broker, place), "no room was made")
     check("No space left" in broker.log(), "stderr does not get the lines that the log file refuses")
     logs = list(Path(broker.dir, "data", "definitions-and-index").glob("*.log"))
     check(len(logs) <= 2, "failed attempts to open the definitions leave files behind")
@@ -167,7 +166,7 @@ def operator_makes_room(action: str, place: Place, broker: Broker) -> None:
         start_without_room(broker, disk)
         wire, method = connect(broker), {"purge": 30, "delete": 40}[action]
         wire.method(1, 50, method, b"\0\0" + short("q") + b"\0")
-        expect_recovery(broker, disk)
+        expect_recovery(broker, disk, place)
         wire.expect(1, 50, method + 1)
         expect_intact(broker)
 
@@ -206,11 +205,17 @@ def no_inodes(place: Place, broker: Broker) -> None:
             check(error.errno == errno.ENOSPC, error)
         broker.args += ["--log-file", str(other / "log")]
         check("No space left" in alarm(broker.start()), "the alarm has no reason")
-        consume(declare_all(connect(broker)))
-        await_room(broker)
+        wire = declare_all(connect(broker))
+        if place is JOURNAL:   # Its reserve stores the acknowledgements, so it has no reason to shrink.
+            wire.call(1, 90, 10, b"", (90, 11))
+            consume(wire)
+            wire.call(1, 90, 20, b"", (90, 21))
+        else:
+            consume(wire)
+            until(lambda: made_room(broker, place), "no room was made")
         for number in range(100):
             (other / str(number)).unlink()
-        expect_recovery(broker, disk)
+        expect_recovery(broker, disk, place)
         expect_intact(broker)
         check("disk alarm is over" in (other / "log").read_text(), "the log file was not created later")
 
@@ -224,13 +229,27 @@ def no_segment_becomes_empty(place: Place, broker: Broker) -> None:
         consume(wire, keep_every=5)
         if place is JOURNAL:
             disk.make_room(ROOM_TO_MOVE_MIB * MIB)
-        expect_recovery(broker, disk)
+        expect_recovery(broker, disk, place)
         expect_intact(broker, COUNT // 5)
+
+
+def idle_message_in_oldest_file(broker: Broker) -> None:
+    """The journal's oldest file can go only after the idle queue's messages were copied, and no byte is free."""
+    with small_disk(broker, JOURNAL) as disk:
+        declare_all(connect(broker.start())).close()
+        publish(broker, "kept", 3)
+        publish(broker, "q", COUNT)
+        until(Path(broker.dir, "data", "journal", "reserve").exists, "the journal has no reserve")
+        check(broker.stop() == 0 and not SEGMENTS.files(broker), "the backlog is not in the journal")
+        start_without_room(broker, disk)
+        consume(connect(broker))
+        expect_recovery(broker, disk, JOURNAL)
+        expect_intact(broker)
 
 
 def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> None:
     broker.args += ["--tail-memory-bytes", str(4 * MIB)]
-    free_mib, used_mib_max = (ROOM_TO_MOVE_MIB, 4) if place is JOURNAL else (3, 1)
+    free_mib = ROOM_TO_MOVE_MIB if place is JOURNAL else 3
     with small_disk(broker, place, free_mib + 1) as disk:
         wire = connect(broker.start())
         wire.declare(1, "q", durable=durable)
@@ -239,11 +258,11 @@ def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> Non
 
         def compacted() -> bool:
             disk.fill(free_mib * MIB)   # keeps the alarm on
-            return bool(broker.disk_mib() < used_mib_max)
+            return made_room(broker, place)
 
         until(compacted, "a few messages keep their segments")
         disk.make_room()
-        expect_recovery(broker, disk)
+        expect_recovery(broker, disk, place)
         wire.nack(1, 0, multiple=True)
         check([int(one.body) for one in receive(wire, COUNT // 50)] == list(range(0, COUNT, 50)), "messages are lost")
 
@@ -300,8 +319,8 @@ def many_queues_fill_the_disk(broker: Broker) -> None:
         consumer, confirmed = connect(broker), len(queues) - len(unconfirmed)
         consumer.consume_each(1, queues[:confirmed])
         consumer.ack(1, receive(consumer, confirmed)[-1].tag, multiple=True)
-        expect_recovery(broker, disk)
-        until(lambda: broker.disk_mib() < 8, "the journal does not shrink")
+        expect_recovery(broker, disk, JOURNAL)
+        until(lambda: made_room(broker, JOURNAL), "the journal does not shrink")
         expect_intact(broker)
 
 
@@ -340,6 +359,7 @@ def main() -> int:
         "a few messages in a transient queue": partial(open_segments_are_pinned, False, SEGMENTS),
         "a fast publisher to a durable queue": partial(fast_publisher, size_mib, True),
         "a fast publisher to a transient queue": partial(fast_publisher, size_mib, False),
+        "an idle message in the journal's oldest file": idle_message_in_oldest_file,
         "small writes to many queues fill the disk": many_queues_fill_the_disk,
     }
     if can_mount(options.broker):
