@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "storage/delivery_notes.h"
+#include "storage/journal_snapshot.h"
 #include "storage/log_stream.h"
 #include "storage/segment_files.h"
 #include "storage/segment_index.h"
@@ -17,8 +18,11 @@ namespace {
 
 using RecordState = InspectedRecord::State;
 
+constexpr const char* kOfAnotherSegment = ": belongs to another segment (its incarnation differs)";
+
 struct FoundParts {
   std::vector<uint32_t> records, acks;
+  JournalIndex::Summary journal;  // its incarnation is 0 if the journal holds nothing of it
 };
 
 /// The bytes of one stream at their offsets, and what was wrong with its headers.
@@ -27,6 +31,7 @@ struct InspectedStream {
   FileHeader header;  // of the first part that could be read
   bool readable = false;
   std::string path;  // of the last part
+  uint64_t journal_bytes = 0;
 };
 
 std::string at_byte(const std::string& path, size_t at) {
@@ -74,20 +79,56 @@ std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const s
   return header;
 }
 
-InspectedStream read_stream(FileSystem& files, const std::string& base, bool ack_log,
-                            const std::vector<uint32_t>& parts, uint64_t incarnation,
-                            InspectedSegment& out) {
+/// Says where the bytes of a stream are.
+struct StreamSources {
+  bool ack_log = false;
+  std::vector<uint32_t> parts;
+  uint64_t incarnation = 0;  // 0 if it is not known
+  JournalSlice journal;
+};
+
+/// Reports whether a crash came before the file's first sync, which is no damage if the journal has
+/// the stream's first bytes.
+bool creation_was_interrupted(ByteSpan file, const JournalSlice& journal) {
+  if (!journal.begins_at(kFileHeaderBytes)) return false;
+  if (file.size() < kFileHeaderBytes) return true;
+  FileHeader header;
+  const HeaderCheck check = decode_file_header(file, header);
+  return check == HeaderCheck::bad || check == HeaderCheck::unused;
+}
+
+void lay_journal_over(InspectedStream& stream, const StreamSources& sources,
+                      InspectedSegment& out) {
+  const JournalSlice& journal = sources.journal;
+  if (journal.sealed || stream.bytes.size() < journal.end()) stream.bytes.resize(journal.end());
+  std::string path;
+  if (const FileError error = journal.overlay(stream.bytes, 0, Blocking::yes, &path))
+    out.error = read_failure_text(path, error);
+  for (const JournalSlice::Piece& piece : journal.pieces) stream.journal_bytes += piece.bytes;
+  stream.header.incarnation = sources.incarnation;
+  stream.readable = true;
+}
+
+InspectedStream read_stream(FileSystem& files, const std::string& base,
+                            const StreamSources& sources, InspectedSegment& out) {
   InspectedStream stream;
-  for (uint32_t part : parts) {
-    const std::string path = LogStream::part_name(base, ack_log, part);
+  stream.path = LogStream::part_name(base, sources.ack_log, 0) + " (in the journal)";
+  for (uint32_t part : sources.parts) {
+    const std::string path = LogStream::part_name(base, sources.ack_log, part);
     auto read = read_whole_file(files, path);
     if (!read) {
       out.error = read_failure_text(path, read.error());
       return {};
     }
     std::vector<std::byte>& bytes = *read;
-    auto header = believed_header(bytes, path, incarnation, out);
+    const auto header = part == 0 && creation_was_interrupted(bytes, sources.journal)
+                            ? FileHeader{.incarnation = sources.incarnation, .written_over = true}
+                            : believed_header(bytes, path, sources.incarnation, out);
     if (!header) continue;
+    if (!sources.journal.empty() && header->incarnation != sources.incarnation) {
+      out.damage.push_back(path + kOfAnotherSegment);
+      continue;
+    }
     if (!stream.readable) stream.header = *header;
     stream.readable = true;
     stream.path = path;
@@ -96,42 +137,66 @@ InspectedStream read_stream(FileSystem& files, const std::string& base, bool ack
     std::copy(bytes.begin() + static_cast<ptrdiff_t>(from), bytes.end(),
               stream.bytes.begin() + static_cast<ptrdiff_t>(from));
   }
+  if (!sources.journal.empty()) lay_journal_over(stream, sources, out);
   return stream;
 }
 
 class SegmentInspector {
  public:
-  SegmentInspector(FileSystem& files, const std::string& directory, uint32_t number)
-      : files_(files) {
+  SegmentInspector(FileSystem& files, const std::string& directory, uint32_t number,
+                   const LogInJournal& journal)
+      : files_(files), journal_(journal) {
     base_ = segment_base_name(directory, number);
     out_.number = number;
   }
 
   InspectedSegment run(const FoundParts& found) {
-    InspectedStream acks = read_stream(files_, base_, true, found.acks, 0, out_);
-    InspectedStream records = read_stream(files_, base_, false, found.records,
-                                          acks.readable ? acks.header.incarnation : 0, out_);
+    const uint64_t journaled = found.journal.incarnation;
+    InspectedStream acks =
+        read_stream(files_, base_, {true, found.acks, journaled, slice(true)}, out_);
+    const uint64_t expected = journaled != 0 ? journaled : acks.header.incarnation;
+    const InspectedStream records =
+        read_stream(files_, base_, {false, found.records, expected, slice(false)}, out_);
+    if (records.readable && acks.journal_bytes > 0 && records.header.incarnation != journaled) {
+      // The journal's events are about another segment with the same number, and a start drops
+      // them.
+      acks = read_stream(files_, base_, {true, found.acks, records.header.incarnation, {}}, out_);
+    }
     if (!out_.error.empty()) return std::move(out_);
-    if (found.records.empty())
-      out_.damage.push_back(base_ + ".seg is missing, but its ack log exists");
+    if (found.records.empty()) report_missing_file(found);
+    out_.has_files = !found.records.empty() || !found.acks.empty();
     out_.ack_bytes = acks.bytes.size();
     out_.file_bytes = records.bytes.size();
+    out_.journal_bytes = records.journal_bytes;
+    out_.journal_ack_bytes = acks.journal_bytes;
     if (!records.readable) return std::move(out_);
     out_.incarnation = records.header.incarnation;
-    out_.queue_id = records.header.queue_id;
-    out_.lane = records.header.lane;
     seed_ = checksum_seed(out_.incarnation);
     walk_records(records);
     if (acks.readable && acks.header.incarnation != out_.incarnation &&
         acks.header.incarnation != 0) {
-      out_.damage.push_back(acks.path + ": belongs to another segment (its incarnation differs)");
-    } else if (!found.acks.empty() && acks.bytes.size() > kFileHeaderBytes) {
+      out_.damage.push_back(acks.path + kOfAnotherSegment);
+    } else if (acks.bytes.size() > kFileHeaderBytes) {
       walk_acks(acks);
     }
     return std::move(out_);
   }
 
  private:
+  JournalSlice slice(bool ack_log) const {
+    if (journal_.snapshot == nullptr) return {};
+    return journal_.snapshot->index().slice({journal_.queue_id, journal_.lane, out_.number},
+                                            ack_log);
+  }
+
+  void report_missing_file(const FoundParts& found) {
+    if (!found.acks.empty() && !found.journal.has_records) {
+      out_.damage.push_back(base_ + ".seg is missing, but its ack log exists");
+    } else if (found.journal.has_file) {
+      out_.damage.push_back(base_ + ".seg is missing, but the journal refers to it");
+    }
+  }
+
   void walk_records(const InspectedStream& stream) {
     const ByteSpan bytes(stream.bytes);
     size_t at = kFileHeaderBytes;
@@ -274,12 +339,73 @@ class SegmentInspector {
   }
 
   FileSystem& files_;
+  const LogInJournal journal_;
   std::string base_;
   uint32_t seed_ = 0;
   std::map<uint32_t, size_t> by_ordinal_;
   DeliveryNotes notes_;
   InspectedSegment out_;
 };
+
+Result<std::map<uint32_t, FoundParts>> find_segments(FileSystem& files,
+                                                     const std::string& directory,
+                                                     const LogInJournal& journal) {
+  auto entries = files.list(directory);
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (!entries) return entries.error();
+  std::map<uint32_t, FoundParts> found;
+  for (const DirectoryEntry& entry : *entries) {
+    const bool ack_log = entry.name.ends_with(".ack");
+    if (entry.name.size() < 12 || !(ack_log || entry.name.ends_with(".seg"))) continue;
+    const auto number =
+        static_cast<uint32_t>(std::strtoul(entry.name.substr(0, 8).c_str(), nullptr, 16));
+    const auto part = static_cast<uint32_t>(std::strtoul(entry.name.c_str() + 9, nullptr, 10));
+    std::vector<uint32_t>& parts = ack_log ? found[number].acks : found[number].records;
+    parts.insert(std::upper_bound(parts.begin(), parts.end(), part), part);
+  }
+  if (journal.snapshot != nullptr) {
+    for (const auto& held : journal.snapshot->index().segments_of(journal.queue_id, journal.lane)) {
+      // A start drops the events about records that never became durable.
+      if (held.has_records || held.has_file || found.contains(held.number))
+        found[held.number].journal = held;
+    }
+  }
+  // Everything in such a segment was settled, and the next start removes what is left of it.
+  for (const DirectoryEntry& entry : *entries) {
+    if (entry.name.ends_with(".gone"))
+      found.erase(static_cast<uint32_t>(std::strtoul(entry.name.c_str(), nullptr, 16)));
+  }
+  return found;
+}
+
+/// A running broker moves bytes between the journal and the files, which can look like damage. So
+/// after a finding, this looks again if the journal has changed. It returns nothing if the segment
+/// is gone by then. `found` is renewed with the snapshot.
+std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::string& directory,
+                                                const LogInJournal& journal, uint32_t number,
+                                                std::map<uint32_t, FoundParts>& found) {
+  constexpr int kLooksMax = 4;
+  std::optional<std::vector<std::string>> earlier;
+  for (int look = 1; found.contains(number); ++look) {
+    InspectedSegment segment =
+        SegmentInspector(files, directory, number, journal).run(found[number]);
+    if (earlier) keep_repeated(segment.damage, *earlier);
+    if ((segment.damage.empty() && segment.error.empty()) || journal.snapshot == nullptr)
+      return segment;
+    if (!journal.snapshot->error().empty() && segment.error.empty())
+      segment.error =
+          "cannot verify " + segment_base_name(directory, number) + " without the journal";
+    if (look == kLooksMax || !journal.snapshot->refresh()) return segment;
+    if (segment.error.empty()) earlier = std::move(segment.damage);
+    auto renewed = find_segments(files, directory, journal);
+    if (!renewed) {
+      segment.error = read_failure_text(directory, renewed.error());
+      return segment;
+    }
+    found = std::move(*renewed);
+  }
+  return {};
+}
 
 }  // namespace
 
@@ -295,31 +421,20 @@ Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::str
   return bytes;
 }
 
-std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory) {
+std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
+                                          const LogInJournal& journal) {
   std::vector<InspectedSegment> out;
-  auto entries = files.list(directory);
-  if (!entries) {
-    out.emplace_back().error = read_failure_text(directory, entries.error());
+  auto found = find_segments(files, directory, journal);
+  if (!found) {
+    out.emplace_back().error = read_failure_text(directory, found.error());
     return out;
   }
-  std::map<uint32_t, FoundParts> found;
-  for (const DirectoryEntry& entry : *entries) {
-    const bool ack_log = entry.name.ends_with(".ack");
-    if (entry.name.size() < 12 || !(ack_log || entry.name.ends_with(".seg"))) continue;
-    const auto number =
-        static_cast<uint32_t>(std::strtoul(entry.name.substr(0, 8).c_str(), nullptr, 16));
-    const auto part = static_cast<uint32_t>(std::strtoul(entry.name.c_str() + 9, nullptr, 10));
-    (ack_log ? found[number].acks : found[number].records).push_back(part);
-  }
-  // Everything in such a segment was settled, and the next start removes what is left of it.
-  for (const DirectoryEntry& entry : *entries) {
-    if (entry.name.ends_with(".gone"))
-      found.erase(static_cast<uint32_t>(std::strtoul(entry.name.c_str(), nullptr, 16)));
-  }
-  for (auto& [number, parts] : found) {
-    std::sort(parts.records.begin(), parts.records.end());
-    std::sort(parts.acks.begin(), parts.acks.end());
-    out.push_back(SegmentInspector(files, directory, number).run(parts));
+  // Later segments are left out, so that the call ends however fast a broker makes them.
+  std::vector<uint32_t> numbers;
+  for (const auto& segment : *found) numbers.push_back(segment.first);
+  for (const uint32_t number : numbers) {
+    if (auto segment = inspect_segment(files, directory, journal, number, *found))
+      out.push_back(std::move(*segment));
   }
   return out;
 }

@@ -12,7 +12,9 @@
 
 namespace tarry {
 
-/// A record as its files show it.
+class JournalSnapshot;
+
+/// A record as the files and the journal show it.
 struct InspectedRecord {
   enum class State : uint8_t { fresh, parked, dying, gone };
   uint32_t ordinal = 0, offset = 0;
@@ -30,10 +32,11 @@ struct InspectedRecord {
 /// One segment with its ack log.
 struct InspectedSegment {
   uint32_t number = 0;
-  uint64_t queue_id = 0, incarnation = 0;
-  uint8_t lane = 0;
+  uint64_t incarnation = 0;
   bool sealed = false;
+  bool has_files = false;
   uint64_t file_bytes = 0, ack_bytes = 0, ack_events = 0;
+  uint64_t journal_bytes = 0, journal_ack_bytes = 0;  // the journal's share of those bytes
   uint32_t ordinals = 0, skipped = 0;
   std::vector<InspectedRecord> records;  // those whose bytes are whole
   std::vector<std::string> damage;       // a line each: which file, where, what
@@ -44,10 +47,18 @@ struct InspectedSegment {
 
 Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path);
 
-/// Reads a lane's directory as FORMAT.md says, and changes nothing; for tools and tests. Blocks,
-/// holds a segment's files in memory. Ascending by number. A directory that cannot be read is one
-/// segment with an error.
-std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory);
+/// Names a log in the journal.
+struct LogInJournal {
+  JournalSnapshot* snapshot = nullptr;  // null if only the files count
+  uint64_t queue_id = 0;
+  uint8_t lane = 0;
+};
+
+/// Reads the segments of a log as a start would, by ascending number, and changes nothing. It
+/// blocks and holds them in memory. The directory need not exist. If it cannot be read, the result
+/// is one segment with an error. The call may refresh the snapshot.
+std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
+                                          const LogInJournal& journal = {});
 
 /// The definitions of a store, key and value as DefinitionStore has them; the database is not
 /// changed and may be open elsewhere. `error` is set if they cannot be read in full.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <cstring>
 #include <map>
 #include <optional>
 #include <tuple>
@@ -10,6 +11,7 @@
 #include "storage/ack_events.h"
 #include "storage/inspect.h"
 #include "storage/inventory.h"
+#include "storage/journal_snapshot.h"
 #include "storage/log_stream.h"
 #include "storage/salvage.h"
 #include "storage/segment_files.h"
@@ -25,6 +27,7 @@ struct RestoreRun {
   FileSystem& files;
   const std::string& data_dir;
   const Inventory& inventory;
+  const JournalIndex& journal;
   const RestoreReport& report;
 };
 
@@ -65,6 +68,17 @@ std::optional<SegmentMember> member_named(const std::string& directory, std::str
   return member;
 }
 
+/// Returns the bytes of a stream at their offsets. The parts are in ascending order.
+std::vector<std::byte> join_parts(const std::vector<const SegmentMember*>& parts) {
+  std::vector<std::byte> stream;
+  for (const SegmentMember* part : parts) {
+    stream.resize(part->header.start);
+    const ByteSpan own = ByteSpan(part->bytes).subspan(std::min(stream.size(), part->bytes.size()));
+    stream.insert(stream.end(), own.begin(), own.end());
+  }
+  return stream;
+}
+
 /// Restores the files of one segment. A function that returns false has reported all of them.
 class SegmentRestorer {
  public:
@@ -74,6 +88,9 @@ class SegmentRestorer {
         files_(run.files),
         directory_(directory),
         base_(segment_base_name(directory, members.front().header.number)),
+        key_{members.front().header.queue_id, members.front().header.lane,
+             members.front().header.number},
+        journaled_(run.journal.summary(key_).value_or(JournalIndex::Summary{})),
         members_(std::move(members)) {
     // Of two files with one name, the one that was set aside is older.
     const auto key = [](const SegmentMember& m) {
@@ -158,6 +175,7 @@ class SegmentRestorer {
   }
 
   std::optional<uint64_t> find_incarnation() const {
+    if (journaled_.has_records) return journaled_.incarnation;  // it overrules the files
     for (bool aside : {false, true}) {
       for (const SegmentMember* part : records_) {
         if (part->usable && part->aside == aside) return part->header.incarnation;
@@ -166,6 +184,13 @@ class SegmentRestorer {
     for (const SegmentMember* part : records_) {
       if (part->reported || part->bytes.size() <= kFileHeaderBytes) continue;
       if (auto named = trailer_incarnation(ByteSpan(part->bytes).last(kTrailerBytes))) return named;
+    }
+    // The journal's events apply only to the very incarnation that it names.
+    for (const SegmentMember* part : records_) {
+      if (journaled_.has_acks && !part->reported &&
+          find_whole(part->bytes, kFileHeaderBytes, false, checksum_seed(journaled_.incarnation))) {
+        return journaled_.incarnation;
+      }
     }
     for (const SegmentMember* part : acks_) {
       if (part->usable) return part->header.incarnation;
@@ -180,7 +205,7 @@ class SegmentRestorer {
   }
 
   bool identify_members() {
-    if (records_.empty())
+    if (records_.empty() && !journaled_.has_records)
       return leave_all("its segment no longer exists, and an ack log holds no messages");
     const auto incarnation = find_incarnation();
     if (!incarnation)
@@ -196,8 +221,27 @@ class SegmentRestorer {
               "the broker has since written to " + used->name() + ", which is never replaced");
       }
     }
+    leave_if_sealed_without_them();
     std::erase_if(records_, [](const SegmentMember* part) { return !part->usable; });
-    return !records_.empty() || leave_all("its segment cannot be restored");
+    return !records_.empty() || journaled_.has_records ||
+           leave_all("its segment cannot be restored");
+  }
+
+  bool in_use_at_stop(const SegmentMember& member) const {
+    const Inventory::Sizes* listed = run_.inventory.of(directory_);
+    return listed != nullptr && listed->contains(member.name());
+  }
+
+  /// A start without the file has given up its records, in the journal's footer or in the ack log.
+  /// If the file came back, the broker would remove it without delivering them.
+  void leave_if_sealed_without_them() {
+    if (!run_.journal.slice(key_, false).sealed) return;
+    for (SegmentMember* part : records_) {
+      if (!part->pending() || in_use_at_stop(*part)) continue;
+      leave(*part,
+            "the broker has since used the rest of this segment from the journal; try again when "
+            "the queue has settled those messages");
+    }
   }
 
   void identify(SegmentMember& member) {
@@ -277,42 +321,106 @@ class SegmentRestorer {
     return true;
   }
 
+  /// Joins the parts of the ack log that were set aside, or those that are in use.
+  std::vector<std::byte> ack_stream(bool aside) const {
+    std::vector<const SegmentMember*> parts;
+    for (const SegmentMember* part : acks_) {
+      if (part->usable && part->aside == aside) parts.push_back(part);
+    }
+    return join_parts(parts);
+  }
+
   bool restore_acks() {
     if (std::none_of(acks_.begin(), acks_.end(), [](auto* part) { return part->pending(); }))
       return true;
-    if (std::any_of(acks_.begin(), acks_.end(), [](auto* part) { return !part->aside; }))
-      return merge_acks();
+    JournalSlice journal;
+    if (journaled_.incarnation == incarnation_) journal = run_.journal.slice(key_, true);
+    std::vector<std::byte> current = ack_stream(false);
+    current.resize(std::max<size_t>(current.size(), journal.end()));
+    std::string path;
+    if (const FileError error = journal.overlay(current, 0, Blocking::yes, &path))
+      return succeeded(error, "read " + path);
+    if (std::any_of(acks_.begin(), acks_.end(), [](auto* part) { return !part->aside; }) ||
+        hides_old_events(journal, current)) {
+      return merge_acks(current, journal.end());
+    }
     for (SegmentMember* part : acks_) {
       if (part->pending() && !give_name_back(*part, {})) return false;
     }
     return true;
   }
 
-  /// The broker has written new events at the offsets of those that were set aside. A new part at
-  /// the end of the log repeats all events, old and new, in their order. Repeating does no harm.
-  bool merge_acks() {
+  /// Reports whether the journal has other bytes in the place of an event that was set aside. If it
+  /// does not, it only continues the file or fills its gaps.
+  bool hides_old_events(const JournalSlice& journal, ByteSpan current) const {
+    const std::vector<std::byte> old = ack_stream(true);
     const uint32_t seed = checksum_seed(incarnation_);
+    std::vector<std::byte> overlaid = old;
+    for (const JournalSlice::Piece& piece : journal.pieces) {
+      if (piece.offset >= old.size()) break;
+      std::copy_n(&current[piece.offset], std::min<size_t>(piece.bytes, old.size() - piece.offset),
+                  &overlaid[piece.offset]);
+    }
+    for (auto at = find_whole(old, kFileHeaderBytes, true, seed); at;) {
+      const size_t bytes = decode_event(ByteSpan(old).subspan(*at), seed)->bytes;
+      if (std::memcmp(&old[*at], &overlaid[*at], bytes) != 0) return true;
+      at = find_whole(old, *at + bytes, true, seed);
+    }
+    return false;
+  }
+
+  /// Appends the events of `log` from `from` on to `events`, and returns the end of the last one.
+  /// Returns nothing after reporting unknown content.
+  std::optional<size_t> copy_events(ByteSpan log, size_t from, const std::string& path,
+                                    std::vector<std::byte>& events) {
+    const uint32_t seed = checksum_seed(incarnation_);
+    size_t end = from;
+    for (size_t at = from; at < log.size();) {
+      const ByteSpan rest = log.subspan(at);
+      if (const auto event = decode_event(rest, seed)) {
+        events.insert(events.end(), rest.begin(), rest.begin() + event->bytes);
+        end = at += event->bytes;
+      } else if (const std::string what = unknown_in_event(rest, seed); !what.empty()) {
+        leave_all(unknown_content_text(path, at, what));
+        return {};
+      } else {
+        ++at;
+      }
+    }
+    return end;
+  }
+
+  /// Skips a gap at the start of the part, whose events were in the journal.
+  size_t start_of_own_events(const SegmentMember& part) const {
+    const size_t start = part.header.start;
+    const auto first = find_whole(part.bytes, start, true, checksum_seed(incarnation_));
+    const auto is_zero = [](std::byte b) { return b == std::byte{0}; };
+    return first && std::all_of(&part.bytes[start], &part.bytes[*first], is_zero) ? *first : start;
+  }
+
+  /// The broker has written new events at the offsets of those that were set aside. A new part at
+  /// the end of the log repeats the old events and then the new ones. Repeating does no harm. The
+  /// part begins after the journal's bytes, because those would overrule it.
+  bool merge_acks(ByteSpan current, uint64_t journal_end) {
+    std::vector<std::byte> events;
+    size_t replaced_from = current.size();  // the events before it are older than all old ones
+    uint64_t start = std::max<uint64_t>(kFileHeaderBytes, journal_end);
+    for (const SegmentMember* part : acks_) {
+      if (!part->usable) continue;
+      if (!part->aside) {
+        start = std::max(start, part->header.start);
+        continue;
+      }
+      if (!copy_events(part->bytes, part->header.start, part->path(), events)) return false;
+      replaced_from = std::min(replaced_from, start_of_own_events(*part));
+    }
+    const auto end =
+        copy_events(current, replaced_from, LogStream::part_name(base_, true, 0), events);
+    if (!end) return false;
     FileHeader header = acks_.back()->header;
     ++header.part;
     header.incarnation = incarnation_;
-    header.start = kFileHeaderBytes;
-    std::vector<std::byte> events;
-    for (const SegmentMember* part : acks_) {
-      if (!part->usable) continue;
-      size_t end = part->header.start;
-      for (size_t at = end; at < part->bytes.size();) {
-        const ByteSpan rest = ByteSpan(part->bytes).subspan(at);
-        if (const auto event = decode_event(rest, seed)) {
-          events.insert(events.end(), rest.begin(), rest.begin() + event->bytes);
-          end = at += event->bytes;
-        } else if (const std::string what = unknown_in_event(rest, seed); !what.empty()) {
-          return leave_all(unknown_content_text(part->path(), at, what));
-        } else {
-          ++at;
-        }
-      }
-      if (!part->aside) header.start = end;
-    }
+    header.start = std::max<uint64_t>(start, *end);
     // The draft lies outside the log's directory, so that no inventory ever lists it.
     const std::string draft = run_.data_dir + "/merged-acks.new";
     const std::string merged = LogStream::part_name(base_, true, header.part);
@@ -340,19 +448,11 @@ class SegmentRestorer {
 
   /// A start takes an open segment before a sealed one for a file that lost its end, unless the
   /// inventory lists it. The broker may have sealed later segments since, so this one is sealed
-  /// too.
+  /// too. A start seals it without a complaint if the journal holds some of its records.
   std::optional<MissingFooter> footer_to_add() const {
     const SegmentMember& last = *records_.back();
-    const Inventory::Sizes* listed = run_.inventory.of(directory_);
-    if (listed && listed->contains(last.name())) return {};
-    std::vector<std::byte> stream;
-    for (const SegmentMember* part : records_) {
-      stream.resize(part->header.start);
-      const ByteSpan own =
-          ByteSpan(part->bytes).subspan(std::min(stream.size(), part->bytes.size()));
-      stream.insert(stream.end(), own.begin(), own.end());
-    }
-    auto footer = missing_footer(stream, incarnation_);
+    if (in_use_at_stop(last) || journaled_.has_records) return {};
+    auto footer = missing_footer(join_parts({records_.begin(), records_.end()}), incarnation_);
     if (footer && footer->offset < last.header.start) return {};
     return footer;
   }
@@ -367,6 +467,8 @@ class SegmentRestorer {
   const RestoreRun& run_;
   FileSystem& files_;
   const std::string directory_, base_;
+  const SegmentKey key_;
+  const JournalIndex::Summary journaled_;  // its incarnation is 0 if the journal holds nothing
   std::vector<SegmentMember> members_;
   std::vector<SegmentMember*> records_, acks_;  // ascending by part
   uint64_t incarnation_ = 0;
@@ -413,7 +515,10 @@ void restore_damaged_files(FileSystem& files, const std::string& data_dir,
   const auto inventory = Inventory::read(files, data_dir);
   if (!inventory)
     return report(RestoreOutcome::error, data_dir + "/inventory", inventory.error().message());
-  const RestoreRun run{files, data_dir, *inventory, report};
+  const JournalSnapshot journal(files, data_dir);
+  if (!journal.error().empty())
+    return report(RestoreOutcome::error, data_dir + kJournalDirectory, journal.error());
+  const RestoreRun run{files, data_dir, *inventory, journal.index(), report};
   for (const DirectoryEntry& queue : list_or_report(run, top)) {
     if (!queue.directory) continue;
     for (const DirectoryEntry& lane : list_or_report(run, top + "/" + queue.name)) {

@@ -1,36 +1,66 @@
 #!/usr/bin/env python3
-"""Brings *.damaged files back with tarrymq-dump --recover, and checks the queue's content over AMQP.
+"""Damages segment files and the journal, and checks tarrymq-dump, its --recover and the queue's content over AMQP.
 
     tests/fault/damaged_files.py --broker build/release/tarrymq [--only TEXT]
 """
+import functools
 import os
 import pathlib
 import re
 import subprocess
 import sys
-from typing import Iterable
+from typing import Callable, Iterable
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from process import Broker  # noqa: E402
-from broker_cases import DEADLINE_S, api, check, connect, faulty_disk, receive, run_script, until  # noqa: E402
+from broker_cases import DEADLINE_S, api, check, connect, faulty_disk, receive, request, run_script, until  # noqa: E402
+from wire import Wire  # noqa: E402
+
+JOURNAL_HEAD_BYTES = 44
+IN_JOURNAL = "the journal holds"
 
 
 def body(number: int) -> bytes:
-    return b"%0500d" % number
+    """Twenty of these are little enough to go to the journal, and enough to be written back from there."""
+    return b"%03000d" % number
+
+
+def commit(wire: Wire) -> None:
+    wire.call(1, 90, 20, b"", (90, 21))
+
+
+def write_back(broker: Broker, wire: Wire) -> None:
+    """Fills the journal through other queues until the broker has moved all of the queue to its files."""
+    fillers = [f"filler-{i}" for i in range(16)]
+    for name in fillers:
+        wire.declare(1, name, {"x-max-length": 1})
+
+    def moved() -> bool:
+        for _ in range(8):
+            for name in fillers:
+                wire.publish(1, "", name, bytes(60_000))
+            commit(wire)
+        return IN_JOURNAL not in dump(broker, 0, "'q'", "--queue", "q")
+
+    until(moved, "the queue stays in the journal")
+    for name in fillers:
+        request(broker.http, "DELETE", "/api/queues/%2F/" + name)
+    until(lambda: len(os.listdir(broker.dir + "/data/queues")) == 1, "the other queues keep their directories")
 
 
 def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), delay: Iterable[int] = (),
-         prefetch: int = 0) -> None:
+         prefetch: int = 0, to_files: bool = False, kill: bool = False) -> None:
     """Starts the broker, publishes and settles the messages with these numbers, and stops it.
 
-    The other messages that the consumer receives are requeued when its connection closes.
+    Each message is a write of its own. The other messages that the consumer receives are requeued when its connection
+    closes.
     """
     wire = connect(broker.start())
     wire.declare(1, "q", {"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "returned"})
     wire.call(1, 90, 10, b"", (90, 11))  # tx.select
     for number in publish:
         wire.publish(1, "", "q", body(number))
-    wire.call(1, 90, 20, b"", (90, 21))  # tx.commit
+        commit(wire)
     if ack:
         count = prefetch or wire.depth(1, "q")
         wire.qos(1, prefetch)
@@ -40,9 +70,14 @@ def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), d
             wire.ack(1, tags[number])
         for number in delay:
             wire.nack(1, tags[number])
-        wire.call(1, 90, 20, b"", (90, 21))
+        commit(wire)
     wire.close()
-    check(broker.stop() == 0, "the stop failed")
+    if to_files:
+        wire = connect(broker)
+        wire.call(1, 90, 10, b"", (90, 11))
+        write_back(broker, wire)
+        wire.close()
+    check(broker.kill() == "" if kill else broker.stop() == 0, "the stop failed")
 
 
 def files(broker: Broker, pattern: str) -> list[pathlib.Path]:
@@ -73,45 +108,49 @@ def dump(broker: Broker, status: int, text: str, *flags: str, environment: dict[
 def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damage: bool = False) -> None:
     seen = len(broker.log())
     wire = connect(broker.start())
-    depth = wire.depth(1, "q")
+    expected = list(numbers)
     wire.consume(1, "q")
-    found = [int(delivery.body) for delivery in receive(wire, depth)]
-    check(found == list(numbers), f"the queue holds {found}")
+    found = [int(delivery.body) for delivery in receive(wire, len(expected))]
+    until(lambda: wire.depth(1, "q") == 0, "the queue holds more messages")
+    found += [int(delivery.body) for delivery in receive(wire, 0)]
+    check(found == expected, f"the queue holds {found}")
     until(lambda: api(broker, "queues/%2F/q")["messages_delayed"] == delayed, "a delay is lost")
     errors = re.findall(r".* error .*", broker.log()[seen:])
     check(bool(errors) == damage, f"the errors in the log are {errors}")
 
 
 def whole_files(broker: Broker) -> None:
-    work(broker, range(2000), ack=range(10), delay=[10])
+    work(broker, range(20), ack=range(10), delay=[10], to_files=True)
     set_aside(broker)
-    work(broker, range(2000, 2010))
+    work(broker, range(20, 40), to_files=True)
     work(broker)  # This start seals the newer segment.
     dump(broker, 0, "renamed to", "--recover")
     dump(broker, 0, "0 restored, 0 left aside", "--recover")
     dump(broker, 0, " 0 findings of damage")
-    expect_queue(broker, range(11, 2010), delayed=1)
+    expect_queue(broker, range(11, 40), delayed=1)
 
 
 def listed_in_inventory(broker: Broker) -> None:
-    work(broker, range(20), ack=[0])
+    work(broker, range(20), ack=[0], to_files=True)
     set_aside(broker)
     dump(broker, 0, "2 restored", "--recover")
     expect_queue(broker, range(1, 20))
 
 
 def ack_log_alone(broker: Broker) -> None:
-    work(broker, range(20), ack=range(5), delay=[5, 6, 19])
+    work(broker, range(20), ack=range(5), delay=[5, 6, 19], to_files=True)
     set_aside(broker, "*.ack")
     work(broker, ack=[6, 7], prefetch=8)
+    dump(broker, 0, IN_JOURNAL)
     dump(broker, 0, "merged", "--recover")
+    dump(broker, 0, "12 ready, 1 delayed, 0 dying, 7 gone; 0 findings")
     # Messages 0 to 5 were requeued after the ack log was lost. That does not undo the acks of 0 to 4, but it ends the
     # delay of 5. Message 19 has no newer event, so it waits again.
     expect_queue(broker, [5, *range(8, 19)], delayed=1)
 
 
 def lost_headers(broker: Broker) -> None:
-    work(broker, range(20), ack=range(5))
+    work(broker, range(20), ack=range(5), to_files=True)
     for path in files(broker, "*"):
         overwrite_start(path, 64)
     work(broker)
@@ -120,18 +159,18 @@ def lost_headers(broker: Broker) -> None:
 
 
 def lost_block(broker: Broker) -> None:
-    work(broker, range(20))
-    overwrite_start(files(broker, "*.seg")[0], 4096)  # This reaches into the eighth record.
+    work(broker, range(20), to_files=True)
+    overwrite_start(files(broker, "*.seg")[0], 4096)  # This reaches into the second record.
     original = files(broker, "*.seg")[0].read_bytes()
     work(broker)
     dump(broker, 0, "header was rebuilt", "--recover")
     kept = [path.read_bytes() for path in pathlib.Path(broker.dir).glob("data/originals/*")]
     check(kept == [original], "the original was not kept")
-    expect_queue(broker, range(8, 20), damage=True)
+    expect_queue(broker, range(2, 20), damage=True)
 
 
 def unusable_files(broker: Broker) -> None:
-    work(broker, range(20))
+    work(broker, range(20), to_files=True)
     segment = files(broker, "*.seg")[0]
     whole = segment.read_bytes()
     for name, data in {
@@ -150,17 +189,129 @@ def unusable_files(broker: Broker) -> None:
 
 
 def read_errors(broker: Broker) -> None:
-    work(broker, range(20), ack=[0])
+    work(broker, range(20), ack=[0], to_files=True)
     for fault in "RAD":
         output = dump(broker, 2, "Input/output error", environment=faulty_disk(broker, fault))
         check("DAMAGE" not in output, f"an error is reported as damage: {output}")
     set_aside(broker)
     os.remove(broker.dir + "/data/inventory")
     before = contents(broker)
-    dump(broker, 2, "0 restored, 0 left aside, 2 errors", "--recover", environment=faulty_disk(broker, "A"))
+    dump(broker, 2, "0 restored, 0 left aside, 2 errors", "--recover", environment=faulty_disk(broker, "R"))
+    dump(broker, 2, ".jnl: Input/output error", "--recover", environment=faulty_disk(broker, "A"))
     check(contents(broker) == before, "a file was changed")
 
 
+def journal_files(broker: Broker) -> list[pathlib.Path]:
+    return sorted(pathlib.Path(broker.dir).glob("data/journal/*.jnl"))
+
+
+def everything(broker: Broker) -> dict[pathlib.Path, bytes]:
+    return {path: path.read_bytes() for path in pathlib.Path(broker.dir).glob("data/**/*") if path.is_file()}
+
+
+def queue_without_files(broker: Broker) -> None:
+    work(broker, range(10), ack=range(3), delay=[3], kill=True)
+    check(not os.listdir(broker.dir + "/data/queues"), "the queue has a directory")
+    before = everything(broker)
+    output = dump(broker, 0, "6 ready, 1 delayed, 0 dying, 3 gone; 0 findings", "--records", "--body", "3000")
+    for text in "journal: 1 files", "'q' in vhost '/'", "it has no files", body(9).decode():
+        check(text in output, f"the output lacks {text[:40]!r}: {output[:500]}")
+    check(everything(broker) == before, "a file was changed")
+
+
+def file_with_gaps(broker: Broker) -> None:
+    """Long messages go to the file, and short ones to the journal. The first segment is too short for both."""
+    wire = connect(broker.start())
+    wire.declare(1, "q", {})
+    wire.call(1, 90, 10, b"", (90, 11))
+    for message in bytes(70_000), body(0), bytes(70_000), body(1):
+        wire.publish(1, "", "q", message)
+        commit(wire)
+    check(broker.kill() == "", "the broker had ended")
+    check(body(0) not in b"".join(contents(broker).values()), "the short message is in a file")
+    dump(broker, 0, "4 ready, 0 delayed, 0 dying, 0 gone; 0 findings")
+    journal_files(broker)[0].unlink()
+    dump(broker, 1, "bytes are damaged")
+
+
+def overwrite(path: pathlib.Path, offset: int, data: bytes) -> None:
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        file.write(data)
+
+
+def middle_of(path: pathlib.Path, number: int) -> int:
+    return path.read_bytes().index(body(number)) + len(body(number)) // 2
+
+
+def head_of(path: pathlib.Path, number: int) -> int:
+    """Returns the offset of the journal record that holds the message."""
+    data, inside, head, end = path.read_bytes(), middle_of(path, number), 0, 0
+    while end <= inside:
+        head, end = end, end + JOURNAL_HEAD_BYTES + int.from_bytes(data[end + 8:end + 12], "little")
+    return head
+
+
+# Each of these damages one of two files, which hold messages 0 to 9 and 10 to 19, and returns the lost messages.
+Damage = Callable[[pathlib.Path, pathlib.Path], Iterable[int]]
+
+
+def wrong_byte_in_a_payload(_: pathlib.Path, last: pathlib.Path) -> Iterable[int]:
+    overwrite(last, middle_of(last, 15), b"?")
+    return [15]
+
+
+def wrong_byte_in_a_head(_: pathlib.Path, last: pathlib.Path) -> Iterable[int]:
+    overwrite(last, head_of(last, 15) + 11, b"?")  # This is the highest byte of the payload's size.
+    return []
+
+
+def zeroed_block(_: pathlib.Path, last: pathlib.Path) -> Iterable[int]:
+    overwrite(last, middle_of(last, 15), bytes(4096))
+    return [15, 16]
+
+
+def truncated_file(_: pathlib.Path, last: pathlib.Path) -> Iterable[int]:
+    os.truncate(last, middle_of(last, 15))
+    return range(15, 20)
+
+
+def missing_file(first: pathlib.Path, _: pathlib.Path) -> Iterable[int]:
+    first.unlink()
+    return range(10)
+
+
+def damaged_journal(damage: Damage, kill: bool, broker: Broker) -> None:
+    work(broker, range(10))
+    work(broker, range(10, 20), kill=kill)
+    first, last = journal_files(broker)
+    lost = list(damage(first, last))
+    left = [number for number in range(20) if number not in lost]
+    # Without the inventory of a clean stop, a missing end looks like a write that was never confirmed.
+    noticed = not (kill and damage is truncated_file)
+    before = everything(broker)
+    output = dump(broker, int(noticed), f" segments: {len(left)} ready")
+    check(everything(broker) == before, "the dump changed a file")
+    if noticed and not (kill and damage is missing_file):
+        check(re.search(r"DAMAGE .*\.jnl", output), f"no journal file is named: {output}")
+    expect_queue(broker, left, damage=noticed)
+    if noticed and damage is not missing_file:
+        until(lambda: not last.exists(), "the damaged file is not retired")
+    check(broker.stop() == 0, "the stop failed")
+    work(broker, [20])
+    expect_queue(broker, [*left, 20])
+
+
+def main() -> int:
+    plain = (whole_files, listed_in_inventory, ack_log_alone, lost_headers, lost_block, unusable_files, read_errors,
+             queue_without_files, file_with_gaps)
+    cases: dict[str, Callable[[Broker], None]] = {case.__name__: case for case in plain}
+    for damage in wrong_byte_in_a_payload, wrong_byte_in_a_head, zeroed_block, truncated_file, missing_file:
+        for kill in False, True:
+            name = f"journal: {damage.__name__} after {'kill -9' if kill else 'a clean stop'}"
+            cases[name] = functools.partial(damaged_journal, damage, kill)
+    return run_script("damaged files", {name.replace("_", " "): case for name, case in cases.items()})
+
+
 if __name__ == "__main__":
-    cases = whole_files, listed_in_inventory, ack_log_alone, lost_headers, lost_block, unusable_files, read_errors
-    sys.exit(run_script("damaged files", {case.__name__.replace("_", " "): case for case in cases}))
+    sys.exit(main())

@@ -1,10 +1,14 @@
 #include "storage/restore.h"
 
-#include "fault/storage_world.h"
+#include "fault/journal_world.h"
 #include "storage/salvage.h"
 
 namespace tarry {
 namespace {
+
+/// Sends a batch of eight messages to the segment's file, and shorter writes to the journal, where
+/// they stay.
+constexpr JournalSizes kLastingJournal{.write_bytes = 400, .file_bytes = 2000};
 
 class Restore : public testing::Test {
  protected:
@@ -32,6 +36,34 @@ class Restore : public testing::Test {
     world_.stop();
   }
 
+  /// Starts, appends the messages up to `last_id` in one batch, and commits them.
+  void start_with_journal(uint32_t last_id = 0) {
+    world_.journal = kLastingJournal;
+    ASSERT_TRUE(world_.start());
+    ASSERT_FALSE(fs_.sync_directory("/"));
+    append_up_to(last_id);
+  }
+  void append_up_to(uint32_t last_id) {
+    for (size_t id = world_.promises.size() + 1; id <= last_id; ++id)
+      world_.append(static_cast<uint32_t>(id));
+    ASSERT_TRUE(world_.commit());
+  }
+  void settle_one_and_stop() {
+    world_.settle(world_.deliver());
+    ASSERT_TRUE(world_.commit());
+    world_.stop();
+  }
+
+  /// Returns the texts of the reports, which must all have the `expected` outcome.
+  static std::string restore(FaultyFileSystem& disk, RestoreOutcome expected) {
+    std::string texts;
+    restore_damaged_files(disk, "/d", [&](RestoreOutcome outcome, auto& path, auto& text) {
+      EXPECT_EQ(outcome, expected) << path << ": " << text;
+      texts += text;
+    });
+    return texts;
+  }
+
   size_t set_aside(std::string_view ending, bool lose_header = false) {
     size_t count = 0;
     for (const std::string& path : fs_.all_files()) {
@@ -46,15 +78,12 @@ class Restore : public testing::Test {
   }
 
   void finish_and_check(FaultyFileSystem& disk, bool start_between) {
-    StorageWorld world(disk);
-    world.promises = world_.promises;
+    Reopened world(disk, world_);
     if (start_between) {
       ASSERT_TRUE(world.start());
       world.stop();
     }
-    restore_damaged_files(disk, "/d", [](RestoreOutcome outcome, auto& path, auto& text) {
-      EXPECT_EQ(outcome, RestoreOutcome::restored) << path << ": " << text;
-    });
+    restore(disk, RestoreOutcome::restored);
     ASSERT_TRUE(world.start());
     world.check();
     EXPECT_EQ(world.log().damaged_count(), 0u);
@@ -105,6 +134,98 @@ TEST_F(Restore, AnAckLogThatWasReplaced) {
   ASSERT_TRUE(world_.commit());
   world_.stop();
   crash_at_every_call();
+}
+
+TEST_F(Restore, AnAckLogThatTheJournalReplaced) {
+  fill();
+  ASSERT_EQ(set_aside(".ack"), 1u);
+  start_with_journal();
+  world_.deliver();
+  world_.park(world_.deliver(), 12'000, 2);
+  settle_one_and_stop();
+  ASSERT_TRUE(files_ending_with(fs_, ".ack").empty());
+  EXPECT_NE(restore(*fs_.clone(), RestoreOutcome::restored).find("merged"), std::string::npos);
+  crash_at_every_call();
+}
+
+TEST_F(Restore, AnAckLogThatTheJournalContinues) {
+  fill();
+  start_with_journal();
+  settle_one_and_stop();
+  ASSERT_EQ(set_aside(".ack"), 1u);
+  EXPECT_TRUE(restore(*fs_.clone(), RestoreOutcome::restored).starts_with("renamed"));
+  crash_at_every_call();
+}
+
+TEST_F(Restore, TheJournalsOlderEventsDoNotOverruleARestoredAckLog) {
+  start_with_journal(8);
+  const StorageWorld::Out first = world_.deliver();
+  world_.park(first, 9000, 1);
+  ASSERT_TRUE(world_.commit());
+  for (uint32_t counter = 2; counter <= 9; ++counter) world_.park(first, 12'000, counter);
+  ASSERT_TRUE(world_.commit());
+  world_.stop();
+  ASSERT_EQ(set_aside(".ack"), 1u);
+  start_with_journal();
+  settle_one_and_stop();
+  crash_at_every_call();
+}
+
+TEST_F(Restore, TheAckLogOfASegmentWithoutAFile) {
+  start_with_journal(3);
+  world_.stop();
+  world_.journal = kNoJournal;
+  ASSERT_TRUE(world_.start());
+  settle_one_and_stop();
+  ASSERT_TRUE(files_ending_with(fs_, ".seg").empty());
+  ASSERT_EQ(set_aside(".ack"), 1u);
+  crash_at_every_call();
+}
+
+TEST_F(Restore, ALostHeaderGetsTheIncarnationOfTheJournalsEvents) {
+  start_with_journal(8);
+  settle_one_and_stop();
+  ASSERT_EQ(set_aside(".seg", true), 1u);
+  crash_at_every_call();
+}
+
+TEST_F(Restore, ASegmentThatTheJournalContinues) {
+  start_with_journal(8);
+  append_up_to(10);
+  settle_one_and_stop();
+  ASSERT_EQ(set_aside(".seg"), 1u);
+  finish_and_check(fs_, false);
+}
+
+TEST_F(Restore, ASegmentWaitsUntilTheJournalHasNoneOfItsRecords) {
+  start_with_journal(8);
+  append_up_to(9);
+  world_.stop();
+  ASSERT_EQ(set_aside(".seg"), 1u);
+  start_with_journal();
+  world_.stop();
+  EXPECT_NE(restore(fs_, RestoreOutcome::left).find("try again"), std::string::npos);
+  start_with_journal();
+  world_.settle(world_.deliver());
+  ASSERT_TRUE(world_.commit());
+  for (int turn = 0; turn < 5; ++turn) world_.pass_time(1000);
+  world_.stop();
+  finish_and_check(fs_, false);
+}
+
+TEST_F(Restore, ANumberThatTheJournalUsesIsNotTaken) {
+  fill();
+  ASSERT_EQ(set_aside(".seg") + set_aside(".ack"), 2u);
+  // A log that does not see those files gives the same number to a segment in the journal.
+  ASSERT_FALSE(fs_.rename("/d/queues", "/d/hidden"));
+  world_.promises.clear();
+  start_with_journal(2);
+  world_.stop();
+  ASSERT_FALSE(fs_.remove_directory("/d/queues"));
+  ASSERT_FALSE(fs_.rename("/d/hidden", "/d/queues"));
+  EXPECT_NE(restore(fs_, RestoreOutcome::left).find("another segment"), std::string::npos);
+  ASSERT_TRUE(world_.start());
+  world_.check();
 }
 
 /// Returns a segment of equal records whose header is zeroed.

@@ -4,12 +4,16 @@
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
+#include <array>
 #include <cinttypes>
 #include <cstdio>
 #include <map>
+#include <optional>
+#include <set>
 #include <string>
 
 #include "storage/inspect.h"
+#include "storage/journal_snapshot.h"
 #include "storage/restore.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
@@ -122,6 +126,11 @@ void print_segment(const InspectedSegment& s, const Wanted& wanted, Totals& tota
               s.number, s.sealed ? "sealed" : "open", s.file_bytes, s.records.size(),
               counts[State::fresh], counts[State::parked], counts[State::dying],
               counts[State::gone], s.skipped, s.ack_bytes, s.ack_events);
+  if (s.journal_bytes + s.journal_ack_bytes > 0) {
+    std::printf("      the journal holds %" PRIu64 " bytes of its records and %" PRIu64
+                " of its ack log%s\n",
+                s.journal_bytes, s.journal_ack_bytes, s.has_files ? "" : "; it has no files");
+  }
   for (const std::string& line : s.damage) std::printf("      DAMAGE %s\n", line.c_str());
   for (const InspectedRecord& r : s.records) verify_body_file(r, wanted, totals);
   ++totals.segments;
@@ -177,46 +186,104 @@ std::map<uint64_t, std::string> read_definitions(const Wanted& wanted, Totals& t
   return names;
 }
 
+void print_journal(const JournalSnapshot& journal, Totals& totals) {
+  if (!journal.error().empty()) return print_error(journal.error(), totals);
+  const JournalIndex& index = journal.index();
+  const std::vector<SegmentKey> segments = index.segments();
+  uint64_t written_bytes = 0, used_bytes = 0;
+  for (const auto& file : index.files()) written_bytes += file->end;
+  for (const SegmentKey& segment : segments) {
+    for (const bool ack_log : {false, true}) {
+      const JournalSlice slice = index.slice(segment, ack_log);
+      for (const JournalSlice::Piece& piece : slice.pieces) used_bytes += piece.bytes;
+    }
+  }
+  std::printf("journal: %zu files, %" PRIu64 " bytes written, %" PRIu64
+              " bytes in use by %zu segments\n",
+              index.files().size(), written_bytes, used_bytes, segments.size());
+  for (const std::string& line : journal.damage()) std::printf("  DAMAGE %s\n", line.c_str());
+  totals.damage += journal.damage().size();
+}
+
+/// The names of the lanes, by the name of their queue's directory. Neither needs to exist.
+using Lanes = std::map<std::string, std::set<std::string>>;
+
+Lanes lanes_in(const JournalIndex& index) {
+  Lanes lanes;
+  for (const SegmentKey& segment : index.segments()) {
+    std::array<char, sizeof segment.queue_id * 2 + 1> name{};
+    (void)std::snprintf(name.data(), name.size(), "%016" PRIx64, segment.queue_id);
+    lanes[name.data()].insert(std::to_string(segment.lane));
+  }
+  return lanes;
+}
+
+/// A missing directory is empty. Returns nothing after printing an error.
+std::optional<std::vector<DirectoryEntry>> entries_of(const std::string& directory,
+                                                      Totals& totals) {
+  auto entries = posix_file_system().list(directory);
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (entries) return std::move(*entries);
+  print_error("cannot read " + directory + ": " + entries.error().message(), totals);
+  return {};
+}
+
+void print_lane(const std::string& directory, const LogInJournal& log, const Wanted& wanted,
+                Totals& totals) {
+  const auto entries = entries_of(directory, totals);
+  if (!entries) return;
+  for (const InspectedSegment& segment : inspect_log(posix_file_system(), directory, log))
+    print_segment(segment, wanted, totals);
+  for (const DirectoryEntry& entry : *entries) {
+    if (entry.name.ends_with(".damaged"))
+      std::printf("    kept aside: %s (see --recover)\n", entry.name.c_str());
+  }
+}
+
+/// `lanes` are those that the journal knows.
+void print_queue(const std::string& directory, LogInJournal log, std::set<std::string> lanes,
+                 const Wanted& wanted, Totals& totals) {
+  const auto entries = entries_of(directory, totals);
+  if (!entries) return;
+  for (const DirectoryEntry& entry : *entries) {
+    if (entry.directory) lanes.insert(entry.name);
+  }
+  const std::string prefix = directory + "/";
+  for (const std::string& lane : lanes) {
+    std::printf("  lane %s\n", lane.c_str());
+    log.lane = static_cast<uint8_t>(std::strtoul(lane.c_str(), nullptr, 10));
+    print_lane(prefix + lane, log, wanted, totals);
+  }
+}
+
 int run(const Wanted& wanted) {
   FileSystem& files = posix_file_system();
   Totals totals;
   const auto names = read_definitions(wanted, totals);
+  // The journal comes first, so that bytes that leave it meanwhile are found in their files.
+  JournalSnapshot journal(files, wanted.data_dir);
   const std::string top = wanted.data_dir + "/queues";
-  auto queues = files.list(top);
-  if (!queues) {
-    std::fprintf(stderr, "tarrymq-dump: %s: %s\n", top.c_str(), queues.error().message().c_str());
+  const auto directories = files.list(top);
+  if (!directories) {
+    std::fprintf(stderr, "tarrymq-dump: %s: %s\n", top.c_str(),
+                 directories.error().message().c_str());
     return 2;
   }
-  for (const DirectoryEntry& queue : *queues) {
-    if (!queue.directory) continue;
-    const uint64_t id = std::strtoull(queue.name.c_str(), nullptr, 16);
+  print_journal(journal, totals);
+  Lanes queues = lanes_in(journal.index());
+  for (const DirectoryEntry& entry : *directories) {
+    if (entry.directory) queues.try_emplace(entry.name);
+  }
+  const std::string prefix = top + "/";
+  for (const auto& [queue, lanes] : queues) {
+    const uint64_t id = std::strtoull(queue.c_str(), nullptr, 16);
     auto named = names.find(id);
     const std::string name = named == names.end() ? "(no definition)" : named->second;
-    if (!wanted.queue.empty() && queue.name != wanted.queue &&
+    if (!wanted.queue.empty() && queue != wanted.queue &&
         !name.starts_with("'" + wanted.queue + "'"))
       continue;
-    std::printf("queue %s %s\n", queue.name.c_str(), name.c_str());
-    auto lanes = files.list(top + "/" + queue.name);
-    if (!lanes) {
-      print_error("cannot read " + top + "/" + queue.name + ": " + lanes.error().message(), totals);
-      continue;
-    }
-    for (const DirectoryEntry& lane : *lanes) {
-      if (!lane.directory) continue;
-      const std::string directory = top + "/" + queue.name + "/" + lane.name;
-      std::printf("  lane %s\n", lane.name.c_str());
-      const auto entries = files.list(directory);
-      if (!entries) {
-        print_error("cannot read " + directory + ": " + entries.error().message(), totals);
-        continue;
-      }
-      for (const InspectedSegment& segment : inspect_log(files, directory))
-        print_segment(segment, wanted, totals);
-      for (const DirectoryEntry& entry : *entries) {
-        if (!entry.name.ends_with(".damaged")) continue;
-        std::printf("    kept aside: %s (see --recover)\n", entry.name.c_str());
-      }
-    }
+    std::printf("queue %s %s\n", queue.c_str(), name.c_str());
+    print_queue(prefix + queue, {.snapshot = &journal, .queue_id = id}, lanes, wanted, totals);
   }
   std::printf("%" PRIu64 " segments: %" PRIu64 " ready, %" PRIu64 " delayed, %" PRIu64
               " dying, %" PRIu64 " gone; %" PRIu64 " findings of damage\n",
@@ -260,13 +327,14 @@ int recover(const std::string& data_dir) {
 int main(int argc, char** argv) {
   Wanted wanted;
   CLI::App app(
-      "Shows the contents of a TarryMQ data directory and reports any damage.\n"
+      "Shows the contents of a TarryMQ data directory, including its journal, and reports any "
+      "damage.\n"
       "Without --recover it changes nothing, and you can use it while the broker runs.",
       "tarrymq-dump");
   app.footer(
       "A message is ready, delayed (waiting for its due time), dying (being dead-lettered) or "
       "gone\n"
-      "(settled, but still in its file). Times are broker time in ms since 1970.\n\n"
+      "(settled, but still stored). Times are broker time in ms since 1970.\n\n"
       "The exit status is 0 if everything is intact, 1 if damage was found, and 2 if a file could "
       "not\n"
       "be read. With --recover it is 0 if all files were restored, 1 if some were not, and 2 after "
