@@ -163,7 +163,12 @@ FileError LogRecovery::take_stock(Opening& opening) {
     log_.fresh_bytes_ += summary.body_bytes;
     return {};
   }
-  if (segment.all_gone() && summary.origins == 0) return {};
+  if (segment.all_gone() && summary.origins == 0) {
+    // The cursor may get here before the segment is removed.
+    segment.first_ordinal = segment.count;
+    segment.first_offset = segment.end;
+    return {};
+  }
   if (FileError error = load_index(opening)) return error;
   opening.in_batch =
       log_.options.in_batch && opening.parks.count() > shard_.store().options().parked_listed_max;
