@@ -45,6 +45,8 @@ if(NOT TARGET tarry_faults)
   target_include_directories(tarry_faults PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 endif()
 tarry_fuzz(segment COPIES 4000 MODULES storage LINK tarry_faults)
+# Journal files, which are read, written after, and cleaned.
+tarry_fuzz(journal COPIES 2000 MODULES storage LINK tarry_faults)
 # The state machine of a connection, with fake queues behind it.
 find_package(GTest REQUIRED)
 tarry_fuzz(session COPIES 20000 MODULES session LINK GTest::gtest)

@@ -2,12 +2,11 @@
 #include <string>
 #include <vector>
 
-#include "fuzz/fuzz_support.h"
-#include "storage/ack_events.h"
+#include "fuzz/storage_fuzz.h"
 #include "storage/inspect.h"
-#include "storage/record_codec.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
+#include "support/journal_sizes.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
@@ -17,46 +16,6 @@
 namespace {
 
 using namespace tarry;
-
-constexpr uint64_t kIncarnation = 0x1122334455667788;
-constexpr uint32_t kSegmentNumber = 0x2a;
-
-/// A file's bytes from the input, with what a fuzzer does not guess put right: the header, and, if
-/// `repair`, the checksum of each record or event that the lengths in front of them give.
-std::vector<std::byte> file_bytes(ByteSpan body, bool ack_log, bool repair) {
-  std::vector<std::byte> out(kFileHeaderBytes);
-  FileHeader header;
-  header.ack_log = ack_log;
-  header.number = kSegmentNumber;
-  header.incarnation = kIncarnation;
-  header.queue_id = 7;
-  encode_file_header(out.data(), header);
-  out.insert(out.end(), body.begin(), body.end());
-  if (!repair) return out;
-  const uint32_t seed = checksum_seed(kIncarnation), least = ack_log ? kEventHeadBytes : kHeadBytes;
-  for (size_t at = kFileHeaderBytes; at + least <= out.size();) {
-    const uint32_t length = load_le<uint32_t>(out.data() + at + 4);
-    if (length < least || length > out.size() - at) break;
-    store_le<uint32_t>(out.data() + at, checksum(out.data() + at + 4, length - 4, seed));
-    at += length;
-  }
-  if (!ack_log && out.size() >= kFileHeaderBytes + kTrailerBytes) {
-    std::byte* trailer = out.data() + out.size() - kTrailerBytes;
-    if (as_text(ByteSpan(trailer, 8)) == "TMQFOOT\n") {
-      store_le<uint64_t>(trailer + 48, kIncarnation);
-      store_le<uint32_t>(trailer + 60, checksum(trailer, 60, seed));
-    }
-  }
-  return out;
-}
-
-void put_file(FileSystem& files, const std::string& path, const std::vector<std::byte>& bytes) {
-  auto file = files.open(path, FileSystem::Open::create);
-  FUZZ_CHECK(file.has_value());
-  const ByteSpan piece(bytes);
-  FUZZ_CHECK(!(*file)->pwritev({&piece, 1}, 0));
-  FUZZ_CHECK(!(*file)->sync_data());
-}
 
 struct Seen {
   uint64_t fresh = 0, parked = 0, dying = 0;
@@ -69,13 +28,14 @@ Seen open_and_read(FaultyFileSystem& files) {
   StoreOptions options;
   options.data_dir = "/d";
   options.disk_free_min_bytes = 0;
+  options.journal = kNoJournal;
   auto store = open_manual_store(options, files);
   FUZZ_CHECK(store.has_value());
   Shard shard(ShardId{1}, clock);
   StoreShard store_shard(**store, shard);
   MessageLog::Options log_options;
-  log_options.directory = (*store)->queue_directory(QueueId{7}) + "/0";
-  log_options.queue_id = 7;
+  log_options.directory = fuzz::kLogDirectory;
+  log_options.queue_id = fuzz::kQueueId;
   Seen seen;
   auto log = MessageLog::open(store_shard, log_options);
   if (!log) return seen;
@@ -113,15 +73,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const bool repair = data[0] & 1, with_acks = data[0] & 2;
   const size_t segment_bytes = std::min<size_t>(size - 3, data[1] | data[2] << 8);
   FaultyFileSystem files;
-  for (const char* path :
-       {"/d", "/d/queues", "/d/queues/0000000000000007", "/d/queues/0000000000000007/0"}) {
-    (void)files.make_directory(path);
-  }
-  const std::string base = "/d/queues/0000000000000007/0/0000002a";
-  put_file(files, base + ".seg", file_bytes(in.subspan(3, segment_bytes), false, repair));
-  if (with_acks)
-    put_file(files, base + ".ack", file_bytes(in.subspan(3 + segment_bytes), true, repair));
-  (void)inspect_log(files, "/d/queues/0000000000000007/0");
+  fuzz::put_stream(files, in.subspan(3, segment_bytes), false, repair);
+  if (with_acks) fuzz::put_stream(files, in.subspan(3 + segment_bytes), true, repair);
+  (void)inspect_log(files, fuzz::kLogDirectory);
   const Seen first = open_and_read(files);
   files.reboot(FaultyFileSystem::Survives::everything, 1);
   const Seen second = open_and_read(files);
