@@ -3,13 +3,16 @@
 
     tests/released/check.py BIN_DIR [RELEASE_DIR ...]
 
-The script starts the build on copies of each release's data and compares the content with expected.json. It then
-compares the programs' interfaces with api.json. Additions pass; anything that is gone or has another type fails.
+The script starts the build on copies of each release's data and compares the content with expected.json, and checks
+that the upgrade leaves the files in place. It then compares the programs' interfaces with api.json. Additions pass;
+anything that is gone or has another type fails.
 It prints three PASS or FAIL lines for each release, and exits with status 1 after a failure.
 """
 import json
 import os
+import pathlib
 import re
+import shutil
 import sys
 import tarfile
 import tempfile
@@ -234,6 +237,36 @@ def unpack(archive: str, into: str) -> str:
     return into + "/data"
 
 
+def log_files(data: str) -> dict[str, tuple[int, bytes]]:
+    """Returns the inode and the content of each segment, ack log and body file."""
+    paths = [path for folder in ("queues", "bodies") for path in pathlib.Path(data, folder).rglob("*")]
+    return {str(path.relative_to(data)): (path.stat().st_ino, path.read_bytes()) for path in paths if path.is_file()}
+
+
+def check_in_place(report: Report, bin_dir: str, data: str, stopped_ms: int) -> None:
+    """Checks that a start and a stop neither copy nor rewrite the stored messages. The files may only grow."""
+    set_clock(data, stopped_ms)  # No message expires, so every queue keeps its files.
+    before, journal_bytes = log_files(data), used_journal_bytes(data)
+    # The links keep a new file from getting the inode of the one that it replaces.
+    shutil.copytree(data, data + "-links", copy_function=os.link)
+    with Broker(bin_dir, data) as broker:
+        report.that(broker.stop() == 0, "the upgraded broker stops cleanly")
+    after = log_files(data)
+    for name, (inode, content) in before.items():
+        if name in after:
+            report.that(after[name][0] == inode and after[name][1].startswith(content), f"{name} is not rewritten")
+    stored = sum(len(content) for _, content in before.values())
+    kept = sum(len(content) for name, (_, content) in before.items() if name in after)
+    added = sum(len(content) for _, content in after.values()) - kept + used_journal_bytes(data) - journal_bytes
+    # A start removes emptied segments and adds footers and a few events.
+    report.that(kept >= stored * 0.95, "the files stay", f"{kept} of {stored} bytes")
+    report.that(added <= stored * 0.05, "the messages are not copied", f"{added} bytes were added to {stored}")
+
+
+def used_journal_bytes(data: str) -> int:
+    return sum(len(path.read_bytes().rstrip(b"\0")) for path in pathlib.Path(data).glob("journal/*.jnl"))
+
+
 def check_part(report: Report, bin_dir: str, release: str, part: str, folder: str) -> None:
     with open(f"{release}/expected.json") as file:
         expected = json.load(file)
@@ -243,6 +276,8 @@ def check_part(report: Report, bin_dir: str, release: str, part: str, folder: st
     data = unpack(f"{release}/data.tar.xz", folder)
     if part == "data after a clean stop":
         check_clean(report, bin_dir, data, expected["clean"])
+        data = unpack(f"{release}/data.tar.xz", folder + "/again")
+        check_in_place(report, bin_dir, data, expected["clean"]["stopped_ms"])
         return
     with open(f"{release}/api.json") as file:
         api = json.load(file)

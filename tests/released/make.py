@@ -11,8 +11,10 @@ import crypt
 import hashlib
 import json
 import os
+import re
 import shutil
 import signal
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -81,6 +83,7 @@ EVERY_PROPERTY: Object = dict(
 QUEUES: Object = {
     "plain": {},
     "big": {},
+    "mixed": {},
     "returned": {"x-delivery-limit": ["I", 10]},
     "priorities": {"x-max-priority": ["I", 5]},
     "short": {"x-max-length": L(20)},
@@ -543,6 +546,25 @@ def fill(shop: Ledger) -> None:
         channel.close()
 
 
+def mix(shop: Ledger) -> None:
+    """Creates a segment whose long messages are in its file. The short ones and all events are in the journal."""
+    for i in range(7):
+        shop.publish("mixed", f"mixed {i} " * (9000 if i % 4 == 1 else 10), expect=i > 1)
+    shop.channel.basic_ack(shop.take("mixed"))
+    shop.channel.basic_ack(shop.take("mixed"))
+    shop.count("mixed")
+
+
+def check_layout(bin_dir: str, data: str) -> None:
+    """Checks that the directory has messages in the journal alone, and in a file and the journal together."""
+
+    def dump(queue: str) -> str:
+        return subprocess.check_output([bin_dir + "/tarrymq-dump", "--queue", queue, data], text=True)
+
+    assert re.search(r"holds [1-9]\d* bytes of its records and [1-9]\d* of its ack log\n", dump("mixed")), dump("mixed")
+    assert re.search(r" [1-9]\d* delayed.*\n.*it has no files", dump("retry")), dump("retry")
+
+
 def retry(shop: Ledger) -> None:
     """Creates delayed messages with various attempts, errors and due times."""
     shop.publish("retry", "rejected twice", expect=False)
@@ -781,6 +803,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         shop.attach(broker)
         declare(shop)
         fill(shop)
+        mix(shop)
         retry(shop)
         over = die(shop)
         assert broker.stop() == 0
@@ -918,6 +941,7 @@ def main() -> None:
     work = tempfile.mkdtemp(prefix="make-", dir=sys.argv[3] if len(sys.argv) > 3 else None)
     os.makedirs(out, exist_ok=True)
     expected = {"clean": make_clean(bin_dir, f"{work}/data")}
+    check_layout(bin_dir, f"{work}/data")
     pack(f"{work}/data", f"{out}/data.tar.xz")
     os.mkdir(f"{work}/killed")
     expected["killed"] = make_killed(bin_dir, f"{work}/killed/data")
