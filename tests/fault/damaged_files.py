@@ -29,8 +29,11 @@ def commit(wire: Wire) -> None:
     wire.call(1, 90, 20, b"", (90, 21))
 
 
-def write_back(broker: Broker, wire: Wire) -> None:
-    """Fills the journal through other queues until the broker has moved all of the queue to its files."""
+def write_back(broker: Broker, wire: Wire, delivered: int) -> None:
+    """Fills the journal through other queues until the broker has moved all of the queue to its files.
+
+    The broker records the deliveries a little later, and that event must not stay in the journal either.
+    """
     fillers = [f"filler-{i}" for i in range(16)]
     for name in fillers:
         wire.declare(1, name, {"x-max-length": 1})
@@ -40,7 +43,9 @@ def write_back(broker: Broker, wire: Wire) -> None:
             for name in fillers:
                 wire.publish(1, "", name, bytes(60_000))
             commit(wire)
-        return IN_JOURNAL not in dump(broker, 0, "'q'", "--queue", "q")
+        run = run_dump(broker, "--queue", "q", "--records", "--gone")
+        recorded = run.stdout.count("delivered before") == delivered
+        return run.returncode == 0 and recorded and IN_JOURNAL not in run.stdout
 
     until(moved, "the queue stays in the journal")
     for name in fillers:
@@ -61,8 +66,8 @@ def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), d
     for number in publish:
         wire.publish(1, "", "q", body(number))
         commit(wire)
+    count = (prefetch or wire.depth(1, "q")) if ack else 0
     if ack:
-        count = prefetch or wire.depth(1, "q")
         wire.qos(1, prefetch)
         wire.consume(1, "q")
         tags = {int(delivery.body): delivery.tag for delivery in receive(wire, count)}
@@ -75,7 +80,7 @@ def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), d
     if to_files:
         wire = connect(broker)
         wire.call(1, 90, 10, b"", (90, 11))
-        write_back(broker, wire)
+        write_back(broker, wire, count)
         wire.close()
     check(broker.kill() == "" if kill else broker.stop() == 0, "the stop failed")
 
@@ -98,9 +103,14 @@ def overwrite_start(path: pathlib.Path, size: int) -> None:
     path.write_bytes(b"?" * size + path.read_bytes()[size:])
 
 
-def dump(broker: Broker, status: int, text: str, *flags: str, environment: dict[str, str] | None = None) -> str:
+def run_dump(broker: Broker, *flags: str,
+             environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
     command = [broker.binary + "-dump", *flags, broker.dir + "/data"]
-    run = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, env=environment)
+    return subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, env=environment)
+
+
+def dump(broker: Broker, status: int, text: str, *flags: str, environment: dict[str, str] | None = None) -> str:
+    run = run_dump(broker, *flags, environment=environment)
     check(run.returncode == status and text in run.stdout + run.stderr, str(run))
     return run.stdout
 
