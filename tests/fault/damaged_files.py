@@ -14,9 +14,9 @@ from typing import Callable, Iterable
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
 from process import Broker  # noqa: E402
 from broker_cases import DEADLINE_S, api, check, connect, faulty_disk, receive, request, run_script, until  # noqa: E402
+from stored_files import JOURNAL, RECORD_HEAD  # noqa: E402
 from wire import Wire  # noqa: E402
 
-JOURNAL_HEAD_BYTES = 44
 IN_JOURNAL = "the journal holds"
 
 
@@ -200,19 +200,19 @@ def unusable_files(broker: Broker) -> None:
 
 def read_errors(broker: Broker) -> None:
     work(broker, range(20), ack=[0], to_files=True)
+    spare_journal = {"DISK_SHIM_SPARE": "/journal"}
     for fault in "RAD":
-        output = dump(broker, 2, "Input/output error", environment=faulty_disk(broker, fault))
-        check("DAMAGE" not in output, f"an error is reported as damage: {output}")
+        disk = faulty_disk(broker, fault)
+        for environment in disk, disk | spare_journal:
+            output = dump(broker, 2, "Input/output error", environment=environment)
+            check("DAMAGE" not in output, f"an error is reported as damage: {output}")
     set_aside(broker)
     os.remove(broker.dir + "/data/inventory")
     before = contents(broker)
-    dump(broker, 2, "0 restored, 0 left aside, 2 errors", "--recover", environment=faulty_disk(broker, "R"))
-    dump(broker, 2, ".jnl: Input/output error", "--recover", environment=faulty_disk(broker, "A"))
+    disk = faulty_disk(broker, "A")
+    dump(broker, 2, "0 restored, 0 left aside, 2 errors", "--recover", environment=disk | spare_journal)
+    dump(broker, 2, ".jnl: Input/output error", "--recover", environment=disk)
     check(contents(broker) == before, "a file was changed")
-
-
-def journal_files(broker: Broker) -> list[pathlib.Path]:
-    return sorted(pathlib.Path(broker.dir).glob("data/journal/*.jnl"))
 
 
 def everything(broker: Broker) -> dict[pathlib.Path, bytes]:
@@ -240,7 +240,7 @@ def file_with_gaps(broker: Broker) -> None:
     check(broker.kill() == "", "the broker had ended")
     check(body(0) not in b"".join(contents(broker).values()), "the short message is in a file")
     dump(broker, 0, "4 ready, 0 delayed, 0 dying, 0 gone; 0 findings")
-    journal_files(broker)[0].unlink()
+    JOURNAL.files(broker)[0].unlink()
     dump(broker, 1, "bytes are damaged")
 
 
@@ -258,7 +258,7 @@ def head_of(path: pathlib.Path, number: int) -> int:
     """Returns the offset of the journal record that holds the message."""
     data, inside, head, end = path.read_bytes(), middle_of(path, number), 0, 0
     while end <= inside:
-        head, end = end, end + JOURNAL_HEAD_BYTES + int.from_bytes(data[end + 8:end + 12], "little")
+        head, end = end, end + RECORD_HEAD.size + RECORD_HEAD.unpack_from(data, end)[1]
     return head
 
 
@@ -294,7 +294,7 @@ def missing_file(first: pathlib.Path, _: pathlib.Path) -> Iterable[int]:
 def damaged_journal(damage: Damage, kill: bool, broker: Broker) -> None:
     work(broker, range(10))
     work(broker, range(10, 20), kill=kill)
-    first, last = journal_files(broker)
+    first, last = JOURNAL.files(broker)
     lost = list(damage(first, last))
     left = [number for number in range(20) if number not in lost]
     # Without the inventory of a clean stop, a missing end looks like a write that was never confirmed.
