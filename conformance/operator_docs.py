@@ -48,6 +48,7 @@ OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
     "delivery_count_max", "delivery_count_min", "due_after", "user_id",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
+    "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
 }
 SHELL_PRELUDE = """set -euo pipefail
 curl() { command curl --fail --silent --show-error --noproxy '*' "$@"; }
