@@ -50,8 +50,8 @@ class Recovery {
     const std::vector<QueueId>& directories = *listed;
     if (everything.empty()) {
       if (!directories.empty()) {
-        return "the definitions are empty, but there are " + std::to_string(directories.size()) +
-               " queue directories; refusing to start an empty broker on existing data";
+        return "the definitions are empty, but the data of " + std::to_string(directories.size()) +
+               " queues exists; refusing to start an empty broker on existing data";
       }
       if (std::string refusal = decide(); !refusal.empty()) return refusal;
       begin_anew();
@@ -330,7 +330,7 @@ void Recovery::clear_directories(const std::vector<QueueId>& directories) {
     if (std::ranges::binary_search(known, id.value) || tombstones_.contains(id.value)) continue;
     unknown_queues = true;
     log_for("broker")->warn(
-        "directory {} does not belong to any defined queue; it is left untouched",
+        "data in {} or in the journal does not belong to any defined queue; it is left untouched",
         core_.store.queue_directory(id));
   }
   core_.store.remove_unused_bodies(unknown_queues);

@@ -95,7 +95,7 @@ void BodyStore::remove_unused() {
   if (kept > 0) {
     log_for("storage")->warn(
         "{} files in {} do not belong to any message; they are kept because damaged segments or "
-        "unknown queue directories may refer to them",
+        "the data of unknown queues may refer to them",
         kept, directory);
   }
   for (const auto& entry : unseen) {

@@ -38,6 +38,9 @@ Result<std::optional<JournalReader::Change>> JournalReader::next(
       next_ = {file->name().sequence, 0};
     } else if (next_.offset < file->end) {
       auto change = read_from(*file);
+      // The file may have been retired and reused during the read.
+      if (!change && next_ < index_.begin())
+        return make_error_code(boost::system::errc::result_out_of_range);
       if (!change) return change.error();
       next_.offset += static_cast<uint32_t>(change->record.bytes());
       if (!change->record.copy && change->record.kind != JournalKind::applied)

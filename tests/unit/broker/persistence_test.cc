@@ -112,7 +112,7 @@ TEST_F(Persistence, ABrokerDoesNotStartEmptyOverData) {
   stop();
   std::filesystem::path data = dir_ + "/data";
   ASSERT_GT(std::filesystem::remove_all(data / "definitions-and-index"), 0u);
-  ASSERT_FALSE(std::filesystem::is_empty(data / "queues"));
+  ASSERT_FALSE(std::filesystem::is_empty(data / "journal"));
   std::string why = try_start();
   EXPECT_NE(why.find("refusing to start"), std::string::npos) << why;
   if (broker_) end();
