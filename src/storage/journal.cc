@@ -190,6 +190,8 @@ void Journal::abandon_file() {
   bytes_unsynced_ = false;
   if (file.end == 0 && !files_.unlink(file.path())) {
     index_.drop_last_file();
+    // A start takes a gap in the numbers for a lost file, and refuses two files with one number.
+    if (!files_.sync_directory(directory_)) --next_sequence_;
   } else if (!abandoned->truncate(file.end)) {
     file.size_bytes = file.end;
   }

@@ -36,7 +36,9 @@ class JournalFile {
   const std::string& path() const { return path_; }
 
   std::atomic<uint32_t> end{0};  // of its committed records
-  uint64_t size_bytes = 0;       // only the barrier's thread uses it
+  // Only a start and the barrier's thread use these.
+  uint64_t size_bytes = 0;
+  bool damaged = false;
 
  private:
   FileSystem& files_;

@@ -56,6 +56,7 @@ JournalIndex::Summary JournalIndex::summarize(const Entries::value_type& entry) 
           .has_file = known.has_file,
           .bytes = known.bytes,
           .small = known.bytes < small_bytes_,
+          .damaged = known.damaged,
           .owner = known.owner.lock()};
 }
 
@@ -189,7 +190,7 @@ void JournalIndex::clear(Entry& entry) {
   resident_bytes_ -= resident_bytes_of(entry);
   entry.streams = {};
   entry.bytes = 0;
-  entry.kept = false;
+  entry.kept = entry.damaged = false;
 }
 
 void JournalIndex::apply_locked(const JournalRecord& record, JournalPosition position,
@@ -233,6 +234,7 @@ void JournalIndex::write(const JournalRecord& record, JournalPosition position, 
     const auto original = first_extent_ending_after(stream.extents, extent.offset);
     if (original != stream.extents.end() && original->offset < extent.end()) return;
   }
+  entry.damaged |= !intact;
   resident_bytes_ -= resident_bytes_of(entry);
   // Streams only grow, so a new write at some offset means that a start cut the stream there.
   replace(entry, stream, extent.offset, record.copy ? extent.end() : UINT32_MAX,

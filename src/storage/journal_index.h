@@ -34,6 +34,7 @@ class JournalIndex {
     bool has_file = false;                       // JournalRecord::has_file
     uint64_t bytes = 0;                          // that it takes in the journal
     bool small = false;
+    bool damaged = false;                 // one of its records failed its checksum at the start
     std::shared_ptr<SegmentFiles> owner;  // null if its log is not open
   };
 
@@ -99,7 +100,7 @@ class JournalIndex {
     uint64_t incarnation = 0;
     std::array<Stream, 2> streams;  // records, then acks
     uint64_t bytes = 0;             // of the extents, with a head for each
-    bool has_file = false, kept = false;
+    bool has_file = false, kept = false, damaged = false;
     std::weak_ptr<SegmentFiles> owner;
 
     const Stream& stream(bool ack_log) const { return ack_log ? streams[1] : streams[0]; }

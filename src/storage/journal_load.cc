@@ -16,7 +16,7 @@ namespace {
 /// longer. In those cases they are damage, and everything that can still be read is used.
 class JournalFileScan {
  public:
-  JournalFileScan(const JournalFile& file, std::span<std::byte> bytes, JournalIndex& index,
+  JournalFileScan(JournalFile& file, std::span<std::byte> bytes, JournalIndex& index,
                   LoadedJournal& loaded)
       : file_(file), bytes_(bytes), index_(index), loaded_(loaded) {}
 
@@ -79,10 +79,11 @@ class JournalFileScan {
                              " and " + std::to_string(to) +
                              "; messages there may be lost or delivered again");
     loaded_.last_damaged_file = file_.name().sequence;
+    file_.damaged = true;
     end_ = to;
   }
 
-  const JournalFile& file_;
+  JournalFile& file_;
   const std::span<std::byte> bytes_;
   JournalIndex& index_;
   LoadedJournal& loaded_;
@@ -136,6 +137,14 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
           make_error_code(StoreError::damaged),
           index.files().back()->path() + " and " + entry.name +
               " have the same number; one of them is from another data directory"};
+    }
+    // The inventory names missing files itself.
+    if (at_stop == nullptr && !index.files().empty() &&
+        index.files().back()->name().sequence + 1 < name->sequence) {
+      loaded.damage.push_back("a journal file is missing between " + index.files().back()->path() +
+                              " and " + entry.name +
+                              "; its messages are lost, or are delivered again");
+      loaded.last_damaged_file = index.files().back()->name().sequence;
     }
     const auto listed = unseen.extract(entry.name);
     index.add_file(std::make_shared<JournalFile>(files, open_files, directory, *name));

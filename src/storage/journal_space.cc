@@ -18,11 +18,12 @@ FileError Journal::retire_oldest_file(bool may_reuse) {
   if (FileError error = pending_.empty() ? sync() : sync_names()) return error;
   const JournalFile& file = *index_.files().front();
   const std::string spare_path = file.path() + ".spare";
-  const bool reuse = may_reuse && spare_paths_.size() < kSpareJournalFilesMax &&
+  const bool reuse = may_reuse && !file.damaged && spare_paths_.size() < kSpareJournalFilesMax &&
                      file.size_bytes >= sizes_.file_bytes / 2 &&
                      file.size_bytes <= uint64_t{sizes_.file_bytes} * 2;
+  const std::string kept_path = reuse ? spare_path : file.path() + ".damaged";
   const FileError error =
-      reuse ? files_.rename(file.path(), spare_path) : files_.unlink(file.path());
+      reuse || file.damaged ? files_.rename(file.path(), kept_path) : files_.unlink(file.path());
   if (error && error != boost::system::errc::no_such_file_or_directory)
     return failed("remove", file.path(), error);
   index_.drop_oldest_file();

@@ -85,6 +85,10 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   opening.segment =
       log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
   if (FileError error = read_trailer(opening)) return error;
+  // The scan would take a damaged last message for a torn one, and say nothing.
+  if (found.journal.damaged)
+    report_file(opening.records.path(),
+                "has damaged bytes in the journal; a message may be lost or delivered again");
   const bool vanished = found.journal.has_file && found.record_parts.empty();
   if (vanished && !size_at_stop(opening.records.path()))
     report_file(opening.records.path(),

@@ -235,10 +235,12 @@ TEST_F(JournalFaults, AWrongByteIsReportedAndCostsAtMostOneMessage) {
     EXPECT_EQ(after.store().impl().journal_damage, 1U);
     const size_t found = after.look().fresh.size();
     EXPECT_GE(found, 5U);
+    EXPECT_TRUE(found == 6 || after.log().damaged_count() > 0) << "the queue was not named";
     for (int i = 0; i < 6; ++i) after.round();
     after.stop();
     ASSERT_TRUE(after.start());
     EXPECT_EQ(after.store().impl().journal_damage, 0U) << "the damaged file was not retired";
+    EXPECT_TRUE(disk->exists(path + ".damaged"));
     EXPECT_EQ(after.look().fresh.size(), found);
   }
 }
@@ -255,6 +257,18 @@ TEST_F(JournalFaults, AMissingOrTruncatedFileIsReportedAfterACleanStop) {
   ASSERT_EQ(fs.unlink(path), FileError{});
   ASSERT_TRUE(world.start());
   EXPECT_EQ(world.store().impl().journal_damage, 1U);
+}
+
+TEST_F(JournalFaults, AFileThatIsMissingBetweenTwoOthersIsReportedAfterAKill) {
+  world.journal.kept_bytes = 100'000;
+  ASSERT_TRUE(world.start());
+  for (uint32_t id = 1; id <= 20; ++id) ASSERT_TRUE(world.append(id) && world.commit());
+  const auto disk = fs.clone();
+  disk->reboot(FaultyFileSystem::Survives::everything, 0);
+  ASSERT_EQ(disk->unlink(files_ending_with(fs, ".jnl").at(1)), FileError{});
+  Reopened after(*disk, world);
+  ASSERT_TRUE(after.start());
+  EXPECT_EQ(after.store().impl().journal_damage, 1U);
 }
 
 TEST_F(JournalFaults, AVanishedSegmentFileIsReportedAndTheRestIsKept) {
