@@ -156,8 +156,7 @@ FileError Journal::sync() {
   // At durability `os`, records are confirmed before their sync. A sync that fails may drop them
   // from the kernel, so they are written again. In all other cases this range is empty.
   std::vector<std::byte> confirmed(file.end - std::min<uint32_t>(file.end, synced_end_));
-  if (FileError error =
-          confirmed.empty() ? FileError{} : file.read(confirmed, synced_end_, Blocking::yes))
+  if (FileError error = file.read(confirmed, synced_end_, Blocking::yes))
     return failed("read", file.path(), error);
   if (FileError error = active_->sync_data()) {
     (void)failed("sync", file.path(), error);

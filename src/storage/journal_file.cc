@@ -5,6 +5,7 @@
 namespace tarry {
 
 FileError JournalFile::read(std::span<std::byte> out, uint64_t offset, Blocking blocking) {
+  if (out.empty()) return {};
   std::shared_ptr<File> file = cached_.get(0).file;
   if (blocking == Blocking::no) {
     if (file) {
