@@ -42,7 +42,10 @@ Barrier::Barrier(FileSystem& files, Options options)
       options_(std::move(options)),
       open_files_(std::make_shared<OpenFiles>(options_.files_max / 2)),
       journal_(files, open_files_, options_.data_dir, options_.durability, options_.journal),
-      cleaner_(files, journal_, {.data_dir = options_.data_dir, .pauses = !options_.manual}) {
+      cleaner_(files, journal_,
+               {.data_dir = options_.data_dir,
+                .durability = options_.durability,
+                .pauses = !options_.manual}) {
   journal_link_.wants_room = [] {};
   links_.push_back(&journal_link_);
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });

@@ -18,6 +18,19 @@ constexpr size_t kSegmentsSyncedSinglyMax = 4;
 constexpr std::chrono::milliseconds kCleanerPause{100};
 constexpr std::chrono::seconds kCleanerWarningPause{10};
 
+/// At durability `os`, a file may have confirmed bytes that only the kernel holds. A sync that
+/// fails may drop them, so they are written again.
+FileError sync_without_losing(File& file) {
+  const auto size = file.size();
+  if (!size) return size.error();
+  std::vector<std::byte> bytes(*size);
+  if (const auto read = file.pread(bytes, 0); !read) return read.error();
+  const FileError error = file.sync_data();
+  const ByteSpan again(bytes);
+  if (error) (void)file.pwritev({&again, 1}, 0);  // the caller reports the first error
+  return error;
+}
+
 }  // namespace
 
 void JournalCleaner::set_space(uint64_t free_bytes, bool scarce) {
@@ -190,7 +203,9 @@ FileError JournalCleaner::sync_written(const std::vector<std::shared_ptr<File>>&
   }
   for (const auto& file : written) file->start_sync();
   for (const auto& file : written) {
-    if (FileError error = file->sync_data()) return error;
+    const bool all_is_synced = options_.durability == Durability::fsync;
+    if (FileError error = all_is_synced ? file->sync_data() : sync_without_losing(*file))
+      return error;
   }
   for (; !unsynced_directories.empty(); unsynced_directories.erase(unsynced_directories.begin())) {
     if (FileError error = files_.sync_directory(*unsynced_directories.begin())) return error;

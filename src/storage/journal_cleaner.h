@@ -18,6 +18,7 @@ class JournalCleaner {
  public:
   struct Options {
     std::string data_dir;
+    Durability durability = Durability::fsync;
     bool pauses = true;  // after an error; a test that runs the rounds itself needs no pause
   };
   JournalCleaner(FileSystem& files, Journal& journal, Options options)

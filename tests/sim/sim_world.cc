@@ -164,11 +164,8 @@ void SimWorld::spoil_disk() {
     fs_.set_free_bytes(1000);
     store_->impl().barrier->check_free_space();
   } else {
-    fs_.set_fault([this, kind](const std::string& call, const std::string& path) -> FileError {
+    fs_.set_fault([this, kind](const std::string& call, const std::string&) -> FileError {
       if (kind == 3) {
-        // At level os, a segment file has confirmed bytes that only the kernel holds. A disk that
-        // drops them breaks the promise of that level, whether or not the broker asked for a sync.
-        if (durability_ == Durability::os && !path.ends_with(".jnl")) return {};
         return call == "sync" && random_.one_in(3) ? errc::make_error_code(errc::io_error)
                                                    : FileError();
       }
