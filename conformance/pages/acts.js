@@ -1,7 +1,7 @@
 // What one does on the pages: declare, publish, get, reject, move, purge, delete; each seen afterwards by the API.
 'use strict';
 const amqp = require('amqplib');
-const { log_in, open } = require('./browser.js');
+const { drawn, log_in, open, reached, visit } = require('./browser.js');
 const { until } = require('./seed.js');
 const { equal, expect, none } = require('./walks.js');
 
@@ -24,7 +24,7 @@ const gone = async (api, name) => {
 check('a queue with retries is declared, its message rejected, seen waiting, and the queue purged and deleted', async (world) => {
   const { page, troubles } = await admin(world, { expect_status: (r) => r.status() === 404 && r.url().includes('by-hand') });
   const { api, base } = world;
-  await page.goto(base + '/#/queues');
+  await visit(page, base, 'queues');
   await button(page, 'Declare a queue').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('Name', { exact: true }).fill('by-hand');
@@ -36,13 +36,13 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
   const { arguments: args } = await queue(api, 'by-hand');
   equal([args['x-delayed-retry-min'], args['x-dead-letter-routing-key'], args['x-delivery-limit']], [3600000, 'failed', 10], 'arguments');
 
-  await page.goto(base + '/#/queues/%2F/by-hand');
+  await visit(page, base, 'queues/%2F/by-hand');
   await button(page, 'Publish').click();
   await dialog.getByLabel('Payload', { exact: true }).fill('{"hand": "made"}');
   await in_dialog(page, 'Publish').click();
   await page.getByText('Message published').waitFor();
 
-  await page.goto(base + '/#/queues/%2F/by-hand?tab=messages');
+  await visit(page, base, 'queues/%2F/by-hand?tab=messages');
   await button(page, 'Get').click();
   await page.locator('.card pre').getByText('"hand": "made"').waitFor();
   await until('the message back', async () => (await queue(api, 'by-hand')).messages_ready === 1);
@@ -68,7 +68,7 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
 
 check('an error is told in the words of the API, and the form stays', async (world) => {
   const { page } = await admin(world, { expect_status: (r) => r.status() === 400 });
-  await page.goto(world.base + '/#/queues');
+  await visit(page, world.base, 'queues');
   await button(page, 'Declare a queue').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('Name', { exact: true }).fill('orders');
@@ -82,7 +82,7 @@ check('an error is told in the words of the API, and the form stays', async (wor
 check('several queues are deleted at once, after one question', async (world) => {
   const { page, troubles } = await admin(world);
   for (const n of [1, 2, 3]) await world.api.call('PUT', `queues/%2F/heap.${n}`, {});
-  await page.goto(world.base + '/#/queues?name=heap.');
+  await visit(page, world.base, 'queues?name=heap.');
   await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 3);
   await page.getByLabel('Select all rows on this page').check();
   await button(page, 'Delete …').click();
@@ -97,13 +97,13 @@ check('an exchange is declared, bound, published to, unbound and deleted', async
   const { page, troubles } = await admin(world, { expect_status: (r) => r.status() === 404 && r.url().includes('by-hand') });
   const { api, base } = world;
   await api.call('PUT', 'queues/%2F/taker', { durable: true });
-  await page.goto(base + '/#/exchanges');
+  await visit(page, base, 'exchanges');
   await button(page, 'Declare an exchange').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('Name', { exact: true }).fill('by-hand');
   await in_dialog(page, 'Declare').click();
   await page.getByText('Exchange by-hand was declared').waitFor();
-  await page.goto(base + '/#/exchanges/%2F/by-hand');
+  await visit(page, base, 'exchanges/%2F/by-hand');
   await button(page, 'Bind').click();
   await dialog.getByLabel('Name', { exact: true }).fill('taker');
   await dialog.getByLabel('Routing key').fill('a.#');
@@ -131,7 +131,7 @@ check('an exchange is declared, bound, published to, unbound and deleted', async
 check('a user is added, granted a vhost, changed and deleted', async (world) => {
   const { page, troubles } = await admin(world);
   const { api, base } = world;
-  await page.goto(base + '/#/users');
+  await visit(page, base, 'users');
   await button(page, 'Add a user').click();
   const dialog = page.locator('dialog').last();
   await dialog.getByLabel('Name', { exact: true }).fill('night');
@@ -162,7 +162,7 @@ check('a user is added, granted a vhost, changed and deleted', async (world) => 
 check('a policy is added, changed and removed; one with retry keys is refused with the reason', async (world) => {
   const { page } = await admin(world, { expect_status: (r) => r.status() === 400 });
   const { api, base } = world;
-  await page.goto(base + '/#/policies');
+  await visit(page, base, 'policies');
   await button(page, 'Add a policy').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('Name', { exact: true }).fill('by-hand');
@@ -186,8 +186,9 @@ check('a connection is closed with a reason', async (world) => {
   const { page, troubles } = await admin(world, { expect_status: (r) => r.status() === 404 && r.url().includes('/connections/') });
   const client = await amqp.connect(world.broker.url, { clientProperties: { connection_name: 'to be closed' } });
   const told = new Promise((heard) => { client.on('error', heard); client.on('close', heard); });
-  await page.goto(world.base + '/#/connections');
+  await visit(page, world.base, 'connections');
   await page.locator('tr', { hasText: 'to be closed' }).getByRole('link').click();
+  await drawn(page);
   await button(page, 'Close').click();
   await page.locator('dialog').getByLabel('Reason').fill('enough');
   await in_dialog(page, 'Close connection').click();
@@ -200,7 +201,7 @@ check('a connection is closed with a reason', async (world) => {
 check('what waits is redelivered now, and dropped', async (world) => {
   const { page, troubles } = await admin(world);
   const { api, base } = world;
-  await page.goto(base + '/#/queues/%2F/mails?tab=waiting');
+  await visit(page, base, 'queues/%2F/mails?tab=waiting');
   await page.locator('.waiting-rows tbody tr').first().waitFor();
   const before = await queue(api, 'mails');
   await page.locator('.waiting-rows tbody input[type=checkbox]').first().check();
@@ -217,7 +218,7 @@ check('what waits is redelivered now, and dropped', async (world) => {
 
 check('the schedule of a live queue is overridden and given back', async (world) => {
   const { page, troubles } = await admin(world);
-  await page.goto(world.base + '/#/queues/%2F/orders?tab=retry');
+  await visit(page, world.base, 'queues/%2F/orders?tab=retry');
   await button(page, 'Override').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('First delay').fill('2m');
@@ -236,7 +237,7 @@ check('dead letters are redriven to where they died, and a queue moved to anothe
   const { page, troubles } = await admin(world);
   const { api, base } = world;
   const before = (await queue(api, 'failed')).messages_ready;
-  await page.goto(base + '/#/queues/%2F/payments?tab=dead');
+  await visit(page, base, 'queues/%2F/payments?tab=dead');
   await page.locator('.letter').first().waitFor();
   await button(page, 'Redrive').first().click();
   const dialog = page.locator('dialog');
@@ -244,11 +245,11 @@ check('dead letters are redriven to where they died, and a queue moved to anothe
   await dialog.getByText(`${before} message`).waitFor();
   await dialog.getByLabel('Message limit').fill('3');
   await in_dialog(page, 'Redrive').click();
-  await page.getByRole('heading', { name: 'Dead letters' }).waitFor();
+  await reached(page, 'Dead letters');
   await page.locator('tbody tr', { hasText: 'failed' }).first().waitFor();
   await until('they are back', async () => (await queue(api, 'payments')).messages_ready === 3);
   await api.call('PUT', 'queues/%2F/aside', { durable: true });
-  await page.goto(base + '/#/queues/%2F/payments');
+  await visit(page, base, 'queues/%2F/payments');
   await button(page, 'Move').click();
   await dialog.getByLabel('Target queue').fill('aside');
   await in_dialog(page, 'Move').click();
@@ -259,7 +260,7 @@ check('dead letters are redriven to where they died, and a queue moved to anothe
 
 check('the log goes on by itself while one looks at it', async (world) => {
   const { page, troubles } = await admin(world);
-  await page.goto(world.base + '/#/logs');
+  await visit(page, world.base, 'logs');
   await page.locator('.log .line').first().waitFor();
   const client = await amqp.connect(world.broker.url);
   client.on('error', () => {});

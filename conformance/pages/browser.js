@@ -53,12 +53,34 @@ async function open(browser, base, { size = 'wide', scheme = 'light', expect_sta
   return { context, page, troubles };
 }
 
+/**
+ * Waits until the page for the current address has replaced the previous one. The address changes first, and a check that
+ * went on at once could find its table or button on the previous page. The title is set after a page is drawn.
+ */
+async function drawn(page) {
+  await page.waitForFunction(() => {
+    const [first, ...rest] = location.hash.replace(/^#\/?|\?.*/gs, '').split('/').map(decodeURIComponent);
+    const name = document.querySelector(`.menu a[href="#/${first}"]`)?.textContent ?? 'Not found';
+    return document.title === [...rest.slice(-1), name, 'TarryMQ'].join(' · ');
+  });
+}
+
+/** Goes to `address`, which is the part after "#/", and waits until its page is drawn. */
+async function visit(page, base, address) {
+  await page.goto(`${base}/#/${address}`);
+  await drawn(page);
+}
+
+/** Waits for the page whose main heading is `name`. Other pages may have smaller headings with the same words. */
+const reached = (page, name) => page.getByRole('heading', { name, level: 1 }).waitFor();
+
 async function log_in(page, base, user = 'guest', password = 'guest') {
   await page.goto(base + '/');
   await page.getByLabel('User').fill(user);
   await page.getByLabel('Password').fill(password);
   await page.keyboard.press('Enter');
   await page.locator('.menu').waitFor({ state: 'attached' });
+  await drawn(page);
 }
 
-module.exports = { SIZES, log_in, open, start };
+module.exports = { SIZES, drawn, log_in, open, reached, start, visit };

@@ -1,7 +1,7 @@
 // What other sites may do to somebody who uses these pages: nothing. And what the pages say when the broker is away.
 'use strict';
 const http = require('http');
-const { log_in, open } = require('./browser.js');
+const { log_in, open, reached, visit } = require('./browser.js');
 const { equal, expect, none } = require('./walks.js');
 
 const checks = [];
@@ -59,10 +59,10 @@ check('what is stored cannot become script', async ({ browser, base, api }) => {
   await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: name, payload: name, payload_encoding: 'string', properties: { headers: { [name]: name } } });
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + '/#/queues?name=onerror');
+  await visit(page, base, 'queues?name=onerror');
   await page.getByRole('link', { name }).click();
-  await page.getByRole('heading', { name }).waitFor();
-  await page.goto(base + `/#/queues/%2F/${encodeURIComponent(name)}?tab=messages`);
+  await reached(page, name);
+  await visit(page, base, `queues/%2F/${encodeURIComponent(name)}?tab=messages`);
   await page.getByRole('button', { name: 'Get', exact: true }).click();
   await page.locator('.card').first().waitFor();
   equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'it ran');
@@ -73,7 +73,7 @@ check('what is stored cannot become script', async ({ browser, base, api }) => {
 check('while the broker is away the pages say so, and go on by themselves when it is back', async ({ browser, base, broker, seeded }) => {
   const { page } = await open(browser, base, { expect_status: () => true });
   await log_in(page, base);
-  await page.goto(base + '/#/queues');
+  await visit(page, base, 'queues');
   await page.locator('tbody tr').first().waitFor();
   await seeded.stop();
   equal(await broker.stop(), 0, 'exit status of the broker');
@@ -88,7 +88,7 @@ check('a call that never ends does not go unseen', async ({ browser, base }) => 
   const { page, troubles } = await open(browser, base);
   await page.clock.install();
   await log_in(page, base);
-  await page.goto(base + '/#/queues');
+  await visit(page, base, 'queues');
   await page.locator('tbody tr').first().waitFor();
   const held = [];
   await page.route(/\/api\//, (route) => held.push(route));   // as from a process that stands still
@@ -111,7 +111,7 @@ check('after a log-out nobody finds a question that another one began', async ({
   await api.call('PUT', 'permissions/%2F/leaver', { configure: '.*', write: '.*', read: '.*' });
   const { page } = await open(browser, base, { expect_status: () => true });
   await log_in(page, base, 'leaver', 'first');
-  await page.goto(base + '/#/queues/%2F/failed');
+  await visit(page, base, 'queues/%2F/failed');
   await page.getByRole('button', { name: 'Purge' }).click();
   await page.locator('dialog').waitFor();
   await api.call('PUT', 'users/leaver', { password: 'second', tags: 'administrator' });
@@ -119,7 +119,7 @@ check('after a log-out nobody finds a question that another one began', async ({
   await page.getByLabel('User').fill('guest');
   await page.getByLabel('Password').fill('guest');
   await page.keyboard.press('Enter');
-  await page.getByRole('heading', { name: 'failed' }).waitFor();
+  await reached(page, 'failed');
   equal(await page.locator('dialog').count(), 0, 'dialogs');
   await api.call('DELETE', 'users/leaver');
 });

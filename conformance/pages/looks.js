@@ -4,7 +4,7 @@
 const fs = require('fs');
 const path = require('path');
 const { ROOT } = require('./broker.js');
-const { log_in, open } = require('./browser.js');
+const { log_in, open, visit } = require('./browser.js');
 const { LONG } = require('./seed.js');
 
 const AXE = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
@@ -99,7 +99,7 @@ async function look(world, size, scheme) {
     try {
       const hash = typeof address === 'string' ? address : await address(world.api);
       await page.keyboard.press('Escape');   // of the page before, a dialog
-      await page.goto(world.base + '/#/' + hash);
+      await visit(page, world.base, hash);
       await page.locator(there).first().waitFor();
       if (more) await more(page);
       await settle(name, with_axe);
@@ -110,7 +110,7 @@ async function look(world, size, scheme) {
   }
   if (size === 'narrow') {
     await page.keyboard.press('Escape');
-    await page.goto(world.base + '/#/');
+    await visit(page, world.base, '');
     await page.getByRole('button', { name: 'Menu' }).click();
     await settle('menu', with_axe);
   }

@@ -6,7 +6,7 @@ const os = require('os');
 const path = require('path');
 const amqp = require('amqplib');
 const { Broker, free_port } = require('./broker.js');
-const { log_in, open } = require('./browser.js');
+const { drawn, log_in, open, reached, visit } = require('./browser.js');
 
 function expect(condition, why) {
   if (!condition) throw new Error(why);
@@ -48,9 +48,9 @@ check('a user without a tag is told why it may not look', async ({ browser, base
 check('the log-in lasts for the tab, and is forgotten after it', async ({ browser, base }) => {
   const { context, page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + '/#/queues');
+  await visit(page, base, 'queues');
   await page.reload();
-  await page.getByRole('heading', { name: 'Queues' }).waitFor();
+  await reached(page, 'Queues');
   equal(await context.cookies(), [], 'cookies');
   equal(await page.evaluate(() => Object.keys(localStorage).filter((k) => /auth|pass|user/i.test(k))), [], 'kept beyond the tab');
   const other = await context.newPage();
@@ -83,14 +83,14 @@ check('what the tags do not allow is not shown', async ({ browser, base }) => {
     const { page, context, troubles } = await open(browser, base);
     await log_in(page, base, user, user === 'guest' ? 'guest' : 'secret');
     equal(await menu(page), all.filter((name) => !missing.includes(name)), `menu of ${user}`);
-    await page.goto(base + '/#/vhosts');
+    await visit(page, base, 'vhosts');
     await page.locator('tbody tr').first().waitFor();
     equal(await page.getByRole('button', { name: 'Add a vhost' }).count(), user === 'guest' ? 1 : 0, `button of ${user}`);
-    await page.goto(base + '/#/');
+    await visit(page, base, '');
     await page.getByText('Messages per second').waitFor();
     equal(await page.getByText('Definitions').count(), user === 'guest' ? 1 : 0, `definitions for ${user}`);
     if (user === 'tenant') {
-      await page.goto(base + '/#/queues');
+      await visit(page, base, 'queues');
       await page.getByText('There are no queues yet').waitFor();
     }
     none(troubles);
@@ -101,7 +101,7 @@ check('what the tags do not allow is not shown', async ({ browser, base }) => {
 check('a refresh keeps focus, selection, scroll and what is picked', async ({ browser, base }) => {
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + '/#/queues?size=100');
+  await visit(page, base, 'queues?size=100');
   await page.getByLabel('Select ["/","orders"]').check();
   const field = page.getByLabel('Filter queues');
   await field.fill('r');
@@ -131,7 +131,7 @@ check('lists are sorted, filtered and paged by the API, and the address tells it
   const asked = [];
   page.on('request', (r) => { if (r.url().includes('/api/queues?')) asked.push(Object.fromEntries(new URL(r.url()).searchParams)); });
   await log_in(page, base);
-  await page.goto(base + '/#/queues?size=25');
+  await visit(page, base, 'queues?size=25');
   await page.getByText('page 1 of 4').waitFor();
   await page.getByRole('button', { name: 'Next page' }).click();
   await page.getByText('page 2 of 4').waitFor();
@@ -157,7 +157,7 @@ check('lists are sorted, filtered and paged by the API, and the address tells it
 check('everything can be reached with the keyboard', async ({ browser, base }) => {
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.getByRole('heading', { name: 'Overview' }).waitFor();
+  await reached(page, 'Overview');
   await page.evaluate(() => document.activeElement.blur());
   const stops = [];
   for (let i = 0; i < 24; ++i) {
@@ -168,14 +168,14 @@ check('everything can be reached with the keyboard', async ({ browser, base }) =
       return [e.getAttribute('aria-label') ?? e.textContent.trim(), style.outlineStyle !== 'none' && style.outlineWidth !== '0px'];
     }));
   }
-  const reached = stops.map(([name]) => name);
-  equal(reached[0], 'Skip to content', 'the first stop');
-  for (const name of ['TarryMQ', 'Refresh', 'Theme', 'Log out', 'Queues', 'Logs']) expect(reached.includes(name), `${name} is not reached: ${reached}`);
+  const visited = stops.map(([name]) => name);
+  equal(visited[0], 'Skip to content', 'the first stop');
+  for (const name of ['TarryMQ', 'Refresh', 'Theme', 'Log out', 'Queues', 'Logs']) expect(visited.includes(name), `${name} is not reached: ${visited}`);
   equal(stops.filter(([, seen]) => !seen).map(([name]) => name), [], 'stops whose focus is not seen');
 
   await page.keyboard.press('g');
   await page.keyboard.press('q');
-  await page.getByRole('heading', { name: 'Queues' }).waitFor();
+  await reached(page, 'Queues');
   await page.locator('tbody tr').first().waitFor();
   await page.keyboard.press('/');
   equal(await page.evaluate(() => document.activeElement.getAttribute('aria-label')), 'Filter queues', 'after /');
@@ -222,9 +222,9 @@ check('one vhost at a time, if one likes', async ({ browser, base }) => {
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
   await page.getByLabel('Virtual host').selectOption('tenant');
-  await page.goto(base + '/#/queues');
+  await visit(page, base, 'queues');
   await page.getByText('There are no queues yet').waitFor();
-  await page.goto(base + '/#/exchanges');
+  await visit(page, base, 'exchanges');
   await page.locator('tbody tr').first().waitFor();
   equal([...new Set(await page.locator('tbody td:nth-child(2)').allTextContents())], ['tenant'], 'vhosts of the exchanges shown');
   none(troubles);
@@ -238,7 +238,7 @@ check('an alarm is told on every page, and on the overview with what it means', 
     await page.getByText('The disk is nearly full').waitFor();
     equal(await page.getByRole('alert').count(), 1, 'alerts on the overview');
     for (const where of ['queues', 'retries', 'logs']) {
-      await page.goto(`${broker.base}/#/${where}`);
+      await visit(page, broker.base, where);
       await page.getByText('Publishers are blocked: the disk is nearly full').waitFor();
     }
     none(troubles);
@@ -273,10 +273,11 @@ check('a connection tells its TLS, and whose certificate came with it', async ({
     const { page, troubles } = await open(browser, broker.base);
     await log_in(page, broker.base);
     const tls_of = async (client) => {
-      await page.goto(broker.base + '/#/connections');
+      await visit(page, broker.base, 'connections');
       const row = page.locator('tbody tr', { hasText: client });
       const listed = await row.locator('td:nth-child(6)').textContent();
       await row.getByRole('link').click();
+      await drawn(page);
       await page.getByText('Client properties').waitFor();
       const facts = await page.locator('.facts > div').evaluateAll((rows) => Object.fromEntries(rows.map((r) => [...r.children].map((c) => c.textContent))));
       return [listed, ...['TLS', 'Server name (SNI)', 'Certificate subject', 'Certificate issuer'].map((name) => facts[name]), /^\d{4}-.*Z - \d{4}-.*Z$/.test(facts.Validity)];
@@ -294,7 +295,7 @@ check('a connection tells its TLS, and whose certificate came with it', async ({
 check('a page of what waits that is gone leads to the first one', async ({ browser, base }) => {
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + '/#/queues/%2F/orders?tab=waiting&page=99');
+  await visit(page, base, 'queues/%2F/orders?tab=waiting&page=99');
   await page.locator('.waiting-rows').waitFor();
   expect(!page.url().includes('page=99'), page.url());
   none(troubles);
@@ -306,7 +307,7 @@ check('a long name pushes no column of the list of queues off the screen', async
   await api.call('PUT', `queues/%2F/${name}`, { durable: true, arguments: { 'x-delayed-retry-min': 1000 } });
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + `/#/queues?name=${name}`);
+  await visit(page, base, `queues?name=${name}`);
   await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 2);
   const [inside, frame] = await page.locator('.table-frame').evaluate((e) => [e.scrollWidth, e.clientWidth]);
   expect(inside <= frame, `the table is ${inside} wide in a frame of ${frame}`);
@@ -321,7 +322,7 @@ check('a dead letter with a long stack trace takes a few lines until one wants m
   await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'traces', payload: 'x', payload_encoding: 'string', properties: { headers: { 'x-last-error': trace } } });
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
-  await page.goto(base + '/#/queues/%2F/traces?tab=dead');
+  await visit(page, base, 'queues/%2F/traces?tab=dead');
   const letter = page.locator('.letter').first();
   await letter.waitFor();
   const height = async () => (await letter.boundingBox()).height;
@@ -339,7 +340,7 @@ check('rows with the same dead-letter queue ask for it once a round', async ({ b
   await log_in(page, base);
   let asked = 0;
   page.on('request', (request) => { if (request.url().endsWith('/api/queues/%2F/failed?columns=messages_ready')) ++asked; });
-  await page.goto(base + '/#/dead-letters?name=giver.');
+  await visit(page, base, 'dead-letters?name=giver.');
   await page.waitForFunction(() => document.querySelectorAll('tbody tr').length === 20 && document.querySelectorAll('.targets').length === 20);
   await answers(page, 'queues?', 2);
   expect(asked > 0 && asked < 20, `it was asked ${asked} times`);
