@@ -58,6 +58,7 @@ void Model::published(const Publish& publish, uint64_t now_ms, bool open) {
     copy.ttl_ms = publish.ttl_ms;
     if (publish.ttl_ms) copy.expires_ms = now_ms + *publish.ttl_ms;
     copy.unseen_base = unseen_[key.queue];
+    copy.met_departure = departure_rounds_[key.queue] > 0;
     copy.touched = ++events_;
   }
 }

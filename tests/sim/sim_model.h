@@ -117,13 +117,20 @@ class Model {
   }
   /// Given back by a close or basic.recover.
   void returned(const CopyKey& copy, Return how, uint64_t now_ms);
-  /// Whether it may have been with a consumer that never saw it.
+  /// Returns false if the copy may have been with a consumer that never saw it.
   bool untouched(const CopyKey& copy) {
     auto it = copies_.find(copy);
-    return it != copies_.end() && unseen_since(copy, it->second) == 0;
+    return it != copies_.end() && unseen_since(copy, it->second) == 0 && !it->second.met_departure;
   }
   /// What was on its way to a consumer of this queue may come back once more than was seen.
-  void unseen_return(size_t queue) { ++unseen_[queue]; }
+  void unseen_return(size_t queue) {
+    ++unseen_[queue];
+    departure_rounds_[queue] = kDepartureRounds;
+  }
+  /// Every shard has had a turn since the last call.
+  void shards_have_turned() {
+    for (auto& [queue, rounds] : departure_rounds_) rounds -= rounds > 0 ? 1 : 0;
+  }
 
   // -- Queues
 
@@ -213,6 +220,7 @@ class Model {
     uint64_t holder = 0;                    // 0: with nobody
     uint32_t held_counter = 0;
     uint64_t unseen_base = 0;
+    bool met_departure = false;  // its queue may have given it to a consumer that had left
     uint64_t touched = 0;  // number of the last event
     uint64_t boot = 0;     // the run of the broker in which it was last delivered
     bool durably_gone() const { return places.size() == 1 && places[0].kind == Place::Kind::gone; }
@@ -261,6 +269,10 @@ class Model {
   std::vector<QueueSpec> queues_;
   std::map<CopyKey, Copy> copies_;
   std::map<size_t, uint64_t> unseen_;
+  // A queue learns that a consumer has left after the current round of turns, one turn of the
+  // consumer's shard, and one turn of its own. Until then it may still give it new messages.
+  static constexpr int kDepartureRounds = 3;
+  std::map<size_t, int> departure_rounds_;
   std::map<size_t, bool> absent_;                                       // deleted, or on the way
   std::map<size_t, bool> was_deleted_;                                  // once
   std::map<size_t, std::vector<std::pair<CopyKey, uint64_t>>> purged_;  // with `touched`

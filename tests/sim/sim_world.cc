@@ -78,11 +78,21 @@ void SimWorld::trace(const std::string& line) {
 
 void SimWorld::advance(uint64_t ms) { clock_.advance_ms(static_cast<int64_t>(ms)); }
 
+bool SimWorld::run_turn(size_t shard) {
+  const bool worked = shards_[shard]->run_turn_for_test();
+  turned_.insert(shard);
+  if (turned_.size() == shard_count_) {
+    turned_.clear();
+    model_.shards_have_turned();
+  }
+  return worked;
+}
+
 void SimWorld::step() {
   SimClient& client = *seats_[random_.below(seats_.size())].client;
   switch (random_.weighted(weights_)) {
     case 0:
-      shards_[random_.below(shard_count_)]->run_turn_for_test();
+      run_turn(random_.below(shard_count_));
       break;
     case 1:
       store_->impl().barrier->run_round(false);
@@ -224,7 +234,7 @@ bool SimWorld::pump_once(bool lazily) {
     if (did) busy_ += what;
     any = any || did;
   };
-  for (auto& shard : shards_) note("shard ", shard->run_turn_for_test());
+  for (size_t i = 0; i < shards_.size(); ++i) note("shard ", run_turn(i));
   note("store ", store_->impl().store_thread.run_queued());
   note("barrier ", store_->impl().barrier->run_round(lazily));
   for (Seat& seat : seats_) {

@@ -2,6 +2,7 @@
 
 #include <functional>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -47,6 +48,7 @@ class SimWorld {
   void seat(size_t index, Role role);
   Role draw_role(size_t index);
 
+  bool run_turn(size_t shard);
   void step();
   void operate();
   void act_on_waiting(RetryOperations& operations);
@@ -84,6 +86,7 @@ class SimWorld {
   SessionSettings session_;
   std::unique_ptr<Store> store_;
   std::vector<std::unique_ptr<Shard>> shards_;
+  std::set<size_t> turned_;  // the shards that have had a turn in this round
   std::unique_ptr<Broker> broker_;
   uint32_t next_number_ = 1;
   uint64_t next_serial_ = 1;
