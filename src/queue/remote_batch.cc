@@ -13,6 +13,15 @@ constexpr size_t kBlockBytesMin = 4096, kBlockBytesMax = 256 * 1024;
 constexpr size_t kBlocksKept = 2, kSpareMax = 4;
 constexpr uint64_t kPublishOverheadBytes = 64;
 constexpr uint64_t kReportedBytesMin = uint64_t{8} << 10;
+constexpr uint64_t kGoldenRatio = 0x9e3779b97f4a7c15;  // for Fibonacci hashing
+constexpr size_t kActorBytes = sizeof(uintptr_t);
+
+size_t payload_bytes(const PublishRequest& request) {
+  return request.route.size() + request.header.size() + request.body.bytes().size();
+}
+
+/// The addresses of the actors follow a payload, and must be aligned.
+size_t padded(size_t bytes) { return (bytes + kActorBytes - 1) & ~(kActorBytes - 1); }
 
 }  // namespace
 
@@ -79,57 +88,98 @@ std::span<const Delivery> Arena::copy_deep(std::span<const Delivery> batch) {
 }
 
 QueueActor* RemoteBatch::keep(const std::shared_ptr<QueueActor>& actor) {
-  if (kept_.empty() || kept_.back() != actor) kept_.push_back(actor);
+  const uint64_t hash = reinterpret_cast<uintptr_t>(actor.get()) * kGoldenRatio;
+  uint32_t& hint = kept_hints_[hash >> (64 - kKeptHintBits)];
+  if (hint >= kept_.size() || kept_[hint] != actor) {
+    hint = static_cast<uint32_t>(kept_.size());
+    kept_.push_back(actor);
+  }
   return actor.get();
 }
 
 uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
                               const PublishRequest& request) {
-  static_assert(sizeof(Packed) % alignof(Origin) == 0);
-  const size_t origin_bytes = request.origin ? sizeof(Origin) : 0;
+  const PublishFields fields{.publish_number = request.publish_number,
+                             .header_bytes = static_cast<uint32_t>(request.header.size()),
+                             .ttl_ms = request.ttl_ms,
+                             .counter = request.counter,
+                             .channel_serial = request.channel_serial,
+                             .route_bytes = static_cast<uint16_t>(request.route.size()),
+                             .channel = request.channel,
+                             .priority = request.priority,
+                             .hops = request.hops,
+                             .persistent = request.persistent,
+                             .has_delivery_count = request.has_delivery_count};
+  QueueActor* const kept = keep(actor);
+  if (request.header.data() != last_header_ || !share_last_publish(kept, fields, request))
+    pack_publish(kept, fields, request);
+  if (request.origin) return 0;  // BackgroundWork limits moves
+  const uint64_t weight = kPublishOverheadBytes + payload_bytes(request);
+  published_bytes_ += weight;
+  return weight;
+}
+
+/// Returns the last entry if more publishes of this connection may join it.
+RemoteBatch::Publishes* RemoteBatch::open_publishes(const Requester& from) {
+  auto* last = entries_.empty() ? nullptr : std::get_if<Publishes>(&entries_.back());
+  return last != nullptr && last->from == from ? last : nullptr;
+}
+
+/// Adds the actor to the last publish if that is the same message. The bytes are compared, because
+/// a sender may use one buffer for different messages.
+bool RemoteBatch::share_last_publish(QueueActor* actor, const PublishFields& fields,
+                                     const PublishRequest& request) {
+  Publishes* open = open_publishes(request.from);
+  if (open == nullptr || request.origin != nullptr || request.body.in_file()) return false;
+  Packed& last = *last_publish_;
+  if (last.fields != fields || last.has_origin || last.body.in_file() ||
+      last.body.size() != request.body.size())
+    return false;
+  const auto* copied = reinterpret_cast<const std::byte*>(&last + 1);
+  for (const ByteSpan part : {request.route, request.header, request.body.bytes()}) {
+    if (!part.empty() && std::memcmp(copied, part.data(), part.size()) != 0) return false;
+    copied += part.size();
+  }
+  std::byte* at = arena_.allocate(kActorBytes, kActorBytes);
+  if (at != open->end) return false;
+  new (at) QueueActor*(actor);
+  open->end += kActorBytes;
+  ++last.actors;
+  return true;
+}
+
+void RemoteBatch::pack_publish(QueueActor* actor, const PublishFields& fields,
+                               const PublishRequest& request) {
+  static_assert(alignof(Packed) == kActorBytes && alignof(Origin) <= kActorBytes &&
+                sizeof(Origin) % kActorBytes == 0);
+  const size_t payload = payload_bytes(request);
+  const size_t payload_at = sizeof(Packed) + (request.origin != nullptr ? sizeof(Origin) : 0);
+  const size_t actor_at = payload_at + padded(payload);
+  std::byte* const at = arena_.allocate(actor_at + kActorBytes, kActorBytes);
+  std::byte* to = at + payload_at;
   const ByteSpan body = request.body.bytes();
-  const size_t payload = request.route.size() + request.header.size() + body.size();
-  const size_t bytes =
-      (sizeof(Packed) + origin_bytes + payload + alignof(Packed) - 1) & ~(alignof(Packed) - 1);
-  std::byte* at = arena_.allocate(bytes, alignof(Packed));
-  auto* packed = new (at) Packed{
-      .publish_number = request.publish_number,
-      .body = Body(at + sizeof(Packed) + origin_bytes + payload - body.size(), body.size()),
-      .header_bytes = static_cast<uint32_t>(request.header.size()),
-      .ttl_ms = request.ttl_ms,
-      .counter = request.counter,
-      .channel_serial = request.channel_serial,
-      .route_bytes = static_cast<uint16_t>(request.route.size()),
-      .channel = request.channel,
-      .priority = request.priority,
-      .hops = request.hops,
-      .persistent = request.persistent,
-      .has_delivery_count = request.has_delivery_count,
-      .has_origin = request.origin != nullptr,
-  };
+  last_header_ = request.header.data();
+  last_publish_ = new (at) Packed{.fields = fields,
+                                  .body = Body(to + payload - body.size(), body.size()),
+                                  .actors = 1,
+                                  .has_origin = request.origin != nullptr};
   if (request.body.in_file()) [[unlikely]] {
-    packed->body = request.body;
+    last_publish_->body = request.body;
     arena_.keep(request.body.file());
   }
-  std::byte* to = at + sizeof(Packed);
-  if (request.origin) std::memcpy(to, static_cast<const void*>(request.origin), sizeof(Origin));
-  to += origin_bytes;
-  for (ByteSpan part : {request.route, request.header, body}) {
+  if (request.origin != nullptr) new (at + sizeof(Packed)) Origin(*request.origin);
+  for (const ByteSpan part : {request.route, request.header, body}) {
     if (part.empty()) continue;
     std::memcpy(to, part.data(), part.size());
     to += part.size();
   }
-  auto* last = entries_.empty() ? nullptr : std::get_if<Publishes>(&entries_.back());
-  if (last && last->actor == actor.get() && last->end == at && last->from == request.from) {
-    last->end = at + bytes;
+  new (at + actor_at) QueueActor*(actor);
+  const std::byte* end = at + actor_at + kActorBytes;
+  if (Publishes* open = open_publishes(request.from); open != nullptr && open->end == at) {
+    open->end = end;
   } else {
-    entries_.emplace_back(
-        Publishes{keep(actor), request.from, reinterpret_cast<std::byte*>(packed), at + bytes});
+    entries_.emplace_back(Publishes{request.from, at, end});
   }
-  if (request.origin) return 0;  // BackgroundWork limits moves
-  const uint64_t weight = kPublishOverheadBytes + payload;
-  published_bytes_ += weight;
-  return weight;
 }
 
 void RemoteBatch::settle(const std::shared_ptr<QueueActor>& actor, Outcome outcome,
@@ -181,24 +231,23 @@ void RemoteBatch::run(Publishes& entry) {
     const std::byte* part = at + sizeof(Packed);
     request.origin = packed.has_origin ? reinterpret_cast<const Origin*>(part) : nullptr;
     part += packed.has_origin ? sizeof(Origin) : 0;
-    request.route = {part, packed.route_bytes};
-    part += packed.route_bytes;
-    request.header = {part, packed.header_bytes};
-    part += packed.header_bytes;
+    const PublishFields& fields = packed.fields;
+    request.route = {part, fields.route_bytes};
+    request.header = {part + fields.route_bytes, fields.header_bytes};
     request.body = packed.body;
-    part += packed.body.bytes().size();
-    request.persistent = packed.persistent;
-    request.priority = packed.priority;
-    request.hops = packed.hops;
-    request.counter = packed.counter;
-    request.ttl_ms = packed.ttl_ms;
-    request.has_delivery_count = packed.has_delivery_count;
-    request.publish_number = packed.publish_number;
-    request.channel = packed.channel;
-    request.channel_serial = packed.channel_serial;
-    entry.actor->publish(request);
-    const auto used = static_cast<size_t>(part - at);
-    at += (used + alignof(Packed) - 1) & ~(alignof(Packed) - 1);
+    request.persistent = fields.persistent;
+    request.priority = fields.priority;
+    request.hops = fields.hops;
+    request.counter = fields.counter;
+    request.ttl_ms = fields.ttl_ms;
+    request.has_delivery_count = fields.has_delivery_count;
+    request.publish_number = fields.publish_number;
+    request.channel = fields.channel;
+    request.channel_serial = fields.channel_serial;
+    at = part + padded(payload_bytes(request));
+    for (QueueActor* actor : std::span(reinterpret_cast<QueueActor* const*>(at), packed.actors))
+      actor->publish(request);
+    at += packed.actors * kActorBytes;
   }
 }
 

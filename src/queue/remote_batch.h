@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -106,18 +107,24 @@ class RemoteBatch {
   QueueShard& target() { return *target_; }
 
  private:
-  /// A publish as it travels: this, its origin if it has one, and behind it route, header and body.
-  struct Packed {
+  struct PublishFields {
     uint64_t publish_number;
-    Body body;
     uint32_t header_bytes, ttl_ms, counter, channel_serial;
     uint16_t route_bytes, channel;
     uint8_t priority, hops;
-    bool persistent : 1, has_delivery_count : 1, has_origin : 1;
+    bool persistent, has_delivery_count;
+    bool operator==(const PublishFields&) const = default;
   };
-  /// Publishes to one queue by one connection that lie one behind the other.
+  /// A publish in the arena. It is followed by its origin if it has one, its route, header and
+  /// body, and the addresses of the actors that get it. A fan-out therefore copies a message once.
+  struct Packed {
+    PublishFields fields;
+    Body body;
+    uint32_t actors;
+    bool has_origin;
+  };
+  /// Publishes of one connection that follow each other in the arena.
   struct Publishes {
-    QueueActor* actor;
     Requester from;
     const std::byte* first;
     const std::byte* end;
@@ -153,6 +160,10 @@ class RemoteBatch {
   struct Taken {
     uint64_t bytes;
   };
+  bool share_last_publish(QueueActor* actor, const PublishFields& fields,
+                          const PublishRequest& request);
+  void pack_publish(QueueActor* actor, const PublishFields& fields, const PublishRequest& request);
+  Publishes* open_publishes(const Requester& from);
   void run(Publishes& entry);
   void run(Settle& entry);
   void run(Deliver& entry);
@@ -168,7 +179,13 @@ class RemoteBatch {
   uint64_t published_bytes_ = 0;
   Arena arena_;
   std::vector<std::variant<Publishes, Settle, Deliver, Confirm, Reply, Told, Taken, Task>> entries_;
-  std::vector<std::shared_ptr<QueueActor>> kept_;  // once per queue in a row
+  Packed* last_publish_ = nullptr;
+  const std::byte* last_header_ = nullptr;  // where that publish was copied from
+  std::vector<std::shared_ptr<QueueActor>> kept_;
+  /// Guesses an actor's index in `kept_` from its address. Each further reference would write to
+  /// memory that the actor's own shard is using.
+  static constexpr int kKeptHintBits = 8;
+  std::array<uint32_t, size_t{1} << kKeptHintBits> kept_hints_{};
 };
 
 /// The batches of the present turn, one a target; they leave at the turn's end.

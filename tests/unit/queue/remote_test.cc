@@ -1,6 +1,9 @@
 // A connection on another shard than its queue.
 #include <gtest/gtest.h>
 
+#include <map>
+#include <random>
+
 #include "support/queue_world.h"
 
 namespace tarry::test {
@@ -192,6 +195,73 @@ TEST_F(Remote, WhatAPublishSaysOfItselfTravelsWithIt) {
   all_turns();
   on_far([&] { queue_->get(true, from(), 2); });
   EXPECT_FALSE(far_sink_.replies.at(1).got) << "its time was over";
+}
+
+// A batch keeps one copy of a message that goes to several queues. It must not mistake a message
+// for the previous one when the sender reuses its buffers and changes a single byte.
+TEST_F(Remote, EachQueueOfAFanOutGetsExactlyItsMessages) {
+  constexpr uint64_t kQueues = 300;  // more than a batch has hints for
+  std::vector<std::shared_ptr<QueueHandle>> queues;
+  for (uint64_t id = 1; id <= kQueues; ++id) {
+    declare();
+    on_shard([&] { queue_->consume(consumer(id), id); });
+    queues.push_back(queue_);
+  }
+  std::mt19937 random(1);
+  const std::string content_header = PropertiesBuilder{}.build(0);
+  std::string route("\1e\1k", 4), header = content_header, body = "a";
+  std::map<ConsumerId, std::vector<std::string>> sent, received;
+  for (int turn = 0; turn < 4; ++turn) {
+    on_far([&] {
+      for (int message = 0; message < 300; ++message) {
+        const auto letter = static_cast<char>('a' + random() % 3);
+        const auto change = random() % 5;  // the last value repeats the message
+        if (change == 0) route.back() = letter;
+        if (change == 1) header[3] = letter;  // the unused weight
+        if (change == 2) body.back() = letter;
+        if (change == 3) body.resize(1 + random() % 40, letter);
+        PublishRequest request;
+        request.route = as_bytes(route);
+        request.header = as_bytes(header);
+        request.body = as_bytes(body);
+        const uint64_t first = random() % kQueues, count = message == 0 ? kQueues : random() % 9;
+        for (uint64_t i = first; i < first + count; ++i) {
+          queues[i % kQueues]->publish(request);
+          sent[ConsumerId(i % kQueues + 1)].push_back(route.back() + header + body);
+        }
+      }
+    });
+  }
+  for (const Got& got : sink_.take())
+    received[got.consumer].push_back(got.key + got.header + got.body);
+  EXPECT_EQ(received, sent);
+}
+
+TEST_F(Remote, EqualMessagesKeepTheirOwnConfirmsAndExpirations) {
+  declare();
+  const std::string route("\1e\1k", 4), header = PropertiesBuilder{}.build(0);
+  on_far([&] {
+    PublishRequest request;
+    request.route = as_bytes(route);
+    request.header = as_bytes(header);
+    request.ttl_ms = 1000;
+    queue_->publish(request);
+    request.ttl_ms = kNoTtl;
+    queue_->publish(request);
+    request.channel = 3;
+    request.from = from();
+    for (request.publish_number = 1; request.publish_number <= 2; ++request.publish_number)
+      queue_->publish(request);
+    request.publish_number = 2;
+    request.from = here();
+    queue_->publish(request);
+  });
+  ASSERT_EQ(far_sink_.confirms.size(), 1u);
+  EXPECT_EQ(far_sink_.confirms[0].last, 2u);
+  EXPECT_EQ(sink_.confirms.size(), 1u);
+  clock_.advance_ms(1001);
+  all_turns();
+  EXPECT_EQ(ready(), 4u);
 }
 
 TEST_F(Remote, AGetIsAnsweredWithTheMessage) {
