@@ -1,7 +1,6 @@
 #include "support/faulty_file_system.h"
 
 #include <algorithm>
-#include <cstring>
 
 namespace tarry {
 namespace {
@@ -36,7 +35,7 @@ class FaultyFile final : public File {
     if (FileError error = files_.begin_read("read", path_)) return error;
     if (offset >= inode_->now.size()) return size_t{0};
     size_t n = std::min<uint64_t>(out.size(), inode_->now.size() - offset);
-    std::memcpy(out.data(), inode_->now.data() + offset, n);
+    std::copy_n(inode_->now.data() + offset, n, out.data());
     return n;
   }
   Result<size_t> pread_nowait(std::span<std::byte> out, uint64_t offset) override {
