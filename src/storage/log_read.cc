@@ -150,7 +150,7 @@ Fetch LogState::load(Segment& segment, uint32_t offset, uint32_t bytes, bool is_
   if (is_being_read(segment, offset)) return Fetch::pending;
   LogStream& stream = segment.files->records();
   uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
-  if (end <= offset) return Fetch::none;
+  if (end < uint64_t{offset} + kHeadBytes) return Fetch::none;  // no record fits there
   bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
   if (is_long && !shard_.long_reads().admit(*this, bytes)) return Fetch::pending;
   // Windows are freed only at the end of a turn, so a reader that holds many has to wait for one.
