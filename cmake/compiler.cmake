@@ -29,7 +29,9 @@ if(TARRY_LLD)
 endif()
 find_program(TARRY_CCACHE ccache)
 if(TARRY_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env
+  # Paths are cached relative to the source tree, so that all clones on a machine share their objects.
+  target_compile_options(tarry_flags INTERFACE -ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR}
     CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime ${TARRY_CCACHE})
 endif()
 

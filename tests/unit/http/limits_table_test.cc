@@ -5,6 +5,7 @@
 #include <sstream>
 
 #include "http/controllers/common.h"
+#include "support/source_tree.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/http/management_server.h"
@@ -17,7 +18,7 @@ namespace {
 
 /// Maps the first column of every table in docs/limits.md to the second.
 std::map<std::string, std::string> limits_table() {
-  std::ifstream in(TARRY_SOURCE_DIR "/docs/limits.md");
+  std::ifstream in(test::source_path("docs/limits.md"));
   std::map<std::string, std::string> rows;
   for (std::string line; std::getline(in, line);) {
     if (!line.starts_with("| ")) continue;
@@ -61,7 +62,7 @@ TEST(LimitsTable, HasWhatIsFixedAsTheProgramHasIt) {
 }
 
 TEST(LimitsTable, NamesEachCounter) {
-  std::ifstream in(TARRY_SOURCE_DIR "/docs/limits.md");
+  std::ifstream in(test::source_path("docs/limits.md"));
   std::stringstream text;
   text << in.rdbuf();
   for (const LimitHits& limit : limit_hits()) {

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "support/source_tree.h"
+
 namespace tarry {
 namespace {
 
@@ -55,7 +57,8 @@ TEST(CommandLine, VersionHelpAndTheFileGoToStdout) {
 }
 
 TEST(CommandLine, SettingsComeFromTheFileThatIsNamed) {
-  auto line = read({"--config", TARRY_SOURCE_DIR "/config/tarrymq.toml", "--http-port", "1"});
+  const std::string path = test::source_path("config/tarrymq.toml");
+  auto line = read({"--config", path.c_str(), "--http-port", "1"});
   auto settings = load_settings(line);
   ASSERT_TRUE(settings.has_value()) << settings.error().line;
   EXPECT_EQ(settings->http_port, 1u);

@@ -8,6 +8,7 @@
 #include <iterator>
 #include <regex>
 
+#include "support/source_tree.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -75,7 +76,8 @@ TEST(LogLevels, OnlyOfCategoriesThatThereAre) {
 TEST(LogLevels, EachCategoryOfTheSourcesIsKnown) {
   const std::regex use("log_for\\(\"([^\"]*)\"\\)");
   size_t seen = 0;
-  for (const auto& entry : std::filesystem::recursive_directory_iterator(TARRY_SOURCE_DIR "/src")) {
+  for (const auto& entry :
+       std::filesystem::recursive_directory_iterator(test::source_path("src"))) {
     if (entry.path().extension() != ".cc") continue;
     std::ifstream in(entry.path());
     const std::string text{std::istreambuf_iterator<char>(in), {}};

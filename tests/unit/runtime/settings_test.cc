@@ -6,6 +6,8 @@
 #include <set>
 #include <sstream>
 
+#include "support/source_tree.h"
+
 namespace tarry {
 namespace {
 
@@ -250,7 +252,7 @@ TEST(Settings, AMissingFileIsAnErrorThatNamesIt) {
 }
 
 TEST(Settings, TheFileInConfigIsTheTableWritten) {
-  std::string path = TARRY_SOURCE_DIR "/config/tarrymq.toml";
+  std::string path = test::source_path("config/tarrymq.toml");
   EXPECT_EQ(read_text(path), render_settings_toml())
       << "regenerate it: tarrymq --print-config > config/tarrymq.toml";
   auto file = read_settings_file(path);
