@@ -20,24 +20,38 @@ ALL, NONE = ".*", "^$"
 LEVELS = ("management", "policymaker", "monitoring", "administrator")
 WRITES = ("PUT", "POST", "DELETE")
 RETRIES = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 1000}
-# Which tag a route needs: the first pattern that fits "METHOD /path" of the description.
+# Which tag a route needs: the first pattern that fits "METHOD /path" of the description. For the routes that RabbitMQ has,
+# this and the next two tables say what RabbitMQ 4.2.5 admits and refuses.
 NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
-    (r"GET /api/openapi.json", "anyone"),
+    (r"GET /api/(openapi.json|version)", "anyone"),
+    (r"GET /api/health/checks/(is-in-service|ready-to-serve-clients|below-node-connection-limit|reached-target-cluster-size)",
+     "anyone"),
     (r"(GET|POST) /api/definitions.*", "administrator"),
-    (r"\w+ /api/(users|permissions|topic-permissions|user-limits).*", "administrator"),
+    (r"\w+ /api/(users|permissions|topic-permissions).*", "administrator"),
     (r"\w+ /api/vhosts/{vhost}/(permissions|topic-permissions|deletion/protection|start/{node})", "administrator"),
-    (r"(PUT|DELETE) /api/vhosts/{vhost}", "administrator"),
-    (r"(PUT|POST|DELETE) /api/vhost-limits/.*", "administrator"),
-    (r"(PUT|DELETE) /api/(global-parameters|operator-policies)/.*", "administrator"),
+    (r"\w+ /api/vhosts/{vhost}", "administrator"),
+    (r"(PUT|POST|DELETE) /api/(vhost|user)-limits/.*", "administrator"),
+    (r"\w+ /api/operator-policies/{vhost}/{name}", "administrator"),
     (r"PUT /api/cluster-name", "administrator"),
     (r"PUT /api/feature-flags/.*", "administrator"),
-    (r"POST /api/(rebalance/queues|backup|drain)", "administrator"),
+    (r"POST /api/(rebalance/queues|backup|drain|queues/{vhost}/{name}/actions)", "administrator"),
     (r"GET /api/auth/hash_password/{password}", "administrator"),
-    (r"GET /api/(nodes|logs|backup|drain).*", "monitoring"),
+    (r"GET /api/(nodes|logs|backup|drain|shovels|federation-links).*", "monitoring"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
-    (r"\w+ /api/(policies|operator-policies|parameters|global-parameters).*", "policymaker"),
+    (r"\w+ /api/(policies/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),
     (r"\w+ /api/.*", "management"))]
+# Which tags may GET a route with a vhost in its path without permissions there. For all other routes, only administrator may.
+OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
+    (r"/api/(consumers|health)/.*", LEVELS),
+    (r"/api/(vhost-limits|shovels|federation-links)/{vhost}", ("monitoring", "administrator")),
+    (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/delayed)", ()),
+    (r".*", ("administrator",)))]
+# In which lists a tag sees a vhost without permissions there.
+LISTED_TO_OUTSIDERS = {
+    **dict.fromkeys(("queues", "queues/detailed", "queues?page=1", "queues?name=q", "exchanges", "bindings", "policies",
+                     "operator-policies", "redrives"), ("administrator",)),
+    **dict.fromkeys(("vhosts", "vhost-limits", "connections", "channels", "consumers"), ("monitoring", "administrator"))}
 # Who has what of a tag's rights.
 GRANTS = {"management": {"management"}, "policymaker": {"management", "policymaker"},
           "monitoring": {"management", "monitoring"}, "administrator": set(LEVELS)}
@@ -48,10 +62,9 @@ class World:
         self.broker = one
         for tag in LEVELS:
             self.user(tag, tag, ALL, ALL, ALL)
+            self.user("outsider-" + tag, tag)
         self.user("untagged", "", ALL, ALL, ALL)
-        self.user("outsider", "management")
-        self.user("outsider-policymaker", "policymaker")
-        self.user("outsider-monitoring", "monitoring")
+        self.user("outsider-untagged", "")
         for name, rights in (("no-configure", (NONE, ALL, ALL)), ("no-write", (ALL, NONE, ALL)), ("no-read", (ALL, ALL, NONE))):
             self.user(name, "management", *rights)
         self.make()
@@ -129,14 +142,16 @@ def what_each_tag_may(world):
     for method, described, path in world.operations():
         level = needed(method, described)
         if level == "anyone":
+            check(world.call(method, path)[0] == 200, "%s %s needs a login" % (method, path))
             continue
         body = {} if method in WRITES else None
-        status, _, text = world.call(method, path, body, "untagged")
-        check(status == 403 and "Not management user" in text, "%s %s without a tag: %d %s" % (method, path, status, text))
+        for user in ("untagged", "outsider-untagged"):
+            status, _, text = world.call(method, path, body, user)
+            check(status == 403 and "Not management user" in text, "%s %s as %s: %d %s" % (method, path, user, status, text))
         for tag in LEVELS:
             if (method, path) == ("POST", "/api/drain") and level in GRANTS[tag]:
                 continue   # the broker would take its leave
-            of_theirs = path.replace("username/none-such", "username/" + tag)   # each may close their own
+            of_theirs = re.sub("username/.*", "username/" + tag, path)   # each may see and close their own
             status, _, text = world.call(method, of_theirs, body, tag)
             if level in GRANTS[tag]:
                 check(status not in (401, 403), "%s %s as %s: %d %s" % (method, path, tag, status, text))
@@ -147,33 +162,63 @@ def what_each_tag_may(world):
 
 
 def without_the_vhost(world):
-    """Who has no permissions in a vhost does nothing there, and does not see it; monitoring sees all."""
+    """Every route with a vhost in its path, for each tag without permissions there."""
     world.make()
-    where = re.compile("{vhost}")
     for method, described, path in world.operations():
-        level = needed(method, described)
-        if not where.search(described) or level == "administrator" or "/shovels/" in path or "federation" in path:
+        if "{vhost}" not in described:
             continue
-        if "quorum-queues-without-elected-leaders" in path:   # there are none, for anybody
-            continue
-        user = "outsider-policymaker" if level == "policymaker" else "outsider"
-        status, _, text = world.call(method, path, {} if method in WRITES else None, user)
-        check(status == 403, "%s %s as %s: %d %s" % (method, path, user, status, text))
-    for method, described, path in world.operations():
-        if method != "GET" or where.search(described) or re.search("{", described):
-            continue
-        if not re.match("/api/(queues|exchanges|bindings|consumers|connections|channels|policies|operator-policies|parameters|"
-                        "vhosts|redrives|vhost-limits)", path):
-            continue
-        user = "outsider-policymaker" if needed(method, described) == "policymaker" else "outsider"
-        client = Client(world.broker.amqp)
-        answer = world.must(method, path, user=user)
-        client.close()
-        check(answer == [], "%s shows %s" % (path, json.dumps(answer)[:200]))
-    for path in ("queues", "exchanges", "bindings", "queues/%2F/q", "vhosts"):
-        check(world.must("GET", "/api/" + path, user="outsider-monitoring"), "%s: nothing for monitoring" % path)
-    status, _, text = world.call("GET", "/api/overview", user="outsider")
-    check(status == 200 and json.loads(text)["object_totals"]["queues"] == 0, "overview: %s" % text[:300])
+        for tag in LEVELS:
+            if tag == "administrator" and method != "GET":
+                continue   # rights_in_the_vhost has the operations that an administrator needs permissions for
+            admitted = (method == "GET" and needed(method, described) in GRANTS[tag] and
+                        tag in next(tags for pattern, tags in OPEN_TO_OUTSIDERS if pattern.match(described)))
+            if "/delayed/" in path and tag == "administrator":
+                continue   # no message has this id, so the answer is 404
+            status, _, text = world.call(method, path, {} if method in WRITES else None, "outsider-" + tag)
+            check((status != 403) == admitted and status not in (401, 500),
+                  "%s %s as %s: %d %s" % (method, path, tag, status, text))
+
+
+def lists_across_vhosts(world):
+    """A list shows a vhost to those with permissions there, and to the tags in LISTED_TO_OUTSIDERS."""
+    world.make()
+    world.must("PUT", "/api/operator-policies/%2F/p", {"pattern": "^none", "definition": {"max-length": 5}})
+    world.must("PUT", "/api/vhost-limits/%2F/max-queues", {"value": 1000})
+    redrive = "/api/redrives/%d" % world.must("POST", "/api/queues/%2F/q/redrive", {"target": "r"})["id"]
+    client = Client(world.broker.amqp)
+    client.consume(1, "q", "t")
+    for path, tags in LISTED_TO_OUTSIDERS.items():
+        of_clients = path in ("connections", "channels", "consumers")   # these are guest's
+        for tag in LEVELS:
+            for user, sees in ((tag, tag in tags or not of_clients), ("outsider-" + tag, tag in tags)):
+                answer = world.must("GET", "/api/" + path, user=user)
+                shown = answer["total_count"] if "page=" in path else len(answer)
+                check((shown > 0) == sees, "%s shows %s %s" % (path, user, json.dumps(answer)[:200]))
+    for tag in LEVELS:
+        user, sees_totals = "outsider-" + tag, "monitoring" in GRANTS[tag]
+        check(world.call("GET", redrive, user=user)[0] == (200 if tag == "administrator" else 404), "%s as %s" % (redrive, user))
+        totals = world.must("GET", "/api/overview", user=user)["object_totals"]
+        check((totals["queues"] > 0) == sees_totals, "the overview shows %s %s" % (user, totals))
+        totals = world.must("GET", "/api/overview", user=tag)["object_totals"]
+        check((totals["connections"] > 0) == sees_totals, "the overview shows %s %s" % (tag, totals))
+        check(bool(world.must("GET", "/api/consumers/%2F", user=user)) == sees_totals, "consumers as %s" % user)
+    client.close()
+
+
+def a_header_narrows_lists_to_a_vhost(world):
+    world.must("PUT", "/api/vhosts/other", {})
+    client = Client(world.broker.amqp)
+    for path, user, vhost, status, shown in (
+            ("exchanges", "guest", "other", 200, {"other"}), ("queues", "guest", "other", 200, set()),
+            ("bindings", "guest", "other", 200, set()), ("policies", "guest", "other", 200, set()),
+            ("connections", "guest", "other", 200, set()), ("connections", "outsider-monitoring", "/", 200, {"/"}),
+            ("channels", "outsider-monitoring", "/", 200, {"/"}), ("connections", "outsider-management", "/", 200, set()),
+            ("queues", "outsider-monitoring", "/", 403, None), ("queues", "guest", "missing", 404, None)):
+        got, _, text = world.call("GET", "/api/" + path, user=user, headers={"X-Vhost": vhost})
+        check(got == status and (shown is None or {one["vhost"] for one in json.loads(text)} == shown),
+              "%s of %s as %s: %d %s" % (path, vhost, user, got, text[:200]))
+    client.close()
+    world.must("DELETE", "/api/vhosts/other")
 
 
 def only_one(look):
@@ -191,14 +236,15 @@ def others_connections(world):
     [shown] = only_one(lambda: [c for c in world.must("GET", "/api/connections") if c["user"] == "guest"])
     name = "/api/connections/" + shown["name"].replace(" ", "%20").replace(">", "%3E")
     for user, sees in (("management", False), ("policymaker", False), ("monitoring", True), ("administrator", True)):
-        status, _, text = world.call("GET", name, user=user)
-        check((status == 200) == sees, "GET as %s: %d %s" % (user, status, text))
+        for path in (name, name + "/channels", name.replace("connections", "channels") + "%20(1)", "/api/connections/username/guest"):
+            status, _, text = world.call("GET", path, user=user)
+            check(status == (200 if sees else 403), "GET %s as %s: %d %s" % (path, user, status, text))
         listed = [c["name"] for c in world.must("GET", "/api/connections", user=user)]
         check((shown["name"] in listed) == sees, "%s sees %s" % (user, listed))
         if user != "administrator":
             for path in (name, "/api/connections/username/guest"):
                 status, _, text = world.call("DELETE", path, user=user)
-                check(status in (401, 403, 404), "DELETE %s as %s: %d %s" % (path, user, status, text))
+                check(status == 403, "DELETE %s as %s: %d %s" % (path, user, status, text))
     client.sync()   # it is still there
     client.close()
 
@@ -239,6 +285,8 @@ def rights_in_the_vhost(world):
             status, _, text = world.call(method, "/api/" + path, body, user)
             check(status == 403 and refusal % (*missing[0], user) in text,
                   "%s %s as %s: %d %s" % (method, path, user, status, text))
+        status, _, text = world.call(method, "/api/" + path, body, "outsider-administrator")
+        check(status == 403, "%s %s as an administrator without permissions: %d %s" % (method, path, status, text))
         check(world.call("GET", "/api/queues/%2F/q", user="guest")[0] == 200, "the queue is gone")
     world.must("PUT", "/api/topic-permissions/%2F/management", {"exchange": "x", "write": "^a", "read": "^b"})
     for method, path, body, word in (("POST", "exchanges/%2F/x/publish", message, "write"),
@@ -325,8 +373,8 @@ report = Report("access-http")
 with scratch() as folder, Broker(folder) as one:
     everybody = World(one)
     report.run([(f.__name__.replace("_", " "), f) for f in (
-        what_each_tag_may, without_the_vhost, others_connections, rights_in_the_vhost,
-        a_policy_sends_nowhere_where_its_maker_may_not_write, changes_count_at_once,
+        what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_narrows_lists_to_a_vhost, others_connections,
+        rights_in_the_vhost, a_policy_sends_nowhere_where_its_maker_may_not_write, changes_count_at_once,
         refusals_take_their_time, other_sites, headers_of_every_answer)], everybody)
 with scratch() as folder, Broker(folder, "--login-failure-delay-ms", "0") as one:
     report.run([(who_is_nobody.__name__.replace("_", " "), who_is_nobody)], World(one))

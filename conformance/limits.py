@@ -8,6 +8,7 @@ import os
 import struct
 import sys
 import time
+import urllib.error
 import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
@@ -65,6 +66,30 @@ def http(broker, method, path, body=None):
     return json.loads(answer) if answer else None
 
 
+def refusal(broker, method, path, body=None):
+    """(status, reason) of a request that has to fail."""
+    try:
+        check(False, "%s %s: %s" % (method, path, http(broker, method, path, body)))
+    except urllib.error.HTTPError as error:
+        return error.code, json.load(error)["reason"]
+
+
+def http_publishing(broker):
+    """[(path, body)] for both routes that add messages. They go to a new queue, q-http."""
+    http(broker, "PUT", "queues/%2F/q-http", {"durable": True, "arguments": {"x-delayed-retry-min": 1000}})
+    message = {"routing_key": "q-http", "payload": "m", "payload_encoding": "string", "properties": {}}
+    return [("exchanges/%2F/amq.default/publish", message),
+            ("queues/%2F/q-http/delayed", {"messages": [dict(message, delay_ms=10 ** 9)]})]
+
+
+def http_is_refused(broker, requests, alarm):
+    for path, body in requests:
+        status, reason = refusal(broker, "POST", path, body)
+        check(status == 503 and alarm in reason, "%s: %d %s" % (path, status, reason))
+    queue = http(broker, "GET", "queues/%2F/q-http")
+    check(queue["messages"] + queue["messages_delayed"] == 0, "a refused message was stored")
+
+
 def memory():
     """The limit is below what any process needs, so the alarm is on as soon as somebody looks."""
     with scratch() as folder, Broker(folder, "--memory-limit-bytes", "1") as broker:
@@ -72,6 +97,7 @@ def memory():
         scout.publish(1, "", "q-none", b"", flush=True)
         told(scout, BLOCKED)
         scout.close()
+        http_is_refused(broker, http_publishing(broker), "memory alarm")
         consumer = publisher(broker)
         deaf = Client(broker.amqp)  # has not announced the capability: blocked, but not told
         queue = consumer.temp(name="q-alarm")
@@ -121,6 +147,7 @@ def disk():
                 early.publish(1, "", key, body, flush=True)
                 check(early.next(Confirm).ok, "refused before the alarm")
             held = consumer.get(dying, no_ack=False)
+            over_http = http_publishing(broker)
             hog = os.open(os.path.join(folder, "hog"), os.O_CREAT | os.O_WRONLY)
             try:
                 try:
@@ -131,6 +158,7 @@ def disk():
                 check(b"disk" in reason, "reason %r" % reason)
                 broker.logged(r"disk alarm: \d+ bytes are free on the disk of .*, but disk_free_min_bytes is %d"
                               % (free - GB))
+                http_is_refused(broker, over_http, "disk alarm")
                 consumer.consume(1, queue, "t")
                 d = consumer.next(Delivery)
                 check(d.body == b"early", "%s" % (d,))
@@ -156,6 +184,8 @@ def disk():
             end = time.monotonic() + DEADLINE_S
             told(one, UNBLOCKED)
             told(early, UNBLOCKED)
+            answers = [http(broker, "POST", path, body) for path, body in over_http]
+            check(answers == [{"routed": True}, {"parked": 1}], "after the alarm: %s" % answers)
             while last not in confirms:
                 confirms.update(confirmed(one, 0.1, confirms))
                 check(time.monotonic() < end, "the publishes that had to wait: %s" % confirms)
@@ -203,11 +233,31 @@ def vhost():
         check(broker.stop() == 0, "no clean stop")
 
 
+def connection_limit():
+    checks = ["health/checks/below-node-connection-limit", "health/checks/ready-to-serve-clients"]
+    with scratch() as folder, Broker(folder, "--connections-max", "2") as broker:
+        first = Client(broker.amqp)
+        for path in checks:
+            http(broker, "GET", path)
+        second = Client(broker.amqp)
+        for path in checks:
+            status, reason = refusal(broker, "GET", path)
+            check(status == 503 and "node connection limit is reached" in reason, "%s: %d %s" % (path, status, reason))
+        second.close()
+        end = time.monotonic() + DEADLINE_S
+        while http(broker, "GET", "drain")["connections"] > 1:
+            check(time.monotonic() < end, "the closed connection still counts")
+        for path in checks:
+            http(broker, "GET", path)
+        first.close()
+
+
 def main():
     report = Report("limits")
     report.run([("over the memory limit publishers are told and stopped, consumers are not", memory),
                 ("without room on the disk too, and it ends by itself", disk),
-                ("a vhost takes so many queues and connections and no more", vhost)])
+                ("a vhost takes so many queues and connections and no more", vhost),
+                ("the health checks fail while connections_max is reached", connection_limit)])
     report.end()
 
 

@@ -281,7 +281,7 @@ def settings_and_fields_exist(site: Site) -> None:
     site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
     output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
-                 "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/definitions", "/metrics"):
+                 "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}

@@ -79,7 +79,7 @@ check('a password that is changed meanwhile ends the session with a word', async
 
 check('what the tags do not allow is not shown', async ({ browser, base }) => {
   const all = ['Overview', 'Connections', 'Channels', 'Consumers', 'Exchanges', 'Queues', 'Retries', 'Dead letters', 'Policies', 'Users', 'Vhosts', 'Logs'];
-  for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Logs']], ['watcher', ['Policies', 'Users']], ['tenant', ['Policies', 'Users', 'Logs']]]) {
+  for (const [user, missing] of [['guest', []], ['maker', ['Users', 'Logs']], ['watcher', ['Users']], ['tenant', ['Users', 'Logs']]]) {
     const { page, context, troubles } = await open(browser, base);
     await log_in(page, base, user, user === 'guest' ? 'guest' : 'secret');
     equal(await menu(page), all.filter((name) => !missing.includes(name)), `menu of ${user}`);
@@ -89,6 +89,9 @@ check('what the tags do not allow is not shown', async ({ browser, base }) => {
     await visit(page, base, '');
     await page.getByText('Messages per second').waitFor();
     equal(await page.getByText('Definitions').count(), user === 'guest' ? 1 : 0, `definitions for ${user}`);
+    await visit(page, base, 'policies');
+    await page.getByText(user === 'tenant' ? 'There are no policies' : 'unrouted').first().waitFor();
+    equal(await page.getByRole('button', { name: 'Add a policy' }).count(), ['guest', 'maker'].includes(user) ? 1 : 0, `policy button of ${user}`);
     if (user === 'tenant') {
       await visit(page, base, 'queues');
       await page.getByText('There are no queues yet').waitFor();
@@ -215,6 +218,21 @@ check('light and dark follow the system, until somebody chooses', async ({ brows
   await is(true);
   await page.getByLabel('Theme').selectOption('');
   await is(false);
+  none(troubles);
+});
+
+check('monitoring without permissions in a vhost sees its totals and clients, and is told why not its queues', async ({ browser, base }) => {
+  const expect_status = (answer) => answer.status() === 403 && answer.url().includes('/api/queues/tenant');
+  const { page, troubles } = await open(browser, base, { expect_status });
+  await log_in(page, base, 'watcher', 'secret');
+  await page.getByText('only for the vhosts in which you have permissions').waitFor();
+  await page.getByLabel('Virtual host').selectOption('tenant');
+  await page.getByText('You do not have permission to see this').first().waitFor();
+  equal(await page.getByRole('alert').count(), 0, 'alerts on the overview');
+  for (const [way, text] of [['connections', 'No clients are connected'], ['channels', 'No channels are open'], ['queues', 'You do not have permission']]) {
+    await visit(page, base, way);
+    await page.getByText(text).waitFor();
+  }
   none(troubles);
 });
 

@@ -125,8 +125,8 @@ class ManagementFace final : public Management {
   RetryFace retry_face_;
 };
 
-/// RabbitMQ's name of a binding among those of its pair: the routing key, and a hash of the
-/// arguments if there are any.
+/// Names a binding among those of its pair, as RabbitMQ does: the percent-encoded routing key, and
+/// a hash of the arguments if there are any. With neither, the name is "~".
 std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments);
 BindingInfo binding_info(const std::string& vhost, const std::string& source,
                          const Binding& binding);

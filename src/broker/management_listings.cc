@@ -106,11 +106,31 @@ void add_queue_totals(const Vhost& vhost, QueueNumbers& totals) {
                          [&](const QueueIndex::Item& queue) { totals.add(queue.figures->read()); });
 }
 
+/// Encodes a routing key for a path as RabbitMQ does. A space becomes "+", and "~" is encoded
+/// because it separates the key from the hash of the arguments.
+std::string encoded_routing_key(std::string_view key) {
+  constexpr std::string_view kHex = "0123456789ABCDEF";
+  const bool dots = key == "." || key == "..";  // HTTP clients would remove them from a path
+  std::string out;
+  out.reserve(key.size());
+  for (const char c : key) {
+    const auto byte = static_cast<unsigned char>(c);
+    const bool plain = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
+                       c == '-' || c == '_' || (c == '.' && !dots);
+    if (plain || c == ' ')
+      out.push_back(plain ? c : '+');
+    else
+      out += {'%', kHex[byte >> 4], kHex[byte & 15]};
+  }
+  return out;
+}
+
 void add_default_binding(const Vhost& vhost, const QueueIdentity& queue,
                          std::vector<BindingInfo>& out) {
   // Nobody reaches a holding queue by its name.
   if (queue.type != QueueType::holding)
-    out.push_back({vhost.name, "", queue.name, queue.name, true, {}, queue.name});
+    out.push_back(
+        {vhost.name, "", queue.name, queue.name, true, {}, encoded_routing_key(queue.name)});
 }
 
 /// Without a value, `source` matches all exchanges.
@@ -187,14 +207,14 @@ ExchangeInfo default_exchange(const Vhost& vhost) {
 }  // namespace
 
 std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments) {
-  if (arguments.empty()) return routing_key.empty() ? "~" : std::string(routing_key);
+  if (arguments.empty()) return routing_key.empty() ? "~" : encoded_routing_key(routing_key);
   std::string encoded = arguments.encode();
   unsigned char sum[EVP_MAX_MD_SIZE];
   unsigned size = 0;
   EVP_Digest(encoded.data(), encoded.size(), sum, &size, EVP_sha256(), nullptr);
   std::string hash = base64_encode({reinterpret_cast<const char*>(sum), 15});
   for (char& c : hash) c = c == '+' ? '-' : c == '/' ? '_' : c;
-  return std::string(routing_key) + "~" + hash;
+  return encoded_routing_key(routing_key) + "~" + hash;
 }
 
 BindingInfo binding_info(const std::string& vhost, const std::string& source,

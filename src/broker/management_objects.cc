@@ -6,6 +6,7 @@
 #include "broker/holding.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
+#include "broker/publish_alarm.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
@@ -75,6 +76,27 @@ void when_settled(Core& core, QueueHandle& queue, Task then) {
     if (*once) std::exchange(*once, {})();
   }));
   call_if_disk_refuses(core, once);
+}
+
+/// The properties_key that `spec` has once it is bound. If an equivalent binding exists, it keeps
+/// its arguments, which may have another order or other integer types, and so it keeps its key.
+std::string key_when_bound(Registry& registry, const std::string& vhost_name,
+                           const BindingSpec& spec) {
+  std::shared_lock lock(registry.mutex);
+  const auto vhost = spec.arguments.empty() ? nullptr : registry.find_vhost(vhost_name);
+  const Exchange* source = vhost ? vhost->find_exchange(spec.source) : nullptr;
+  if (source != nullptr) {
+    const auto queue = spec.destination_is_queue ? vhost->find_queue(spec.destination) : nullptr;
+    const Destination to = queue ? Destination::to_queue(queue->handle->id, spec.destination)
+                                 : Destination::to_exchange(spec.destination);
+    if (source->has_binding(to, spec.routing_key, spec.arguments)) {
+      for (const Binding& known : source->bindings_to(to)) {
+        if (known.key == spec.routing_key && known.arguments.equivalent(spec.arguments))
+          return properties_key_of(known.key, known.arguments);
+      }
+    }
+  }
+  return properties_key_of(spec.routing_key, spec.arguments);
 }
 
 /// An answer that only says whether it went well, as one that says that the thing is (not) new.
@@ -217,7 +239,7 @@ void ManagementFace::bind(const Login& login, std::string vhost, BindingSpec bin
   if (binding.destination_is_queue && is_internal_queue_name(binding.destination)) {
     return answer(bad_request(internal_queue(binding.destination, vhost).text));
   }
-  std::string key = properties_key_of(binding.routing_key, binding.arguments);
+  std::string key = key_when_bound(core_.registry, vhost, binding);
   Answer<void> bound = [answer, key](Result<void, PeerError> result) {
     if (result)
       answer(key);
@@ -275,10 +297,7 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
         std::vector<std::shared_ptr<QueueHandle>> targets;
         auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, &*view, targets);
         if (!routed) return done(routed.error());
-        if (core_.store.refuses_appends()) {
-          return done(PeerError::soft(506, "the message was refused because of the disk alarm: " +
-                                               core_.store.disk_alarm_reason()));
-        }
+        if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
         std::string noted;
         if (routed->deduplicates && !targets.empty() &&
             face.seen_before(sent->exchange, *view, noted)) {

@@ -4,6 +4,7 @@
 #include "broker/desk.h"
 #include "broker/holding.h"
 #include "broker/in_force.h"
+#include "broker/publish_alarm.h"
 #include "broker/redrives.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
@@ -103,6 +104,7 @@ void RetryFace::park(const Login& login, std::string vhost, std::string queue,
           if (auto error = core->too_large(message.header, message.body))
             return answer(std::move(*error));
         }
+        if (auto alarm = publish_alarm(*core)) return answer(std::move(*alarm));
         (*found)->park_given(messages, [core, answer, keep = *found](WaitingOutcome outcome) {
           if (outcome.error) return answer(*outcome.error);
           // A crash would lose the messages of a queue whose definition is not stored.

@@ -49,6 +49,7 @@ bool allowed(Access access, const Caller& caller) {
   switch (access) {
     case Access::anyone:
       return true;
+    case Access::any_tag:
     case Access::management:
       return caller.any_tag();
     case Access::monitoring:
@@ -61,17 +62,16 @@ bool allowed(Access access, const Caller& caller) {
   return false;
 }
 
-/// Who has no permissions in a vhost gets no further, so that no answer tells what is there or what
-/// is wrong with the request. Who sees every vhost may read; an administrator's writes are the
-/// controllers' to judge.
+/// A user without permissions in the path's vhost gets no further, so that no answer tells what is
+/// there or what is wrong with the request. The controllers check an administrator's permissions
+/// where the operation needs them.
 std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
                                           const std::string& vhost, const Caller& caller) {
-  const bool passes =
-      caller.administrator() || (route.method == Method::get && caller.monitoring());
-  if (passes || !vhost_exists(context, vhost) || context.broker.may_access(caller.user, vhost))
+  const bool checked = route.access == Access::management || route.access == Access::policymaker;
+  if (!checked || caller.administrator() || !vhost_exists(context, vhost) ||
+      context.broker.may_access(caller.user, vhost))
     return std::nullopt;
-  return Response::forbidden("access to vhost '" + vhost + "' refused for user '" + caller.user +
-                             "'");
+  return vhost_forbidden(caller, vhost);
 }
 
 }  // namespace

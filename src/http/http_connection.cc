@@ -263,8 +263,9 @@ void HttpConnection::on_head(error_code ec) {
   auto target = Target::parse(std::string_view(message.target()));
   if (!target) {
     keep_alive_ = false;
-    return respond(Response::bad_request(
-        "malformed path: it must begin with /, and each % must be followed by two hex digits"));
+    return respond(
+        Response::bad_request("malformed path: it must begin with / or http://HOST/, and each % "
+                              "must be followed by two hex digits"));
   }
   if (request_->method == Method::put && !std::ranges::all_of(target->segments, is_utf8)) {
     // The answers are JSON: what is made under such a name could not be told apart, nor exported.
@@ -273,7 +274,9 @@ void HttpConnection::on_head(error_code ec) {
   }
   request_->segments = std::move(target->segments);
   request_->query = std::move(target->query);
-  request_->host = field(message, "Host");
+  request_->last_segment_as_sent = std::move(target->last_segment_as_sent);
+  // The host of an absolute URI takes the place of the Host header (RFC 9112, 3.2.2).
+  request_->host = target->authority.empty() ? field(message, "Host") : target->authority;
   request_->origin = field(message, "Origin");
   request_->fetch_site = field(message, "Sec-Fetch-Site");
   request_->authorization = field(message, "Authorization");

@@ -37,6 +37,7 @@ struct Request {
   Method method = Method::get;
   std::string method_text;
   std::vector<std::string> segments;  // decoded path
+  std::string last_segment_as_sent;   // before it was decoded
   QueryPairs query;                   // decoded
   std::vector<std::string> captures;  // values of the pattern's {}, in order
   std::string host, origin, fetch_site, authorization, content_type, close_reason,

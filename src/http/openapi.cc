@@ -1,6 +1,6 @@
 #include "http/openapi.h"
 
-#include <set>
+#include <map>
 
 #include "http/controllers/common.h"
 
@@ -54,10 +54,13 @@ void add_path_parameters(Json& parameters, std::string_view path) {
 
 Json response_of(const std::string& status) {
   static const std::map<std::string, const char*> kTexts = {
-      {"200", "Success"},         {"201", "Created"},
-      {"202", "Started"},         {"204", "Success, with no content"},
-      {"409", "Already running"}, {"412", "Protected from deletion"},
-      {"503", "The check failed"}};
+      {"200", "Success"},
+      {"201", "Created"},
+      {"202", "Started"},
+      {"204", "Success, with no content"},
+      {"409", "Already running"},
+      {"412", "Protected from deletion"},
+      {"503", "The check failed, or an alarm is on"}};
   const auto text = kTexts.find(status);
   Json out{{"description", text == kTexts.end() ? status : text->second}};
   if (status == "200" || status == "202" || status == "503") {
@@ -105,12 +108,16 @@ std::string operation_key(Method method, std::string_view path) {
 }
 
 Json openapi_document(std::string_view version, const Router& router) {
-  std::set<std::string> there;
-  for (const Route& route : router.routes()) there.insert(operation_key(route.method, route.text));
+  std::map<std::string, Access> there;
+  for (const Route& route : router.routes())
+    there.emplace(operation_key(route.method, route.text), route.access);
   Json paths = Json::object();
   for (const ApiOperation& operation : api_operations()) {
-    if (!there.contains(operation_key(operation.method, operation.path))) continue;
-    paths[operation.path][lower_name(operation.method)] = operation_json(operation);
+    const auto route = there.find(operation_key(operation.method, operation.path));
+    if (route == there.end()) continue;
+    Json described = operation_json(operation);
+    if (route->second == Access::anyone) described["security"] = Json::array();
+    paths[operation.path][lower_name(operation.method)] = std::move(described);
   }
   const Json error{
       {"type", "object"},

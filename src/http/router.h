@@ -11,12 +11,13 @@
 
 namespace tarry::http {
 
-/// The least that a caller must be. Vhost access is the controller's to check.
+/// Who may call a route. These are RabbitMQ's rules, and an administrator passes all of them.
 enum class Access : uint8_t {
-  anyone,       // without a log-in: the pages
-  management,   // any tag
-  monitoring,   // monitoring or administrator
-  policymaker,  // policymaker or administrator
+  anyone,       // needs no login
+  any_tag,      // any tag; the handler decides what the caller sees of the path's vhost
+  management,   // any tag, and permissions in the path's vhost
+  monitoring,   // the tag monitoring
+  policymaker,  // the tag policymaker, and permissions in the path's vhost
   administrator,
 };
 

@@ -23,8 +23,11 @@ struct Target {
   std::vector<std::string>
       segments;  // "/api/queues/%2F/a" gives api, queues, /, a; one trailing slash is ignored
   QueryPairs query;
+  std::string authority;             // the host and port of an absolute URI; otherwise empty
+  std::string last_segment_as_sent;  // before it was decoded
 
-  /// None when it does not begin with "/" or a percent sign is misplaced.
+  /// Takes a path or an absolute http or https URI (RFC 9112, 3.2). Returns nothing for any other
+  /// form, and if a percent sign is misplaced.
   static std::optional<Target> parse(std::string_view target);
 };
 

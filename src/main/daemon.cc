@@ -439,6 +439,7 @@ Operations::Daemon Daemon::hooks() {
     if (listener_) end_sockets();
   };
   daemon.goodbye_timeout_ms = settings_.goodbye_timeout_ms;
+  daemon.connections_max = connections_max();
   return daemon;
 }
 

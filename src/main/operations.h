@@ -26,6 +26,7 @@ class Operations final : public ProcessOperations {
     std::function<uint64_t()> say_goodbye;  // main thread: 320 to all; how many there were
     std::function<void()> end_links;        // main thread: ends what is left
     uint64_t goodbye_timeout_ms = 1'000;    // between these two
+    uint64_t connections_max = UINT64_MAX;
   };
   Operations(Store& store, const Clock& clock, Daemon daemon)
       : store_(store), clock_(clock), daemon_(std::move(daemon)) {}
@@ -35,6 +36,9 @@ class Operations final : public ProcessOperations {
   BackupState backup() const override;
   void start_drain(uint64_t timeout_ms) override;
   DrainState drain() const override;
+  bool at_connection_limit() const override {
+    return daemon_.open_links() >= daemon_.connections_max;
+  }
 
   /// To be called about once a second.
   void tick();

@@ -35,6 +35,9 @@ DELETE /api/connections/{name}?reason=test | {connection} |
 POST /api/drain | | {"timeout_ms": 0}
 """
 CTL_FINAL = "drain --timeout 0"
+# These responses were wrong in a release, so their fields are not compared. RabbitMQ's clients expect the version as a
+# plain string, which conformance/http_paths.py checks.
+CORRECTED = {"GET /api/version"}
 
 
 def read_steps(name: str) -> str:
@@ -369,7 +372,7 @@ def compare(report: Report, old: Object, new: Object) -> None:
     for name, was in old["http"].items():
         now = new["http"].get(name, {"status": "not asked", "fields": {}})
         if report.that(was["status"] == now["status"], name, f"status was {was['status']}, is {now['status']}"):
-            compare_fields(report, name, was["fields"], now["fields"])
+            compare_fields(report, name, {} if name in CORRECTED else was["fields"], now["fields"])
     for path, names in old["metrics"].items():
         for name, was in names.items():
             now = new["metrics"][path].get(name)

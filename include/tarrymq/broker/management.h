@@ -75,7 +75,7 @@ struct BindingInfo {
   std::string vhost, source, destination, routing_key;
   bool destination_is_queue = true;
   FieldTable arguments;
-  std::string properties_key;  // "~" for none; as RabbitMQ's, unique among the bindings of a pair
+  std::string properties_key;  // percent-encoded as in RabbitMQ; unique among a pair's bindings
 };
 struct PolicyInfo {
   std::string vhost, name, pattern,
@@ -304,7 +304,8 @@ class Management {
                     Answer<std::string> answer) = 0;
   virtual void unbind(const Login& login, std::string vhost, BindingSpec binding,
                       Answer<void> answer) = 0;  // 404
-  /// True: at least one queue took it (durably where that is owed).
+  /// True: at least one queue took it (durably where that is owed). During a memory or disk alarm
+  /// the error is 507, or 506 if the disk refuses writes.
   virtual void publish(const Login& login, PublishMessage message, Answer<bool> answer) = 0;
   /// At most `count` messages, oldest first; what the mode says is done to all of them once they
   /// are out.

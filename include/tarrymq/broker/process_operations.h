@@ -43,6 +43,8 @@ class ProcessOperations {
   /// new time, if that of the first is not over.
   virtual void start_drain(uint64_t timeout_ms) = 0;
   virtual DrainState drain() const = 0;
+  /// True while as many AMQP sockets are open as connections_max allows.
+  virtual bool at_connection_limit() const = 0;
 };
 
 }  // namespace tarry

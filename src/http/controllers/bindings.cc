@@ -45,7 +45,7 @@ struct Pair {
 
 /// The vhost, both ends, and who may look. 404 names nothing, as RabbitMQ.
 std::optional<Response> pair_refusal(Context& context, const Request& request, const Pair& pair) {
-  if (auto refusal = vhost_refusal(context, request, pair.vhost, request.caller.monitoring()))
+  if (auto refusal = vhost_refusal(context, request, pair.vhost, request.caller.administrator()))
     return refusal;
   const bool source = context.broker.exchange(pair.vhost, pair.source).has_value();
   const bool destination = pair.destination_is_queue
@@ -54,12 +54,39 @@ std::optional<Response> pair_refusal(Context& context, const Request& request, c
   return source && destination ? std::nullopt : std::optional(Response::not_found());
 }
 
-std::optional<BindingInfo> find_binding(Context& context, const Pair& pair,
-                                        const std::string& properties_key) {
+/// How well the last segment of a path names a binding; the best comes first. A properties_key is
+/// percent-encoded already, and some clients encode it once more while others do not.
+enum class KeyFit : uint8_t {
+  tilde_as_listed,  // "%7E" is the routing key "~", although it decodes to the empty key's name
+  encoded_again,
+  as_listed,
+  decoded,  // the routing key itself, which is what earlier releases listed
+  encoded_twice_otherwise,
+  none,
+};
+
+KeyFit key_fit(const std::string& key, const Request& request) {
+  const std::string& name = request.capture(3);
+  if (key == "%7E" && request.last_segment_as_sent == key) return KeyFit::tilde_as_listed;
+  if (key == name) return KeyFit::encoded_again;
+  if (key == "~" || name == "~") return KeyFit::none;
+  if (percent_decode(key, false) == name) return KeyFit::as_listed;
+  const auto decoded = percent_decode(key, true);
+  if (decoded == name) return KeyFit::decoded;
+  return decoded == percent_decode(name, true) ? KeyFit::encoded_twice_otherwise : KeyFit::none;
+}
+
+std::optional<BindingInfo> find_binding(Context& context, const Request& request,
+                                        const Pair& pair) {
+  std::optional<BindingInfo> found;
+  KeyFit best = KeyFit::none;
   for (BindingInfo& binding : context.broker.bindings({pair.vhost}, pair.ends())) {
-    if (binding.properties_key == properties_key) return std::move(binding);
+    const KeyFit fit = key_fit(binding.properties_key, request);
+    if (fit >= best) continue;
+    best = fit;
+    found = std::move(binding);
   }
-  return std::nullopt;
+  return found;
 }
 
 void post_binding(Context& context, std::shared_ptr<Request> request, Responder responder,
@@ -82,9 +109,9 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
-  const std::string at = "/api/bindings/" + percent_encode(pair.vhost) + "/e/" +
-                         percent_encode(request->capture(1)) + (to_queue ? "/q/" : "/e/") +
-                         percent_encode(request->capture(2)) + '/';
+  // As on RabbitMQ, the location is relative to the request's path, which ends with the
+  // destination.
+  const std::string at = percent_encode(request->capture(2)) + '/';
   context.broker.bind(login_of(*request), pair.vhost, std::move(spec),
                       [responder, at](Result<std::string, PeerError> key) {
                         if (!key) return responder.send(error_response(key.error()));
@@ -99,7 +126,7 @@ void delete_binding(Context& context, std::shared_ptr<Request> request, Responde
   const Pair pair(*request, to_queue);
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
-  auto binding = find_binding(context, pair, request->capture(3));
+  auto binding = find_binding(context, *request, pair);
   if (!binding) return responder.send(Response::not_found());
   BindingSpec spec{pair.source, pair.destination, binding->routing_key, to_queue,
                    std::move(binding->arguments)};
@@ -125,7 +152,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                       const Pair pair(request, to_queue);
                       if (auto refusal = pair_refusal(context, request, pair))
                         return std::move(*refusal);
-                      const auto binding = find_binding(context, pair, request.capture(3));
+                      const auto binding = find_binding(context, request, pair);
                       if (!binding) return Response::not_found();
                       return object_response(request, [&](const Fields& fields) {
                         return binding_json(*binding, fields);
@@ -142,7 +169,7 @@ void add_end_route(Router& router, Context& context, std::string_view pattern, b
   router.add_direct(
       Method::get, pattern, Access::management, [=, &context](const Request& request) {
         const std::string& vhost = request.capture(0);
-        if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
+        if (auto refusal = vhost_refusal(context, request, vhost, request.caller.administrator()))
           return std::move(*refusal);
         const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
         const bool exists = queue ? context.broker.queue(vhost, name).has_value()
@@ -157,17 +184,12 @@ void add_end_route(Router& router, Context& context, std::string_view pattern, b
 }  // namespace
 
 void add_binding_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/bindings", Access::management,
-      [&context](const Request& request) { return list_bindings(context, request, "", {}); });
-  router.add_direct(
-      Method::get, "/api/bindings/{vhost}", Access::management, [&context](const Request& request) {
-        if (auto refusal =
-                vhost_refusal(context, request, request.capture(0), request.caller.monitoring())) {
-          return std::move(*refusal);
-        }
-        return list_bindings(context, request, request.capture(0), {});
-      });
+  for (const char* pattern : {"/api/bindings", "/api/bindings/{vhost}"}) {
+    router.add_direct(Method::get, pattern, Access::management, [&context](const Request& request) {
+      const auto vhost = listed_vhost(context, request, request.caller.administrator());
+      return vhost ? list_bindings(context, request, *vhost, {}) : vhost.error();
+    });
+  }
   add_pair_routes(router, context, true);
   add_pair_routes(router, context, false);
   add_end_route(router, context, "/api/queues/{vhost}/{name}/bindings", true, false);

@@ -74,12 +74,30 @@ std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all) {
   if (!vhost_exists(context, vhost)) return Response::not_found();
   if (sees_all || context.broker.may_access(request.caller.user, vhost)) return std::nullopt;
-  return Response::forbidden("access to vhost '" + vhost + "' refused for user '" +
-                             request.caller.user + "'");
+  return vhost_forbidden(request.caller, vhost);
+}
+
+Response vhost_forbidden(const Caller& caller, const std::string& vhost) {
+  return Response::forbidden("access to vhost '" + vhost + "' refused for user '" + caller.user +
+                             "'");
+}
+
+Result<std::string, Response> listed_vhost(Context& context, const Request& request,
+                                           bool sees_all) {
+  if (request.captures.empty() && request.scope_vhost.empty()) return std::string();
+  const std::string& vhost = request.captures.empty() ? request.scope_vhost : request.capture(0);
+  if (auto refusal = vhost_refusal(context, request, vhost, sees_all)) return std::move(*refusal);
+  return vhost;
+}
+
+VhostFilter VhostFilter::for_totals(Context& context, const Caller& caller) {
+  VhostFilter filter(context, caller);
+  filter.sees_all_ = caller.monitoring();
+  return filter;
 }
 
 bool VhostFilter::operator()(const std::string& vhost) {
-  if (caller_.monitoring()) return true;
+  if (sees_all_) return true;
   if (!last_answer_ || last_ != vhost) {
     last_ = vhost;
     last_answer_ = context_.broker.may_access(caller_.user, vhost);
@@ -97,6 +115,8 @@ Response error_response(const PeerError& error) {
       return Response::error(412, "precondition_failed", error.text);
     case 409:
       return Response::error(409, "conflict", error.text);
+    case 507:
+      return Response::error(503, "alarm", error.text);
     default:
       break;
   }

@@ -34,21 +34,33 @@ Login login_of(const Request& request);
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all);
 bool vhost_exists(Context& context, const std::string& vhost);
-/// For lists: monitoring sees all, the others their own vhosts. Remembers its answers: one for each
-/// list.
+Response vhost_forbidden(const Caller& caller, const std::string& vhost);
+/// The vhost to which a list is narrowed, by the path's only capture or else by the X-Vhost header.
+/// It is "" if the list covers all vhosts. The error is that of vhost_refusal().
+Result<std::string, Response> listed_vhost(Context& context, const Request& request, bool sees_all);
+/// Tells whether a list may show a vhost to the caller. It remembers its last answer, so each list
+/// needs a filter of its own.
 class VhostFilter {
  public:
-  VhostFilter(Context& context, const Caller& caller) : context_(context), caller_(caller) {}
+  /// For what is in a vhost, such as queues and policies. Only an administrator sees these without
+  /// permissions there.
+  VhostFilter(Context& context, const Caller& caller)
+      : context_(context), caller_(caller), sees_all_(caller.administrator()) {}
+  /// For the vhosts themselves, with their totals and limits. The tag monitoring sees them all.
+  static VhostFilter for_totals(Context& context, const Caller& caller);
+  bool sees_all() const { return sees_all_; }
   bool operator()(const std::string& vhost);
 
  private:
   Context& context_;
   const Caller& caller_;
+  bool sees_all_;
   std::string last_;
   std::optional<bool> last_answer_;
 };
 
-/// 403, 404 and 409 stay, 5xx stay a 500, the rest (405, 406, 400 ...) is the request's fault: 400.
+/// 403, 404, 409 and 412 stay. An alarm (507) becomes 503, and the broker's own failures become
+/// 500. The rest (405, 406, 400 ...) is the request's fault and becomes 400.
 Response error_response(const PeerError& error);
 /// Answers for Management: 204; 201 if new, else 204; 200 with what `make` writes.
 Answer<void> no_content(Responder responder);

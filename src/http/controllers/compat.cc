@@ -40,8 +40,6 @@ Response queue_action(Context& context, const Request& request) {
   BodyReader reader(*body);
   const std::string action = reader.required_text("action");
   if (reader.reason()) return Response::bad_request(*reader.reason());
-  if (auto refusal = vhost_refusal(context, request, request.capture(0), false))
-    return std::move(*refusal);
   if (!context.broker.queue(request.capture(0), request.capture(1))) return Response::not_found();
   if (action == "sync" || action == "cancel_sync")
     return Response::no_content();  // no mirrors, nothing to do
@@ -53,8 +51,8 @@ Response empty_list(const Request&) { return Response::json(Json::array()); }
 }  // namespace
 
 void add_compat_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/version", Access::management, [&context](const Request&) {
-    return Response::json(Json{{"version", context.broker.overview_without_totals().version}});
+  router.add_direct(Method::get, "/api/version", Access::anyone, [&context](const Request&) {
+    return Response::json(Json(context.broker.overview_without_totals().version));
   });
   router.add_direct(Method::get, "/api/feature-flags", Access::management,
                     [](const Request&) { return feature_flags(); });
@@ -72,9 +70,12 @@ void add_compat_routes(Router& router, Context& context) {
                     [](const Request&) { return Response::no_content(); });
   for (const char* pattern : {"/api/shovels", "/api/shovels/{vhost}", "/api/federation-links",
                               "/api/federation-links/{vhost}"}) {
-    router.add_direct(Method::get, pattern, Access::management, empty_list);
+    router.add_direct(Method::get, pattern, Access::monitoring, [&context](const Request& request) {
+      const auto vhost = listed_vhost(context, request, true);
+      return vhost ? empty_list(request) : vhost.error();
+    });
   }
-  router.add_direct(Method::post, "/api/queues/{vhost}/{name}/actions", Access::management,
+  router.add_direct(Method::post, "/api/queues/{vhost}/{name}/actions", Access::administrator,
                     bound(context, queue_action));
 }
 

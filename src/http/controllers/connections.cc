@@ -122,16 +122,20 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   return out.take();
 }
 
-bool may_see(Context& context, const Caller& caller, const ConnectionInfo& info) {
-  return caller.monitoring() ||
-         (info.user == caller.user && context.broker.may_access(caller.user, info.vhost));
+bool may_see(const Caller& caller, const std::string& owner) {
+  return caller.monitoring() || owner == caller.user;
+}
+
+Response not_their_connection() {
+  return Response::forbidden(
+      "only a user with the tag monitoring or administrator can see another user's connections");
 }
 
 Connections visible_connections(Context& context, const Request& request, const std::string& vhost,
                                 const KeepConnection& keep) {
   Connections connections = context.broker.connections({vhost});
   std::erase_if(connections, [&](const Connection& connection) {
-    return !may_see(context, request.caller, connection->info) || (keep && !keep(connection->info));
+    return !may_see(request.caller, connection->info.user) || (keep && !keep(connection->info));
   });
   std::sort(connections.begin(), connections.end(),
             [](const Connection& a, const Connection& b) { return a->info.id < b->info.id; });
@@ -176,13 +180,14 @@ Response list_channels(Context& context, const Request& request, const Connectio
   return list_response(request, listing);
 }
 
-Connection find_connection(Context& context, const Request& request) {
+/// The connection that the path names. The error is 404, or 403 if the caller may not see it.
+Result<Connection, Response> find_connection(Context& context, const Request& request) {
   for (Connection& connection : context.broker.connections({})) {
-    const ConnectionInfo& info = connection->info;
-    if (info.name == request.capture(0) && may_see(context, request.caller, info))
-      return std::move(connection);
+    if (connection->info.name != request.capture(0)) continue;
+    if (!may_see(request.caller, connection->info.user)) return not_their_connection();
+    return std::move(connection);
   }
-  return nullptr;
+  return Response::not_found();
 }
 
 void put_consumers(Context& context, std::shared_ptr<Request> request, Responder responder,
@@ -204,10 +209,12 @@ void put_consumers(Context& context, std::shared_ptr<Request> request, Responder
 void get_channel(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
-  for (const Connection& connection : visible_connections(context, *request, "", {})) {
+  for (const Connection& connection : context.broker.connections({})) {
     if (!request->capture(0).starts_with(connection->info.name)) continue;
     for (const auto& channel : connection->channels()) {
       if (channel_name(connection->info, *channel) != request->capture(0)) continue;
+      if (!may_see(request->caller, connection->info.user))
+        return responder.send(not_their_connection());
       Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
       return put_consumers(context, std::move(request), responder, std::move(object),
                            connection->info.id, channel->number);
@@ -223,8 +230,9 @@ std::string close_reason(const Request& request) {
 }
 
 Response delete_connection(Context& context, const Request& request) {
-  const Connection connection = find_connection(context, request);
-  if (!connection) return Response::not_found();
+  const auto found = find_connection(context, request);
+  if (!found) return found.error();
+  const Connection& connection = *found;
   if (!request.caller.administrator() && connection->info.user != request.caller.user) {
     return Response::forbidden("only an administrator can close another user's connection");
   }
@@ -254,34 +262,29 @@ auto closing(Context& context, Response (*close)(Context&, const Request&)) {
   };
 }
 
-void add_vhost_lists(Router& router, Context& context) {
-  const auto in_vhost = [&context](auto* list) {
-    return [&context, list](const Request& request) {
-      if (auto refusal =
-              vhost_refusal(context, request, request.capture(0), request.caller.monitoring())) {
-        return std::move(*refusal);
-      }
-      return list(context, request);
-    };
-  };
-  router.add_direct(Method::get, "/api/vhosts/{vhost}/connections", Access::management,
-                    in_vhost(+[](Context& c, const Request& r) {
-                      return list_connections(c, r, r.capture(0), {});
-                    }));
-  router.add_direct(Method::get, "/api/vhosts/{vhost}/channels", Access::management,
-                    in_vhost(+[](Context& c, const Request& r) {
-                      return list_channels(c, r, visible_connections(c, r, r.capture(0), {}));
-                    }));
+// These two show only what may_see() allows, so the vhost of an X-Vhost header needs no
+// permissions.
+
+Response all_connections(Context& context, const Request& request) {
+  const auto vhost = listed_vhost(context, request, true);
+  return vhost ? list_connections(context, request, *vhost, {}) : vhost.error();
+}
+
+Response all_channels(Context& context, const Request& request) {
+  const auto vhost = listed_vhost(context, request, true);
+  if (!vhost) return vhost.error();
+  return list_channels(context, request, visible_connections(context, request, *vhost, {}));
 }
 
 }  // namespace
 
 void add_connection_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/connections", Access::management,
-      [&context](const Request& request) { return list_connections(context, request, "", {}); });
+  for (const char* pattern : {"/api/connections", "/api/vhosts/{vhost}/connections"})
+    router.add_direct(Method::get, pattern, Access::management, bound(context, all_connections));
   router.add_direct(Method::get, "/api/connections/username/{user}", Access::management,
                     [&context](const Request& request) {
+                      if (!may_see(request.caller, request.capture(0)))
+                        return not_their_connection();
                       return list_connections(context, request, "",
                                               [&](const ConnectionInfo& info) {
                                                 return info.user == request.capture(0);
@@ -291,11 +294,11 @@ void add_connection_routes(Router& router, Context& context) {
              closing(context, delete_connections_of_user));
   router.add_direct(Method::get, "/api/connections/{name}", Access::management,
                     [&context](const Request& request) {
-                      const Connection connection = find_connection(context, request);
-                      if (!connection) return Response::not_found();
+                      const auto connection = find_connection(context, request);
+                      if (!connection) return connection.error();
                       return with_range(request, [&](const StatsRange& range) {
                         return object_response(request, [&](const Fields& fields) {
-                          return connection_json(context, *connection, fields, range.data_rates);
+                          return connection_json(context, **connection, fields, range.data_rates);
                         });
                       });
                     });
@@ -303,16 +306,13 @@ void add_connection_routes(Router& router, Context& context) {
              closing(context, delete_connection));
   router.add_direct(Method::get, "/api/connections/{name}/channels", Access::management,
                     [&context](const Request& request) {
-                      const Connection connection = find_connection(context, request);
-                      if (!connection) return Response::not_found();
-                      return list_channels(context, request, {connection});
+                      const auto connection = find_connection(context, request);
+                      if (!connection) return connection.error();
+                      return list_channels(context, request, {*connection});
                     });
-  router.add_direct(
-      Method::get, "/api/channels", Access::management, [&context](const Request& request) {
-        return list_channels(context, request, visible_connections(context, request, "", {}));
-      });
+  for (const char* pattern : {"/api/channels", "/api/vhosts/{vhost}/channels"})
+    router.add_direct(Method::get, pattern, Access::management, bound(context, all_channels));
   router.add(Method::get, "/api/channels/{name}", Access::management, bound(context, get_channel));
-  add_vhost_lists(router, context);
 }
 
 }  // namespace tarry::http

@@ -21,16 +21,15 @@ std::unordered_set<ConnectionId> own_connections(Context& context, const Caller&
   return own;
 }
 
-void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder,
-                    const std::string& vhost) {
+void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto vhost = listed_vhost(context, *request, true);
+  if (!vhost) return responder.send(vhost.error());
   context.broker.consumers(
-      {vhost}, [&context, request, responder](std::vector<ConsumerView> views) {
+      {*vhost}, [&context, request, responder](std::vector<ConsumerView> views) {
         responder.send_later([&context, request, views = std::move(views)]() mutable {
-          VhostFilter visible(context, request->caller);
           const std::unordered_set<ConnectionId> own = own_connections(context, request->caller);
           std::erase_if(views, [&](const ConsumerView& view) {
-            return !visible(view.vhost) ||
-                   (!request->caller.monitoring() && !own.contains(view.consumer.connection));
+            return !request->caller.monitoring() && !own.contains(view.consumer.connection);
           });
           const Json list = consumers_json(context, views);
           return list_response(*request, list.get_ref<const Json::array_t&>(), "consumer_tag");
@@ -114,19 +113,8 @@ Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers
 }
 
 void add_consumer_routes(Router& router, Context& context) {
-  router.add(Method::get, "/api/consumers", Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               list_consumers(context, std::move(request), std::move(responder), "");
-             });
-  router.add(Method::get, "/api/consumers/{vhost}", Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               if (auto refusal = vhost_refusal(context, *request, request->capture(0),
-                                                request->caller.monitoring())) {
-                 return responder.send(std::move(*refusal));
-               }
-               const std::string vhost = request->capture(0);
-               list_consumers(context, std::move(request), std::move(responder), vhost);
-             });
+  for (const char* pattern : {"/api/consumers", "/api/consumers/{vhost}"})
+    router.add(Method::get, pattern, Access::any_tag, bound(context, list_consumers));
 }
 
 }  // namespace tarry::http

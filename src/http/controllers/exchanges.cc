@@ -33,10 +33,12 @@ Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields&
   return out.take();
 }
 
-Response list_exchanges(Context& context, const Request& request, const std::string& vhost) {
+Response list_exchanges(Context& context, const Request& request) {
+  const auto vhost = listed_vhost(context, request, request.caller.administrator());
+  if (!vhost) return vhost.error();
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  std::vector<ExchangeInfo> exchanges = context.broker.exchanges({vhost});
+  std::vector<ExchangeInfo> exchanges = context.broker.exchanges({*vhost});
   VhostFilter visible(context, request.caller);
   std::erase_if(exchanges, [&](const ExchangeInfo& exchange) { return !visible(exchange.vhost); });
   std::sort(exchanges.begin(), exchanges.end(), [](const ExchangeInfo& a, const ExchangeInfo& b) {
@@ -53,7 +55,7 @@ Response list_exchanges(Context& context, const Request& request, const std::str
 
 Response get_exchange(Context& context, const Request& request) {
   if (auto refusal =
-          vhost_refusal(context, request, request.capture(0), request.caller.monitoring())) {
+          vhost_refusal(context, request, request.capture(0), request.caller.administrator())) {
     return std::move(*refusal);
   }
   const auto exchange =
@@ -89,17 +91,8 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
 }  // namespace
 
 void add_exchange_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/exchanges", Access::management,
-      [&context](const Request& request) { return list_exchanges(context, request, ""); });
-  router.add_direct(Method::get, "/api/exchanges/{vhost}", Access::management,
-                    [&context](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0),
-                                                       request.caller.monitoring())) {
-                        return std::move(*refusal);
-                      }
-                      return list_exchanges(context, request, request.capture(0));
-                    });
+  for (const char* pattern : {"/api/exchanges", "/api/exchanges/{vhost}"})
+    router.add_direct(Method::get, pattern, Access::management, bound(context, list_exchanges));
   router.add_direct(Method::get, "/api/exchanges/{vhost}/{name}", Access::management,
                     [&context](const Request& request) { return get_exchange(context, request); });
   router.add(Method::put, "/api/exchanges/{vhost}/{name}", Access::management,

@@ -62,8 +62,13 @@ Response protocol_listener(Context& context, const Request& request) {
                    "No active listener");
 }
 
-/// Clients find open doors: there is an AMQP listener, and no alarm blocks publishers.
-Response ready_to_serve(Context& context) {
+Response below_connection_limit(Context& context, const Request&) {
+  if (context.process == nullptr || !context.process->at_connection_limit()) return healthy();
+  return unhealthy(Json::object(), "node connection limit is reached (connections_max)");
+}
+
+/// Passes if there is an AMQP listener with room for a connection, and no alarm blocks publishers.
+Response ready_to_serve(Context& context, const Request& request) {
   const OverviewInfo info = context.broker.overview_without_totals();
   const bool amqp =
       std::any_of(info.listeners.begin(), info.listeners.end(), [](const ListenerInfo& listener) {
@@ -73,7 +78,7 @@ Response ready_to_serve(Context& context) {
   if (!amqp) return unhealthy(Json::object(), "there is no AMQP listener");
   if (info.disk_alarm || info.memory_alarm)
     return unhealthy(Json::object(), "publishers are blocked by an alarm");
-  return healthy();
+  return below_connection_limit(context, request);
 }
 
 /// Fails when the oldest due message of any companion is late by more than the limit (ours;
@@ -99,13 +104,17 @@ Response retries_on_time(Context& context, const Request& request) {
   });
   Json late = Json::array();
   uint64_t worst_ms = 0;
+  // A probe with the tag monitoring checks all vhosts, but it sees only the queues that it may
+  // list.
+  auto checked = VhostFilter::for_totals(context, request.caller);
   VhostFilter visible(context, request.caller);
   for (const LateQueue& queue : found) {
-    if (!visible(queue.vhost)) continue;
+    if (!checked(queue.vhost)) continue;
     worst_ms = std::max(worst_ms, queue.late_ms);
+    if (!visible(queue.vhost)) continue;
     late.push_back(Json{{"vhost", queue.vhost}, {"queue", queue.name}, {"late_ms", queue.late_ms}});
   }
-  if (late.empty()) return healthy();
+  if (worst_ms == 0) return healthy();
   return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", limit_ms}},
                    "retries are late by up to " + std::to_string(worst_ms) + " ms; the limit is " +
                        text + " ms");
@@ -157,11 +166,10 @@ void add_health_routes(Router& router, Context& context) {
   // True of a single node that answers at all: its vhosts are up, and there is nobody to lose a
   // quorum with.
   for (const char* name :
-       {"virtual-hosts", "node-is-quorum-critical", "below-node-connection-limit",
-        "metadata-store/initialized", "metadata-store/initialized/with-data",
-        "quorum-queues-without-elected-leaders/all-vhosts",
+       {"virtual-hosts", "node-is-quorum-critical", "metadata-store/initialized",
+        "metadata-store/initialized/with-data", "quorum-queues-without-elected-leaders/all-vhosts",
         "quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}",
-        "node-is-mirror-sync-critical", "reached-target-cluster-size"}) {
+        "node-is-mirror-sync-critical"}) {
     router.add_direct(Method::get, base + name, Access::management,
                       [](const Request&) { return healthy(); });
   }
@@ -169,20 +177,25 @@ void add_health_routes(Router& router, Context& context) {
        {"quorum-queues-without-elected-leaders/vhost/{vhost}",
         "quorum-queues-without-elected-leaders/vhost/{vhost}/pattern/{pattern}"}) {
     router.add_direct(
-        Method::get, base + name, Access::management, [&context](const Request& request) {
+        Method::get, base + name, Access::any_tag, [&context](const Request& request) {
           return vhost_exists(context, request.capture(0)) ? healthy() : Response::not_found();
         });
   }
   router.add_direct(Method::get, base + "certificate-expiration/{within}/{unit}",
                     Access::management, bound(context, certificate_expiration));
+  // As on RabbitMQ, these four need no login, so that load balancers and Kubernetes can call them.
+  router.add_direct(Method::get, base + "reached-target-cluster-size", Access::anyone,
+                    [](const Request&) { return healthy(); });
+  router.add_direct(Method::get, base + "below-node-connection-limit", Access::anyone,
+                    bound(context, below_connection_limit));
   router.add_direct(
-      Method::get, base + "is-in-service", Access::management, [&context](const Request&) {
+      Method::get, base + "is-in-service", Access::anyone, [&context](const Request&) {
         const bool draining =
             context.process != nullptr && context.process->drain().phase != DrainState::Phase::none;
         return draining ? unhealthy(Json::object(), "the broker is being drained") : healthy();
       });
-  router.add_direct(Method::get, base + "ready-to-serve-clients", Access::management,
-                    [&context](const Request&) { return ready_to_serve(context); });
+  router.add_direct(Method::get, base + "ready-to-serve-clients", Access::anyone,
+                    bound(context, ready_to_serve));
   router.add_direct(Method::get, base + "retries-on-time/{limit_ms}", Access::management,
                     bound(context, retries_on_time));
   router.add_direct(Method::get, base + "port-listener/{port}", Access::management,
@@ -190,14 +203,14 @@ void add_health_routes(Router& router, Context& context) {
   router.add_direct(
       Method::get, base + "protocol-listener/{protocol}", Access::management,
       [&context](const Request& request) { return protocol_listener(context, request); });
-  router.add_direct(Method::get, "/api/aliveness-test/{vhost}", Access::management,
-                    [&context](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0),
-                                                       request.caller.monitoring())) {
-                        return std::move(*refusal);
-                      }
-                      return healthy();
-                    });
+  router.add_direct(
+      Method::get, "/api/aliveness-test/{vhost}", Access::management,
+      [&context](const Request& request) {
+        if (auto refusal = vhost_refusal(context, request, request.capture(0), false)) {
+          return std::move(*refusal);
+        }
+        return healthy();
+      });
 }
 
 }  // namespace tarry::http

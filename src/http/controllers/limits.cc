@@ -9,11 +9,13 @@ Json limits_entry(const char* key, const std::string& name,
   return Json{{key, name}, {"value", limits}};
 }
 
-Response list_vhost_limits(Context& context, const Request& request, const std::string& only) {
-  VhostFilter visible(context, request.caller);
+Response list_vhost_limits(Context& context, const Request& request) {
+  const auto only = listed_vhost(context, request, request.caller.monitoring());
+  if (!only) return only.error();
+  auto visible = VhostFilter::for_totals(context, request.caller);
   std::vector<Json> out;
   for (const VhostInfo& vhost : context.broker.vhosts_without_totals()) {
-    if (vhost.limits.empty() || (!only.empty() && vhost.name != only) || !visible(vhost.name))
+    if (vhost.limits.empty() || (!only->empty() && vhost.name != *only) || !visible(vhost.name))
       continue;
     out.push_back(limits_entry("vhost", vhost.name, vhost.limits));
   }
@@ -59,22 +61,13 @@ void add_one(Router& router, Context& context, const std::string& pattern, PutLi
 }  // namespace
 
 void add_limit_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/vhost-limits", Access::management,
-      [&context](const Request& request) { return list_vhost_limits(context, request, ""); });
-  router.add_direct(Method::get, "/api/vhost-limits/{vhost}", Access::management,
-                    [&context](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0),
-                                                       request.caller.monitoring())) {
-                        return std::move(*refusal);
-                      }
-                      return list_vhost_limits(context, request, request.capture(0));
-                    });
+  for (const char* pattern : {"/api/vhost-limits", "/api/vhost-limits/{vhost}"})
+    router.add_direct(Method::get, pattern, Access::any_tag, bound(context, list_vhost_limits));
   add_one(router, context, "/api/vhost-limits/{vhost}/{limit}", &Management::put_vhost_limit);
   router.add_direct(
-      Method::get, "/api/user-limits", Access::administrator,
+      Method::get, "/api/user-limits", Access::management,
       [&context](const Request& request) { return list_user_limits(context, request, ""); });
-  router.add_direct(Method::get, "/api/user-limits/{user}", Access::administrator,
+  router.add_direct(Method::get, "/api/user-limits/{user}", Access::management,
                     [&context](const Request& request) {
                       if (!context.broker.user(request.capture(0))) return Response::not_found();
                       return list_user_limits(context, request, request.capture(0));

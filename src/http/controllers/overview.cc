@@ -17,7 +17,7 @@ Result<OverviewInfo, Response> scoped_overview(Context& context, const Request& 
   if (request.caller.monitoring()) return context.broker.overview({});
   OverviewInfo all = context.broker.overview_without_totals();
   all.totals = {};
-  all.exchanges = all.queues = all.consumers = all.connections = all.channels = 0;
+  all.exchanges = all.queues = all.consumers = 0;
   VhostFilter visible(context, request.caller);
   for (const VhostInfo& one : context.broker.vhosts_without_totals()) {
     if (!visible(one.name)) continue;
@@ -26,10 +26,18 @@ Result<OverviewInfo, Response> scoped_overview(Context& context, const Request& 
     all.exchanges += part.exchanges;
     all.queues += part.queues;
     all.consumers += part.consumers;
-    all.connections += part.connections;
-    all.channels += part.channels;
   }
   return all;
+}
+
+/// A user without the tag monitoring sees only the user's own connections, so only those count.
+void count_own_connections(Context& context, const Request& request, OverviewInfo& info) {
+  info.connections = info.channels = 0;
+  for (const auto& connection : context.broker.connections({request.scope_vhost})) {
+    if (connection->info.user != request.caller.user) continue;
+    ++info.connections;
+    info.channels += connection->channel_count.load(std::memory_order_relaxed);
+  }
 }
 
 constexpr const char* kClusterNameParameter = "cluster_name";
@@ -125,8 +133,9 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
 }
 
 Response get_overview(Context& context, const Request& request) {
-  const auto info = scoped_overview(context, request);
+  auto info = scoped_overview(context, request);
   if (!info) return info.error();
+  if (!request.caller.monitoring()) count_own_connections(context, request, *info);
   return with_range(request, [&](const StatsRange& range) {
     // A tenant's sums are his own: rates are kept for each view apart.
     const bool whole = request.caller.monitoring() && request.scope_vhost.empty();

@@ -152,9 +152,9 @@ void add_parameter_routes(Router& router, Context& context) {
   });
   router.add(Method::put, one, Access::policymaker, bound(context, put_parameter));
   router.add(Method::del, one, Access::policymaker, bound(context, delete_parameter));
-  router.add(Method::put, "/api/global-parameters/{name}", Access::administrator,
+  router.add(Method::put, "/api/global-parameters/{name}", Access::policymaker,
              bound(context, put_parameter));
-  router.add(Method::del, "/api/global-parameters/{name}", Access::administrator,
+  router.add(Method::del, "/api/global-parameters/{name}", Access::policymaker,
              bound(context, delete_parameter));
   router.add_direct(
       Method::get, "/api/global-parameters", Access::policymaker,

@@ -7,7 +7,7 @@ namespace {
 struct Kind {
   bool is_operator;
   const char* path;
-  Access write;  // reading: policymaker
+  Access single;  // to read, set or delete one policy; any tag may list them
 };
 constexpr Kind kPolicies{false, "/api/policies", Access::policymaker};
 constexpr Kind kOperatorPolicies{true, "/api/operator-policies", Access::administrator};
@@ -18,11 +18,12 @@ Json policy_json(const PolicyInfo& policy) {
               {"priority", policy.priority}, {"definition", to_json(policy.definition)}};
 }
 
-Response list_policies(Context& context, const Request& request, const std::string& vhost,
-                       bool is_operator) {
+Response list_policies(Context& context, const Request& request, bool is_operator) {
+  const auto vhost = listed_vhost(context, request, request.caller.administrator());
+  if (!vhost) return vhost.error();
   VhostFilter visible(context, request.caller);
   std::vector<Json> objects;
-  for (const PolicyInfo& policy : context.broker.policies({vhost}, is_operator)) {
+  for (const PolicyInfo& policy : context.broker.policies({*vhost}, is_operator)) {
     if (visible(policy.vhost)) objects.push_back(policy_json(policy));
   }
   return list_response(request, objects);
@@ -68,19 +69,13 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
 void add_routes(Router& router, Context& context, const Kind& kind) {
   const bool is_operator = kind.is_operator;
   const std::string base = kind.path;
-  router.add_direct(Method::get, base, Access::policymaker,
-                    [&context, is_operator](const Request& request) {
-                      return list_policies(context, request, "", is_operator);
-                    });
-  router.add_direct(Method::get, base + "/{vhost}", Access::policymaker,
-                    [&context, is_operator](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0),
-                                                       request.caller.administrator())) {
-                        return std::move(*refusal);
-                      }
-                      return list_policies(context, request, request.capture(0), is_operator);
-                    });
-  router.add_direct(Method::get, base + "/{vhost}/{name}", Access::policymaker,
+  for (const std::string& pattern : {base, base + "/{vhost}"}) {
+    router.add_direct(Method::get, pattern, Access::management,
+                      [&context, is_operator](const Request& request) {
+                        return list_policies(context, request, is_operator);
+                      });
+  }
+  router.add_direct(Method::get, base + "/{vhost}/{name}", kind.single,
                     [&context, is_operator](const Request& request) {
                       if (auto refusal = vhost_refusal(context, request, request.capture(0),
                                                        request.caller.administrator())) {
@@ -93,11 +88,11 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
                       }
                       return Response::not_found();
                     });
-  router.add(Method::put, base + "/{vhost}/{name}", kind.write,
+  router.add(Method::put, base + "/{vhost}/{name}", kind.single,
              [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
                put_policy(context, std::move(request), std::move(responder), is_operator);
              });
-  router.add(Method::del, base + "/{vhost}/{name}", kind.write,
+  router.add(Method::del, base + "/{vhost}/{name}", kind.single,
              [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
                if (auto refusal = vhost_refusal(context, *request, request->capture(0),
                                                 request->caller.administrator())) {

@@ -168,7 +168,7 @@ QueueSelection select_queues(Context& context, const Caller& caller, const std::
     return {std::move(all), {}};
   }
   Candidates candidates(context.broker, vhost, key.value_or(SortKey{}));
-  if (!caller.monitoring()) candidates.keep_visible(visible);
+  if (!visible.sees_all()) candidates.keep_visible(visible);
   if (query.matches) candidates.keep_matching(query.matches);
   if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);
   return candidates.fetch(context.broker);

@@ -22,14 +22,15 @@ const Fields& fields_without_stats(const Request& request) {
   return request.query_flag("enable_queue_totals") ? kTotals : kPlain;
 }
 
-void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder,
-                 const std::string& vhost) {
+void list_queues(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto vhost = listed_vhost(context, *request, request->caller.administrator());
+  if (!vhost) return responder.send(vhost.error());
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
   const auto query = ListQuery::parse(*request);
   if (!query) return responder.send(Response::bad_request(query.error()));
   const auto all = std::make_shared<const QueueSelection>(
-      select_queues(context, request->caller, vhost, *query));
+      select_queues(context, request->caller, *vhost, *query));
   std::vector<const QueueInfo*> order;
   for (const QueueInfo& queue : all->queues) order.push_back(&queue);
   std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {
@@ -83,7 +84,7 @@ Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& lo
 
 void get_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string& vhost = request->capture(0);
-  if (auto refusal = vhost_refusal(context, *request, vhost, request->caller.monitoring())) {
+  if (auto refusal = vhost_refusal(context, *request, vhost, request->caller.administrator())) {
     return responder.send(std::move(*refusal));
   }
   auto queue = context.broker.queue(vhost, request->capture(1));
@@ -142,18 +143,8 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
 }  // namespace
 
 void add_queue_routes(Router& router, Context& context) {
-  const auto list_all = [&context](std::shared_ptr<Request> request, Responder responder) {
-    list_queues(context, std::move(request), std::move(responder), "");
-  };
-  const auto list_vhost = [&context](std::shared_ptr<Request> request, Responder responder) {
-    const std::string vhost = request->capture(0);
-    if (auto refusal = vhost_refusal(context, *request, vhost, request->caller.monitoring()))
-      return responder.send(std::move(*refusal));
-    list_queues(context, std::move(request), std::move(responder), vhost);
-  };
-  router.add(Method::get, "/api/queues", Access::management, list_all);
-  router.add(Method::get, "/api/queues/detailed", Access::management, list_all);
-  router.add(Method::get, "/api/queues/{vhost}", Access::management, list_vhost);
+  for (const char* pattern : {"/api/queues", "/api/queues/detailed", "/api/queues/{vhost}"})
+    router.add(Method::get, pattern, Access::management, bound(context, list_queues));
   router.add(Method::get, "/api/queues/{vhost}/{name}", Access::management,
              bound(context, get_queue));
   router.add(Method::put, "/api/queues/{vhost}/{name}", Access::management,

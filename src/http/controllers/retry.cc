@@ -34,7 +34,7 @@ void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit) {
 
 Response get_retry(Context& context, const Request& request) {
   const std::string& vhost = request.capture(0);
-  if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
+  if (auto refusal = vhost_refusal(context, request, vhost, request.caller.administrator()))
     return std::move(*refusal);
   const auto info = context.broker.queue_retry(vhost, request.capture(1));
   if (!info) return error_response(info.error());

@@ -77,7 +77,7 @@ void set_protection(Context& context, const std::shared_ptr<Request>& request,
 
 Response list_vhosts(Context& context, const Request& request) {
   return with_range(request, [&](const StatsRange& range) {
-    VhostFilter visible(context, request.caller);
+    auto visible = VhostFilter::for_totals(context, request.caller);
     std::vector<VhostInfo> vhosts = context.broker.vhosts();
     std::erase_if(vhosts, [&](const VhostInfo& vhost) { return !visible(vhost.name); });
     Listing listing;
@@ -91,10 +91,6 @@ Response list_vhosts(Context& context, const Request& request) {
 }
 
 Response get_vhost(Context& context, const Request& request) {
-  if (auto refusal =
-          vhost_refusal(context, request, request.capture(0), request.caller.monitoring())) {
-    return std::move(*refusal);
-  }
   return with_range(request, [&](const StatsRange& range) {
     for (const VhostInfo& vhost : context.broker.vhosts()) {
       if (vhost.name != request.capture(0)) continue;
@@ -109,7 +105,7 @@ Response get_vhost(Context& context, const Request& request) {
 
 void add_vhost_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/vhosts", Access::management, bound(context, list_vhosts));
-  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::management,
+  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator,
                     bound(context, get_vhost));
   router.add(Method::put, "/api/vhosts/{vhost}", Access::administrator, bound(context, put_vhost));
   router.add(Method::del, "/api/vhosts/{vhost}", Access::administrator,

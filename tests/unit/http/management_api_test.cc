@@ -33,7 +33,8 @@ TEST_F(ManagementApi, TagsRule) {
   EXPECT_EQ(status("/api/nodes", TestClient::kWatcher), 200);
   EXPECT_EQ(status("/api/nodes", TestClient::kMaker), 403);
   EXPECT_EQ(status("/api/policies", TestClient::kMaker), 200);
-  EXPECT_EQ(status("/api/policies", TestClient::kTenant), 403);
+  EXPECT_EQ(status("/api/policies", TestClient::kTenant), 200);
+  EXPECT_EQ(status("/api/policies/tenant/p", TestClient::kTenant), 403);
   EXPECT_EQ(status("/api/definitions", TestClient::kMaker), 403);
 }
 
@@ -44,7 +45,8 @@ TEST_F(ManagementApi, TenantsSeeTheirVhostsOnly) {
   EXPECT_EQ(mine[0]["name"], "b");
   EXPECT_EQ(client->call("GET", "/api/queues/%2F", "", TestClient::kTenant).status, 403);
   EXPECT_EQ(client->call("GET", "/api/queues/%2F/a", "", TestClient::kTenant).status, 403);
-  EXPECT_EQ(client->call("GET", "/api/queues", "", TestClient::kWatcher).json().size(), 2u);
+  EXPECT_EQ(client->call("GET", "/api/queues", "", TestClient::kWatcher).json().size(), 0u);
+  EXPECT_EQ(client->call("GET", "/api/vhosts", "", TestClient::kWatcher).json().size(), 2u);
   EXPECT_EQ(client->call("GET", "/api/vhosts", "", TestClient::kTenant).json().size(), 1u);
 }
 
@@ -377,7 +379,7 @@ TEST_F(ManagementApi, BindingsHaveALocation) {
   const Reply made =
       client->call("POST", "/api/bindings/%2F/e/amq.topic/q/q", R"({"routing_key":"a.#"})");
   EXPECT_EQ(made.status, 201);
-  EXPECT_EQ(made.headers.at("location"), "/api/bindings/%2F/e/amq.topic/q/q/a%2Fb");
+  EXPECT_EQ(made.headers.at("location"), "q/a%2Fb");
   EXPECT_EQ(broker.bound.routing_key, "a.#");
   broker.binding_list = {{"/", "amq.topic", "q", "a.#", true, {}, "a%23"}};
   EXPECT_EQ(get("/api/bindings/%2F/e/amq.topic/q/q").json().size(), 1u);

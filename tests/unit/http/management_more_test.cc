@@ -111,7 +111,7 @@ TEST_F(ManagementMore, LimitsAreSetListedAndTakenAway) {
       400);
   EXPECT_EQ(client->call("PUT", "/api/user-limits/guest/max-channels", "{}").status, 400);
   EXPECT_EQ(get("/api/user-limits/nobody-there").status, 404);
-  EXPECT_EQ(client->call("GET", "/api/user-limits", "", TestClient::kWatcher).status, 403);
+  EXPECT_EQ(client->call("GET", "/api/user-limits", "", TestClient::kWatcher).status, 200);
 }
 
 TEST_F(ManagementMore, TopicPermissionsByVhostUserAndExchange) {
@@ -219,6 +219,10 @@ TEST_F(ManagementMore, ALateRetryFailsItsCheck) {
   EXPECT_EQ(late.json()["late"],
             (Json::array({{{"vhost", "/"}, {"queue", "q"}, {"late_ms", 5000}}})));
   EXPECT_NE(late.json()["reason"].get<std::string>().find("5000 ms"), std::string::npos);
+  const Reply probed =
+      client->call("GET", "/api/health/checks/retries-on-time/4999", "", TestClient::kWatcher);
+  EXPECT_EQ(probed.status, 503);
+  EXPECT_EQ(probed.json()["late"], Json::array());  // It has no permissions in the queue's vhost.
   EXPECT_EQ(get("/api/health/checks/retries-on-time/soon").status, 400);
   // Due, but what came back before is taken by nobody, and there is no room.
   broker.queue_list[0].numbers.set(Figure::owed_since_ms, 0);

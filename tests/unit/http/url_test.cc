@@ -40,6 +40,19 @@ TEST(Url, MisplacedPercentSignsAreRefused) {
     EXPECT_FALSE(Target::parse(bad)) << bad;
 }
 
+TEST(Url, AbsoluteUrisAreAccepted) {
+  const auto target = Target::parse("HTTPS://[::1]:15671/api/queues/%2F?columns=a");
+  ASSERT_TRUE(target);
+  EXPECT_EQ(target->authority, "[::1]:15671");
+  EXPECT_EQ(target->segments, (std::vector<std::string>{"api", "queues", "/"}));
+  EXPECT_EQ(target->last_segment_as_sent, "%2F");
+  EXPECT_EQ(target->query, (QueryPairs{{"columns", "a"}}));
+  for (const char* root : {"http://h", "http://h/", "http://h?a=/b"})
+    EXPECT_TRUE(Target::parse(root).value().segments.empty()) << root;
+  for (const char* bad : {"http://", "http:///api", "http://u:p@h/api", "ftp://h/api", "http:/api"})
+    EXPECT_FALSE(Target::parse(bad)) << bad;
+}
+
 TEST(Url, OneTrailingSlashIsIgnored) {
   EXPECT_EQ(Target::parse("/api/overview/")->segments, Target::parse("/api/overview")->segments);
   EXPECT_TRUE(Target::parse("/")->segments.empty());

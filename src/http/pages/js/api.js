@@ -24,6 +24,12 @@ export function path(texts, ...values) {
   return texts.reduce((out, text, i) => out + encodeURIComponent(values[i - 1]) + text);
 }
 
+/** The header that narrows an answer to a vhost; "" means all. Unlike a vhost in the path, it needs no permissions there. */
+export function vhost_header(vhost) {
+  // fetch() sends each character of a header as one byte.
+  return vhost ? { 'X-Vhost': String.fromCharCode(...new TextEncoder().encode(vhost)) } : {};
+}
+
 /** `path` with the parameters that are neither undefined nor "" nor false. */
 export function query(base, parameters) {
   const pairs = Object.entries(parameters).filter(([, v]) => v !== undefined && v !== null && v !== '' && v !== false);

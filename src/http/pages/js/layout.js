@@ -18,7 +18,7 @@ const MENU = [
   ['queues', 'Queues', 'q'],
   ['retries', 'Retries', 'r'],
   ['dead-letters', 'Dead letters', 'd'],
-  ['policies', 'Policies', 'p', (can) => can.policymaker],
+  ['policies', 'Policies', 'p'],
   ['users', 'Users', 'u', (can) => can.administrator],
   ['vhosts', 'Vhosts', 'v'],
   ['logs', 'Logs', 'l', (can) => can.monitoring],
@@ -116,6 +116,16 @@ function Alarm() {
   return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">Details</a></p>`;
 }
 
+/** The pages that list what is in vhosts, by the first part of their address. */
+const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'dead-letters', 'policies'];
+
+/** The tag monitoring sees the totals of all vhosts, so it has to know why a list shows less. */
+function OwnVhostsOnly({ parts }) {
+  const { monitoring, administrator } = may();
+  if (!monitoring || administrator || parts.length > 1 || !CONTENTS.includes(parts[0] ?? '')) return null;
+  return html`<p class="quiet">Queues, exchanges and policies are listed only for the vhosts in which you have permissions.</p>`;
+}
+
 export function Layout({ children }) {
   const { parts } = useStore(route);
   const narrow = useNarrow();
@@ -137,7 +147,7 @@ export function Layout({ children }) {
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${children}</main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
     </div>
     <${Dialogs} />`;
 }

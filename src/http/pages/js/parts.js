@@ -26,6 +26,7 @@ export const Problem = ({ error, stale = false, again }) => error && html`
 export function Loaded({ live, children, missing }) {
   if (live.data === null && live.error) {
     if (live.error.status === 404 && missing) return html`<${Empty}>${missing}<//>`;
+    if (live.error.status === 403) return html`<${Empty}>You do not have permission to see this (${live.error.message}).<//>`;
     return html`<${Problem} error=${live.error} again=${live.again} />`;
   }
   if (live.data === null) return html`<p class="quiet loading" aria-busy="true">Loading …</p>`;

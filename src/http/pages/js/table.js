@@ -99,7 +99,7 @@ function Filter({ search, change, what }) {
  * (text, is_regex) -> {name, use_regex} for lists whose names the user does not type in full.
  */
 export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, name_pattern, filter = true, live_out }) {
+  selected, onSelect, name_pattern, filter = true, live_out, headers }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
   const sort = search.sort ?? first_sort;
@@ -108,7 +108,7 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   const page = Math.max(1, Number(search.page) || 1);
   const names = name_pattern ? name_pattern(search.name ?? '', search.regex === '1')
     : { name: search.name, use_regex: search.name && search.regex === '1' };
-  const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }));
+  const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers });
   if (live_out) live_out.again = live.again;
   useEffect(() => {   // what was on this page is gone
     if (live.error instanceof ApiError && live.error.message.startsWith('page out of range')) change({ page: '' });

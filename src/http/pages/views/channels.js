@@ -1,5 +1,5 @@
 // Channels of all connections.
-import { path } from '../js/api.js';
+import { vhost_header } from '../js/api.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
@@ -33,6 +33,6 @@ export function Channels() {
   const vhost = useStore(scope);
   return html`
     <${Title}>Channels<//>
-    <${List} what="channels" path=${vhost ? path`vhosts/${vhost}/channels` : 'channels'} columns=${CHANNEL_COLUMNS}
+    <${List} what="channels" path="channels" headers=${vhost_header(vhost)} columns=${CHANNEL_COLUMNS}
       row_key=${(c) => c.name} sort="name" empty="No channels are open." />`;
 }

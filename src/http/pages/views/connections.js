@@ -6,7 +6,7 @@ import { Badge, Bytes, Count, Name, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { path } from '../js/api.js';
+import { vhost_header } from '../js/api.js';
 
 /** What the client says it is. */
 export function client_of(c) {
@@ -34,7 +34,7 @@ export function Connections() {
   const vhost = useStore(scope);
   return html`
     <${Title}>Connections<//>
-    <${List} what="connections" path=${vhost ? path`vhosts/${vhost}/connections` : 'connections'} columns=${COLUMNS}
+    <${List} what="connections" path="connections" headers=${vhost_header(vhost)} columns=${COLUMNS}
       row_key=${(c) => c.name} sort="connected_at" reverse=${true}
       empty="No clients are connected. The overview shows the AMQP address under Listeners." />`;
 }

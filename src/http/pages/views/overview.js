@@ -1,5 +1,5 @@
 // The broker as a whole: what it holds, what moves, what wants attention.
-import { call, may, query } from '../js/api.js';
+import { call, may, query, vhost_header } from '../js/api.js';
 import { attempt, confirm, done, failed } from '../js/dialog.js';
 import { bytes, count, duration, rate } from '../js/format.js';
 import { sample_query } from '../js/history.js';
@@ -118,7 +118,7 @@ function Definitions() {
 export function Overview() {
   const vhost = useStore(scope);
   const range = useRange(ALL_RANGES);
-  const live = useLive(query('overview', sample_query(range)), { headers: vhost ? { 'X-Vhost': vhost } : {} });
+  const live = useLive(query('overview', sample_query(range)), { headers: vhost_header(vhost) });
   const nodes = useLive(may().monitoring ? 'nodes' : null);
   const node = nodes.data?.[0];
   return html`

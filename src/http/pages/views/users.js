@@ -9,7 +9,7 @@ import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { List, Rows } from '../js/table.js';
 import { useVhosts } from './exchanges.js';
 
-const TAGS = [['administrator', 'full access'], ['monitoring', 'can view everything, but not close other users\' connections'], ['policymaker', 'can manage policies in the user\'s vhosts'],
+const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],
   ['management', 'can use these pages for the user\'s vhosts'], ['impersonator', 'can publish with another user\'s user_id']];
 const tags_of = (user) => (Array.isArray(user?.tags) ? user.tags : (user?.tags ?? '').split(',').filter(Boolean));
 
