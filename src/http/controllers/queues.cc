@@ -135,9 +135,17 @@ void delete_queue(Context& context, std::shared_ptr<Request> request, Responder 
                               count_to_no_content(responder));
 }
 
+/// Answers 204 as RabbitMQ does, unless the caller asks for the number of purged messages.
 void purge_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  Answer<uint64_t> answer = count_to_no_content(responder);
+  if (request->query_flag("count")) {
+    answer = [responder](Result<uint64_t, PeerError> purged) {
+      responder.send(purged ? Response::json(Json{{"message_count", *purged}})
+                            : error_response(purged.error()));
+    };
+  }
   context.broker.purge_queue(login_of(*request), request->capture(0), request->capture(1),
-                             count_to_no_content(responder));
+                             std::move(answer));
 }
 
 }  // namespace
