@@ -96,7 +96,8 @@ Json Answer::json() const {
 
 void Target::read_uri(const std::string& uri) {
   const auto bad = [&] {
-    return Failure{kExitUsage, "--uri '" + uri + "': expected http://user:password@host:port"};
+    return Failure{kExitUsage, "--uri '" + without_password(uri) +
+                                   "': expected http://user:password@host:port"};
   };
   std::string rest = uri;
   if (const size_t at = rest.find("://"); at != std::string::npos) {
@@ -214,10 +215,23 @@ Answer Client::call(const std::string& method, const std::string& path, const st
 Json Client::get(const std::string& path, const Query& query) {
   return call("GET", with_query(path, query)).json();
 }
+Json Client::try_get(const std::string& path, const Query& query) {
+  const Answer answer = try_call("GET", with_query(path, query));
+  if (answer.status == 401) fail("GET", path, answer);
+  return answer.status == 200 ? answer.json() : Json();
+}
 Json Client::send(const std::string& method, const std::string& path, const Json& body) {
   return call(method, path, body.dump(-1, ' ', false, Json::error_handler_t::replace)).json();
 }
 void Client::remove(const std::string& path) { (void)call("DELETE", path); }
+
+std::string without_password(const std::string& uri) {
+  const size_t scheme_end = uri.find("://");
+  const size_t colon = uri.find(':', scheme_end == std::string::npos ? 0 : scheme_end + 1);
+  const size_t at = uri.rfind('@');
+  if (at == std::string::npos || colon > at) return uri;
+  return uri.substr(0, colon) + ":***" + uri.substr(at);
+}
 
 std::string encode(std::string_view part) {
   static constexpr char kHex[] = "0123456789ABCDEF";

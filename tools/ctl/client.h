@@ -63,20 +63,25 @@ class Client {
   /// The same without the check of the status: for questions whose answer may be "no".
   Answer try_call(const std::string& method, const std::string& path, const std::string& body = "");
   Json get(const std::string& path, const Query& query = {});
+  /// Like get(), but returns null if the broker refuses. It serves optional information, such as
+  /// the counts in an announcement, which a user may lack the right to read.
+  Json try_get(const std::string& path, const Query& query = {});
   /// PUT or POST of an object; what came back.
   Json send(const std::string& method, const std::string& path, const Json& body);
   void remove(const std::string& path);
   void on_progress(Progress progress) { progress_ = std::move(progress); }
-
- private:
+  /// Throws the Failure that describes an unsuccessful answer.
   [[noreturn]] void fail(const std::string& method, const std::string& path,
                          const Answer& answer) const;
 
+ private:
   const Target target_;
   void* curl_;
   Progress progress_;
 };
 
+/// Returns the URI with its password hidden, for use in an error text.
+std::string without_password(const std::string& uri);
 std::string encode(std::string_view part);
 /// path("queues", vhost, name) is /api/queues/%2F/name.
 template <class... Parts>

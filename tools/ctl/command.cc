@@ -1,13 +1,50 @@
 #include "ctl/command.h"
 
-#include <unistd.h>
-
+#include <algorithm>
 #include <fstream>
 #include <iostream>
 #include <iterator>
 #include <sstream>
 
+#include "ctl/display_text.h"
+#include "ctl/terminal.h"
+
 namespace ctl {
+namespace {
+
+constexpr std::string_view kUtf8Mark = "\xEF\xBB\xBF";
+
+std::optional<std::string> given_vhost(const CLI::App& app) {
+  const std::vector<std::string>& values = app.get_option("--vhost")->results();
+  if (values.empty()) return std::nullopt;
+  return values.back();
+}
+
+/// Returns --vhost after checking that it exists, so that a misspelt name never looks like an empty
+/// vhost. The route of the limits is cheap and open to every user of the HTTP API.
+std::optional<std::string> existing_vhost(const CLI::App& app, Session& session) {
+  std::optional<std::string> vhost = given_vhost(app);
+  if (!vhost) return vhost;
+  const std::string limits = path("vhost-limits", *vhost);
+  const Answer answer = session.client().try_call("GET", limits);
+  if (answer.status == 404) throw Failure{kExitNotFound, "no vhost '" + *vhost + "'"};
+  if (answer.status == 401) session.client().fail("GET", limits, answer);
+  return vhost;
+}
+
+CLI::App* add_subcommand(CLI::App& app, const std::string& group, const std::string& name,
+                         const std::string& help, const std::string& about_vhost,
+                         std::function<void()> run) {
+  CLI::App* command = app.add_subcommand(name, help);
+  command->group(group);
+  command->callback(std::move(run));
+  command->footer(
+      about_vhost +
+      "\nSee tarrymqctl --help for the global options, such as --uri, --user and --format.");
+  return command;
+}
+
+}  // namespace
 
 Client& Session::client() {
   if (!client_) client_ = std::make_unique<Client>(target);
@@ -15,17 +52,96 @@ Client& Session::client() {
 }
 
 void Session::say(const std::string& line) const {
-  if (!quiet) std::cerr << line << "\n";
+  if (!quiet) std::cerr << printable(line) << "\n";
+}
+
+void Session::print_list(Json rows, const std::vector<std::string>& columns) const {
+  const std::optional<size_t> width = output_columns();
+  if (width && format() == Format::table) {
+    for (Json& row : rows) spell_out_times(row);
+  }
+  print_rows(rows, columns, format(), !quiet, no_truncate ? std::nullopt : width);
+}
+
+bool Session::asks() const { return !yes && input_is_terminal(); }
+
+void Session::confirm(const std::function<std::string()>& plan) const {
+  // Scripts that read JSON may have merged stderr into stdout.
+  if (!asks() && (quiet || format() == Format::json)) return;
+  const std::string action = plan();
+  if (action.empty()) return;
+  const std::string announcement = "This will " + printable(action) + ".";
+  if (!asks()) return say(announcement);
+  std::string answer;
+  std::istringstream(ask(announcement + " Continue? [y/N] ")) >> answer;
+  for (char& c : answer) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  if (answer != "y" && answer != "yes")
+    throw Failure{kExitRefused, "cancelled, and nothing was changed; --yes skips the question"};
+}
+
+Json VhostFilter::select(Json rows, const char* key) const {
+  if (!name) return rows;
+  Json selected = Json::array();
+  for (Json& row : rows) {
+    if (at_path(row, key) == *name) selected.push_back(std::move(row));
+  }
+  return selected;
 }
 
 CLI::App* add_command(CLI::App& app, const std::string& group, const std::string& name,
                       const std::string& help, std::function<void()> run) {
-  CLI::App* command = app.add_subcommand(name, help);
-  command->group(group);
-  command->callback(std::move(run));
-  command->footer(
-      "See tarrymqctl --help for the global options, such as --uri, --user, --vhost and --format.");
+  return add_subcommand(
+      app, group, name, help, "This command does not take --vhost.",
+      [&app, name, work = std::move(run)] {
+        if (given_vhost(app)) {
+          throw Failure{kExitUsage,
+                        name + " cannot be limited to a vhost; run it without -p or --vhost"};
+        }
+        work();
+      });
+}
+
+CLI::App* add_command_in_vhost(CLI::App& app, Session& session, const std::string& group,
+                               const std::string& name, const std::string& help,
+                               std::function<void(const std::string& vhost)> run) {
+  return add_subcommand(app, group, name, help,
+                        "This command acts on --vhost, which is / by default.",
+                        [&app, &session, work = std::move(run)] {
+                          work(existing_vhost(app, session).value_or("/"));
+                        });
+}
+
+CLI::App* add_command_across_vhosts(CLI::App& app, Session& session, const std::string& group,
+                                    const std::string& name, const std::string& help,
+                                    std::function<void(const VhostFilter& vhosts)> run) {
+  return add_subcommand(
+      app, group, name, help, "This command covers all vhosts, or only --vhost if you give it.",
+      [&app, &session, work = std::move(run)] { work(VhostFilter{existing_vhost(app, session)}); });
+}
+
+CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, const std::string& name,
+                                   const std::string& help,
+                                   std::function<void(const std::string& vhost)> run) {
+  auto vhost = std::make_shared<std::string>();
+  CLI::App* command = add_subcommand(
+      app, group, name, help, "If you give --vhost, it must be the same as the name.",
+      [&app, name, vhost, work = std::move(run)] {
+        const std::string given = given_vhost(app).value_or(*vhost);
+        if (given != *vhost) {
+          throw Failure{kExitUsage,
+                        name + " names vhost '" + *vhost + "', but --vhost is '" + given + "'"};
+        }
+        work(*vhost);
+      });
+  command->add_option("name", *vhost)->required()->check(not_empty());
   return command;
+}
+
+CLI::Validator not_empty() {
+  return {[](const std::string& value) {
+            return std::string(value.empty() ? "the value must not be empty" : "");
+          },
+          ""};
 }
 
 void add_example(CLI::App& command, const std::string& lines) {
@@ -58,11 +174,22 @@ std::string read_file(const std::string& name) {
   return std::move(text).str();
 }
 
+bool is_utf16(const std::string& text) {
+  return text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF");
+}
+
 std::string password_or_stdin(const std::string& given) {
   if (!given.empty()) return given;
-  if (isatty(STDIN_FILENO) == 1) std::cerr << "Password: ";
   std::string line;
-  if (!std::getline(std::cin, line) || line.empty()) {
+  if (input_is_terminal())
+    line = ask_secret("Password: ");
+  else
+    std::getline(std::cin, line);
+  if (is_utf16(line))
+    throw Failure{kExitUsage, "the password on standard input is in UTF-16; save it as UTF-8"};
+  if (line.starts_with(kUtf8Mark)) line.erase(0, kUtf8Mark.size());
+  if (line.ends_with('\r')) line.pop_back();
+  if (line.empty()) {
     throw Failure{kExitUsage,
                   "a password is required; pass it as an argument or on standard input"};
   }

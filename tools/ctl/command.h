@@ -3,6 +3,7 @@
 #include <CLI/CLI.hpp>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -11,28 +12,66 @@
 
 namespace ctl {
 
-/// What the options before the command say, and the connection once a command needs it.
+/// Holds the global options, and the connection once a command needs it. It does not hold --vhost,
+/// which a command receives as an argument.
 class Session {
  public:
   Target target;
-  std::string uri, vhost = "/";
+  std::string uri;
   std::string format_word = "table";
-  bool quiet = false;
+  bool quiet = false, yes = false, no_truncate = false;
 
   Format format() const { return format_word == "json" ? Format::json : Format::table; }
   Client& client();
   /// A line that says what happens, to stderr, so that stdout stays data. Not with --quiet.
   void say(const std::string& line) const;
+  /// Prints the rows of a list_* command. On a terminal, it fits them to the width.
+  void print_list(Json rows, const std::vector<std::string>& columns) const;
+  /// Returns whether confirm() asks the user.
+  bool asks() const;
+  /// Announces an action on many things. On a terminal it asks, and throws Failure unless the user
+  /// agrees. `plan` returns words such as "close 3 connections", or "" if nothing is at stake. It
+  /// is called only if its result will be shown.
+  void confirm(const std::function<std::string()>& plan) const;
 
  private:
   std::unique_ptr<Client> client_;
 };
 
-/// Adds a command whose work is `run`. The work throws Failure; what it prints goes to stdout.
+/// Selects the vhost that --vhost names, or all vhosts if the option is absent.
+struct VhostFilter {
+  std::optional<std::string> name;
+
+  bool admits(const std::string& vhost) const { return !name || *name == vhost; }
+  /// Returns the rows whose field `key` holds a selected vhost.
+  Json select(Json rows, const char* key = "vhost") const;
+};
+
+// Each command is added by one of the next four functions, which decides what --vhost means for it.
+// A command either refuses the option or receives its value as a parameter, and the compiler
+// rejects a parameter that is not used. `run` throws Failure and prints its results to stdout.
+
+/// Adds a command that concerns the whole broker and refuses --vhost.
 CLI::App* add_command(CLI::App& app, const std::string& group, const std::string& name,
                       const std::string& help, std::function<void()> run);
+/// Adds a command that acts on --vhost, which is "/" by default.
+CLI::App* add_command_in_vhost(CLI::App& app, Session& session, const std::string& group,
+                               const std::string& name, const std::string& help,
+                               std::function<void(const std::string& vhost)> run);
+/// Adds a command that covers all vhosts unless --vhost narrows it to one.
+CLI::App* add_command_across_vhosts(CLI::App& app, Session& session, const std::string& group,
+                                    const std::string& name, const std::string& help,
+                                    std::function<void(const VhostFilter& vhosts)> run);
+/// Adds a command whose argument is the name of a vhost. It refuses a --vhost that differs.
+CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, const std::string& name,
+                                   const std::string& help,
+                                   std::function<void(const std::string& vhost)> run);
+
 /// Puts an example under a command's help.
 void add_example(CLI::App& command, const std::string& lines);
+/// Refuses an empty value. Use it for options that narrow a selection, where an unset shell
+/// variable would otherwise select everything.
+CLI::Validator not_empty();
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies
 /// and parameters.
 Json json_or_text(const std::string& text);
@@ -40,7 +79,10 @@ Json json_or_text(const std::string& text);
 Json json_object(const std::string& what, const std::string& text);
 /// A whole file, "-" is standard input; Failure if it cannot be read.
 std::string read_file(const std::string& name);
-/// The password as given, or the first line of standard input when it is missing.
+/// Returns whether the text starts with the byte order mark of UTF-16.
+bool is_utf16(const std::string& text);
+/// Returns the given password, or else the first line of standard input. A terminal does not echo
+/// it.
 std::string password_or_stdin(const std::string& given);
 
 void add_status_commands(CLI::App& app, Session& session);

@@ -2,42 +2,97 @@
 #include "ctl/command.h"
 
 namespace ctl {
+namespace {
+
+constexpr const char* kConnectionGroup = "Connections";
+
+struct ConnectionOptions {
+  std::string name, user, vhost;
+  std::string reason = "closed by tarrymqctl";
+};
+
+std::string closing_path(const std::string& name, const ConnectionOptions& o) {
+  return with_query(path("connections", name), {{"reason", o.reason}});
+}
+
+std::vector<std::string> selected_connections(Session& session, const VhostFilter& vhosts,
+                                              const ConnectionOptions& o) {
+  std::vector<std::string> names;
+  for (const Json& connection :
+       vhosts.select(session.client().get("/api/connections", {{"columns", "name,user,vhost"}}))) {
+    if (o.user.empty() || at_path(connection, "user") == o.user)
+      names.push_back(connection.value("name", ""));
+  }
+  return names;
+}
+
+void close_all_connections(Session& session, VhostFilter vhosts, const ConnectionOptions& o) {
+  if (!o.vhost.empty()) {
+    if (!vhosts.admits(o.vhost))
+      throw Failure{kExitUsage, "--vhost and --in-vhost name different vhosts"};
+    vhosts.name = o.vhost;
+  }
+  const std::vector<std::string> names = selected_connections(session, vhosts, o);
+  session.confirm([&] {
+    if (names.empty()) return std::string();
+    return "close " + counted(names.size(), "connection") +
+           (o.user.empty() ? "" : " of user '" + o.user + "'") +
+           (vhosts.name ? " in vhost '" + *vhosts.name + "'" : " in all vhosts");
+  });
+  size_t closed = 0, refused = 0;
+  std::optional<Failure> refusal;
+  {
+    ProgressBar bar("close");
+    for (size_t i = 0; i < names.size(); ++i) {
+      bar.show(i, names.size());
+      try {
+        session.client().remove(closing_path(names[i], o));
+        ++closed;
+      } catch (const Failure& failure) {
+        if (failure.code == kExitUnreachable) throw;
+        if (failure.code == kExitNotFound) continue;  // The client has left meanwhile.
+        ++refused;
+        refusal = failure;
+      }
+    }
+  }
+  if (session.format() == Format::json) print_object(Json{{"closed", closed}}, Format::json);
+  session.say(counted(closed, "connection") + " closed");
+  if (refusal) {
+    throw Failure{refusal->code,
+                  "could not close " + counted(refused, "connection") + ": " + refusal->line};
+  }
+}
+
+void close_connection(Session& session, const VhostFilter& vhosts, const ConnectionOptions& o) {
+  if (vhosts.name) {
+    const Json connection = session.client().get(path("connections", o.name));
+    if (!vhosts.admits(connection.value("vhost", "")))
+      throw Failure{kExitNotFound,
+                    "no connection '" + o.name + "' in vhost '" + *vhosts.name + "'"};
+  }
+  session.client().remove(closing_path(o.name, o));
+}
+
+}  // namespace
 
 void add_connection_commands(CLI::App& app, Session& session) {
-  constexpr const char* kGroup = "Connections";
-  struct Options {
-    std::string name, user, vhost;
-    std::string reason = "closed by tarrymqctl";
-  };
-  auto o = std::make_shared<Options>();
-  CLI::App* close =
-      add_command(app, kGroup, "close_connection", "Closes one connection", [=, &session] {
-        session.client().remove(with_query(path("connections", o->name), {{"reason", o->reason}}));
-      });
+  auto o = std::make_shared<ConnectionOptions>();
+  CLI::App* close = add_command_across_vhosts(
+      app, session, kConnectionGroup, "close_connection", "Closes one connection",
+      [=, &session](const VhostFilter& vhosts) { close_connection(session, vhosts, *o); });
   close->add_option("name", o->name, "Connection name, as list_connections shows it")->required();
   close->add_option("reason", o->reason, "Reason that is sent to the client")
       ->capture_default_str();
-  CLI::App* all = add_command(
-      app, kGroup, "close_all_connections", "Closes all connections, or those of a user or vhost",
-      [=, &session] {
-        const Json connections =
-            session.client().get("/api/connections", {{"columns", "name,user,vhost"}});
-        ProgressBar bar("close");
-        size_t done = 0, closed = 0;
-        for (const Json& connection : connections) {
-          bar.show(++done, connections.size());
-          if (!o->user.empty() && connection.value("user", "") != o->user) continue;
-          if (!o->vhost.empty() && connection.value("vhost", "") != o->vhost) continue;
-          const Answer answer = session.client().try_call(
-              "DELETE", with_query(path("connections", connection.value("name", "")),
-                                   {{"reason", o->reason}}));
-          closed += answer.status == 204 ? 1 : 0;  // one that has gone meanwhile is no error
-        }
-        session.say(std::to_string(closed) + " connections closed");
-      });
+  CLI::App* all = add_command_across_vhosts(
+      app, session, kConnectionGroup, "close_all_connections",
+      "Closes all connections, or those of a user or of --vhost",
+      [=, &session](const VhostFilter& vhosts) { close_all_connections(session, vhosts, *o); });
   all->add_option("reason", o->reason, "Reason that is sent to the clients")->capture_default_str();
-  all->add_option("--of-user", o->user, "Close only the connections of this user");
-  all->add_option("--in-vhost", o->vhost, "Close only the connections to this vhost");
+  all->add_option("--of-user", o->user, "Close only the connections of this user")
+      ->check(not_empty());
+  all->add_option("--in-vhost", o->vhost, "Close only the connections to this vhost")
+      ->check(not_empty());
 }
 
 }  // namespace ctl

@@ -1,5 +1,11 @@
 // Definitions: everything that is declared, as one JSON file.
-#include <fstream>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstring>
 #include <iostream>
 
 #include "ctl/command.h"
@@ -14,8 +20,67 @@ struct DefinitionOptions {
   bool one_vhost = false;
 };
 
-std::string definitions_path(const Session& session, const DefinitionOptions& options) {
-  return options.one_vhost ? path("definitions", session.vhost) : std::string("/api/definitions");
+/// Returns the vhost that --vhost names, or "/" if only --one-vhost is given.
+std::optional<std::string> only_vhost(const VhostFilter& vhosts, const DefinitionOptions& options) {
+  if (options.one_vhost) return vhosts.name.value_or("/");
+  return vhosts.name;
+}
+
+std::string definitions_path(const std::optional<std::string>& vhost) {
+  return vhost ? path("definitions", *vhost) : path("definitions");
+}
+
+/// Writes a file that only its owner can read, because definitions contain password hashes. It
+/// writes in place, so that the name may be a link, a device or a pipe.
+void write_private_file(Session& session, const std::string& name, const std::string& text) {
+  const auto failure = [&name](int error) {
+    return Failure{kExitUsage, "cannot write " + name + ": " + std::strerror(error)};
+  };
+  const int fd = ::open(name.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
+  if (fd < 0) throw failure(errno);
+  struct stat file {};
+  if (fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && fchmod(fd, S_IRUSR | S_IWUSR) != 0)
+    session.say("tarrymqctl: cannot make " + name + " private: " + std::strerror(errno));
+  int error = 0;
+  for (size_t done = 0; done < text.size() && error == 0;) {
+    const ssize_t written = ::write(fd, text.data() + done, text.size() - done);
+    if (written < 0)
+      error = errno;
+    else
+      done += static_cast<size_t>(written);
+  }
+  if (::close(fd) != 0 && error == 0) error = errno;
+  if (error != 0) throw failure(error);
+}
+
+/// Returns the definitions in a file's text. It returns null for UTF-16, which the broker judges.
+Json parse_definitions(const std::string& file, const std::string& text) {
+  if (is_utf16(text)) return nullptr;
+  std::string problem = "expected a JSON object";
+  try {
+    Json definitions = Json::parse(text);
+    if (definitions.is_object()) return definitions;
+  } catch (const Json::exception& error) {
+    // The library's text starts with an id, and may quote a password from the file.
+    problem = error.what();
+    problem.erase(0, problem.find("] ") + 2);
+    problem.resize(std::min(problem.size(), problem.find("; last read")));
+  }
+  throw Failure{kExitUsage, file + " is not a definitions file: " + problem};
+}
+
+std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost) {
+  std::string sections;
+  size_t total = 0;
+  for (const auto& [section, entries] : definitions.items()) {
+    if (!entries.is_array() || entries.empty()) continue;
+    total += entries.size();
+    sections += (sections.empty() ? "" : ", ") + section + ": " + std::to_string(entries.size());
+  }
+  if (definitions.is_object() && total == 0) return "";
+  return "import " +
+         (total == 0 ? "the definitions" : counted(total, "definition") + " (" + sections + ")") +
+         (vhost ? " into vhost '" + *vhost + "'" : "");
 }
 
 /// Calls with a bar that shows how much has gone over the wire.
@@ -30,26 +95,23 @@ Answer with_bar(Session& session, const std::string& what, const std::string& me
   return answer;
 }
 
-void export_definitions(Session& session, const DefinitionOptions& options) {
-  const std::string text =
-      with_bar(session, "export", "GET", definitions_path(session, options)).body;
-  if (options.file == "-") {
-    std::cout << text << "\n";
+void export_definitions(Session& session, const std::optional<std::string>& vhost,
+                        const std::string& file) {
+  const std::string text = with_bar(session, "export", "GET", definitions_path(vhost)).body + "\n";
+  if (file == "-") {
+    std::cout << text;
     return;
   }
-  std::ofstream file(options.file, std::ios::binary | std::ios::trunc);
-  if (!(file << text << "\n") || !file.flush())
-    throw Failure{kExitUsage, "cannot write " + options.file};
-  session.say("definitions written to " + options.file);
+  write_private_file(session, file, text);
+  session.say("definitions" + (vhost ? " of vhost '" + *vhost + "'" : "") + " written to " + file);
 }
 
-void import_definitions(Session& session, const DefinitionOptions& options) {
-  const std::string text = read_file(options.file);
-  const Json dump = Json::parse(text, nullptr, false);
-  if (!dump.is_object())
-    throw Failure{kExitUsage, options.file + " is not a definitions file: expected a JSON object"};
-  const Json answer =
-      with_bar(session, "import", "POST", definitions_path(session, options), text).json();
+void import_definitions(Session& session, const std::optional<std::string>& vhost,
+                        const std::string& file) {
+  const std::string text = read_file(file);
+  const Json definitions = parse_definitions(file, text);
+  session.confirm([&] { return import_plan(definitions, vhost); });
+  const Json answer = with_bar(session, "import", "POST", definitions_path(vhost), text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   if (session.format() == Format::json)
     return print_object(Json{{"skipped", skipped}}, Format::json);
@@ -63,19 +125,26 @@ void import_definitions(Session& session, const DefinitionOptions& options) {
 
 void add_definition_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<DefinitionOptions>();
-  CLI::App* out = add_command(
-      app, kDefinitionGroup, "export_definitions",
+  CLI::App* out = add_command_across_vhosts(
+      app, session, kDefinitionGroup, "export_definitions",
       "Writes users, vhosts, queues, exchanges, policies and other definitions to a file",
-      [=, &session] { export_definitions(session, *o); });
-  out->add_option("file", o->file, "File to write, or - for standard output")->required();
-  out->add_flag("--one-vhost", o->one_vhost, "Export only the definitions of --vhost");
-  CLI::App* in = add_command(
-      app, kDefinitionGroup, "import_definitions",
+      [=, &session](const VhostFilter& vhosts) {
+        export_definitions(session, only_vhost(vhosts, *o), o->file);
+      });
+  out->add_option("file", o->file, "File to write, which gets mode 0600, or - for standard output")
+      ->required();
+  out->add_flag("--one-vhost", o->one_vhost,
+                "Export only one vhost, which is / unless --vhost is given");
+  CLI::App* in = add_command_across_vhosts(
+      app, session, kDefinitionGroup, "import_definitions",
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
       "permissions and policies, but not queues or exchanges",
-      [=, &session] { import_definitions(session, *o); });
+      [=, &session](const VhostFilter& vhosts) {
+        import_definitions(session, only_vhost(vhosts, *o), o->file);
+      });
   in->add_option("file", o->file, "File to read, or - for standard input")->required();
-  in->add_flag("--one-vhost", o->one_vhost, "Import everything into --vhost");
+  in->add_flag("--one-vhost", o->one_vhost,
+               "Import everything into one vhost, which is / unless --vhost is given");
 }
 
 }  // namespace ctl

@@ -1,18 +1,32 @@
 // The list_* commands, which print chosen columns of a list from the HTTP API.
 #include <algorithm>
+#include <sstream>
 
+#include "ctl/columns.h"
 #include "ctl/command.h"
 #include "tarrymq/queue/figure_table.h"
 
 namespace ctl {
 namespace {
 
+constexpr const char* kListGroup = "Lists";
+
+enum class ListScope : uint8_t {
+  broker,      // The rows belong to no vhost.
+  one_vhost,   // The list covers --vhost or "/", unless --all-vhosts is given.
+  all_vhosts,  // The list covers all vhosts, unless --vhost is given.
+};
+
 struct List {
   const char* name;
   const char* help;
   const char* base;  // The path after /api/.
-  bool in_vhost;     // The list is limited to --vhost, unless --all-vhosts is given.
+  ListScope scope;
   std::vector<std::string> columns;
+  /// Further fields, separated by spaces. They are suggested for a misspelt column even if the list
+  /// has no row to learn them from.
+  const char* other_fields = "";
+  const char* vhost_field = "vhost";
 };
 
 std::vector<std::string> default_queue_columns() {
@@ -25,75 +39,100 @@ std::vector<std::string> default_queue_columns() {
 
 const List kLists[] = {
     {"list_queues", "Lists queues, including the companion queues that hold waiting retries",
-     "queues", true, default_queue_columns()},
+     "queues", ListScope::one_vhost, default_queue_columns(),
+     "arguments auto_delete consumer_capacity consumer_utilisation delivery_limit durable "
+     "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
+     "last_due_at memory message_stats messages_details messages_delayed_details "
+     "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
+     "owner policy retry_stats single_active_consumer_tag state type vhost"},
     {"list_exchanges",
      "Lists exchanges",
      "exchanges",
-     true,
-     {"name", "type", "durable", "internal"}},
+     ListScope::one_vhost,
+     {"name", "type", "durable", "internal"},
+     "arguments auto_delete message_stats policy vhost"},
     {"list_bindings",
      "Lists bindings",
      "bindings",
-     true,
-     {"source", "destination_type", "destination", "routing_key"}},
+     ListScope::one_vhost,
+     {"source", "destination_type", "destination", "routing_key"},
+     "arguments properties_key vhost"},
     {"list_consumers",
      "Lists consumers",
      "consumers",
-     true,
+     ListScope::one_vhost,
      {"queue.name", "channel_details.name", "consumer_tag", "ack_required", "prefetch_count",
-      "active"}},
+      "active"},
+     "activity_status arguments channel_details consumer_timeout exclusive priority queue"},
     {"list_connections",
      "Lists client connections",
      "connections",
-     false,
-     {"name", "user", "vhost", "state", "channels", "recv_oct", "send_oct"}},
+     ListScope::all_vhosts,
+     {"name", "user", "vhost", "state", "channels", "recv_oct", "send_oct"},
+     "auth_mechanism channel_max client_properties connected_at frame_max host node peer_host "
+     "peer_port port protocol recv_cnt recv_oct_details send_cnt send_oct_details send_pend ssl "
+     "ssl_cipher ssl_protocol timeout type user_provided_name"},
     {"list_channels",
      "Lists the channels of all connections",
      "channels",
-     false,
-     {"name", "user", "consumer_count", "messages_unacknowledged", "prefetch_count", "confirm"}},
-    {"list_users", "Lists users", "users", false, {"name", "tags"}},
-    {"list_vhosts", "Lists virtual hosts", "vhosts", false, {"name", "messages", "description"}},
+     ListScope::all_vhosts,
+     {"name", "user", "consumer_count", "messages_unacknowledged", "prefetch_count", "confirm"},
+     "acks_uncommitted connection_details global_prefetch_count message_stats messages_uncommitted "
+     "messages_unconfirmed node number state transactional vhost"},
+    {"list_users", "Lists users", "users", ListScope::broker, {"name", "tags"}},
+    {"list_vhosts",
+     "Lists virtual hosts",
+     "vhosts",
+     ListScope::all_vhosts,
+     {"name", "messages", "description"},
+     "default_queue_type tags",
+     "name"},
     {"list_permissions",
-     "Lists the permissions of all users",
+     "Lists the permissions of users",
      "permissions",
-     false,
+     ListScope::all_vhosts,
      {"vhost", "user", "configure", "write", "read"}},
     {"list_topic_permissions",
      "Lists the topic permissions of all users",
      "topic-permissions",
-     false,
+     ListScope::all_vhosts,
      {"vhost", "user", "exchange", "write", "read"}},
     {"list_policies",
      "Lists policies",
      "policies",
-     true,
-     {"name", "pattern", "apply-to", "priority", "definition"}},
+     ListScope::one_vhost,
+     {"name", "pattern", "apply-to", "priority", "definition"},
+     "vhost"},
     {"list_operator_policies",
      "Lists operator policies",
      "operator-policies",
-     true,
-     {"name", "pattern", "apply-to", "priority", "definition"}},
+     ListScope::one_vhost,
+     {"name", "pattern", "apply-to", "priority", "definition"},
+     "vhost"},
     {"list_parameters",
      "Lists runtime parameters",
      "parameters",
-     false,
+     ListScope::all_vhosts,
      {"component", "vhost", "name", "value"}},
     {"list_global_parameters",
      "Lists global parameters",
      "global-parameters",
-     false,
+     ListScope::broker,
      {"name", "value"}},
     {"list_vhost_limits",
      "Lists the limits of virtual hosts",
      "vhost-limits",
-     false,
+     ListScope::all_vhosts,
      {"vhost", "value"}},
-    {"list_user_limits", "Lists the limits of users", "user-limits", false, {"user", "value"}},
+    {"list_user_limits",
+     "Lists the limits of users",
+     "user-limits",
+     ListScope::broker,
+     {"user", "value"}},
     {"list_nodes",
      "Lists the nodes of the broker",
      "nodes",
-     false,
+     ListScope::broker,
      {"name", "running", "mem_used", "disk_free", "uptime"}},
 };
 
@@ -103,39 +142,84 @@ struct ListOptions {
   bool all_vhosts = false, reverse = false, regex = false;
 };
 
-/// Without this warning, a mistyped name would only give an empty column.
-void remark_on_unknown(Session& session, const Json& rows,
-                       const std::vector<std::string>& columns) {
-  if (!rows.is_array() || rows.empty()) return;
-  for (const std::string& column : columns) {
-    const bool known = std::any_of(rows.begin(), rows.end(),
-                                   [&column](const Json& row) { return has_path(row, column); });
-    if (!known) session.say("tarrymqctl: no row has the field '" + column + "'");
+std::vector<std::string> known_fields(Session& session, const List& what, const std::string& at) {
+  std::vector<std::string> fields = what.columns;
+  std::istringstream others(what.other_fields);
+  for (std::string field; others >> field;) fields.push_back(field);
+  if (std::string_view(what.base) == "queues") {
+    for (const tarry::FigureRow& row : tarry::kFigureTable) {
+      if (!row.field.empty()) fields.emplace_back(row.field);
+    }
+  }
+  for (std::string& field : fields_of_first_row(session.client(), at))
+    fields.push_back(std::move(field));
+  return fields;
+}
+
+/// A field that no row has is not an error, because the broker leaves some fields out.
+void remark_on_unknown(Session& session, const List& what, const std::string& at, const Json& rows,
+                       const std::vector<std::string>& typed) {
+  if (session.quiet) return;
+  std::vector<std::string> known;
+  for (const std::string& column : typed) {
+    if (std::any_of(rows.begin(), rows.end(),
+                    [&column](const Json& row) { return has_path(row, column); }))
+      continue;
+    if (known.empty()) known = known_fields(session, what, at);
+    const std::string remark = remark_on_column(column, rows, known);
+    if (!remark.empty()) session.say("tarrymqctl: " + remark);
   }
 }
 
-void list(Session& session, const List& what, const ListOptions& options) {
-  const bool one_vhost = what.in_vhost && !options.all_vhosts;
+/// Prints the rows at the path `at` that `vhosts` selects.
+void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
+          const VhostFilter& vhosts) {
   std::vector<std::string> columns = options.columns.empty() ? what.columns : options.columns;
-  if (options.columns.empty() && what.in_vhost && options.all_vhosts)
-    columns.insert(columns.begin(), "vhost");
-  Query query;
+  if (options.columns.empty() && options.all_vhosts) columns.insert(columns.begin(), "vhost");
+  std::vector<std::string> typed = options.columns;
   std::string wanted;
   for (const std::string& column : columns) wanted += (wanted.empty() ? "" : ",") + column;
+  if (vhosts.name) wanted += std::string(",") + what.vhost_field;
+  Query query;
+  if (!options.sort.empty()) {
+    query.emplace_back("sort", options.sort);
+    wanted += "," + options.sort;
+    if (std::find(typed.begin(), typed.end(), options.sort) == typed.end())
+      typed.push_back(options.sort);
+  }
   query.emplace_back("columns", wanted);
-  if (!options.sort.empty()) query.emplace_back("sort", options.sort);
   if (options.reverse) query.emplace_back("sort_reverse", "true");
   if (!options.filter.empty()) query.emplace_back("name", options.filter);
   if (options.regex) query.emplace_back("use_regex", "true");
-  const std::string at = one_vhost ? path(what.base, session.vhost) : path(what.base);
-  const Json rows = session.client().get(at, query);
-  if (!options.columns.empty()) remark_on_unknown(session, rows, columns);
-  print_rows(rows, columns, session.format(), !session.quiet);
+  Json rows = vhosts.select(session.client().get(at, query), what.vhost_field);
+  remark_on_unknown(session, what, at, rows, typed);
+  session.print_list(std::move(rows), columns);
 }
 
-void list_user_permissions(Session& session, const std::string& user) {
-  print_rows(session.client().get(path("users", user) + "/permissions"),
-             {"vhost", "configure", "write", "read"}, session.format(), !session.quiet);
+CLI::App* add_list_command(CLI::App& app, Session& session, const List& what,
+                           const std::shared_ptr<ListOptions>& options) {
+  if (what.scope == ListScope::broker) {
+    return add_command(app, kListGroup, what.name, what.help, [&session, &what, options] {
+      list(session, what, *options, path(what.base), {});
+    });
+  }
+  if (what.scope == ListScope::all_vhosts) {
+    return add_command_across_vhosts(app, session, kListGroup, what.name, what.help,
+                                     [&session, &what, options](const VhostFilter& vhosts) {
+                                       list(session, what, *options, path(what.base), vhosts);
+                                     });
+  }
+  return add_command_in_vhost(app, session, kListGroup, what.name, what.help,
+                              [&session, &what, options](const std::string& vhost) {
+                                list(session, what, *options,
+                                     options->all_vhosts ? path(what.base) : path(what.base, vhost),
+                                     {});
+                              });
+}
+
+void list_user_permissions(Session& session, const VhostFilter& vhosts, const std::string& user) {
+  session.print_list(vhosts.select(session.client().get(path("users", user) + "/permissions")),
+                     {"vhost", "configure", "write", "read"});
 }
 
 }  // namespace
@@ -143,8 +227,7 @@ void list_user_permissions(Session& session, const std::string& user) {
 void add_list_commands(CLI::App& app, Session& session) {
   for (const List& what : kLists) {
     auto options = std::make_shared<ListOptions>();
-    CLI::App* command = add_command(app, "Lists", what.name, what.help,
-                                    [&session, &what, options] { list(session, what, *options); });
+    CLI::App* command = add_list_command(app, session, what, options);
     std::string defaults;
     for (const std::string& column : what.columns) defaults += " " + column;
     command->add_option(
@@ -155,14 +238,16 @@ void add_list_commands(CLI::App& app, Session& session) {
     command->add_flag("--regex", options->regex, "Treat --name as a regular expression");
     command->add_option("--sort", options->sort, "Field to sort by");
     command->add_flag("--reverse", options->reverse, "Sort in descending order");
-    if (what.in_vhost)
+    if (what.scope == ListScope::one_vhost)
       command->add_flag("--all-vhosts", options->all_vhosts,
                         "List all virtual hosts instead of only --vhost");
   }
   auto user = std::make_shared<std::string>();
-  add_command(app, "Lists", "list_user_permissions",
-              "Lists the permissions of one user in each virtual host",
-              [&session, user] { list_user_permissions(session, *user); })
+  add_command_across_vhosts(app, session, kListGroup, "list_user_permissions",
+                            "Lists the permissions of one user in each virtual host",
+                            [&session, user](const VhostFilter& vhosts) {
+                              list_user_permissions(session, vhosts, *user);
+                            })
       ->add_option("user", *user, "User name")
       ->required();
 }

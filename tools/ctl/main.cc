@@ -1,9 +1,12 @@
 // tarrymqctl: operations on a broker over its HTTP API. A command is a name, its arguments and
 // options.
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 
 #include "ctl/command.h"
+#include "ctl/display_text.h"
+#include "ctl/spelling.h"
 
 namespace {
 
@@ -18,8 +21,8 @@ constexpr const char* kFooter =
     "instead of\n"
     "--uri, and TARRYMQCTL_PASSWORD instead of --password to keep the password out of the process "
     "list.\n\n"
-    "Exit status: 0 success, 1 the broker refused the request, 2 usage error, 3 the broker is\n"
-    "unreachable or timed out, 4 login failed or permission denied, 5 not found.";
+    "Exit status: 0 success, 1 the broker refused the request or you answered no, 2 usage error,\n"
+    "3 the broker is unreachable or timed out, 4 login failed or permission denied, 5 not found.";
 
 void add_options(CLI::App& app, ctl::Session& session) {
   using ctl::Session;
@@ -35,13 +38,19 @@ void add_options(CLI::App& app, ctl::Session& session) {
                  "PEM file with the CA certificates to trust for https");
   app.add_flag("--insecure", session.target.insecure,
                "Do not verify the https certificate of the broker");
-  app.add_option("-p,--vhost", session.vhost, "Virtual host that the command applies to")
-      ->capture_default_str();
+  app.add_option("-p,--vhost")
+      ->description("Virtual host to act on; the help of each command says how it applies")
+      ->type_name("TEXT")
+      ->default_str("/")
+      ->check(ctl::not_empty());
   app.add_option("-f,--format", session.format_word, "Output format")
       ->check(CLI::IsMember({"table", "json"}))
       ->capture_default_str();
   app.add_flag("-q,--quiet,-s,--silent", session.quiet,
                "Print only results, without table headers or status messages");
+  app.add_flag("-y,--yes", session.yes, "Do not ask before acting on many connections or messages");
+  app.add_flag("--no-truncate", session.no_truncate,
+               "Do not cut long texts in lists to the width of the terminal");
   app.add_option("--timeout", session.target.timeout_s, "Seconds to wait for each response")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
@@ -61,6 +70,76 @@ void resolve_target(CLI::App& app, ctl::Session& session) {
   if (app.count("--user") > 0) target.user = said.user;
   if (app.count("--password") > 0) target.password = said.password;
   session.target = target;
+}
+
+std::vector<const CLI::App*> all_commands(const CLI::App& app) {
+  return app.get_subcommands([](const CLI::App*) { return true; });
+}
+
+bool takes_value(const CLI::App& app, const std::string& option_name) {
+  const CLI::Option* option = app.get_option_no_throw(option_name);
+  if (option != nullptr) return option->get_items_expected_max() > 0;
+  const auto commands = all_commands(app);
+  return std::any_of(commands.begin(), commands.end(),
+                     [&](const CLI::App* command) { return takes_value(*command, option_name); });
+}
+
+/// Returns the arguments in the reverse order that CLI11 wants. CLI11 would take the word after
+/// `--vhost=` as the value, so such an option is split into its name and an empty value.
+std::vector<std::string> arguments_to_parse(const CLI::App& app, int argc, char** argv) {
+  std::vector<std::string> words;
+  bool options_ended = false;
+  for (int i = 1; i < argc; ++i) {
+    const std::string word = argv[i];
+    const std::string name = word.substr(0, word.find('='));
+    options_ended = options_ended || word == "--";
+    if (!options_ended && word.starts_with("--") && word == name + "=" && takes_value(app, name))
+      words.insert(words.end(), {name, ""});
+    else
+      words.push_back(word);
+  }
+  std::reverse(words.begin(), words.end());
+  return words;
+}
+
+std::string unknown_command(const CLI::App& app, const std::string& word) {
+  std::vector<std::string> names;
+  for (const CLI::App* command : all_commands(app)) {
+    names.push_back(command->get_name());
+    names.insert(names.end(), command->get_aliases().begin(), command->get_aliases().end());
+  }
+  const std::string nearest = ctl::nearest_name(word, names);
+  return "unknown command '" + word + "'; " +
+         (nearest.empty() ? "tarrymqctl --help lists all commands"
+                          : "did you mean '" + nearest + "'?");
+}
+
+/// Names the unknown command, or an unknown option that resembles a known one. Otherwise it returns
+/// "", and CLI11's own message applies.
+std::string misspelling(const CLI::App& app) {
+  std::vector<const CLI::Option*> options = app.get_options();
+  const std::vector<CLI::App*> chosen = app.get_subcommands();
+  for (const CLI::App* command : chosen) {
+    for (const CLI::Option* option : command->get_options()) options.push_back(option);
+  }
+  std::vector<std::string> names;
+  for (const CLI::Option* option : options)
+    names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
+  for (const std::string& word : app.remaining()) {
+    if (chosen.empty() && !word.starts_with('-')) return unknown_command(app, word);
+    if (!word.starts_with("--")) continue;
+    const std::string name = word.substr(0, word.find('='));
+    const std::string nearest = ctl::nearest_name(name.substr(2), names);
+    if (!nearest.empty() && "--" + nearest != name)
+      return "unknown option '" + name + "'; did you mean '--" + nearest + "'?";
+  }
+  return "";
+}
+
+int report_failure(const ctl::Failure& failure) {
+  std::fflush(stdout);
+  std::fprintf(stderr, "tarrymqctl: %s\n", ctl::printable(failure.line).c_str());
+  return failure.code;
 }
 
 }  // namespace
@@ -92,24 +171,15 @@ int main(int argc, char** argv) {
   ctl::add_definition_commands(app, session);
   ctl::add_completion_command(app);
   try {
-    app.parse(argc, argv);
+    app.parse(arguments_to_parse(app, argc, argv));
   } catch (const CLI::ParseError& error) {
     const bool asked = error.get_exit_code() == static_cast<int>(CLI::ExitCodes::Success);
-    if (!asked && app.get_subcommands().empty()) {
-      for (const std::string& word : app.remaining()) {
-        if (word.starts_with('-')) continue;
-        std::fprintf(stderr,
-                     "tarrymqctl: unknown command '%s'; tarrymqctl --help lists all commands\n",
-                     word.c_str());
-        return ctl::kExitUsage;
-      }
-    }
+    const std::string misspelt = asked ? "" : misspelling(app);
+    if (!misspelt.empty()) return report_failure({ctl::kExitUsage, misspelt});
     (void)app.exit(error);
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (const ctl::Failure& failure) {
-    std::fflush(stdout);
-    std::fprintf(stderr, "tarrymqctl: %s\n", failure.line.c_str());
-    return failure.code;
+    return report_failure(failure);
   } catch (const std::exception& error) {
     std::fprintf(stderr, "tarrymqctl: unexpected response: %s\n", error.what());
     return ctl::kExitRefused;

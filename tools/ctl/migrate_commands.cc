@@ -163,9 +163,9 @@ class Source {
     amqp_connection_info info;
     amqp_default_connection_info(&info);
     if (amqp_parse_url(text.data(), &info) != AMQP_STATUS_OK || info.ssl != 0) {
-      throw Failure{
-          kExitUsage,
-          "--from: '" + uri_ + "' does not have the form amqp://user:password@host:5672/vhost"};
+      throw Failure{kExitUsage,
+                    "--from: '" + without_password(uri_) +
+                        "' does not have the form amqp://user:password@host:5672/vhost"};
     }
     amqp_socket_t* socket = amqp_tcp_socket_new(connection_);
     if (socket == nullptr || amqp_socket_open(socket, info.host, info.port) != AMQP_STATUS_OK) {
@@ -341,8 +341,8 @@ struct Migrated {
 };
 
 /// Those that are there now; whoever still publishes into it is not waited for.
-void migrate_one(Session& session, const MigrateOptions& o, Source& source,
-                 const std::string& wait_queue, Migrated& all) {
+void migrate_one(Session& session, const std::string& vhost, const MigrateOptions& o,
+                 Source& source, const std::string& wait_queue, Migrated& all) {
   const int64_t ttl_ms = o.ttl_ms != kUnknown ? o.ttl_ms : delay_in_name(wait_queue);
   const uint64_t there = source.count(wait_queue);
   uint64_t left = o.limit > 0 ? std::min(there, o.limit - all.moved) : there;
@@ -350,7 +350,7 @@ void migrate_one(Session& session, const MigrateOptions& o, Source& source,
     std::cout << wait_queue << ": " << there << " waiting\n";
     return;
   }
-  const std::string parking = path("queues", session.vhost, o.into) + "/delayed";
+  const std::string parking = path("queues", vhost, o.into) + "/delayed";
   ProgressBar bar(wait_queue);
   const uint64_t total = left;
   for (bool empty = false; left > 0 && !empty;) {
@@ -381,18 +381,38 @@ void migrate_one(Session& session, const MigrateOptions& o, Source& source,
   }
 }
 
-void migrate(Session& session, MigrateOptions o) {
+/// Counts on a connection of its own, because an open one would miss heartbeats during the
+/// question.
+std::string migration_plan(const std::string& vhost, const MigrateOptions& o) {
+  uint64_t count = 0;
+  Source source(o.from);
+  try {
+    for (const std::string& wait_queue : o.wait_queues) count += source.count(wait_queue);
+  } catch (const Failure& failure) {
+    // The migration moves the queues before the missing one, and then reports it.
+    if (failure.code != kExitNotFound) throw;
+  }
+  if (o.limit > 0) count = std::min(count, o.limit);
+  if (count == 0) return "";
+  return "move " + counted(count, "message") + " from " +
+         counted(o.wait_queues.size(), "wait queue") + " to queue '" + o.into + "' in vhost '" +
+         vhost + "'";
+}
+
+void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
   if (o.main_queue.empty()) o.main_queue = o.into;
-  const Json queue = session.client().get(path("queues", session.vhost, o.into));
+  const Json queue = session.client().get(path("queues", vhost, o.into));
   if (!queue.value("arguments", Json::object()).contains("x-delayed-retry-min")) {
     throw Failure{kExitRefused, "queue '" + o.into +
                                     "' has no retries; declare it with x-delayed-retry-min first"};
   }
+  if (!o.dry_run) session.confirm([&] { return migration_plan(vhost, o); });
   Source source(o.from);
+
   Migrated all;
   for (const std::string& wait_queue : o.wait_queues) {
     if (o.limit > 0 && all.moved >= o.limit) break;
-    migrate_one(session, o, source, wait_queue, all);
+    migrate_one(session, vhost, o, source, wait_queue, all);
   }
   if (!o.dry_run) print_object(Json{{"moved", all.moved}}, session.format());
 }
@@ -401,10 +421,10 @@ void migrate(Session& session, MigrateOptions o) {
 
 void add_migrate_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<MigrateOptions>();
-  CLI::App* command =
-      add_command(app, kMigrateGroup, "migrate_waiting",
-                  "Moves messages from wait queues on any AMQP broker into the retries of a queue",
-                  [=, &session] { migrate(session, *o); });
+  CLI::App* command = add_command_in_vhost(
+      app, session, kMigrateGroup, "migrate_waiting",
+      "Moves messages from wait queues on any AMQP broker into the retries of a queue",
+      [=, &session](const std::string& vhost) { migrate(session, vhost, *o); });
   command
       ->add_option("queue", o->into,
                    "Target queue on this broker; it must be declared with x-delayed-retry-min")

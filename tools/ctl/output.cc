@@ -4,27 +4,46 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <ctime>
+
+#include "ctl/display_text.h"
 
 namespace ctl {
 namespace {
 
 constexpr size_t kBarCells = 30;
+constexpr size_t kColumnGap = 2;
+constexpr size_t kNarrowestCutColumn = 4;
 
-/// Characters as a terminal counts them, roughly: bytes that continue an UTF-8 sequence take no
-/// room.
-size_t width(const std::string& text) {
-  return static_cast<size_t>(std::count_if(text.begin(), text.end(), [](char c) {
-    return (static_cast<unsigned char>(c) & 0xC0) != 0x80;
-  }));
+std::string in_utc(int64_t ms) {
+  const auto seconds = static_cast<std::time_t>(ms / 1000);
+  std::tm parts{};
+  char text[40];
+  if (gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
+  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
 }
 
-/// Control characters would move the cursor.
-std::string tame(const std::string& text) {
-  std::string out = text;
-  for (char& c : out) {
-    if (static_cast<unsigned char>(c) < 0x20 || c == 0x7F) c = '?';
+bool may_be_cut(const std::string& column, const Json& value) {
+  return !value.is_number() && !value.is_boolean() && column != "id" && !column.ends_with("_at");
+}
+
+/// Returns the widths that fit the columns into a line. Each starts at its minimum, and the room
+/// that is left goes to the narrowest first, so that only the widest columns are cut.
+std::vector<size_t> fitted_widths(const std::vector<size_t>& full, std::vector<size_t> widths,
+                                  size_t line_width) {
+  size_t used = 0;
+  for (size_t i = 0; i < full.size(); ++i) {
+    widths[i] = std::max(widths[i], std::min(full[i], kNarrowestCutColumn));
+    used += widths[i] + (i == 0 ? 0 : kColumnGap);
   }
-  return out;
+  for (size_t level = kNarrowestCutColumn; level < line_width && used < line_width; ++level) {
+    for (size_t i = 0; i < full.size() && used < line_width; ++i) {
+      if (widths[i] != level || full[i] == level) continue;
+      ++widths[i];
+      ++used;
+    }
+  }
+  return widths;
 }
 
 void write(const std::string& text) { std::fwrite(text.data(), 1, text.size(), stdout); }
@@ -35,18 +54,19 @@ void print_flat(const std::string& name, const Json& value) {
       print_flat(name.empty() ? key : name + "." + key, inner);
     return;
   }
-  write(name + ": " + cell(value) + "\n");
+  write(printable(name) + ": " + cell(value) + "\n");
 }
 
 }  // namespace
 
 std::string cell(const Json& value) {
   if (value.is_null()) return "";
-  if (value.is_string()) return tame(value.get<std::string>());
+  if (value.is_string()) return printable(value.get<std::string>());
   if (value.is_array() &&
       std::all_of(value.begin(), value.end(), [](const Json& v) { return v.is_string(); })) {
     std::string out;
-    for (const Json& word : value) out += (out.empty() ? "" : ",") + tame(word.get<std::string>());
+    for (const Json& word : value)
+      out += (out.empty() ? "" : ",") + printable(word.get<std::string>());
     return out;
   }
   if (value.is_number_float()) {
@@ -54,7 +74,7 @@ std::string cell(const Json& value) {
     std::snprintf(text, sizeof text, "%.1f", value.get<double>());
     return text;
   }
-  return tame(value.dump(-1, ' ', false, Json::error_handler_t::replace));
+  return printable(value.dump(-1, ' ', false, Json::error_handler_t::replace));
 }
 
 Json at_path(const Json& object, const std::string& path) {
@@ -74,8 +94,25 @@ bool has_path(const Json& object, const std::string& path) {
   return found != object.end() && found->is_object() && has_path(*found, path.substr(dot + 1));
 }
 
-void print_rows(const Json& rows, const std::vector<std::string>& columns, Format format,
-                bool head) {
+uint64_t number_at(const Json& object, const std::string& path) {
+  const Json value = at_path(object, path);
+  return value.is_number() ? value.get<uint64_t>() : 0;
+}
+
+std::string counted(uint64_t count, const std::string& noun) {
+  return std::to_string(count) + " " + noun + (count == 1 ? "" : "s");
+}
+
+void spell_out_times(Json& object) {
+  if (!object.is_object()) return;
+  for (auto field = object.begin(); field != object.end(); ++field) {
+    if (field.key().ends_with("_at") && field->is_number_integer())
+      *field = in_utc(field->get<int64_t>());
+  }
+}
+
+void print_rows(const Json& rows, const std::vector<std::string>& columns, Format format, bool head,
+                std::optional<size_t> line_width) {
   if (format == Format::json) {
     Json out = Json::array();
     for (const Json& row : rows) {
@@ -86,21 +123,26 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
     return write(out.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
   }
   std::vector<std::vector<std::string>> table;
-  if (head) table.push_back(columns);
-  for (const Json& row : rows) {
-    std::vector<std::string> line;
-    for (const std::string& column : columns) line.push_back(cell(at_path(row, column)));
-    table.push_back(std::move(line));
-  }
-  std::vector<size_t> widths(columns.size(), 0);
-  for (const auto& line : table) {
-    for (size_t i = 0; i < line.size(); ++i) widths[i] = std::max(widths[i], width(line[i]));
-  }
+  std::vector<size_t> widths(columns.size(), 0), uncut_widths(columns.size(), 0);
+  const auto add_line = [&](const auto& value_of) {
+    std::vector<std::string>& line = table.emplace_back();
+    for (size_t i = 0; i < columns.size(); ++i) {
+      const Json value = value_of(columns[i]);
+      const size_t width = display_width(line.emplace_back(cell(value)));
+      widths[i] = std::max(widths[i], width);
+      if (!may_be_cut(columns[i], value)) uncut_widths[i] = std::max(uncut_widths[i], width);
+    }
+  };
+  if (head) add_line([](const std::string& column) { return Json(column); });
+  for (const Json& row : rows)
+    add_line([&row](const std::string& column) { return at_path(row, column); });
+  if (line_width) widths = fitted_widths(widths, uncut_widths, *line_width);
   for (const auto& line : table) {
     std::string out;
     for (size_t i = 0; i < line.size(); ++i) {
-      out += line[i];
-      if (i + 1 < line.size()) out += std::string(widths[i] - width(line[i]) + 2, ' ');
+      const std::string text = cut_to_width(line[i], widths[i]);
+      out += text;
+      if (i + 1 < line.size()) out.append(widths[i] - display_width(text) + kColumnGap, ' ');
     }
     write(out + "\n");
   }
@@ -109,11 +151,13 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
 void print_object(const Json& object, Format format) {
   if (format == Format::json)
     return write(object.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
-  print_flat("", object);
+  Json readable = object;
+  spell_out_times(readable);
+  print_flat("", readable);
 }
 
-ProgressBar::ProgressBar(std::string what)
-    : what_(std::move(what)), visible_(isatty(STDERR_FILENO) == 1) {}
+ProgressBar::ProgressBar(const std::string& what)
+    : what_(printable(what)), visible_(isatty(STDERR_FILENO) == 1) {}
 
 ProgressBar::~ProgressBar() {
   if (visible_ && shown_percent_ >= 0) std::fprintf(stderr, "\r\033[K");
@@ -128,7 +172,7 @@ void ProgressBar::show(uint64_t done, uint64_t total, const std::string& note) {
   const size_t full = kBarCells * static_cast<size_t>(percent) / 100;
   const std::string bar = std::string(full, '#') + std::string(kBarCells - full, '.');
   std::fprintf(stderr, "\r\033[K%s [%s] %3d %% %s", what_.c_str(), bar.c_str(), percent,
-               note.c_str());
+               printable(note).c_str());
   std::fflush(stderr);
 }
 

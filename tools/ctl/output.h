@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <nlohmann/json.hpp>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -17,18 +18,25 @@ std::string cell(const Json& value);
 Json at_path(const Json& object, const std::string& path);
 /// Whether there is one, also null.
 bool has_path(const Json& object, const std::string& path);
-/// Rows of objects, these columns of them. JSON: an array of objects; table: a head line and
-/// aligned columns.
-void print_rows(const Json& rows, const std::vector<std::string>& columns, Format format,
-                bool head);
-/// One object: JSON as it is, or a line each of name and value, nested ones with a dotted name.
+/// Returns the number in a field of an object, or 0 if there is none.
+uint64_t number_at(const Json& object, const std::string& path);
+/// Returns words such as "1 queue" or "2 queues".
+std::string counted(uint64_t count, const std::string& noun);
+/// Replaces the milliseconds in an object's own fields that end in "_at" with texts such as
+/// 2026-01-31T12:00:00Z. Nested objects hold the users' data and stay as they are.
+void spell_out_times(Json& object);
+/// Prints these columns of the rows, as an array of JSON objects or as an aligned table. If
+/// `line_width` is given, it cuts a table's longest texts to fit, but never a number, id or time.
+void print_rows(const Json& rows, const std::vector<std::string>& columns, Format format, bool head,
+                std::optional<size_t> line_width = std::nullopt);
+/// Prints an object as JSON, or as one line for each field with dotted names and readable times.
 void print_object(const Json& object, Format format);
 
 /// A bar on stderr, when that is a terminal: what is done of a whole, redrawn in place. Nothing
 /// else.
 class ProgressBar {
  public:
-  explicit ProgressBar(std::string what);
+  explicit ProgressBar(const std::string& what);
   ~ProgressBar();  // takes the bar away
   void show(uint64_t done, uint64_t total, const std::string& note = "");
 

@@ -16,19 +16,18 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
   const std::string word = is_operator ? "operator_policy" : "policy";
   const char* base = is_operator ? "operator-policies" : "policies";
   if (is_operator) o->apply_to = "queues";
-  CLI::App* set =
-      add_command(app, kPolicyGroup, "set_" + word,
-                  is_operator
-                      ? "Sets an operator policy, whose limits cap queue arguments and other "
-                        "policies"
-                      : "Sets a policy for all queues and exchanges whose names match a pattern",
-                  [=, &session] {
-                    session.client().send("PUT", path(base, session.vhost, o->name),
-                                          {{"pattern", o->pattern},
-                                           {"definition", json_object("definition", o->definition)},
-                                           {"priority", o->priority},
-                                           {"apply-to", o->apply_to}});
-                  });
+  CLI::App* set = add_command_in_vhost(
+      app, session, kPolicyGroup, "set_" + word,
+      is_operator ? "Sets an operator policy, whose limits cap queue arguments and other "
+                    "policies"
+                  : "Sets a policy for all queues and exchanges whose names match a pattern",
+      [=, &session](const std::string& vhost) {
+        session.client().send("PUT", path(base, vhost, o->name),
+                              {{"pattern", o->pattern},
+                               {"definition", json_object("definition", o->definition)},
+                               {"priority", o->priority},
+                               {"apply-to", o->apply_to}});
+      });
   set->add_option("name", o->name)->required();
   set->add_option("pattern", o->pattern, "Regular expression that names must match")->required();
   set->add_option("definition", o->definition,
@@ -43,9 +42,11 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
              ? "Kind of queue to match: queues, classic_queues or quorum_queues"
              : "Kind of object to match: all, queues, exchanges, classic_queues or quorum_queues")
       ->capture_default_str();
-  add_command(app, kPolicyGroup, "clear_" + word,
-              is_operator ? "Removes an operator policy" : "Removes a policy",
-              [=, &session] { session.client().remove(path(base, session.vhost, o->name)); })
+  add_command_in_vhost(app, session, kPolicyGroup, "clear_" + word,
+                       is_operator ? "Removes an operator policy" : "Removes a policy",
+                       [=, &session](const std::string& vhost) {
+                         session.client().remove(path(base, vhost, o->name));
+                       })
       ->add_option("name", o->name)
       ->required();
 }
@@ -59,18 +60,20 @@ void add_policy_commands(CLI::App& app, Session& session) {
     std::string component, name, value;
   };
   auto o = std::make_shared<Options>();
-  CLI::App* set = add_command(app, kPolicyGroup, "set_parameter",
-                              "Sets a runtime parameter of a component in --vhost", [=, &session] {
-                                session.client().send(
-                                    "PUT", path("parameters", o->component, session.vhost, o->name),
-                                    {{"value", json_or_text(o->value)}});
-                              });
+  CLI::App* set = add_command_in_vhost(
+      app, session, kPolicyGroup, "set_parameter",
+      "Sets a runtime parameter of a component in --vhost",
+      [=, &session](const std::string& vhost) {
+        session.client().send("PUT", path("parameters", o->component, vhost, o->name),
+                              {{"value", json_or_text(o->value)}});
+      });
   set->add_option("component", o->component)->required();
   set->add_option("name", o->name)->required();
   set->add_option("value", o->value, "JSON value or plain text")->required();
-  CLI::App* clear = add_command(
-      app, kPolicyGroup, "clear_parameter", "Removes a runtime parameter", [=, &session] {
-        session.client().remove(path("parameters", o->component, session.vhost, o->name));
+  CLI::App* clear = add_command_in_vhost(
+      app, session, kPolicyGroup, "clear_parameter", "Removes a runtime parameter",
+      [=, &session](const std::string& vhost) {
+        session.client().remove(path("parameters", o->component, vhost, o->name));
       });
   clear->add_option("component", o->component)->required();
   clear->add_option("name", o->name)->required();

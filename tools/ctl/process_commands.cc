@@ -26,6 +26,11 @@ void backup(Session& session, const std::string& directory, bool wait) {
 }
 
 void drain(Session& session, uint64_t timeout_s, bool wait) {
+  session.confirm([&] {
+    const uint64_t open = number_at(session.client().try_get("/api/drain"), "connections");
+    return "refuse new clients until the broker restarts, and close " +
+           counted(open, "connection") + " after at most " + std::to_string(timeout_s) + " s";
+  });
   Json now = session.client().send("POST", "/api/drain", Json{{"timeout_ms", timeout_s * 1000}});
   if (wait) {
     const auto first = now.value("connections", uint64_t{0});

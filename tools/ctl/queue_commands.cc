@@ -1,7 +1,9 @@
 // Queues, exchanges, bindings and single messages.
 #include <iostream>
+#include <set>
 
 #include "ctl/command.h"
+#include "ctl/display_text.h"
 
 namespace ctl {
 namespace {
@@ -27,13 +29,81 @@ Query conditions(const QueueOptions& o) {
 
 std::string exchange_part(const std::string& name) { return name.empty() ? "amq.default" : name; }
 
+/// What the named queues hold. It leaves out queues that do not exist.
+struct QueueContents {
+  uint64_t queues = 0, queued = 0, unacknowledged = 0, consumers = 0;
+  std::string label;     // "queue 'orders' in vhost '/'" or "2 queues in vhost '/'"
+  bool complete = true;  // It is false if the user may not read the figures of a queue.
+};
+
+QueueContents contents_of(Session& session, const std::string& vhost,
+                          const std::vector<std::string>& names) {
+  QueueContents contents;
+  for (const std::string& name : std::set(names.begin(), names.end())) {
+    const Answer answer = session.client().try_call(
+        "GET", with_query(path("queues", vhost, name),
+                          {{"columns",
+                            "messages_ready,messages_delayed,messages_unacknowledged,consumers"}}));
+    if (answer.status == 404) continue;
+    if (answer.status == 401) session.client().fail("GET", path("queues", vhost, name), answer);
+    const Json queue = answer.status == 200 ? answer.json() : Json();
+    contents.complete = contents.complete && has_path(queue, "messages_ready");
+    contents.queued += number_at(queue, "messages_ready") + number_at(queue, "messages_delayed");
+    contents.unacknowledged += number_at(queue, "messages_unacknowledged");
+    contents.consumers += number_at(queue, "consumers");
+    contents.label =
+        ++contents.queues == 1 ? "queue '" + name + "'" : counted(contents.queues, "queue");
+  }
+  contents.label += " in vhost '" + vhost + "'";
+  return contents;
+}
+
+void delete_queues(Session& session, const std::string& vhost, const QueueOptions& o) {
+  session.confirm([&]() -> std::string {
+    const QueueContents contents = contents_of(session, vhost, o.names);
+    if (!contents.complete) return "delete " + contents.label;
+    const uint64_t messages = contents.queued + contents.unacknowledged;
+    if (contents.queues <= 1 && messages == 0 && contents.consumers == 0) return "";
+    return "delete " + contents.label + " with " + counted(messages, "message") + " and " +
+           counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
+           (o.if_unused ? ", if unused" : "");
+  });
+  for (const std::string& name : o.names)
+    session.client().remove(with_query(path("queues", vhost, name), conditions(o)));
+}
+
+/// Returns the number of purged messages, or null if the broker does not report it.
+Json purge_queue(Session& session, const std::string& vhost, const std::string& name) {
+  const std::string at = path("queues", vhost, name) + "/contents?count=true";
+  return at_path(session.client().call("DELETE", at).json(), "message_count");
+}
+
+void purge_queues(Session& session, const std::string& vhost, const QueueOptions& o) {
+  session.confirm([&]() -> std::string {
+    const QueueContents contents = contents_of(session, vhost, o.names);
+    if (!contents.complete) return "remove all messages from " + contents.label;
+    if (contents.queued == 0) return "";
+    return "remove " + counted(contents.queued, "message") + " from " + contents.label;
+  });
+  Json results = Json::array();
+  for (const std::string& name : o.names) {
+    const Json count = purge_queue(session, vhost, name);
+    results.push_back(Json{{"name", name}, {"purged", count}});
+    if (session.format() == Format::json || session.quiet) continue;
+    std::cout << "purged "
+              << (count.is_number() ? counted(count.get<uint64_t>(), "message") + " from " : "")
+              << "queue '" << printable(name) << "'" << std::endl;
+  }
+  if (session.format() == Format::json) print_object(results, Format::json);
+}
+
 void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* declare = add_command(
-      app, kQueueGroup, "declare_queue", "Declares a queue, which is durable by default",
-      [=, &session] {
+  CLI::App* declare = add_command_in_vhost(
+      app, session, kQueueGroup, "declare_queue", "Declares a queue, which is durable by default",
+      [=, &session](const std::string& vhost) {
         Json arguments = json_object("--arguments", o->arguments);
         if (!o->type.empty()) arguments["x-queue-type"] = o->type;
-        session.client().send("PUT", path("queues", session.vhost, o->name),
+        session.client().send("PUT", path("queues", vhost, o->name),
                               {{"durable", !o->transient},
                                {"auto_delete", o->auto_delete},
                                {"arguments", arguments}});
@@ -49,32 +119,24 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
   declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
   declare->add_flag("--auto-delete", o->auto_delete,
                     "Delete the queue when its last consumer leaves");
-  CLI::App* remove = add_command(
-      app, kQueueGroup, "delete_queue", "Deletes queues with all their messages", [=, &session] {
-        for (const std::string& name : o->names) {
-          session.client().remove(with_query(path("queues", session.vhost, name), conditions(*o)));
-        }
-      });
+  CLI::App* remove = add_command_in_vhost(
+      app, session, kQueueGroup, "delete_queue", "Deletes queues with all their messages",
+      [=, &session](const std::string& vhost) { delete_queues(session, vhost, *o); });
   remove->add_option("names", o->names)->required();
   remove->add_flag("--if-unused", o->if_unused, "Delete a queue only if it has no consumers");
   remove->add_flag("--if-empty", o->if_empty, "Delete a queue only if it has no messages");
-  CLI::App* purge = add_command(
-      app, kQueueGroup, "purge_queue",
-      "Removes the messages of queues, including those that wait for a retry", [=, &session] {
-        ProgressBar bar("purge");
-        for (size_t i = 0; i < o->names.size(); ++i) {
-          bar.show(i, o->names.size(), o->names[i]);
-          session.client().remove(path("queues", session.vhost, o->names[i]) + "/contents");
-        }
-      });
+  CLI::App* purge = add_command_in_vhost(
+      app, session, kQueueGroup, "purge_queue",
+      "Removes the messages of queues, including those that wait for a retry",
+      [=, &session](const std::string& vhost) { purge_queues(session, vhost, *o); });
   purge->add_option("names", o->names)->required();
 }
 
 void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* declare = add_command(
-      app, kQueueGroup, "declare_exchange", "Declares an exchange, which is durable by default",
-      [=, &session] {
-        session.client().send("PUT", path("exchanges", session.vhost, o->name),
+  CLI::App* declare = add_command_in_vhost(
+      app, session, kQueueGroup, "declare_exchange",
+      "Declares an exchange, which is durable by default", [=, &session](const std::string& vhost) {
+        session.client().send("PUT", path("exchanges", vhost, o->name),
                               {{"type", o->type},
                                {"durable", !o->transient},
                                {"auto_delete", o->auto_delete},
@@ -91,19 +153,18 @@ void add_exchange_management(CLI::App& app, Session& session, const Shared& o) {
   declare->add_flag("--auto-delete", o->auto_delete,
                     "Delete the exchange when its last binding is removed");
   declare->add_flag("--internal", o->internal, "Do not let clients publish to the exchange");
-  CLI::App* remove = add_command(
-      app, kQueueGroup, "delete_exchange", "Deletes an exchange and its bindings", [=, &session] {
-        session.client().remove(
-            with_query(path("exchanges", session.vhost, o->name), conditions(*o)));
+  CLI::App* remove = add_command_in_vhost(
+      app, session, kQueueGroup, "delete_exchange", "Deletes an exchange and its bindings",
+      [=, &session](const std::string& vhost) {
+        session.client().remove(with_query(path("exchanges", vhost, o->name), conditions(*o)));
       });
   remove->add_option("name", o->name)->required();
   remove->add_flag("--if-unused", o->if_unused, "Delete the exchange only if it has no bindings");
 }
 
-void unbind(Session& session, const QueueOptions& o) {
-  const std::string at = path("bindings", session.vhost) + "/e/" +
-                         encode(exchange_part(o.exchange)) + (o.kind == "queue" ? "/q/" : "/e/") +
-                         encode(o.name);
+void unbind(Session& session, const std::string& vhost, const QueueOptions& o) {
+  const std::string at = path("bindings", vhost) + "/e/" + encode(exchange_part(o.exchange)) +
+                         (o.kind == "queue" ? "/q/" : "/e/") + encode(o.name);
   size_t removed = 0;
   for (const Json& binding : session.client().get(at)) {
     if (binding.value("routing_key", "") != o.key) continue;
@@ -124,9 +185,10 @@ void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
         ->check(CLI::IsMember({"queue", "exchange"}))
         ->capture_default_str();
   };
-  CLI::App* bind = add_command(
-      app, kQueueGroup, "bind", "Binds a queue or an exchange to an exchange", [=, &session] {
-        const std::string at = path("bindings", session.vhost) + "/e/" +
+  CLI::App* bind = add_command_in_vhost(
+      app, session, kQueueGroup, "bind", "Binds a queue or an exchange to an exchange",
+      [=, &session](const std::string& vhost) {
+        const std::string at = path("bindings", vhost) + "/e/" +
                                encode(exchange_part(o->exchange)) +
                                (o->kind == "queue" ? "/q/" : "/e/") + encode(o->name);
         session.client().send(
@@ -136,13 +198,14 @@ void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
   options(bind);
   bind->add_option("--arguments", o->arguments,
                    "JSON object, such as '{\"x-match\": \"all\", ...}' for a headers exchange");
-  options(add_command(app, kQueueGroup, "unbind", "Removes a binding",
-                      [=, &session] { unbind(session, *o); }));
+  options(add_command_in_vhost(
+      app, session, kQueueGroup, "unbind", "Removes a binding",
+      [=, &session](const std::string& vhost) { unbind(session, vhost, *o); }));
 }
 
-void publish(Session& session, const QueueOptions& o) {
+void publish(Session& session, const std::string& vhost, const QueueOptions& o) {
   const Json answer = session.client().send(
-      "POST", path("exchanges", session.vhost, exchange_part(o.exchange)) + "/publish",
+      "POST", path("exchanges", vhost, exchange_part(o.exchange)) + "/publish",
       {{"routing_key", o.key},
        {"payload", o.payload == "-" ? read_file("-") : o.payload},
        {"payload_encoding", "string"},
@@ -152,13 +215,13 @@ void publish(Session& session, const QueueOptions& o) {
   session.say("published");
 }
 
-void get(Session& session, const QueueOptions& o) {
+void get(Session& session, const std::string& vhost, const QueueOptions& o) {
   const char* mode = o.mode == "peek"     ? "ack_requeue_true"
                      : o.mode == "take"   ? "ack_requeue_false"
                      : o.mode == "reject" ? "reject_requeue_true"
                                           : "reject_requeue_false";
   const Json messages =
-      session.client().send("POST", path("queues", session.vhost, o.name) + "/get",
+      session.client().send("POST", path("queues", vhost, o.name) + "/get",
                             {{"count", o.count}, {"ackmode", mode}, {"encoding", "auto"}});
   print_rows(messages,
              {"exchange", "routing_key", "redelivered", "payload_bytes", "payload_encoding",
@@ -167,8 +230,9 @@ void get(Session& session, const QueueOptions& o) {
 }
 
 void add_messages(CLI::App& app, Session& session, const Shared& o) {
-  CLI::App* send = add_command(app, kQueueGroup, "publish", "Publishes one message",
-                               [=, &session] { publish(session, *o); });
+  CLI::App* send = add_command_in_vhost(
+      app, session, kQueueGroup, "publish", "Publishes one message",
+      [=, &session](const std::string& vhost) { publish(session, vhost, *o); });
   send->add_option("key", o->key, "Routing key; for the default exchange, the name of a queue")
       ->required();
   send->add_option("payload", o->payload, "Message body, or - to read it from standard input")
@@ -177,9 +241,10 @@ void add_messages(CLI::App& app, Session& session, const Shared& o) {
                    "Exchange to publish to instead of the default exchange");
   send->add_option("--properties", o->properties,
                    "JSON object, such as '{\"delivery_mode\": 2, \"headers\": {\"k\": 1}}'");
-  CLI::App* take = add_command(app, kQueueGroup, "get",
-                               "Shows messages of a queue; by default they stay in the queue",
-                               [=, &session] { get(session, *o); });
+  CLI::App* take =
+      add_command_in_vhost(app, session, kQueueGroup, "get",
+                           "Shows messages of a queue; by default they stay in the queue",
+                           [=, &session](const std::string& vhost) { get(session, vhost, *o); });
   take->add_option("queue", o->name)->required();
   take->add_option("-n,--count", o->count, "Maximum number of messages")->capture_default_str();
   take->add_option(

@@ -40,7 +40,33 @@ void follow(Session& session, const std::string& id, uint64_t expected) {
   }
 }
 
-void redrive(Session& session, const RedriveOptions& o) {
+/// Counting the matches of a filter reads the whole queue, so it is done only for a question.
+std::string redrive_plan(Session& session, const std::string& vhost, const RedriveOptions& o,
+                         Json body, uint64_t ready) {
+  uint64_t count = ready;
+  bool exact = !body.contains("filter");
+  if (!exact && session.asks()) {
+    body["dry_run"] = true;
+    count =
+        number_at(session.client().send("POST", path("queues", vhost, o.queue) + "/redrive", body),
+                  "matched");
+    exact = true;
+  }
+  if (o.limit > 0) count = std::min(count, o.limit);
+  if (count == 0) return "";
+  return std::string("move ") + (exact ? "" : "up to ") + counted(count, "message") +
+         " from queue '" + o.queue + "' in vhost '" + vhost + "' to " +
+         (o.target == "origin" ? "the original queues" : "queue '" + o.target + "'");
+}
+
+Json find_redrive(Session& session, const VhostFilter& vhosts, const std::string& id) {
+  Json found = session.client().get(path("redrives", id));
+  if (vhosts.name && !vhosts.admits(found.value("vhost", "")))
+    throw Failure{kExitNotFound, "no redrive '" + id + "' in vhost '" + *vhosts.name + "'"};
+  return found;
+}
+
+void redrive(Session& session, const std::string& vhost, const RedriveOptions& o) {
   Json body{{"target", o.target}, {"reset_budget", !o.keep_budget}, {"dry_run", o.dry_run}};
   if (o.limit > 0) body["limit"] = o.limit;
   if (o.rate > 0) body["rate"] = o.rate;
@@ -51,23 +77,24 @@ void redrive(Session& session, const RedriveOptions& o) {
   if (!o.value.empty()) filter["value"] = json_or_text(o.value);
   if (!filter.empty()) body["filter"] = filter;
   const Json queue =
-      session.client().get(path("queues", session.vhost, o.queue), {{"columns", "messages_ready"}});
+      session.client().get(path("queues", vhost, o.queue), {{"columns", "messages_ready"}});
+  const uint64_t ready = number_at(queue, "messages_ready");
+  if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, body, ready); });
   const Json answer =
-      session.client().send("POST", path("queues", session.vhost, o.queue) + "/redrive", body);
+      session.client().send("POST", path("queues", vhost, o.queue) + "/redrive", body);
   if (o.dry_run || !o.wait) return print_object(answer, session.format());
   const Json id = answer.value("id", Json());
-  follow(session, id.is_string() ? id.get<std::string>() : id.dump(),
-         queue.value("messages_ready", uint64_t{0}));
+  follow(session, id.is_string() ? id.get<std::string>() : id.dump(), ready);
 }
 
 }  // namespace
 
 void add_redrive_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<RedriveOptions>();
-  CLI::App* start = add_command(
-      app, kRedriveGroup, "redrive",
+  CLI::App* start = add_command_in_vhost(
+      app, session, kRedriveGroup, "redrive",
       "Moves dead letters back to their original queues, or to another queue, in the background",
-      [=, &session] { redrive(session, *o); });
+      [=, &session](const std::string& vhost) { redrive(session, vhost, *o); });
   start->add_option("queue", o->queue, "The queue that holds the dead letters")->required();
   start
       ->add_option(
@@ -77,12 +104,17 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   start->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
   start->add_option("--rate", o->rate,
                     "Maximum number of messages to move per second; 0 means no limit");
-  start->add_option(
-      "--reason", o->reason,
-      "Move only messages with this dead-letter reason, such as rejected or delivery_limit");
-  start->add_option("--from", o->from, "Move only messages that this queue dead-lettered");
-  start->add_option("--header", o->header, "Move only messages that have this header");
-  start->add_option("--value", o->value, "Value that the header given by --header must have");
+  start
+      ->add_option(
+          "--reason", o->reason,
+          "Move only messages with this dead-letter reason, such as rejected or delivery_limit")
+      ->check(not_empty());
+  start->add_option("--from", o->from, "Move only messages that this queue dead-lettered")
+      ->check(not_empty());
+  start->add_option("--header", o->header, "Move only messages that have this header")
+      ->check(not_empty());
+  start->add_option("--value", o->value, "Value that the header given by --header must have")
+      ->check(not_empty());
   start->add_flag("--keep-budget", o->keep_budget,
                   "Keep the delivery counts of the messages instead of resetting them");
   start->add_flag("--dry-run", o->dry_run, "Count the matching messages without moving them");
@@ -90,21 +122,26 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   add_example(*start,
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --dry-run\n"
               "  tarrymqctl redrive failed-messages --reason delivery_limit --rate 100 --wait");
-  add_command(app, kRedriveGroup, "list_redrives", "Lists running and finished redrives",
-              [&session] {
-                print_rows(session.client().get("/api/redrives"),
-                           {"id", "queue", "state", "moved", "skipped", "failed", "reason"},
-                           session.format(), !session.quiet);
-              });
-  add_command(app, kRedriveGroup, "redrive_status", "Shows the progress or result of a redrive",
-              [=, &session] {
-                print_object(session.client().get(path("redrives", o->id)), session.format());
-              })
+  add_command_across_vhosts(
+      app, session, kRedriveGroup, "list_redrives", "Lists running and finished redrives",
+      [&session](const VhostFilter& vhosts) {
+        session.print_list(vhosts.select(session.client().get("/api/redrives")),
+                           {"id", "queue", "state", "moved", "skipped", "failed", "reason"});
+      });
+  add_command_across_vhosts(app, session, kRedriveGroup, "redrive_status",
+                            "Shows the progress or result of a redrive",
+                            [=, &session](const VhostFilter& vhosts) {
+                              print_object(find_redrive(session, vhosts, o->id), session.format());
+                            })
       ->add_option("id", o->id)
       ->required();
-  add_command(app, kRedriveGroup, "cancel_redrive",
-              "Cancels a redrive; messages that were already moved stay in their target",
-              [=, &session] { session.client().remove(path("redrives", o->id)); })
+  add_command_across_vhosts(
+      app, session, kRedriveGroup, "cancel_redrive",
+      "Cancels a redrive; messages that were already moved stay in their target",
+      [=, &session](const VhostFilter& vhosts) {
+        (void)find_redrive(session, vhosts, o->id);
+        session.client().remove(path("redrives", o->id));
+      })
       ->add_option("id", o->id)
       ->required();
 }

@@ -1,5 +1,4 @@
 // Retries: a queue's schedule and its override, and what waits.
-#include <ctime>
 #include <iostream>
 
 #include "ctl/command.h"
@@ -85,8 +84,8 @@ void show_so_far(const Json& queue) {
             << " ms\n";
 }
 
-void show_retry(Session& session, const std::string& queue) {
-  const Json answer = session.client().get(path("queues", session.vhost, queue) + "/retry");
+void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
+  const Json answer = session.client().get(path("queues", vhost, queue) + "/retry");
   if (session.format() == Format::json) return print_object(answer, Format::json);
   for (const char* part : {"declared", "override", "effective"}) {
     std::cout << part << ":";
@@ -97,7 +96,7 @@ void show_retry(Session& session, const std::string& queue) {
     std::cout << (values.empty() ? " none\n" : "\n");
   }
   print_schedule(answer);
-  show_so_far(session.client().get(path("queues", session.vhost, queue),
+  show_so_far(session.client().get(path("queues", vhost, queue),
                                    {{"columns", "retry_stats,messages_delayed"}}));
 }
 
@@ -107,14 +106,16 @@ void add_schedules(CLI::App& app, Session& session) {
     Schedule schedule;
   };
   auto o = std::make_shared<Options>();
-  add_command(app, kRetryGroup, "retry",
-              "Shows the retry settings, schedule and statistics of a queue",
-              [=, &session] { show_retry(session, o->queue); })
+  add_command_in_vhost(
+      app, session, kRetryGroup, "retry",
+      "Shows the retry settings, schedule and statistics of a queue",
+      [=, &session](const std::string& vhost) { show_retry(session, vhost, o->queue); })
       ->add_option("queue", o->queue)
       ->required();
-  CLI::App* set = add_command(
-      app, kRetryGroup, "retry_set",
-      "Overrides the retry settings of a queue for future rejections", [=, &session] {
+  CLI::App* set = add_command_in_vhost(
+      app, session, kRetryGroup, "retry_set",
+      "Overrides the retry settings of a queue for future rejections",
+      [=, &session](const std::string& vhost) {
         Json body = Json::object();
         for (const auto& [name, value] : o->schedule.given()) body[name] = value;
         if (body.empty()) {
@@ -122,15 +123,15 @@ void add_schedules(CLI::App& app, Session& session) {
                         "retry_set needs at least one of --min, --multiplier, --max, --limit, "
                         "--jitter, --max-age"};
         }
-        session.client().send("PUT", path("queues", session.vhost, o->queue) + "/retry", body);
+        session.client().send("PUT", path("queues", vhost, o->queue) + "/retry", body);
       });
   set->add_option("queue", o->queue)->required();
   o->schedule.add_options(*set);
-  add_command(app, kRetryGroup, "retry_clear",
-              "Removes the override, so that the declared retry settings apply again",
-              [=, &session] {
-                session.client().remove(path("queues", session.vhost, o->queue) + "/retry");
-              })
+  add_command_in_vhost(app, session, kRetryGroup, "retry_clear",
+                       "Removes the override, so that the declared retry settings apply again",
+                       [=, &session](const std::string& vhost) {
+                         session.client().remove(path("queues", vhost, o->queue) + "/retry");
+                       })
       ->add_option("queue", o->queue)
       ->required();
   CLI::App* preview =
@@ -155,34 +156,40 @@ struct DelayedOptions {
   uint32_t count = 100;
 };
 
-/// As people read it: 2026-01-31T12:00:00Z.
-std::string in_utc(int64_t ms) {
-  const auto seconds = static_cast<std::time_t>(ms / 1000);
-  std::tm parts{};
-  char text[40];
-  if (gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
-  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
-}
-
-void list_delayed(Session& session, const DelayedOptions& o) {
+void list_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
   const Json page = session.client().get(
-      path("queues", session.vhost, o.queue) + "/delayed",
+      path("queues", vhost, o.queue) + "/delayed",
       {{"page", "1"}, {"page_size", std::to_string(o.count)}, {"payload_bytes", "60"}});
   Json rows = page.value("items", Json::array());
   if (session.format() == Format::table) {
-    for (Json& row : rows) row["due_at"] = in_utc(row.value("due_at", int64_t{0}));
+    for (Json& row : rows) spell_out_times(row);
   }
-  print_rows(rows, {"id", "due_at", "attempt", "last_error", "routing_key", "payload"},
-             session.format(), !session.quiet);
+  session.print_list(std::move(rows),
+                     {"id", "due_at", "attempt", "last_error", "routing_key", "payload"});
 }
 
-void show_delayed(Session& session, const DelayedOptions& o) {
-  print_object(
-      session.client().get(path("queues", session.vhost, o.queue) + "/delayed/" + o.ids.at(0)),
-      session.format());
+void show_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
+  print_object(session.client().get(path("queues", vhost, o.queue) + "/delayed/" + o.ids.at(0)),
+               session.format());
 }
 
-void act_on_delayed(Session& session, const DelayedOptions& o) {
+std::string delayed_plan(Session& session, const std::string& vhost, const DelayedOptions& o) {
+  if (o.ids.size() == 1) return "";
+  std::string messages = counted(o.ids.size(), "waiting message");
+  if (o.ids.empty()) {
+    const Answer page = session.client().try_call(
+        "GET", path("queues", vhost, o.queue) + "/delayed?page_size=1&payload_bytes=0");
+    if (page.status == 401 || page.status == 404) return "";  // The action will fail as well.
+    const bool known = page.status == 200;
+    const uint64_t count = known ? number_at(page.json(), "total_count") : 0;
+    if (known && count == 0) return "";
+    messages = known ? counted(count, "waiting message") : "the waiting messages";
+  }
+  return o.action + (o.filter.empty() ? " " : " the matches among ") + messages + " of queue '" +
+         o.queue + "' in vhost '" + vhost + "'";
+}
+
+void act_on_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
   Json body = Json::object();
   if (o.all) body["all"] = true;
   if (!o.ids.empty()) {
@@ -193,26 +200,28 @@ void act_on_delayed(Session& session, const DelayedOptions& o) {
   if (body.size() != 1)
     throw Failure{kExitUsage,
                   "select the messages with exactly one of: a list of ids, --filter, --all"};
-  const Json answer = session.client().send(
-      "POST", path("queues", session.vhost, o.queue) + "/delayed/" + o.action, body);
+  session.confirm([&] { return delayed_plan(session, vhost, o); });
+  const Json answer =
+      session.client().send("POST", path("queues", vhost, o.queue) + "/delayed/" + o.action, body);
   if (session.format() == Format::json) return print_object(answer, Format::json);
-  const Json affected = answer.value("affected", Json(0));
-  std::cout << cell(affected) << (affected == 1 ? " message\n" : " messages\n");
+  std::cout << counted(number_at(answer, "affected"), "message") << "\n";
+  if (answer.contains("reason")) session.say("tarrymqctl: " + cell(answer["reason"]));
 }
 
 void add_delayed(CLI::App& app, Session& session) {
   auto o = std::make_shared<DelayedOptions>();
-  CLI::App* list =
-      add_command(app, kRetryGroup, "list_delayed",
-                  "Lists the messages of a queue that wait for a retry, ordered by due time",
-                  [=, &session] { list_delayed(session, *o); });
+  CLI::App* list = add_command_in_vhost(
+      app, session, kRetryGroup, "list_delayed",
+      "Lists the messages of a queue that wait for a retry, ordered by due time",
+      [=, &session](const std::string& vhost) { list_delayed(session, vhost, *o); });
   list->add_option("queue", o->queue)->required();
   list->add_option("-n,--count", o->count, "Maximum number of messages")
       ->capture_default_str()
       ->check(CLI::Range(1, 10000));
-  CLI::App* show = add_command(app, kRetryGroup, "delayed_show",
-                               "Shows one waiting message with its payload and last error",
-                               [=, &session] { show_delayed(session, *o); });
+  CLI::App* show = add_command_in_vhost(
+      app, session, kRetryGroup, "delayed_show",
+      "Shows one waiting message with its payload and last error",
+      [=, &session](const std::string& vhost) { show_delayed(session, vhost, *o); });
   show->add_option("queue", o->queue)->required();
   show->add_option("id", o->ids, "Message id, as list_delayed shows it")->required()->expected(1);
   for (const auto& [name, action, help] :
@@ -221,10 +230,11 @@ void add_delayed(CLI::App& app, Session& session) {
         std::tuple{"delayed_dead_letter", "dead-letter", "Dead-letters waiting messages now"},
         std::tuple{"delayed_drop", "drop", "Discards waiting messages"}}) {
     CLI::App* act =
-        add_command(app, kRetryGroup, name, help, [=, &session, action = std::string(action)] {
-          o->action = action;
-          act_on_delayed(session, *o);
-        });
+        add_command_in_vhost(app, session, kRetryGroup, name, help,
+                             [=, &session, action = std::string(action)](const std::string& vhost) {
+                               o->action = action;
+                               act_on_delayed(session, vhost, *o);
+                             });
     act->add_option("queue", o->queue)->required();
     act->add_option("ids", o->ids, "Message ids, as list_delayed shows them");
     act->add_option(

@@ -38,40 +38,66 @@ void status(Session& session) {
   const Json node = nodes.status == 200 && !nodes.json().empty() ? nodes.json()[0] : Json::object();
   if (session.format() == Format::json)
     return print_object(Json{{"overview", overview}, {"node", node}}, Format::json);
-  const auto number = [](const Json& object, const std::string& path) {
-    const Json value = at_path(object, path);
-    return value.is_number() ? value.get<uint64_t>() : uint64_t{0};
-  };
   const auto line = [](const std::string& name, const std::string& value) {
     std::cout << name << std::string(name.size() < 22 ? 22 - name.size() : 1, ' ') << value << "\n";
   };
   line("Broker", overview.value("product_name", "") + " " + overview.value("product_version", "") +
                      ", " + overview.value("node", ""));
-  line("Up for", in_days(number(overview, "uptime")));
+  line("Up for", in_days(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
     line("Listener", listener.value("protocol", "") + " " + listener.value("ip_address", "") + ":" +
                          std::to_string(listener.value("port", 0)));
   }
   for (const char* what : {"connections", "channels", "queues", "exchanges", "consumers"}) {
     line(std::string(1, static_cast<char>(what[0] - 32)) + (what + 1),
-         std::to_string(number(overview, "object_totals." + std::string(what))));
+         std::to_string(number_at(overview, "object_totals." + std::string(what))));
   }
-  line("Messages ready", std::to_string(number(overview, "queue_totals.messages_ready")));
-  line("Unacknowledged", std::to_string(number(overview, "queue_totals.messages_unacknowledged")));
-  line("Waiting for a retry", std::to_string(number(overview, "queue_totals.messages_delayed")));
+  line("Messages ready", std::to_string(number_at(overview, "queue_totals.messages_ready")));
+  line("Unacknowledged",
+       std::to_string(number_at(overview, "queue_totals.messages_unacknowledged")));
+  line("Waiting for a retry", std::to_string(number_at(overview, "queue_totals.messages_delayed")));
   if (const auto reason = overview.value("disk_alarm_reason", std::string()); !reason.empty())
     line("Writing", "ALARM: " + reason);
   if (overview.value("read_alarm", false))
     line("Reading", "ALARM: " + overview.value("read_alarm_reason", std::string()));
   if (node.empty()) return;
-  line("Memory", in_units(number(node, "mem_used")) + " of " + in_units(number(node, "mem_limit")) +
+  line("Memory", in_units(number_at(node, "mem_used")) + " of " +
+                     in_units(number_at(node, "mem_limit")) +
                      (node.value("mem_alarm", false) ? "  ALARM: publishers are blocked" : ""));
   line("Disk free",
-       in_units(number(node, "disk_free")) + ", limit " +
-           in_units(number(node, "disk_free_limit")) +
+       in_units(number_at(node, "disk_free")) + ", limit " +
+           in_units(number_at(node, "disk_free_limit")) +
            (node.value("disk_free_alarm", false) ? "  ALARM: publishers are blocked" : ""));
-  line("File descriptors",
-       std::to_string(number(node, "fd_used")) + " of " + std::to_string(number(node, "fd_total")));
+  line("File descriptors", std::to_string(number_at(node, "fd_used")) + " of " +
+                               std::to_string(number_at(node, "fd_total")));
+}
+
+std::string describe_alarms(const Json& details) {
+  std::string out;
+  for (const Json& alarm : at_path(details, "alarms")) {
+    const std::string reason = cell(at_path(alarm, "reason"));
+    out += (out.empty() ? "" : "; ") + cell(at_path(alarm, "resource")) + " alarm on " +
+           cell(at_path(alarm, "node")) + (reason.empty() ? "" : " (" + reason + ")");
+  }
+  return out;
+}
+
+/// Names the alarms, late queues or open ports that the answer to a failed check lists.
+std::string describe_findings(const Json& details) {
+  constexpr size_t kQueuesShown = 5;
+  if (details.contains("ports")) {
+    return "port " + cell(at_path(details, "missing")) + " is not among " + cell(details["ports"]);
+  }
+  const Json late = at_path(details, "late");
+  if (late.empty()) return describe_alarms(details);
+  std::string out;
+  for (size_t i = 0; i < std::min(late.size(), kQueuesShown); ++i) {
+    out += (i == 0 ? "queue '" : ", queue '") + cell(at_path(late[i], "queue")) + "' in vhost '" +
+           cell(at_path(late[i], "vhost")) + "'";
+  }
+  if (late.size() > kQueuesShown)
+    out += " and " + std::to_string(late.size() - kQueuesShown) + " more";
+  return out;
 }
 
 /// Prints what the check says; a failed one ends with 1.
@@ -87,7 +113,13 @@ void health_check(Session& session, const std::string& path) {
   if (answer.status != 503) (void)session.client().call("GET", path);  // says why in the usual way
   const Json details = answer.json();
   if (session.format() == Format::json) print_object(details, Format::json);
-  throw Failure{kExitRefused, "check failed: " + details.value("reason", "no reason given")};
+  std::string findings = describe_findings(details);
+  if (path.ends_with("/ready-to-serve-clients")) {
+    findings =
+        describe_alarms(session.client().try_call("GET", "/api/health/checks/alarms").json());
+  }
+  throw Failure{kExitRefused, "check failed: " + details.value("reason", "no reason given") +
+                                  (findings.empty() ? "" : ": " + findings)};
 }
 
 void print_log_line(const Json& line, Format format) {

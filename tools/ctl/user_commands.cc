@@ -35,6 +35,16 @@ void add_user(Session& session, const UserOptions& options) {
               options.name + " '.*' '.*' '.*'");
 }
 
+void delete_user(Session& session, const std::string& name) {
+  session.confirm([&]() -> std::string {
+    const Json connections =
+        session.client().try_get(path("connections/username", name), {{"columns", "name"}});
+    if (connections.empty()) return "";
+    return "delete user '" + name + "' and close " + counted(connections.size(), "connection");
+  });
+  session.client().remove(path("users", name));
+}
+
 void authenticate(Session& session, const UserOptions& options) {
   Target target = session.target;
   target.user = options.name;
@@ -63,7 +73,7 @@ void add_user_management(CLI::App& app, Session& session) {
                   "Any of administrator, monitoring, policymaker, management and impersonator")
       ->delimiter(',');
   command("delete_user", "Deletes a user and closes the connections of that user",
-          [=, &session] { session.client().remove(path("users", o->name)); })
+          [=, &session] { delete_user(session, o->name); })
       ->add_option("name", o->name)
       ->required();
   CLI::App* change = command("change_password", "Changes the password of a user", [=, &session] {
@@ -117,15 +127,15 @@ void set_limits(Session& session, const std::string& at, const Json& limits) {
 
 void add_permissions(CLI::App& app, Session& session) {
   auto o = std::make_shared<PermissionOptions>();
-  CLI::App* set =
-      add_command(app, kUserGroup, "set_permissions",
-                  "Sets the permissions of a user in --vhost, as regular expressions that match "
-                  "names",
-                  [=, &session] {
-                    session.client().send(
-                        "PUT", path("permissions", session.vhost, o->user),
-                        {{"configure", o->configure}, {"write", o->write}, {"read", o->read}});
-                  });
+  CLI::App* set = add_command_in_vhost(
+      app, session, kUserGroup, "set_permissions",
+      "Sets the permissions of a user in --vhost, as regular expressions that match "
+      "names",
+      [=, &session](const std::string& vhost) {
+        session.client().send(
+            "PUT", path("permissions", vhost, o->user),
+            {{"configure", o->configure}, {"write", o->write}, {"read", o->read}});
+      });
   set->add_option("user", o->user)->required();
   set->add_option(
          "configure", o->configure,
@@ -133,16 +143,18 @@ void add_permissions(CLI::App& app, Session& session) {
       ->required();
   set->add_option("write", o->write, "Names that the user may publish to")->required();
   set->add_option("read", o->read, "Names that the user may consume from and bind to")->required();
-  add_command(
-      app, kUserGroup, "clear_permissions", "Removes the permissions of a user in --vhost",
-      [=, &session] { session.client().remove(path("permissions", session.vhost, o->user)); })
+  add_command_in_vhost(app, session, kUserGroup, "clear_permissions",
+                       "Removes the permissions of a user in --vhost",
+                       [=, &session](const std::string& vhost) {
+                         session.client().remove(path("permissions", vhost, o->user));
+                       })
       ->add_option("user", o->user)
       ->required();
-  CLI::App* topic = add_command(
-      app, kUserGroup, "set_topic_permissions",
+  CLI::App* topic = add_command_in_vhost(
+      app, session, kUserGroup, "set_topic_permissions",
       "Restricts the routing keys that a user may use on a topic exchange in --vhost",
-      [=, &session] {
-        session.client().send("PUT", path("topic-permissions", session.vhost, o->user),
+      [=, &session](const std::string& vhost) {
+        session.client().send("PUT", path("topic-permissions", vhost, o->user),
                               {{"exchange", o->exchange}, {"write", o->write}, {"read", o->read}});
       });
   topic->add_option("user", o->user)->required();
@@ -154,14 +166,16 @@ void add_permissions(CLI::App& app, Session& session) {
       ->required();
   topic->add_option("read", o->read, "Regular expression for the keys that the user may bind with")
       ->required();
-  CLI::App* clear = add_command(
-      app, kUserGroup, "clear_topic_permissions",
-      "Removes the topic permissions of a user in --vhost", [=, &session] {
-        const std::string at = path("topic-permissions", session.vhost, o->user);
+  CLI::App* clear = add_command_in_vhost(
+      app, session, kUserGroup, "clear_topic_permissions",
+      "Removes the topic permissions of a user in --vhost",
+      [=, &session](const std::string& vhost) {
+        const std::string at = path("topic-permissions", vhost, o->user);
         session.client().remove(o->exchange.empty() ? at : at + "/" + encode(o->exchange));
       });
   clear->add_option("user", o->user)->required();
-  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange");
+  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange")
+      ->check(not_empty());
   CLI::App* limits = add_command(app, kUserGroup, "set_user_limits",
                                  "Sets connection and channel limits for a user", [=, &session] {
                                    set_limits(session, path("user-limits", o->user),

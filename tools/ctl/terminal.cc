@@ -1,0 +1,125 @@
+#include "ctl/terminal.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/ioctl.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+
+namespace ctl {
+namespace {
+
+constexpr size_t kDefaultColumns = 80;
+constexpr std::array kInterruptions{SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGALRM};
+
+volatile std::sig_atomic_t pending_interruption = 0;
+
+void note_interruption(int number) { pending_interruption = number; }
+
+/// A prompt must be visible even if standard error is redirected, or the program would seem to
+/// hang.
+void show_prompt(const std::string& text) {
+  const char* terminal = isatty(STDERR_FILENO) == 1 ? nullptr : ttyname(STDIN_FILENO);
+  const int fd = terminal == nullptr ? -1 : ::open(terminal, O_WRONLY | O_NOCTTY | O_CLOEXEC);
+  dprintf(fd < 0 ? STDERR_FILENO : fd, "%s", text.c_str());
+  if (fd >= 0) ::close(fd);
+}
+
+/// Reads up to the end of a line, the end of the input or an interruption. If `signal_mask` is
+/// given, it applies while the function waits.
+std::string read_typed_line(const sigset_t* signal_mask) {
+  std::string line;
+  while (pending_interruption == 0) {
+    pollfd input{STDIN_FILENO, POLLIN, 0};
+    if (ppoll(&input, 1, nullptr, signal_mask) < 0 && errno == EINTR) continue;
+    char typed = 0;
+    if (::read(STDIN_FILENO, &typed, 1) != 1 || typed == '\n') break;
+    line.push_back(typed);
+  }
+  return line;
+}
+
+/// Turns the echo off for its lifetime. Meanwhile it holds back the signals that would leave the
+/// terminal in that state, and notes them in `pending_interruption`.
+class HiddenInput {
+ public:
+  HiddenInput() {
+    sigset_t held;
+    sigemptyset(&held);
+    struct sigaction noting {};
+    noting.sa_handler = note_interruption;
+    // In a background job this call stops the program until it is in the foreground. Only then do
+    // the terminal's settings belong to it.
+    tcdrain(STDIN_FILENO);
+    for (size_t i = 0; i < kInterruptions.size(); ++i) {
+      sigaddset(&held, kInterruptions[i]);
+      sigaction(kInterruptions[i], nullptr, &actions_[i]);
+      if (actions_[i].sa_handler != SIG_IGN) sigaction(kInterruptions[i], &noting, nullptr);
+    }
+    sigprocmask(SIG_BLOCK, &held, &signal_mask_);
+    tcgetattr(STDIN_FILENO, &settings_);
+    termios hidden = settings_;
+    hidden.c_lflag &= ~static_cast<tcflag_t>(ECHO | ECHONL);
+    tcsetattr(STDIN_FILENO, TCSANOW, &hidden);
+  }
+  ~HiddenInput() {
+    // After an interruption, the shell must not receive the part of the password that was typed.
+    tcsetattr(STDIN_FILENO, pending_interruption == 0 ? TCSANOW : TCSAFLUSH, &settings_);
+    for (size_t i = 0; i < kInterruptions.size(); ++i)
+      sigaction(kInterruptions[i], &actions_[i], nullptr);
+    sigprocmask(SIG_SETMASK, &signal_mask_, nullptr);
+  }
+  HiddenInput(const HiddenInput&) = delete;
+  HiddenInput& operator=(const HiddenInput&) = delete;
+
+  std::string read_line(const std::string& prompt) const {
+    show_prompt(prompt);
+    std::string line = read_typed_line(&signal_mask_);
+    show_prompt("\n");
+    return line;
+  }
+
+ private:
+  termios settings_{};
+  sigset_t signal_mask_{};
+  std::array<struct sigaction, kInterruptions.size()> actions_{};
+};
+
+}  // namespace
+
+bool input_is_terminal() { return isatty(STDIN_FILENO) == 1; }
+
+std::optional<size_t> output_columns() {
+  if (isatty(STDOUT_FILENO) != 1) return std::nullopt;
+  winsize size{};
+  if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0) return size.ws_col;
+  const char* variable = std::getenv("COLUMNS");
+  const long columns = variable == nullptr ? 0 : std::strtol(variable, nullptr, 10);
+  return columns > 0 ? static_cast<size_t>(columns) : kDefaultColumns;
+}
+
+std::string ask(const std::string& prompt) {
+  show_prompt(prompt);
+  return read_typed_line(nullptr);
+}
+
+std::string ask_secret(const std::string& prompt) {
+  for (;;) {
+    std::string line = HiddenInput().read_line(prompt);
+    const int interruption = pending_interruption;
+    if (interruption == 0) return line;
+    pending_interruption = 0;
+    // This call returns when the program continues after Ctrl-Z. It also returns in the first
+    // process of a container, which the kernel does not end by a signal's default action.
+    std::raise(interruption);
+    if (interruption != SIGTSTP) std::_Exit(128 + interruption);
+  }
+}
+
+}  // namespace ctl
