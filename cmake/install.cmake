@@ -1,5 +1,5 @@
 # What `cmake --install` puts where, and the Debian package of it (`tools/package`).
-# As a system's service has it: with /usr the settings are in /etc, not in /usr/etc. --prefix still goes elsewhere.
+# All destinations are relative, so that `--prefix` moves them. install_service.cmake.in has the one exception.
 if(CMAKE_INSTALL_PREFIX_INITIALIZED_TO_DEFAULT)
   set(CMAKE_INSTALL_PREFIX /usr CACHE PATH "Where cmake --install puts it" FORCE)
 endif()
@@ -9,7 +9,7 @@ include(GNUInstallDirs)
 file(READ ${PROJECT_SOURCE_DIR}/config/tarrymq.toml settings)
 string(REPLACE "data_dir = \"./data\"" "data_dir = \"/var/lib/tarrymq\"" settings "${settings}")
 file(CONFIGURE OUTPUT packaging/tarrymq.toml CONTENT "${settings}" @ONLY)
-configure_file(${PROJECT_SOURCE_DIR}/packaging/systemd/tarrymq.service packaging/tarrymq.service @ONLY)
+configure_file(${PROJECT_SOURCE_DIR}/cmake/install_service.cmake.in packaging/install_service.cmake @ONLY)
 
 # Manual pages from --help, and completions from the commands themselves: not part of `all`, since help2man is not
 # needed to build. What was made is installed.
@@ -33,10 +33,8 @@ foreach(shell bash zsh fish)
 endforeach()
 
 install(TARGETS tarrymq tarrymqctl tarrymqperf tarrymq-dump RUNTIME)
-install(FILES ${pages}/tarrymq.toml DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/tarrymq)
-install(FILES ${pages}/tarrymq.service DESTINATION lib/systemd/system)
-install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME tarrymq.conf)
-install(FILES packaging/logrotate DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/logrotate.d RENAME tarrymq)
+install(SCRIPT ${pages}/install_service.cmake COMPONENT service)
+install(FILES packaging/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME tarrymq.conf COMPONENT service)
 # The documentation and the files it links to keep their relative paths, so that the links work when installed.
 # conformance/doc_examples.py installs this component and checks them.
 file(GLOB documents RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS README.md LIBRARIES.md docs/*.md src/*.md src/*/*.md
@@ -85,7 +83,9 @@ set(CPACK_PACKAGE_CONTACT "TarryMQ maintainers <tarrymq@localhost>")
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "message broker for AMQP 0-9-1 with delayed retries")
 set(CPACK_PACKAGE_DESCRIPTION "A message that a consumer rejects comes back later, each time after a longer delay,
 and after a set number of deliveries it goes to a dead-letter queue.")
-set(CPACK_PACKAGING_INSTALL_PREFIX /usr)
+# CPack stages the package with DESTDIR, so the installation sees the real prefix and puts the settings in /etc.
+set(CPACK_SET_DESTDIR ON)
+set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_STRIP_FILES ON)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_SECTION net)
