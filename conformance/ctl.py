@@ -3,6 +3,7 @@
 tarrymqctl beside it)."""
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -10,11 +11,9 @@ import time
 import urllib.request
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import PROGRAM, Broker, free_ports, scratch  # noqa: E402
+from broker import Broker, free_ports, scratch  # noqa: E402
+from ctl_rig import CTL, FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, WELL  # noqa: E402
 from report import Fail, Report, Skip, check  # noqa: E402
-
-CTL = os.environ.get("TARRYMQCTL") or os.path.join(os.path.dirname(PROGRAM), "tarrymqctl")
-WELL, REFUSED, USAGE, UNREACHABLE, FORBIDDEN, NOT_FOUND = range(6)
 
 
 class World:
@@ -64,9 +63,37 @@ def status_and_checks(world):
     for words in (("alive",), ("ready",), ("alarms",), ("retries",), ("retries", "1000"), ("port", str(world.broker.amqp))):
         check(world.run("check", *words)[0] == "ok\n", "check %s" % (words,))
     _, err = world.run("check", "port", "1", status=REFUSED)
-    check("check failed" in err, err)
+    check("check failed" in err and str(world.broker.amqp) in err, err)
     out, _ = world.run("log_tail", "-n", "5")
     check(len(out.splitlines()) <= 5, "log_tail: %s" % out)
+
+
+def a_failed_check_names_the_alarm(world):
+    folder = os.path.join(world.folder, "full")
+    os.mkdir(folder)
+    with Broker(folder, "--disk-free-min-bytes", str(2 ** 50), "--memory-limit-bytes", "1") as broker:
+        full = World(broker, folder)
+        until("two alarms", lambda: full.run("status")[0], lambda out: out.count("ALARM: publishers") == 2)
+        for what in ("alarms", "ready"):
+            _, err = full.run("check", what, status=REFUSED)
+            check("disk alarm on " in err and "disk_free_min_bytes" in err and "memory alarm on " in err, err)
+
+
+def misspellings_name_the_nearest(world):
+    for words, nearest in ((("list-queues",), "list_queues"), (("-p", "/", "purge", "q"), "purge_queue"), (("staus",), "status"),
+                           (("LIST_USERS",), "list_users"), (("list_queues", "--vhots", "v"), "--vhost"),
+                           (("delete_queue", "q", "--if-emtpy"), "--if-empty")):
+        check("did you mean '%s'?" % nearest in world.run(*words, status=USAGE)[1], words)
+    check("--help lists all" in world.run("xyzzy", status=USAGE)[1], "a word that resembles no command")
+    # There are exchanges, but no queues or connections.
+    for words, nearest in ((("list_exchanges", "nmae"), "name"), (("list_exchanges", "--sort", "tpye"), "type"),
+                           (("list_nodes", "mem_limt"), "mem_limit"), (("list_nodes", "mem_used_details.rat"), "mem_used_details.rate"),
+                           (("list_queues", "mesages"), "messages"), (("list_queues", "mesage_stats.ack"), "message_stats.ack"),
+                           (("list_queues", "messages_unacked"), "messages_unacknowledged"), (("list_connections", "peerhost"), "peer_host")):
+        out, err = world.run("--format", "json", *words)
+        check("did you mean '%s'?" % nearest in err and isinstance(json.loads(out), list), "%s: %s" % (words, err))
+    check("the fields are hashing_algorithm, " in world.run("list_users", "xyzzy")[1], "a word that resembles no column")
+    check(world.run("list_connections", "host", "recv_cnt", "client_properties.product")[1] == "", "a remark on valid columns")
 
 
 def queues(world):
@@ -88,7 +115,8 @@ def queues(world):
     got = world.json("get", "work", "-n", "5")
     check([m["payload"] for m in got] == ["hello", "from stdin"], got)
     world.run("get", "work", "--mode", "take")
-    world.run("purge_queue", "work", "other")
+    out, _ = world.run("purge_queue", "work", "other")
+    check(out == "purged 1 message from queue 'work'\npurged 0 messages from queue 'other'\n", out)
     counted(world, "work", "messages", 0)
     world.run("publish", "nowhere", "x", status=REFUSED)
     world.run("declare_exchange", "topic", "news")
@@ -165,6 +193,10 @@ def definitions(world):
     world.run("declare_queue", "kept", "--arguments", '{"x-delayed-retry-min": 500}')
     file = os.path.join(world.folder, "defs.json")
     world.run("export_definitions", file)
+    check(os.stat(file).st_mode & 0o777 == 0o600, "others can read a new export")
+    os.chmod(file, 0o644)
+    world.run("export_definitions", file)
+    check(os.stat(file).st_mode & 0o777 == 0o600, "others can read an export that replaced a file")
     first = json.load(open(file))
     check([q["name"] for q in first["queues"]] == ["kept"], "exported: %s" % first["queues"])
     world.run("delete_queue", "kept")
@@ -174,6 +206,8 @@ def definitions(world):
         broken.write("[]")
     world.run("import_definitions", file, status=USAGE)
     world.run("import_definitions", os.path.join(world.folder, "none.json"), status=USAGE)
+    _, err = world.run("import_definitions", "-", stdin='{"users": [\n{"password": "secret\n', status=USAGE)
+    check("line 3, column" in err and "secret" not in err, err)
     dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "stream"}}]}
     out, _ = world.run("import_definitions", "-", stdin=json.dumps(dump))
     check("skipped or changed: queue 's'" in out, out)
@@ -229,6 +263,16 @@ def retries(world):
     world.run("delete_queue", "r")
 
 
+def readable_times(out):
+    return re.findall(r"^(\w+_at): 2\d{3}-\d\d-\d\dT\d\d:\d\d:\d\dZ$", out, re.M)
+
+
+def backup_times(world):
+    out, _ = world.run("backup", os.path.join(world.folder, "backup"))
+    check(readable_times(out) == ["ended_at", "started_at"], out)
+    check(isinstance(world.json("backup_status")["started_at"], int), "JSON has no milliseconds")
+
+
 def redrives(world):
     world.run("declare_queue", "dead")
     world.run("declare_queue", "origin", "--arguments",
@@ -238,7 +282,9 @@ def redrives(world):
     world.run("get", "origin", "-n", "3", "--mode", "dead-letter")
     counted(world, "dead", "messages_ready", 3)
     check(world.json("redrive", "dead", "--dry-run") == {"matched": 3}, "dry run")
-    world.run("redrive", "dead", "--wait")
+    out, err = world.run("redrive", "dead", "--wait")
+    check("This will move 3 messages" in err, err)
+    check(readable_times(out) == ["finished_at", "started_at"], out)
     counted(world, "origin", "messages_ready", 3)
     counted(world, "dead", "messages_ready", 0)
     check(len(world.json("list_redrives")) == 1, "listed")
@@ -254,6 +300,7 @@ def usage_and_errors(world):
     for words in ((), ("no_such_command",), ("list_queues", "--no-such-option"), ("add_user",), ("--format", "xml", "status"),
                   ("--uri", "ftp://x", "status")):
         world.run(*words, status=USAGE)
+    check("secret" not in world.run("status", uri="ftp://kim:secret@x", status=USAGE)[1], "an error shows the password")
     _, err = world.run("list_queue", "name", status=USAGE)
     check("unknown command 'list_queue'" in err, err)
     _, err = world.run("-p", "nowhere", "list_queues", status=NOT_FOUND)
@@ -296,8 +343,8 @@ def main():
     report = Report("tarrymqctl")
     with scratch() as folder, Broker(folder) as broker:
         report.run([(f.__name__.replace("_", " "), f) for f in
-                    (status_and_checks, queues, users, policies, definitions, connections, retries, redrives,
-                     usage_and_errors, completion)], World(broker, folder))
+                    (status_and_checks, a_failed_check_names_the_alarm, misspellings_name_the_nearest, queues, users, policies,
+                     definitions, connections, retries, redrives, backup_times, usage_and_errors, completion)], World(broker, folder))
     report.end()
 
 

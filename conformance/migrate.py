@@ -22,7 +22,7 @@ HOUR_MS = 3600000   # nothing comes due while this runs
 def migrate(world, *words, status=0):
     command = [CTL, "--uri", "http://guest:guest@127.0.0.1:%d" % world.broker.http, "migrate_waiting", *words,
                "--from", world.broker.url]
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=120)
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=120)
     check(status is None or done.returncode == status, "status %d: %s" % (done.returncode, done.stderr.decode()))
     return done
 
@@ -109,7 +109,7 @@ def kills_in_the_middle(world):
     for whom in ("tool", "broker", "tool"):
         had = world.figures("k")["messages_delayed"]
         tool = subprocess.Popen([CTL, "--uri", "http://guest:guest@127.0.0.1:%d" % world.broker.http, "migrate_waiting", "k",
-                                 "--wait-queue", "k.wait.60m", "--from", world.broker.url],
+                                 "--wait-queue", "k.wait.60m", "--from", world.broker.url, "--yes"],
                                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         world.wait_for("a start", lambda: world.figures("k")["messages_delayed"] >= had + 400 or tool.poll() is not None)
         if whom == "broker":

@@ -38,7 +38,7 @@ def wait_for(what, condition):
 
 def ctl(broker, *words, status=0):
     done = subprocess.run([CTL, "--uri", "http://guest:guest@127.0.0.1:%d" % broker.http, "--format", "json", *words],
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=4 * DEADLINE_S)
+                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=4 * DEADLINE_S)
     check(done.returncode == status, "%s: status %d, expected %d; %s" % (words, done.returncode, status, done.stderr.decode()))
     return json.loads(done.stdout) if status == 0 else done.stderr.decode()
 

@@ -37,6 +37,6 @@ def shell(broker: Broker, code: str) -> str:
     environment = dict(os.environ, PATH=os.path.dirname(PROGRAM) + os.pathsep + os.environ["PATH"],
                        TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{broker.http}")
     done = subprocess.run(["sh", "-ec", redirected(broker, code)], env=environment, capture_output=True, text=True,
-                          timeout=DEADLINE_S)
+                          stdin=subprocess.DEVNULL, timeout=DEADLINE_S)
     check(done.returncode == 0, f"status {done.returncode}, {done.stderr[-200:]}: {code}")
     return done.stdout
