@@ -1,7 +1,6 @@
 #include "http/http_connection.h"
 
 #include <algorithm>
-#include <boost/asio/read.hpp>
 #include <boost/asio/write.hpp>
 #include <boost/beast/http/read.hpp>
 
@@ -158,12 +157,12 @@ void HttpConnection::read_proxy_header() {
     case ProxyHeader::Status::need_more:
       break;
   }
-  asio::async_read(stream_.plain(), buffer_.prepare(header.size - so_far.size()),
-                   [self = shared_from_this()](error_code ec, size_t n) {
-                     if (ec) return self->abort();
-                     self->buffer_.commit(n);
-                     self->read_proxy_header();
-                   });
+  stream_.async_read_raw(buffer_.prepare(header.size - so_far.size()),
+                         [self = shared_from_this()](error_code ec, size_t n) {
+                           if (ec) return self->abort();
+                           self->buffer_.commit(n);
+                           self->read_proxy_header();
+                         });
 }
 
 void HttpConnection::begin_http() {

@@ -61,11 +61,11 @@ void HttpConnection::throw_away() {
   if (core_->stopping) return abort();
   busy_ = false;
   buffer_.consume(buffer_.size());
-  stream_.plain().async_read_some(buffer_.prepare(16384),
-                                  [self = shared_from_this()](error_code read_error, size_t) {
-                                    if (read_error) return self->abort();
-                                    self->throw_away();
-                                  });
+  stream_.async_read_raw(buffer_.prepare(16384),
+                         [self = shared_from_this()](error_code read_error, size_t) {
+                           if (read_error) return self->abort();
+                           self->throw_away();
+                         });
 }
 
 }  // namespace tarry::http

@@ -1,115 +1,76 @@
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/ssl/stream.hpp>
 #include <boost/beast/core/tcp_stream.hpp>
+#include <functional>
 #include <memory>
-#include <new>
-#include <optional>
+#include <vector>
 
 #include "http/handshake_turns.h"
 #include "tarrymq/runtime/tls.h"
 
 namespace tarry::http {
 
-/// The socket as TLS has it below: what arrives during a handshake is handed up in its turn, since
-/// TLS goes on with it there and then. Server's thread.
-class SocketBelowTls {
- public:
-  using Plain = boost::beast::tcp_stream;
-  using executor_type = Plain::executor_type;
-  using lowest_layer_type = Plain::socket_type;
-
-  SocketBelowTls(Plain& plain, HandshakeTurns& turns) : plain_(plain), turns_(turns) {}
-
-  executor_type get_executor() noexcept { return plain_.get_executor(); }
-  lowest_layer_type& lowest_layer() noexcept { return plain_.socket(); }
-  const lowest_layer_type& lowest_layer() const noexcept { return plain_.socket(); }
-  void hands_are_shaken() { shaking_ = false; }
-
-  template <class Buffers, class Handler>
-  void async_read_some(const Buffers& buffers, Handler&& handler) {
-    if (!shaking_) return plain_.async_read_some(buffers, std::forward<Handler>(handler));
-    // Shared, since it may be one that can be moved only.
-    auto kept = std::make_shared<std::decay_t<Handler>>(std::forward<Handler>(handler));
-    plain_.async_read_some(buffers, [this, kept](boost::system::error_code ec, size_t n) {
-      if (ec) return (*kept)(ec, n);
-      turns_.take([this, kept, n] {
-        // Meanwhile the connection may have been given up.
-        const bool gone = !plain_.socket().is_open();
-        (*kept)(gone ? make_error_code(boost::asio::error::operation_aborted)
-                     : boost::system::error_code(),
-                n);
-      });
-    });
-  }
-  template <class Buffers, class Handler>
-  void async_write_some(const Buffers& buffers, Handler&& handler) {
-    plain_.async_write_some(buffers, std::forward<Handler>(handler));
-  }
-
- private:
-  Plain& plain_;
-  HandshakeTurns& turns_;
-  bool shaking_ = true;
-};
-
-/// A client's byte stream, with TLS or without: an AsyncStream to Beast. Its time limits are those
-/// of the socket below. Server's thread.
+/// A client's byte stream, with or without TLS, which Beast can use as an AsyncStream. Its time
+/// limits are those of the socket below. Only the server's thread uses it.
+///
+/// Buffers and handlers lose their types here. Otherwise the compiler would instantiate the TLS
+/// and socket operations again for each of Beast's operations, which takes minutes.
 class HttpStream {
  public:
   using Plain = boost::beast::tcp_stream;
   using executor_type = Plain::executor_type;
+  using Done = std::function<void(boost::system::error_code)>;
+  using Transferred = std::function<void(boost::system::error_code, size_t)>;
 
-  /// `context`: null without TLS. `turns`: outlives it.
-  HttpStream(boost::asio::ip::tcp::socket socket, const TlsContext* context, HandshakeTurns& turns)
-      : plain_(std::move(socket)), below_tls_(plain_, turns) {
-    if (context != nullptr) tls_.emplace(below_tls_, new_session(*context));
-  }
+  /// `context` is null without TLS. `turns` must outlive the stream.
+  HttpStream(boost::asio::ip::tcp::socket socket, const TlsContext* context, HandshakeTurns& turns);
+  ~HttpStream();
   HttpStream(const HttpStream&) = delete;
   HttpStream& operator=(const HttpStream&) = delete;
 
-  bool has_tls() const { return tls_.has_value(); }
-  Plain& plain() { return plain_; }
+  bool has_tls() const { return tls_ != nullptr; }
   boost::asio::ip::tcp::socket& socket() { return plain_.socket(); }
   executor_type get_executor() noexcept { return plain_.get_executor(); }
   void expires_after(std::chrono::milliseconds time) { plain_.expires_after(time); }
   void expires_never() { plain_.expires_never(); }
   void close() { plain_.close(); }
 
-  /// With TLS only.
+  /// These two need TLS.
+  void async_handshake(Done done);
+  void async_shutdown(Done done);
+
+  /// Reads from the socket itself, even if the stream has TLS.
+  void async_read_raw(boost::asio::mutable_buffer buffer, Transferred done);
+
   template <class Handler>
-  void async_handshake(Handler&& handler) {
-    tls_->async_handshake(boost::asio::ssl::stream_base::server,
-                          [this, done = std::forward<Handler>(handler)](auto ec) mutable {
-                            below_tls_.hands_are_shaken();
-                            done(ec);
-                          });
-  }
-  template <class Handler>
-  void async_shutdown(Handler&& handler) {
-    tls_->async_shutdown(std::forward<Handler>(handler));
-  }
-  template <class Buffers, class Handler>
-  void async_read_some(const Buffers& buffers, Handler&& handler) {
-    if (tls_) return tls_->async_read_some(buffers, std::forward<Handler>(handler));
-    plain_.async_read_some(buffers, std::forward<Handler>(handler));
+  void async_read_some(boost::asio::mutable_buffer buffer, Handler&& handler) {
+    read_some(buffer, copyable(std::forward<Handler>(handler)));
   }
   template <class Buffers, class Handler>
   void async_write_some(const Buffers& buffers, Handler&& handler) {
-    if (tls_) return tls_->async_write_some(buffers, std::forward<Handler>(handler));
-    plain_.async_write_some(buffers, std::forward<Handler>(handler));
+    std::vector<boost::asio::const_buffer> list;
+    const auto end = boost::asio::buffer_sequence_end(buffers);
+    for (auto it = boost::asio::buffer_sequence_begin(buffers); it != end; ++it)
+      list.emplace_back(*it);
+    write_some(list, copyable(std::forward<Handler>(handler)));
   }
 
  private:
-  static SSL* new_session(const TlsContext& context) {
-    SSL* session = SSL_new(context.current().get());
-    if (session == nullptr) throw std::bad_alloc();  // the transport drops this connection
-    return session;
+  struct SocketBelowTls;
+  struct Tls;
+
+  /// The handlers of Asio and Beast can only be moved, which std::function does not allow.
+  template <class Handler>
+  static Transferred copyable(Handler&& handler) {
+    return [kept = std::make_shared<std::decay_t<Handler>>(std::forward<Handler>(handler))](
+               boost::system::error_code ec, size_t n) { (*kept)(ec, n); };
   }
+  void read_some(boost::asio::mutable_buffer buffer, Transferred done);
+  void write_some(const std::vector<boost::asio::const_buffer>& buffers, Transferred done);
+
   Plain plain_;
-  SocketBelowTls below_tls_;
-  std::optional<boost::asio::ssl::stream<SocketBelowTls&>> tls_;
+  std::unique_ptr<Tls> tls_;
 };
 
 }  // namespace tarry::http
