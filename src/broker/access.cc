@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/passwords.h"
 #include "broker/vhost_face.h"
@@ -53,6 +54,24 @@ int64_t refusal_ms(const Core& core) {
                            std::min<int64_t>(2 * int64_t{core.slow_hashes.longest_ms()}, kMost));
 }
 
+/// A login is the only time when the broker knows the password. It need not wait for the disk,
+/// because the old hash accepts the same password if the new one is lost in a crash.
+void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& password) {
+  std::unique_lock lock(core.registry.mutex);
+  const auto found = core.registry.users.find(checked.name);
+  // Another login or an administrator may have changed the hash since the check.
+  if (found == core.registry.users.end() || found->second.password_hash != checked.password_hash)
+    return;
+  UserInfo& user = found->second;
+  user.hashing_algorithm = UserInfo{}.hashing_algorithm;
+  user.password_hash = hash_password(password, user.hashing_algorithm);
+  DefinitionBatch batch;
+  batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
+  core.commit(lock, std::move(batch));
+  log_for("broker")->info("replaced the MD5 password hash of user '{}' with a SHA-256 hash",
+                          checked.name);
+}
+
 }  // namespace
 
 uint32_t Access::refused(Core& core, const std::string& user, const LoginOrigin& from,
@@ -98,7 +117,10 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
   }
   const bool right = password_matches(known ? found.password_hash : nobody,
                                       known ? found.hashing_algorithm : "", password);
-  if (right && may_come) return answer(std::move(found));
+  if (right && may_come) {
+    if (is_weak_algorithm(found.hashing_algorithm)) replace_weak_hash(core, found, password);
+    return answer(std::move(found));
+  }
   if (core.slow_hashes.longest_ms() == 0) {
     // Nothing is known yet of how long the others take.
     if (const std::string hash = some_slow_hash(core); !hash.empty())

@@ -18,16 +18,18 @@ constexpr size_t kSaltBytes = 4;
 const EVP_MD* digest_of(std::string_view algorithm) {
   if (algorithm == "rabbit_password_hashing_sha256" || algorithm.empty()) return EVP_sha256();
   if (algorithm == "rabbit_password_hashing_sha512") return EVP_sha512();
+  if (is_weak_algorithm(algorithm)) return EVP_md5();
   return nullptr;
 }
 
+/// Returns "" if OpenSSL refuses the digest, as it refuses MD5 in FIPS mode.
 std::string salted(std::string_view salt, std::string_view password, const EVP_MD* digest) {
   std::string input(salt);
   input += password;
   std::string out(salt);
   unsigned char sum[EVP_MAX_MD_SIZE];
   unsigned size = 0;
-  TARRY_INVARIANT(EVP_Digest(input.data(), input.size(), sum, &size, digest, nullptr) == 1);
+  if (EVP_Digest(input.data(), input.size(), sum, &size, digest, nullptr) != 1) return "";
   out.append(reinterpret_cast<const char*>(sum), size);
   return out;
 }
@@ -78,7 +80,8 @@ bool password_matches(std::string_view hash, std::string_view algorithm,
   if (!digest || hash.empty() || !base64_decode(hash, stored)) return false;
   if (stored.size() != kSaltBytes + static_cast<size_t>(EVP_MD_size(digest))) return false;
   std::string given = salted(std::string_view(stored).substr(0, kSaltBytes), password, digest);
-  return CRYPTO_memcmp(stored.data(), given.data(), stored.size()) == 0;
+  return given.size() == stored.size() &&
+         CRYPTO_memcmp(stored.data(), given.data(), stored.size()) == 0;
 }
 
 bool password_hash_valid(std::string_view hash, std::string_view algorithm) {
@@ -97,6 +100,10 @@ std::string hash_password(std::string_view password, std::string_view algorithm)
   char salt[kSaltBytes];
   random_bytes(salt, sizeof salt);
   return base64_encode(salted({salt, sizeof salt}, password, digest));
+}
+
+bool is_weak_algorithm(std::string_view algorithm) {
+  return algorithm == "rabbit_password_hashing_md5";
 }
 
 bool is_slow_algorithm(std::string_view algorithm) {
