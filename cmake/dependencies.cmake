@@ -13,6 +13,8 @@ pkg_check_modules(prometheus_core REQUIRED IMPORTED_TARGET prometheus-cpp-core)
 add_library(prometheus::core ALIAS PkgConfig::prometheus_core)
 pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
 add_library(re2::re2 ALIAS PkgConfig::re2)
+pkg_check_modules(pcre2 REQUIRED IMPORTED_TARGET libpcre2-8)
+add_library(pcre2::pcre2 ALIAS PkgConfig::pcre2)
 # CRC-32C with the processor's instructions: Intel's ISA-L, since Debian 12 has no crc32c package.
 pkg_check_modules(isal REQUIRED IMPORTED_TARGET libisal)
 add_library(isal::isal ALIAS PkgConfig::isal)

@@ -17,6 +17,23 @@ PeerError no_vhost(const std::string& name) {
   return PeerError::not_found("no vhost '" + name + "'");
 }
 
+/// Policies are applied under the registry's exclusive lock. A pattern that may be slow is
+/// therefore tried first, on a copy of the names.
+bool too_slow_to_apply(const Registry& registry, const Policy& policy) {
+  if (!policy.pattern.backtracks()) return false;
+  std::vector<std::string> names;
+  {
+    std::shared_lock lock(registry.mutex);
+    const auto vhost = registry.find_vhost(policy.info.vhost);
+    if (!vhost) return false;
+    for (const auto& [name, entry] : vhost->queues) names.emplace_back(name);
+    for (const auto& [name, exchange] : vhost->exchanges) names.emplace_back(name);
+  }
+  PatternScan scan(policy.pattern);
+  for (const std::string& name : names) scan.matches(name);
+  return scan.gave_up();
+}
+
 }  // namespace
 
 void ManagementFace::on_first_shard(std::function<void()> work) {
@@ -82,7 +99,7 @@ void ManagementFace::put_user(UserInfo info, std::optional<std::string> password
                               Answer<bool> answer) {
   if (info.name.empty()) return answer(bad_request("the user name must not be empty"));
   if (password) {
-    if (is_slow_algorithm(info.hashing_algorithm))
+    if (is_slow_algorithm(info.hashing_algorithm) || is_weak_algorithm(info.hashing_algorithm))
       info.hashing_algorithm = UserInfo{}.hashing_algorithm;
     info.password_hash = hash_password(*password, info.hashing_algorithm);
     if (info.password_hash.empty()) {
@@ -152,11 +169,8 @@ void ManagementFace::put_permission(PermissionInfo info, Answer<bool> answer) {
   for (const Part& part :
        {Part{"configure", info.configure, rights.configure},
         Part{"write", info.write, rights.write}, Part{"read", info.read, rights.read}}) {
-    auto compiled = Pattern::compile(part.text);
-    if (!compiled) {
-      return answer(bad_request(std::string(part.name) + ": invalid regular expression '" +
-                                part.text + "': " + compiled.error()));
-    }
+    auto compiled = Pattern::compile_permission(part.text);
+    if (!compiled) return answer(bad_request(std::string(part.name) + ": " + compiled.error()));
     part.pattern = *compiled;
   }
   std::unique_lock lock(core_.registry.mutex);
@@ -289,6 +303,8 @@ std::vector<PolicyInfo> ManagementFace::policies(const Scope& scope, bool operat
 void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bool> answer) {
   auto policy = check_policy(std::move(info), operator_policy);
   if (!policy) return answer(policy.error());
+  if (too_slow_to_apply(core_.registry, *policy))
+    return answer(bad_request("pattern: " + PatternScan::too_slow(policy->info.pattern)));
   std::lock_guard one_change(core_.policy_mutex);
   std::unique_lock lock(core_.registry.mutex);
   std::string vhost_name = policy->info.vhost, name = policy->info.name;

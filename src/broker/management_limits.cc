@@ -42,11 +42,8 @@ Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info) {
   TopicRights rights;
   for (const auto& [name, text, pattern] : {std::tuple{"write", &info.write, &rights.write},
                                             std::tuple{"read", &info.read, &rights.read}}) {
-    auto compiled = Pattern::compile(filled_in(*text, info));
-    if (!compiled) {
-      return bad_request(std::string(name) + ": invalid regular expression '" + *text +
-                         "': " + compiled.error());
-    }
+    auto compiled = Pattern::compile_permission(filled_in(*text, info));
+    if (!compiled) return bad_request(std::string(name) + ": " + compiled.error());
     *pattern = std::move(*compiled);
   }
   rights.info = std::move(info);

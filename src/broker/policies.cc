@@ -1,7 +1,5 @@
 #include "broker/policies.h"
 
-#include <re2/re2.h>
-
 #include <array>
 
 #include "broker/wording.h"
@@ -103,29 +101,9 @@ Overflow overflow_of(const std::string& word) {
 
 }  // namespace
 
-Result<Pattern, std::string> Pattern::compile(const std::string& text) {
-  Pattern pattern;
-  if (text.empty()) return pattern;
-  RE2::Options options(RE2::Quiet);
-  auto re = std::make_shared<const RE2>(text, options);
-  if (!re->ok()) return re->error();
-  pattern.everything_ = text == ".*" || text == "^.*$" || text == "^.*";
-  pattern.re_ = std::move(re);
-  return pattern;
-}
-
-std::string Pattern::literal(const std::string& text) { return RE2::QuoteMeta(text); }
-
-bool Pattern::matches(std::string_view name) const {
-  if (everything_) return true;
-  return re_ && RE2::PartialMatch(re2::StringPiece(name.data(), name.size()), *re_);
-}
-
 Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
   auto pattern = Pattern::compile(info.pattern);
-  if (!pattern)
-    return bad_request("pattern: invalid regular expression '" + info.pattern +
-                       "': " + pattern.error());
+  if (!pattern) return bad_request("pattern: " + pattern.error());
   bool known = false;
   for (std::string_view to : kApplyTo) known = known || to == info.apply_to;
   if (!known) {

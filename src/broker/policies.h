@@ -1,35 +1,15 @@
 #pragma once
 
 #include <map>
-#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/pattern.h"
 #include "tarrymq/queue/queue_settings.h"
 
-namespace re2 {
-class RE2;
-}
-
 namespace tarry {
-
-/// A regular expression, unanchored; never matches when `text` is empty (permissions: nothing is
-/// allowed).
-class Pattern {
- public:
-  Pattern() = default;
-  /// The error is RE2's own word.
-  static Result<Pattern, std::string> compile(const std::string& text);
-  bool matches(std::string_view name) const;
-  /// An expression that matches just this text.
-  static std::string literal(const std::string& text);
-
- private:
-  std::shared_ptr<const re2::RE2> re_;
-  bool everything_ = false;
-};
 
 struct Policy {
   PolicyInfo info;

@@ -158,8 +158,9 @@ Result<void, std::string> Recovery::make_names() {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     PermissionInfo info = definition::permission_from(s.parts[0], s.parts[1], s.table);
-    auto configure = Pattern::compile(info.configure), write = Pattern::compile(info.write),
-         read = Pattern::compile(info.read);
+    auto configure = Pattern::compile_permission(info.configure),
+         write = Pattern::compile_permission(info.write),
+         read = Pattern::compile_permission(info.read);
     if (!configure || !write || !read)
       return "the permissions of user '" + info.user + "' are not valid regular expressions";
     vhost->rights[info.user] = Rights{info, *configure, *write, *read};

@@ -1,7 +1,5 @@
 #include "http/listing.h"
 
-#include <re2/re2.h>
-
 #include <algorithm>
 #include <charconv>
 
@@ -59,27 +57,8 @@ void copy_path(const Json& from, Json& to, std::string_view path) {
   }
 }
 
-bool contains_ignoring_case(std::string_view text, std::string_view part) {
-  const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c + 32) : c; };
-  return std::search(text.begin(), text.end(), part.begin(), part.end(),
-                     [&](char a, char b) { return lower(a) == lower(b); }) != text.end();
-}
-
 /// What is not there sorts first, then by kind, then by value.
 bool sorts_before(const Json& a, const Json& b) { return a < b; }
-
-Result<NameFilter, std::string> name_filter(const std::string& text, bool is_regex) {
-  if (!is_regex)
-    return NameFilter([text](std::string_view name) { return contains_ignoring_case(name, text); });
-  re2::RE2::Options options;
-  options.set_case_sensitive(false);
-  options.set_log_errors(false);
-  const auto pattern = std::make_shared<const re2::RE2>(text, options);
-  if (!pattern->ok()) return "invalid regular expression '" + text + "': " + pattern->error();
-  return NameFilter([pattern](std::string_view name) {
-    return re2::RE2::PartialMatch(re2::StringPiece(name.data(), name.size()), *pattern);
-  });
-}
 
 // A row of a list of queues takes some 50 us, one field of it a few.
 constexpr size_t kRowsPerSlice = 64;
@@ -151,8 +130,9 @@ bool ListWriter::start() {
   query_ = std::move(*query);
   rows_.reserve(listing_.count);
   for (size_t i = 0; i < listing_.count; ++i) {
-    if (!query_.matches || query_.matches(listing_.name(i))) rows_.push_back(i);
+    if (!query_.filter || query_.filter->matches(listing_.name(i))) rows_.push_back(i);
   }
+  if (const auto failure = query_.filter_failure()) return refuse(Response::bad_request(*failure));
   fields_ = Fields(query_.columns);
   state_ = query_.sort.empty() ? State::cut : State::keys;
   return false;
@@ -277,9 +257,9 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
     query.page_size = *value;
   }
   if (const std::string* name = request.query_value("name"); name != nullptr && !name->empty()) {
-    auto filter = name_filter(*name, request.query_flag("use_regex"));
+    auto filter = NameFilter::parse(*name, request.query_flag("use_regex"));
     if (!filter) return filter.error();
-    query.matches = std::move(*filter);
+    query.filter = std::move(*filter);
   }
   if (const std::string* sort = request.query_value("sort")) query.sort = *sort;
   if (const std::string* columns = request.query_value("columns"))

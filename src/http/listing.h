@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "http/message.h"
+#include "http/name_filter.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry::http {
@@ -53,21 +54,21 @@ class ObjectWriter {
   Json object_ = Json::object();
 };
 
-using NameFilter = std::function<bool(std::string_view name)>;
-
 /// The query of a list: filter, sort, columns, page.
 struct ListQuery {
   std::optional<uint64_t> page;  // from 1; none: everything, as a bare array
   uint64_t page_size = 100;      // 1..10000
-  /// Looks for a part of the name or for a regular expression, ignoring case. It is empty if the
-  /// query has no filter.
-  NameFilter matches;
+  std::optional<NameFilter> filter;
   std::string sort;  // dotted path
   bool sort_reverse = false;
   std::vector<std::string> columns;
 
   /// The error is the reason for a 400.
   static Result<ListQuery, std::string> parse(const Request& request);
+  /// Returns the reason for a 400 if the filter gave up.
+  std::optional<std::string> filter_failure() const {
+    return filter ? filter->failure() : std::nullopt;
+  }
 };
 
 /// Counts the things that a Listing leaves out because it has applied part of the query itself.

@@ -6,10 +6,10 @@
 namespace tarry {
 namespace {
 
-constexpr std::array<std::string_view, 11> kLimitNames{
-    "connections",      "handshake_timeout", "frame_max",   "channel_max",
-    "message_bytes",    "unfinished",        "table_depth", "connection_memory",
-    "http_connections", "http_header",       "http_body"};
+constexpr std::array<std::string_view, 12> kLimitNames{
+    "connections",   "handshake_timeout", "frame_max",   "channel_max",
+    "message_bytes", "unfinished",        "table_depth", "connection_memory",
+    "pattern_steps", "http_connections",  "http_header", "http_body"};
 static_assert(kLimitNames.size() == static_cast<size_t>(Limit::http_body) + 1);
 
 std::array<std::atomic<uint64_t>, kLimitNames.size()> limit_counts{};

@@ -103,8 +103,9 @@ class Candidates {
     });
   }
 
-  void keep_matching(const NameFilter& matches) {
-    omitted_.unmatched = std::erase_if(rows_, [&](const Row& row) { return !matches(row.name); });
+  void keep_matching(NameFilter& filter) {
+    omitted_.unmatched =
+        std::erase_if(rows_, [&](const Row& row) { return !filter.matches(row.name); });
   }
 
   /// Finds the rows of a page without sorting the others.
@@ -159,17 +160,17 @@ class Candidates {
 }  // namespace
 
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             const ListQuery& query) {
+                             ListQuery& query) {
   VhostFilter visible(context, caller);
   const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
-  if (!key && !query.matches) {
+  if (!key && !query.filter) {
     std::vector<QueueInfo> all = context.broker.queues({vhost});
     std::erase_if(all, [&](const QueueInfo& queue) { return !visible(queue.vhost); });
     return {std::move(all), {}};
   }
   Candidates candidates(context.broker, vhost, key.value_or(SortKey{}));
   if (!visible.sees_all()) candidates.keep_visible(visible);
-  if (query.matches) candidates.keep_matching(query.matches);
+  if (query.filter) candidates.keep_matching(*query.filter);
   if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);
   return candidates.fetch(context.broker);
 }

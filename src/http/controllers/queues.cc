@@ -27,10 +27,12 @@ void list_queues(Context& context, std::shared_ptr<Request> request, Responder r
   if (!vhost) return responder.send(vhost.error());
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
-  const auto query = ListQuery::parse(*request);
+  auto query = ListQuery::parse(*request);
   if (!query) return responder.send(Response::bad_request(query.error()));
   const auto all = std::make_shared<const QueueSelection>(
       select_queues(context, request->caller, *vhost, *query));
+  if (const auto failure = query->filter_failure())
+    return responder.send(Response::bad_request(*failure));
   std::vector<const QueueInfo*> order;
   for (const QueueInfo& queue : all->queues) order.push_back(&queue);
   std::sort(order.begin(), order.end(), [](const QueueInfo* a, const QueueInfo* b) {

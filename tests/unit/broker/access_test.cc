@@ -25,6 +25,11 @@ class AccessTest : public BrokerTest {
   Answered<bool> permit(PermissionInfo info) {
     return ask<Answered<bool>>([&](auto answer) { management().put_permission(info, answer); });
   }
+  Answered<bool> put_policy(const std::string& pattern) {
+    const PolicyInfo info{"/",   "p", pattern,
+                          "all", 0,   arguments({{"max-length", FieldValue::int32(9)}})};
+    return ask<Answered<bool>>([&](auto answer) { management().put_policy(info, false, answer); });
+  }
 };
 
 TEST_F(AccessTest, TheDefaultUserLogsInFromLoopbackOnly) {
@@ -165,6 +170,68 @@ TEST_F(AccessTest, PurgingDelayedMessagesNeedsTheReadPermission) {
   EXPECT_EQ(purge().error().code, 403);
   ASSERT_TRUE(permit({"app", "/", "", "", ".*"}));
   EXPECT_TRUE(purge());
+}
+
+TEST_F(AccessTest, LookaheadsWorkInPermissionsAndPoliciesAlsoAfterARestart) {
+  put_user("app", "pw");
+  const Login app{"app"};
+  const std::string pattern = R"(^(?!tmp\.)(\w+\.?)+$)";
+  ASSERT_TRUE(permit({"app", "/", pattern, ".*", ""}));
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto answer) {
+    management().put_topic_permission({"app", "/", "amq.topic", "^(?!{username})", ""}, answer);
+  }));
+  ASSERT_TRUE(put_policy(pattern));
+  restart();
+  EXPECT_TRUE(declare(queue("nova.q"), 7, &app));
+  EXPECT_EQ(declare(queue("tmp.q"), 7, &app).error().code, 403);
+  EXPECT_EQ(declare(queue(std::string(60, 'a') + "-"), 7, &app).error().code, 403);
+  EXPECT_EQ(vhost().open_queue(actor(7, &app), "nova.q").error().code, 403);
+  std::vector<std::shared_ptr<QueueHandle>> targets;
+  EXPECT_TRUE(vhost().route(app, "amq.topic", "other.key", nullptr, targets));
+  EXPECT_EQ(vhost().route(app, "amq.topic", "app.key", nullptr, targets).error().code, 403);
+  ASSERT_TRUE(declare(queue("tmp.q")));
+  EXPECT_EQ(management().queue("/", "nova.q")->policy, "p");
+  EXPECT_EQ(management().queue("/", "tmp.q")->policy, "");
+}
+
+TEST_F(AccessTest, APolicyThatIsTooSlowForTheExistingNamesIsRefused) {
+  for (int i = 0; i < 2'000; ++i) {
+    const std::string name = std::string(60, 'a') + "-" + std::to_string(i);
+    ASSERT_TRUE(declare_exchange(exchange(name, "fanout", false)));
+  }
+  const auto refused = put_policy("^(?!b)(a+)+$");
+  ASSERT_FALSE(refused);
+  EXPECT_EQ(refused.error().code, 400);
+  EXPECT_NE(refused.error().text.find("takes too long"), std::string::npos);
+  EXPECT_TRUE(management().policies({}, false).empty());
+  EXPECT_TRUE(put_policy("^(?!b)a+$"));
+}
+
+TEST_F(AccessTest, TheFirstLoginReplacesAnMd5Hash) {
+  // The salt is 01 02 03 04, and the password is "old-secret".
+  const UserInfo old{
+      "old", "AQIDBJIYbOE0YIewRweaj91xB+w=", "rabbit_password_hashing_md5", {"management"}};
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(old, std::nullopt, a); }));
+  ASSERT_TRUE(ask<Answered<void>>(
+      [&](auto a) { management().put_user_limit("old", "max-channels", 5, a); }));
+  restart();
+  EXPECT_FALSE(logs_in("old", "wrong"));
+  EXPECT_EQ(management().user("old")->password_hash, old.password_hash);
+  EXPECT_TRUE(logs_in("old", "old-secret"));
+  restart();
+  const UserInfo now = management().user("old").value_or(UserInfo{});
+  EXPECT_EQ(now.hashing_algorithm, "rabbit_password_hashing_sha256");
+  EXPECT_EQ(now.tags, old.tags);
+  EXPECT_EQ(now.limits.at("max-channels"), 5);
+  EXPECT_TRUE(logs_in("old", "old-secret"));
+  EXPECT_FALSE(logs_in("old", "wrong"));
+}
+
+TEST_F(AccessTest, ANewPasswordIsNeverHashedWithMd5) {
+  const UserInfo info{"new", "", "rabbit_password_hashing_md5", {}};
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(info, "pw", a); }));
+  EXPECT_EQ(management().user("new")->hashing_algorithm, "rabbit_password_hashing_sha256");
+  EXPECT_TRUE(logs_in("new", "pw"));
 }
 
 TEST_F(AccessTest, UsersAndPermissionsSurviveARestart) {

@@ -67,7 +67,7 @@ TEST(Policies, HighestPriorityThatMatchesRules) {
   EXPECT_EQ(ruling_policy(set, "axc", PolicyTarget::classic_queue)->info.name, "low");
   EXPECT_EQ(ruling_policy(set, "abq", PolicyTarget::quorum_queue)->info.name, "quorum");
   EXPECT_EQ(ruling_policy(set, "abq", PolicyTarget::classic_queue)->info.name, "high");
-  EXPECT_EQ(ruling_policy(set, "abc", PolicyTarget::exchange)->info.name, "low");
+  EXPECT_EQ(ruling_policy(set, "abc", PolicyTarget::exchange)->info.name, "exchanges");
   EXPECT_EQ(ruling_policy(set, "zzz", PolicyTarget::classic_queue), nullptr);
 }
 
@@ -119,12 +119,13 @@ TEST(Policies, Rule7_DefaultLimitCountsOnlyIfNeitherArgumentNorPolicySaysOne) {
   EXPECT_EQ(effective_settings(none, false, true, number("delivery-limit", 0)).delivery_limit, 0u);
 }
 
-TEST(Policies, AnEmptyPatternAllowsNothing) {
-  EXPECT_FALSE(Pattern::compile("")->matches("anything"));
-  EXPECT_FALSE(Pattern::compile("")->matches(""));
-  EXPECT_TRUE(Pattern::compile("an")->matches("banana"));
-  EXPECT_FALSE(Pattern::compile("^an")->matches("banana"));
-  EXPECT_TRUE(Pattern::compile(".*")->matches(""));
+TEST(Policies, AnEmptyPatternRulesEveryName) {
+  for (const bool operators : {false, true}) {
+    const PolicySet set{
+        {"all", *check_policy(info("all", "", 0, number("max-length", 2)), operators)}};
+    EXPECT_NE(ruling_policy(set, "any", PolicyTarget::classic_queue), nullptr);
+    EXPECT_NE(ruling_policy(set, "amq.gen-1", PolicyTarget::quorum_queue), nullptr);
+  }
 }
 
 TEST(Policies, ImportedPoliciesLoseWhatIsNotOurs) {

@@ -88,6 +88,16 @@ TEST_F(ManyQueues, PagesCountWhatTheFilterLeavesOut) {
   EXPECT_EQ(get("/api/queues?page=1&name=(&use_regex=true").status, 400);
 }
 
+TEST_F(ManyQueues, AFilterMayLookAheadButMustNotTakeLong) {
+  add_queues(60);
+  EXPECT_EQ(get("/api/queues?use_regex=true&name=%5EQ(%3F!%5B12%5D)").json().size(), 16U);
+  for (int i = 0; i < 2'000; ++i)
+    broker.queue_list.push_back(make_queue("/", std::string(60, 'a') + "-" + std::to_string(i)));
+  const auto refused = get("/api/queues?page=1&use_regex=true&name=%5E(%3F!b)(a%2B)%2B%24");
+  EXPECT_EQ(refused.status, 400);
+  EXPECT_THAT(refused.json().value("reason", ""), testing::HasSubstr("takes too long"));
+}
+
 TEST_F(ManyQueues, APageHasOnlyTheVhostsOfTheUser) {
   add_queues(60);
   const Json page = client->call("GET", "/api/queues?page=1", "", TestClient::kTenant).json();

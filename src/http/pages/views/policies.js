@@ -33,7 +33,7 @@ function Edit({ close, kind, vhost, policy }) {
         <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(policy)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required hint="a regular expression that matches names, for example ^orders" />
+        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} hint="a regular expression such as ^orders; an empty one matches every name" />
         <${Choice} label="Applies to" value=${v.apply} onChange=${(apply) => change({ apply })} options=${applies} />
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching policy with the highest priority applies" />
       </div>

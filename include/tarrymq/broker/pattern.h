@@ -1,0 +1,63 @@
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "tarrymq/runtime/result.h"
+
+namespace tarry {
+
+/// A regular expression in PCRE's syntax, which may match any part of a name. docs/patterns.md
+/// describes the details. Copies share the compiled expression, and any thread may use them.
+///
+/// RE2 matches every expression that it supports, in linear time. PCRE2 matches the others, such
+/// as lookaheads, and may take only a limited number of steps.
+class Pattern {
+ public:
+  enum class Case : uint8_t { sensitive, ignored };
+
+  /// Matches nothing.
+  Pattern() = default;
+  /// The empty text matches every name. The error is a sentence that quotes `text`.
+  static Result<Pattern, std::string> compile(const std::string& text,
+                                              Case letters = Case::sensitive);
+  /// The same for a permission, where the empty text matches nothing.
+  static Result<Pattern, std::string> compile_permission(const std::string& text);
+  /// Returns an expression that matches this text literally.
+  static std::string literal(const std::string& text);
+
+  /// Returns false if the match runs out of steps, and logs and counts that.
+  bool matches(std::string_view name) const;
+  /// Returns true if a match may take more than linear time.
+  bool backtracks() const;
+
+ private:
+  struct Compiled;
+  std::shared_ptr<const Compiled> compiled_;
+  bool everything_ = false;
+};
+
+/// Matches one pattern against many names, and gives up if that takes too much CPU time. All calls
+/// must come from one thread, with no other long work between them.
+class PatternScan {
+ public:
+  explicit PatternScan(Pattern pattern) : pattern_(std::move(pattern)) {}
+
+  /// Returns false for every name once the scan has given up.
+  bool matches(std::string_view name);
+  bool gave_up() const { return gave_up_; }
+  /// Returns the reason for refusing the expression `text` after a scan gave up.
+  static std::string too_slow(const std::string& text);
+
+ private:
+  Pattern pattern_;
+  std::chrono::nanoseconds began_{};
+  int64_t names_ = 0;
+  bool gave_up_ = false;
+};
+
+}  // namespace tarry

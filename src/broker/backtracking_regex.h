@@ -1,0 +1,35 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+
+#include "tarrymq/runtime/result.h"
+
+struct pcre2_real_code_8;
+
+namespace tarry {
+
+/// An expression compiled by PCRE2, whose matches have a limit on their steps. Any thread may use
+/// it.
+class BacktrackingRegex {
+ public:
+  struct Options {
+    bool utf8 = false, ignore_case = false;
+  };
+  enum class Match : uint8_t { no, yes, out_of_steps };
+
+  /// The error is PCRE2's message with the position of the mistake.
+  static Result<BacktrackingRegex, std::string> compile(std::string text, Options options);
+  Match match(std::string_view name) const;
+
+ private:
+  explicit BacktrackingRegex(pcre2_real_code_8* code);
+  uint32_t steps_for_each_start(std::string_view name) const;
+
+  std::shared_ptr<pcre2_real_code_8> code_;
+  bool anchored_ = false, starts_at_lines_ = false;
+};
+
+}  // namespace tarry
