@@ -1,10 +1,13 @@
 #include <algorithm>
+#include <cerrno>
 #include <fstream>
 #include <optional>
 #include <sstream>
+#include <system_error>
 
 #include "runtime/toml_library.h"
 #include "tarrymq/runtime/settings.h"
+#include "tarrymq/runtime/utf16.h"
 
 namespace tarry {
 namespace {
@@ -70,10 +73,13 @@ Result<SettingLayer, SettingError> read_settings_toml(std::string_view toml, std
 Result<SettingLayer, SettingError> read_settings_file(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
   std::ostringstream text;
-  if (!file || !(text << file.rdbuf())) {
-    return SettingError{"cannot read the settings file " + path};
+  if (file.peek() != EOF) text << file.rdbuf();  // Copying no characters would count as a failure.
+  if (!file.is_open() || file.bad() || !text) {
+    return SettingError{"cannot read the settings file " + path + ": " +
+                        std::generic_category().message(errno)};
   }
-  return read_settings_toml(text.str(), path);
+  const std::string bytes = std::move(text).str();
+  return read_settings_toml(utf8_from_utf16(bytes).value_or(bytes), path);
 }
 
 std::string render_settings_toml() {
