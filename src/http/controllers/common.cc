@@ -1,8 +1,11 @@
 #include "http/controllers/common.h"
 
-#include <charconv>
 #include <ctime>
+
+#include "tarrymq/broker/json_conversions.h"
+#include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/utf16.h"
 
 namespace tarry::http {
 namespace {
@@ -149,9 +152,12 @@ Result<Json, Response> body_object(const Request& request) {
     return Result<Json, Response>(boost::system::in_place_value, std::move(body));
   };
   if (request.body.empty()) return value(Json::object());
-  if (auto refusal = refuse_shape(request.body)) return std::move(*refusal);
-  Json body = Json::parse(request.body, nullptr, false);
-  if (body.is_discarded()) return Response::bad_request("the body is not valid JSON");
+  const auto converted = utf8_from_utf16(request.body);
+  const std::string& text = converted ? *converted : request.body;
+  if (auto refusal = refuse_shape(text)) return std::move(*refusal);
+  Json body = Json::parse(text, nullptr, false);
+  if (body.is_discarded())
+    return Response::bad_request("the body is not valid JSON: " + JsonSyntax(text).error());
   if (!body.is_object()) return Response::bad_request("the body must be a JSON object");
   return value(std::move(body));
 }
@@ -182,9 +188,7 @@ std::string BodyReader::required_text(const char* key) {
 bool BodyReader::flag(const char* key, bool fallback) {
   const Json* value = find(key);
   if (value == nullptr) return fallback;
-  if (value->is_boolean()) return value->get<bool>();
-  if (*value == "true") return true;
-  if (*value == "false") return false;
+  if (const auto on = flag_from_json(*value)) return *on;
   fail("'" + std::string(key) + "' must be true or false");
   return fallback;
 }
@@ -192,19 +196,8 @@ bool BodyReader::flag(const char* key, bool fallback) {
 int64_t BodyReader::integer(const char* key, int64_t fallback, int64_t min, int64_t max) {
   const Json* value = find(key);
   if (value == nullptr) return fallback;
-  const bool too_large =
-      value->is_number_unsigned() && value->get<uint64_t>() > static_cast<uint64_t>(INT64_MAX);
-  if (value->is_number_integer() && !too_large) {
-    const auto number = value->get<int64_t>();
-    if (number >= min && number <= max) return number;
-  }
-  if (value->is_string()) {
-    const auto& text = value->get_ref<const std::string&>();
-    int64_t number = 0;
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error == std::errc{} && end == text.data() + text.size() && number >= min && number <= max)
-      return number;
-  }
+  const auto number = integer_from_json(*value);
+  if (number && *number >= min && *number <= max) return *number;
   fail("'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
        std::to_string(max));
   return fallback;
@@ -232,31 +225,15 @@ FieldTable BodyReader::table(const char* key) {
 }
 
 std::vector<std::string> read_words(const Json& body, const char* key, BodyReader& reader) {
-  std::vector<std::string> tags;
   const auto found = body.find(key);
   if (found == body.end()) {
     reader.fail("'" + std::string(key) + "' is missing");
-  } else if (found->is_array()) {
-    for (const Json& tag : *found) {
-      if (!tag.is_string())
-        reader.fail("'" + std::string(key) +
-                    "' must be a list of strings or a comma-separated string");
-      else
-        tags.push_back(tag.get<std::string>());
-    }
-  } else {
-    const std::string text = reader.text(key);
-    for (size_t begin = 0; begin < text.size();) {
-      const size_t end = std::min(text.find(',', begin), text.size());
-      const size_t first = text.find_first_not_of(' ', begin);
-      if (first < end) {
-        const size_t last = text.find_last_not_of(' ', end - 1);
-        tags.push_back(text.substr(first, last - first + 1));
-      }
-      begin = end + 1;
-    }
+  } else if (auto words = words_from_json(*found)) {
+    return std::move(*words);
+  } else if (!found->is_null()) {
+    reader.fail("'" + std::string(key) + "' must be a list of strings or a comma-separated string");
   }
-  return tags;
+  return {};
 }
 
 }  // namespace tarry::http

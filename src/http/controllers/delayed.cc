@@ -168,7 +168,8 @@ std::optional<WaitingAct> act_of(const std::string& name) {
 
 WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader& outer) {
   WaitingFilter filter;
-  if (!object.is_object() || object.empty()) {
+  const auto is_unset = [](const Json& condition) { return condition.is_null(); };
+  if (!object.is_object() || std::all_of(object.begin(), object.end(), is_unset)) {
     outer.fail(
         "'filter' must be an object with at least one condition; to select all messages, use "
         "{\"all\": true}");
@@ -187,7 +188,8 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   filter.header = reader.text("header");
   filter.value = text_or_number(object, "value", reader);
   const auto number = [&](const char* key, std::optional<uint64_t>& out) {
-    if (object.contains(key)) out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
+    if (!object.value(key, Json()).is_null())
+      out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
   };
   number("delivery_count_min", filter.count_min);
   number("delivery_count_max", filter.count_max);
@@ -274,7 +276,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   message.exchange = reader.text("exchange");
   message.routing_key = reader.text("routing_key");
   message.body = reader.required_text("payload");
-  if (object.contains("delay_ms"))
+  if (!object.value("delay_ms", Json()).is_null())
     message.delay_ms = static_cast<uint64_t>(reader.integer("delay_ms", 0, 0, INT64_MAX));
   else
     reader.fail("'delay_ms' is missing");

@@ -39,7 +39,7 @@ void put_limit(Context& context, const std::shared_ptr<Request>& request,
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
-  if (!body->contains("value")) reader.fail("'value' is missing");
+  if (body->value("value", Json()).is_null()) reader.fail("'value' is missing");
   const int64_t value = reader.integer("value", -1, -1, INT32_MAX);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   (context.broker.*put)(request->capture(0), request->capture(1), value, no_content(responder));

@@ -39,7 +39,7 @@ Result<GetOptions, std::string> get_options(const Json& body) {
   const std::string encoding = reader.text("encoding", "auto");
   if (encoding != "auto" && encoding != "base64") reader.fail("'encoding' must be auto or base64");
   options.base64 = encoding == "base64";
-  if (body.contains("truncate")) {
+  if (!body.value("truncate", Json()).is_null()) {
     options.truncate = static_cast<uint64_t>(reader.integer("truncate", 0, 0, INT64_MAX));
   }
   if (reader.reason()) return *reader.reason();

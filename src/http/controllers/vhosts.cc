@@ -32,11 +32,6 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   return object;
 }
 
-/// As a list, or text with commas; a missing one is empty.
-std::vector<std::string> tags_of(const Json& body, BodyReader& reader) {
-  return body.contains("tags") ? read_words(body, "tags", reader) : std::vector<std::string>();
-}
-
 void put_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
@@ -47,7 +42,9 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   }
   info.name = request->capture(0);
   info.description = reader.text("description", info.description);
-  if (body->contains("tags")) info.tags = tags_of(*body, reader);
+  if (!body->value("tags", Json()).is_null()) info.tags = read_words(*body, "tags", reader);
+  // RabbitMQ also takes the older spelling without underscores.
+  info.default_queue_type = reader.text("defaultqueuetype", info.default_queue_type);
   info.default_queue_type = reader.text("default_queue_type", info.default_queue_type);
   if (info.default_queue_type == "undefined") info.default_queue_type.clear();
   info.protected_from_deletion =
