@@ -3,18 +3,21 @@
 #include <array>
 
 #include "broker/wording.h"
+#include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/retry/policy.h"
 
 namespace tarry {
 namespace {
 
-enum class KeyKind : uint8_t { number, text, overflow, strategy };
+enum class KeyKind : uint8_t { number, text, overflow, strategy, queue_mode };
 
 struct KeyRule {
   std::string_view name;
   KeyKind kind;
   int64_t min;
   bool for_operators;
+  bool has_effect = true;
+  int64_t max = INT64_MAX;
 };
 
 constexpr std::array kKeys = {
@@ -29,6 +32,18 @@ constexpr std::array kKeys = {
     KeyRule{"dead-letter-routing-key", KeyKind::text, 0, false},
     KeyRule{"dead-letter-strategy", KeyKind::strategy, 0, false},
     KeyRule{"alternate-exchange", KeyKind::text, 0, false},
+    // RabbitMQ 4.2 also accepts these keys, which are about queue files, clusters and streams.
+    KeyRule{"queue-mode", KeyKind::queue_mode, 0, false, false},
+    KeyRule{"queue-version", KeyKind::number, 1, true, false, 2},
+    KeyRule{"max-in-memory-length", KeyKind::number, 0, true, false},
+    KeyRule{"max-in-memory-bytes", KeyKind::number, 0, true, false},
+    KeyRule{"queue-leader-locator", KeyKind::text, 0, false, false},
+    KeyRule{"queue-master-locator", KeyKind::text, 0, true, false},
+    KeyRule{"target-group-size", KeyKind::number, 1, true, false},
+    KeyRule{"initial-cluster-size", KeyKind::number, 0, false, false},
+    KeyRule{"max-age", KeyKind::text, 0, false, false},
+    KeyRule{"stream-max-segment-size-bytes", KeyKind::number, 0, false, false},
+    KeyRule{"stream-filter-size-bytes", KeyKind::number, 16, false, false, 255},
 };
 constexpr std::array kApplyTo = {"all",           "queues", "exchanges", "classic_queues",
                                  "quorum_queues", "streams"};
@@ -55,8 +70,9 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
            " setting";
   if (rule->kind == KeyKind::number) {
     auto number = value.integer();
-    if (number && *number >= rule->min) return std::nullopt;
-    return name + ": expected an integer of at least " + std::to_string(rule->min) + ", got " +
+    if (number && *number >= rule->min && *number <= rule->max) return std::nullopt;
+    return name + ": expected an integer of at least " + std::to_string(rule->min) +
+           (rule->max == INT64_MAX ? "" : " and at most " + std::to_string(rule->max)) + ", got " +
            (value.text() ? "the string '" + *value.text() + "'" : value.to_text());
   }
   const std::string* text = value.text();
@@ -68,6 +84,8 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
   if (rule->kind == KeyKind::strategy && *text != "at-most-once" && *text != "at-least-once") {
     return name + ": expected at-most-once or at-least-once, got '" + *text + "'";
   }
+  if (rule->kind == KeyKind::queue_mode && *text != "default" && *text != "lazy")
+    return name + ": expected default or lazy, got '" + *text + "'";
   return std::nullopt;
 }
 
@@ -127,10 +145,22 @@ Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
 std::vector<std::string> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
   std::vector<std::string> removed;
   for (const auto& [key, value] : info.definition.entries) {
-    if (!find_key(key, operator_policy)) removed.push_back(key);
+    const KeyRule* rule = find_key(key, operator_policy);
+    // A bad value of a key without effect is no reason to lose the rest of the policy.
+    if (!rule || (!rule->has_effect && complaint_about(key, value, operator_policy)))
+      removed.push_back(key);
   }
   for (const std::string& key : removed) info.definition.erase(key);
   return removed;
+}
+
+std::vector<std::string> policy_keys_without_effect(const FieldTable& definition) {
+  std::vector<std::string> keys;
+  for (const auto& [key, value] : definition.entries) {
+    const KeyRule* rule = find_key(key, false);
+    if (rule && !rule->has_effect) keys.push_back(key);
+  }
+  return keys;
 }
 
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target) {

@@ -1,5 +1,7 @@
 // Policies and operator policies.
 #include "http/controllers/common.h"
+#include "tarrymq/broker/policy_keys.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry::http {
 namespace {
@@ -13,9 +15,12 @@ constexpr Kind kPolicies{false, "/api/policies", Access::policymaker};
 constexpr Kind kOperatorPolicies{true, "/api/operator-policies", Access::administrator};
 
 Json policy_json(const PolicyInfo& policy) {
-  return Json{{"vhost", policy.vhost},       {"name", policy.name},
-              {"pattern", policy.pattern},   {"apply-to", policy.apply_to},
-              {"priority", policy.priority}, {"definition", to_json(policy.definition)}};
+  Json out{{"vhost", policy.vhost},       {"name", policy.name},
+           {"pattern", policy.pattern},   {"apply-to", policy.apply_to},
+           {"priority", policy.priority}, {"definition", to_json(policy.definition)}};
+  if (const auto keys = policy_keys_without_effect(policy.definition); !keys.empty())
+    out["keys_without_effect"] = keys;
+  return out;
 }
 
 Response list_policies(Context& context, const Request& request, bool is_operator) {
@@ -43,6 +48,13 @@ std::optional<Response> may_not_write(Context& context, const Request& request,
   return std::nullopt;
 }
 
+void log_keys_without_effect(const PolicyInfo& policy) {
+  for (const std::string& key : policy_keys_without_effect(policy.definition)) {
+    log_for("http")->warn("policy '{}' in vhost '{}': {} is kept but has no effect on this broker",
+                          policy.name, policy.vhost, key);
+  }
+}
+
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                 bool is_operator) {
   auto body = body_object(*request);
@@ -63,7 +75,10 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
   }
   if (auto refusal = may_not_write(context, *request, policy))
     return responder.send(std::move(*refusal));
-  context.broker.put_policy(std::move(policy), is_operator, created_or_updated(responder));
+  context.broker.put_policy(policy, is_operator, [policy, responder](Result<bool, PeerError> set) {
+    if (set) log_keys_without_effect(policy);
+    created_or_updated(responder)(std::move(set));
+  });
 }
 
 void add_routes(Router& router, Context& context, const Kind& kind) {

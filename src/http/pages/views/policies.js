@@ -64,7 +64,8 @@ export function Policies() {
     { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (p) => html`<span class="name">${p.vhost}</span>` },
     { key: 'pattern', label: 'Pattern', sort: 'pattern', cell: (p) => html`<span class="name mono">${p.pattern}</span>` },
     { key: 'apply', label: 'Applies to', sort: 'apply-to', cell: (p) => html`<${Badge}>${p['apply-to']}<//>` },
-    { key: 'definition', label: 'Definition', cell: (p) => html`<${Table} of=${p.definition} />` },
+    { key: 'definition', label: 'Definition', cell: (p) => html`<${Table} of=${p.definition} />
+        ${p.keys_without_effect && html`<div class="hint">Without effect on this broker: ${p.keys_without_effect.join(', ')}</div>`}` },
     { key: 'priority', label: 'Priority', sort: 'priority', num: true, cell: (p) => p.priority },
     { key: 'act', label: '', num: true, cell: (p) => writes && html`<span class="acts"><button class="small" aria-label="Change ${p.name}" onClick=${() => edit(p)}>Change …</button>
         <button class="small" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
