@@ -31,13 +31,36 @@ json permission_json(const PermissionInfo& p) {
 json vhost_json(const std::string& name, const VhostInfo& about) {
   json metadata = {{"description", about.description}, {"tags", about.tags}};
   if (!about.default_queue_type.empty()) metadata["default_queue_type"] = about.default_queue_type;
-  json out = {{"name", name},
-              {"description", about.description},
-              {"tags", about.tags},
-              {"metadata", std::move(metadata)}};
-  if (!about.default_queue_type.empty()) out["default_queue_type"] = about.default_queue_type;
-  if (about.protected_from_deletion) out["protected_from_deletion"] = true;
+  if (about.protected_from_deletion) metadata["protected_from_deletion"] = true;
+  // RabbitMQ reads the metadata. The same fields beside it are for programs that expect them there.
+  json out = metadata;
+  out["name"] = name;
+  out["metadata"] = std::move(metadata);
   return out;
+}
+
+json policy_value_json(const PolicyInfo& policy) {
+  return {{"pattern", policy.pattern},
+          {"apply-to", policy.apply_to},
+          {"priority", policy.priority},
+          {"definition", to_json(policy.definition)}};
+}
+
+/// An exclusive queue belongs to its connection. A transient queue with a name of the server's is
+/// of no use elsewhere either, and RabbitMQ refuses a file that has a binding to one.
+bool is_exported(const QueueEntry& queue) {
+  const QueueIdentity& identity = queue.identity();
+  if (identity.exclusive || identity.type == QueueType::holding) return false;
+  return identity.durable || !is_reserved_name(identity.name);
+}
+
+/// A classic queue that is older than its vhost's default type needs x-queue-type, because an
+/// import would otherwise give it the default.
+json queue_arguments_json(const Vhost& vhost, const QueueEntry& queue) {
+  json arguments = to_json(queue.arguments);
+  if (declarable_queue_type(vhost.about.default_queue_type) == QueueType::quorum)
+    arguments.emplace("x-queue-type", "classic");
+  return arguments;
 }
 
 /// In the order of these keys, so that two exports of the same things are the same text.
@@ -64,6 +87,12 @@ struct Lists {
     return out;
   }
 
+  json policy_entry(const Vhost& vhost, const PolicyInfo& policy) const {
+    json out = entry(vhost.name, policy.name);
+    out.update(policy_value_json(policy));
+    return out;
+  }
+
   void add(const Vhost& vhost) {
     for (const auto& [user, rights] : vhost.rights)
       permissions.push_back(permission_json(rights.info));
@@ -83,23 +112,23 @@ struct Lists {
       limits["value"] = vhost.about.limits;
       parameters.push_back(std::move(limits));
     }
-    for (bool operators : {false, true}) {
-      for (const auto& [name, policy] : operators ? vhost.operator_policies : vhost.policies) {
-        json out = entry(vhost.name, name);
-        out["pattern"] = policy.info.pattern;
-        out["apply-to"] = policy.info.apply_to;
-        out["priority"] = policy.info.priority;
-        out["definition"] = to_json(policy.info.definition);
-        (operators ? operator_policies : policies).push_back(std::move(out));
-      }
+    for (const auto& [name, policy] : vhost.policies)
+      policies.push_back(policy_entry(vhost, policy.info));
+    for (const auto& [name, policy] : vhost.operator_policies) {
+      // Other brokers read the parameter. The section is for programs that expect it there.
+      json parameter = entry(vhost.name, name);
+      parameter["component"] = "operator_policy";
+      parameter["value"] = policy_value_json(policy.info);
+      parameters.push_back(std::move(parameter));
+      operator_policies.push_back(policy_entry(vhost, policy.info));
     }
     for (const auto& [name, exchange] : vhost.exchanges) add(vhost, *exchange);
     for (const auto& [name, queue] : vhost.queues) {
-      if (!queue->stored() || queue->identity().type == QueueType::holding) continue;
+      if (!is_exported(*queue)) continue;
       json out = entry(vhost.name, name);
-      out["durable"] = true;
+      out["durable"] = queue->durable;
       out["auto_delete"] = queue->identity().auto_delete;
-      out["arguments"] = to_json(queue->arguments);
+      out["arguments"] = queue_arguments_json(vhost, *queue);
       if (!queue->retry_override.empty()) out["retry_override"] = to_json(queue->retry_override);
       queues.push_back(std::move(out));
     }
@@ -107,18 +136,17 @@ struct Lists {
 
   void add(const Vhost& vhost, const Exchange& exchange) {
     const ExchangeSpec& spec = exchange.spec();
-    if (!spec.durable) return;
     if (!is_system_exchange(spec.name)) {
       json out = entry(vhost.name, spec.name);
       out["type"] = exchange_type_name(spec.type);
-      out["durable"] = true;
+      out["durable"] = spec.durable;
       out["auto_delete"] = spec.auto_delete;
       out["internal"] = spec.internal;
       out["arguments"] = to_json(spec.arguments);
       exchanges.push_back(std::move(out));
     }
     for (const Binding& binding : exchange.bindings()) {
-      if (!destination_is_stored(vhost, binding.destination)) continue;
+      if (!destination_is_exported(vhost, binding.destination)) continue;
       json out = {{"source", spec.name},
                   {"destination", binding.destination.name},
                   {"destination_type", binding.destination.is_queue() ? "queue" : "exchange"},
@@ -129,13 +157,10 @@ struct Lists {
     }
   }
 
-  static bool destination_is_stored(const Vhost& vhost, const Destination& to) {
-    if (to.is_queue()) {
-      auto queue = vhost.find_queue(to.name);
-      return queue && queue->stored();
-    }
-    Exchange* exchange = vhost.find_exchange(to.name);
-    return exchange && exchange->spec().durable;
+  static bool destination_is_exported(const Vhost& vhost, const Destination& to) {
+    if (!to.is_queue()) return true;
+    const auto queue = vhost.find_queue(to.name);
+    return queue && is_exported(*queue);
   }
 };
 

@@ -124,13 +124,13 @@ TEST_F(Persistence, ExportedDefinitionsAreRabbitMqsShape) {
   EXPECT_EQ(dump["users"][0]["name"], "guest");
   EXPECT_EQ(dump["vhosts"][0]["name"], "/");
   EXPECT_EQ(dump["permissions"][0]["configure"], ".*");
-  EXPECT_EQ(dump["exchanges"].size(), 2u);
-  ASSERT_EQ(dump["queues"].size(),
-            1u);  // neither the transient one nor the companion (retry-rules 21)
+  EXPECT_EQ(dump["exchanges"].size(), 3u);
+  ASSERT_EQ(dump["queues"].size(), 2u);  // The companion is left out (retry-rules 21).
+  EXPECT_EQ(dump["queues"][1]["durable"], false);
   EXPECT_EQ(dump["queues"][0]["arguments"], json({{"x-delayed-retry-min", 500},
                                                   {"x-delivery-limit", 5},
                                                   {"x-dead-letter-exchange", ""}}));
-  EXPECT_EQ(dump["bindings"].size(), 2u);
+  EXPECT_EQ(dump["bindings"].size(), 4u);
   EXPECT_EQ(dump["policies"][0]["definition"], json({{"max-length", 7}}));
   EXPECT_EQ(dump["operator_policies"][0]["name"], "o");
   EXPECT_FALSE(exported("/")["queues"][0].contains("vhost"));
@@ -150,6 +150,11 @@ TEST_F(Persistence, DefinitionsGoRound) {
   EXPECT_EQ(exported(), dump);
   EXPECT_TRUE(declare(queue("q", retry_arguments())));
   restart();
+  // The transient queue, the transient exchange and their bindings are gone.
+  dump["queues"].erase(1);
+  dump["exchanges"].erase(1);
+  dump["bindings"].erase(0);
+  dump["bindings"].erase(0);
   EXPECT_EQ(exported(), dump);
 }
 
