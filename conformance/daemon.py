@@ -94,7 +94,8 @@ def bad_settings(data):
             (("--frame-max", "4095"), ("frame_max", "4095", "4096..16777216")),
             (("--durability", "hope"), ("durability", "hope", "fsync, os")),
             (("--no-such-flag",), ("no-such-flag",)),
-            (("--load-definitions", data), ("cannot read %s (load_definitions)" % data,)),
+            (("--load-definitions", data + "/none"), ("cannot read %s/none (load_definitions)" % data,)),
+            (("--config", data), ("cannot read the settings file", "Is a directory")),
             (("--config", os.path.join(data, "missing.toml")), ("missing.toml",))):
         with Daemon(data, *flags) as daemon:
             refused(daemon, *words)

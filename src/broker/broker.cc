@@ -5,6 +5,7 @@
 
 #include "broker/access.h"
 #include "broker/core.h"
+#include "broker/definitions_import.h"
 #include "broker/management_face.h"
 #include "broker/recovery.h"
 #include "broker/redrives.h"
@@ -45,6 +46,10 @@ class BrokerImpl final : public Broker {
   AccessPort& access() override { return access_; }
   ConnectionList& connections() override { return core_.connections; }
   Management& management() override { return management_; }
+  void import_definitions(std::shared_ptr<Definitions> definitions,
+                          Answer<ImportReport> answer) override {
+    apply_definitions(core_, management_, std::move(definitions), std::move(answer));
+  }
 
  private:
   void flush_shards(const std::function<void()>& done);

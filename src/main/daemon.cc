@@ -2,16 +2,14 @@
 
 #include <sys/resource.h>
 
-#include <fstream>
 #include <future>
 #include <latch>
-#include <sstream>
 #include <thread>
 
+#include "main/load_definitions.h"
 #include "main/machine_memory.h"
 #include "main/port_probe.h"
 #include "main/start_watch.h"
-#include "tarrymq/broker/definitions_check.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
@@ -160,8 +158,13 @@ void Daemon::reload(const Settings& settings) {
 }
 
 std::string Daemon::open() {
-  std::string definitions;
-  if (std::string error = read_definitions(definitions); !error.empty()) return error;
+  // This comes first, so that a bad file refuses the start before anything has changed.
+  std::shared_ptr<Definitions> definitions;
+  if (!settings_.load_definitions.empty()) {
+    auto read = read_definitions_at(settings_.load_definitions);
+    if (!read) return read.error();
+    definitions = std::move(*read);
+  }
   StoreOptions options;
   options.data_dir = settings_.data_dir;
   options.segment_files_max = budget_.segment_files;
@@ -238,29 +241,15 @@ std::string Daemon::open() {
   return load_definitions(std::move(definitions));
 }
 
-/// This comes first, so that a bad file refuses the start before anything has changed.
-std::string Daemon::read_definitions(std::string& text) const {
-  if (settings_.load_definitions.empty()) return {};
+std::string Daemon::load_definitions(std::shared_ptr<Definitions> definitions) {
+  if (!definitions) return {};
   const std::string& file = settings_.load_definitions;
-  std::ifstream in(file, std::ios::binary);
-  std::ostringstream read;
-  if (in.peek() != EOF) read << in.rdbuf();
-  // Bad: it is there and cannot be read, as a directory.
-  if (!in.is_open() || in.bad() || !read) return "cannot read " + file + " (load_definitions)";
-  text = std::move(read).str();
-  const std::string complaint = check_definitions(text);
-  return complaint.empty() ? "" : file + " (load_definitions): " + complaint;
-}
-
-std::string Daemon::load_definitions(std::string text) {
-  const std::string& file = settings_.load_definitions;
-  if (file.empty()) return {};
   // Shared: the answer comes on a shard, and this thread may be gone before the last touch of the
   // promise.
   auto promise = std::make_shared<std::promise<Result<ImportReport, PeerError>>>();
   import_ = promise->get_future();
-  broker_->management().import_definitions(
-      "", std::move(text),
+  broker_->import_definitions(
+      std::move(definitions),
       [promise](Result<ImportReport, PeerError> result) { promise->set_value(std::move(result)); });
   const auto disk_full = std::make_shared<std::atomic<bool>>(false);
   while (import_.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
@@ -283,7 +272,7 @@ std::string Daemon::finish_import() {
   const std::string& file = settings_.load_definitions;
   const auto imported = import_.get();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
-  for (const std::string& line : imported->skipped) log_for("main")->warn("{}: {}", file, line);
+  for (const std::string& line : imported->skipped) log_for("main")->warn("{}", line);
   log_for("main")->info("imported the definitions from {} with {} warnings", file,
                         imported->skipped.size());
   return {};

@@ -51,8 +51,7 @@ class Daemon {
   struct Worker;
   explicit Daemon(const Settings& settings);
   std::string open();  // "" or the error line
-  std::string read_definitions(std::string& text) const;
-  std::string load_definitions(std::string text);
+  std::string load_definitions(std::shared_ptr<Definitions> definitions);
   std::string finish_import();
   std::string plan_descriptors();
   std::string open_tls();

@@ -310,10 +310,11 @@ const SettingRow kRows[] = {
      .max = 1'000'000},
     {.name = "load_definitions",
      .unit = "",
-     .text = "Definitions file (exported by TarryMQ, RabbitMQ or LavinMQ) to import at every "
-             "start. Existing queues and exchanges stay as they are, but users, permissions, "
-             "policies, limits and parameters in the file replace the existing ones. Empty means "
-             "that nothing is imported.",
+     .text = "Definitions file (exported by TarryMQ, RabbitMQ or LavinMQ), or a directory of such "
+             "*.json files, to import at every start. Existing queues and exchanges stay as they "
+             "are, but users with their passwords, permissions, policies, limits, parameters and "
+             "vhost metadata in the files replace the existing ones. Empty means that nothing is "
+             "imported.",
      .field = &S::load_definitions,
      .default_text = "",
      .may_be_empty = true},

@@ -17,6 +17,7 @@ namespace tarry {
 
 class Shard;
 class Store;
+struct Definitions;
 
 struct BrokerOptions {
   std::string default_user =
@@ -78,6 +79,9 @@ class Broker {
   /// The open connections: what the listener and Connection::create() take. Outlives them.
   virtual ConnectionList& connections() = 0;
   virtual Management& management() = 0;
+  /// Imports the result of parse_definition_files. The answer comes on a shard.
+  virtual void import_definitions(std::shared_ptr<Definitions> definitions,
+                                  Answer<ImportReport> answer) = 0;
 };
 
 }  // namespace tarry

@@ -246,9 +246,10 @@ TEST_F(Dumps, ExportThenImportIntoAnEmptyBrokerGivesTheSame) {
   copy.name = "copy";
   ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_vhost(copy, a); }));
   const auto of_the_vhost = import(one, "copy");
-  EXPECT_EQ(of_the_vhost.size(), 3u);
-  for (const char* what : {"description of vhost 'copy'", "tags of vhost 'copy'",
-                           "default queue type of vhost 'copy'"})
+  EXPECT_EQ(of_the_vhost.size(), 4u);
+  for (const char* what :
+       {"description of vhost 'copy'", "tags of vhost 'copy'", "default queue type of vhost 'copy'",
+        "deletion protection of vhost 'copy'"})
     EXPECT_TRUE(names(of_the_vhost, what)) << what;
   EXPECT_EQ(import(one, "v"), std::vector<std::string>{});
   json again = exported("copy");

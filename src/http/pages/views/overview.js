@@ -92,7 +92,9 @@ function Definitions() {
     const chosen = event.target.files[0];
     event.target.value = '';
     if (!chosen) return;
-    const text = await chosen.text();
+    const bytes = new Uint8Array(await chosen.arrayBuffer());
+    // Windows PowerShell saves text as UTF-16 with a byte order mark.
+    const text = new TextDecoder({ 0xff: 'utf-16le', 0xfe: 'utf-16be' }[bytes[0]] ?? 'utf-8').decode(bytes);
     const sure = await confirm({ title: 'Import definitions', action: 'Import', danger: false,
       text: `This imports the vhosts, users, permissions, policies, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` });
     if (!sure) return;

@@ -1,0 +1,69 @@
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+/// An object of a definitions file. The import's report calls it `label`, as in "queue 'q' in vhost
+/// '/'".
+template <class T>
+struct Defined {
+  std::string label, vhost;
+  T value;
+};
+
+/// What a file says about a vhost. An existing vhost keeps what the file does not mention.
+struct VhostDefinition {
+  std::optional<std::string> description, default_queue_type;
+  std::optional<std::vector<std::string>> tags;
+  std::optional<bool> protected_from_deletion;
+};
+
+struct UserDefinition {
+  UserInfo info;
+  std::optional<std::string> password;
+};
+
+struct QueueDefinition {
+  QueueDeclare declare;
+  std::string type;  // RabbitMQ exports it beside the arguments, but ignores it in an import.
+  std::optional<RetryOverride> retry_override;
+};
+
+/// The key is the user or vhost and the name of the limit, because files have several places for a
+/// limit.
+using DefinedLimits = std::map<std::pair<std::string, std::string>, Defined<int64_t>>;
+
+/// The content of one or more definitions files. One thread uses it at a time.
+struct Definitions {
+  std::vector<Defined<VhostDefinition>> vhosts;
+  /// In an import into one vhost, this is what the file says about the vhost that it came from.
+  std::optional<Defined<VhostDefinition>> source_vhost;
+  std::vector<Defined<UserDefinition>> users;
+  DefinedLimits vhost_limits, user_limits;
+  std::vector<Defined<PermissionInfo>> permissions;
+  std::vector<Defined<TopicPermissionInfo>> topic_permissions;
+  std::vector<Defined<ParameterInfo>> global_parameters;
+  std::vector<Defined<PolicyInfo>> policies, operator_policies;
+  std::vector<Defined<ExchangeDeclare>> exchanges;
+  std::vector<Defined<QueueDefinition>> queues;
+  std::vector<Defined<BindingSpec>> bindings;
+  /// The first lines of the report. They name what could not be read.
+  std::vector<std::string> notes;
+};
+
+/// Adds the objects of a file to `out`. With a `vhost`, they all go into that one. Each label and
+/// note begins with `prefix`. An entry that cannot be read becomes a note, and the error says why
+/// the text as a whole is not a definitions file.
+Result<void, std::string> parse_definitions(std::string_view text, const std::string& vhost,
+                                            const std::string& prefix, Definitions& out);
+
+}  // namespace tarry

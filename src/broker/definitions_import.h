@@ -1,0 +1,17 @@
+#pragma once
+
+#include <memory>
+
+#include "broker/core.h"
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+struct Definitions;
+
+/// Creates or updates the objects, and answers when they are stored and in force. Any thread may
+/// call it. The import uses up `definitions`.
+void apply_definitions(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
+                       Answer<ImportReport> answer);
+
+}  // namespace tarry
