@@ -8,6 +8,7 @@
 
 #include "ctl/display_text.h"
 #include "ctl/terminal.h"
+#include "tarrymq/broker/json_syntax.h"
 
 namespace ctl {
 namespace {
@@ -156,9 +157,10 @@ Json json_or_text(const std::string& text) {
 Json json_object(const std::string& what, const std::string& text) {
   Json value = Json::parse(text, nullptr, false);
   if (!value.is_object()) {
-    throw Failure{
-        kExitUsage,
-        what + ": expected a JSON object such as '{\"max-length\": 1000}', got '" + text + "'"};
+    const std::string error = tarry::JsonSyntax(text).error();
+    throw Failure{kExitUsage,
+                  what + ": expected a JSON object such as '{\"max-length\": 1000}', got '" + text +
+                      (error.empty() ? "'" : "' (" + error + ")")};
   }
   return value;
 }

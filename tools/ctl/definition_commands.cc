@@ -9,6 +9,8 @@
 #include <iostream>
 
 #include "ctl/command.h"
+#include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/runtime/utf16.h"
 
 namespace ctl {
 namespace {
@@ -53,19 +55,12 @@ void write_private_file(Session& session, const std::string& name, const std::st
   if (error != 0) throw failure(error);
 }
 
-/// Returns the definitions in a file's text. It returns null for UTF-16, which the broker judges.
-Json parse_definitions(const std::string& file, const std::string& text) {
-  if (is_utf16(text)) return nullptr;
-  std::string problem = "expected a JSON object";
-  try {
-    Json definitions = Json::parse(text);
-    if (definitions.is_object()) return definitions;
-  } catch (const Json::exception& error) {
-    // The library's text starts with an id, and may quote a password from the file.
-    problem = error.what();
-    problem.erase(0, problem.find("] ") + 2);
-    problem.resize(std::min(problem.size(), problem.find("; last read")));
-  }
+Json parse_definitions(const std::string& file, const std::string& bytes) {
+  const std::string text = tarry::utf8_from_utf16(bytes).value_or(bytes);
+  Json definitions = Json::parse(text, nullptr, false);
+  if (definitions.is_object()) return definitions;
+  const std::string problem =
+      definitions.is_discarded() ? tarry::JsonSyntax(text).error() : "expected a JSON object";
   throw Failure{kExitUsage, file + " is not a definitions file: " + problem};
 }
 
@@ -77,9 +72,8 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
     total += entries.size();
     sections += (sections.empty() ? "" : ", ") + section + ": " + std::to_string(entries.size());
   }
-  if (definitions.is_object() && total == 0) return "";
-  return "import " +
-         (total == 0 ? "the definitions" : counted(total, "definition") + " (" + sections + ")") +
+  if (total == 0) return "";
+  return "import " + counted(total, "definition") + " (" + sections + ")" +
          (vhost ? " into vhost '" + *vhost + "'" : "");
 }
 

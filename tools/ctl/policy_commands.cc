@@ -1,5 +1,6 @@
 // Policies, operator policies and parameters.
 #include "ctl/command.h"
+#include "tarrymq/broker/json_syntax.h"
 
 namespace ctl {
 namespace {
@@ -10,6 +11,23 @@ struct PolicyOptions {
   std::string name, pattern, definition, apply_to = "all";
   int priority = 0;
 };
+
+/// A value that begins like an object or a list is meant as JSON, so a mistake in it is an error.
+Json parameter_value(const std::string& text) {
+  const size_t first = text.find_first_not_of(" \t\r\n");
+  if (first != std::string::npos && (text[first] == '{' || text[first] == '[')) {
+    const std::string error = tarry::JsonSyntax(text).error();
+    if (!error.empty()) throw Failure{kExitUsage, "the value is not valid JSON: " + error};
+  }
+  return json_or_text(text);
+}
+
+void say_keys_without_effect(Session& session, const std::string& policy_path) {
+  const Answer answer = session.client().try_call("GET", policy_path);
+  if (answer.status != 200) return;  // Somebody may have removed the policy already.
+  for (const Json& key : answer.json().value("keys_without_effect", Json::array()))
+    session.say(cell(key) + " is kept but has no effect on this broker");
+}
 
 void add_policies(CLI::App& app, Session& session, bool is_operator) {
   auto o = std::make_shared<PolicyOptions>();
@@ -27,6 +45,7 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                                {"definition", json_object("definition", o->definition)},
                                {"priority", o->priority},
                                {"apply-to", o->apply_to}});
+        say_keys_without_effect(session, path(base, vhost, o->name));
       });
   set->add_option("name", o->name)->required();
   set->add_option("pattern", o->pattern, "Regular expression that names must match")->required();
@@ -65,7 +84,7 @@ void add_policy_commands(CLI::App& app, Session& session) {
       "Sets a runtime parameter of a component in --vhost",
       [=, &session](const std::string& vhost) {
         session.client().send("PUT", path("parameters", o->component, vhost, o->name),
-                              {{"value", json_or_text(o->value)}});
+                              {{"value", parameter_value(o->value)}});
       });
   set->add_option("component", o->component)->required();
   set->add_option("name", o->name)->required();
@@ -80,7 +99,7 @@ void add_policy_commands(CLI::App& app, Session& session) {
   CLI::App* global = add_command(app, kPolicyGroup, "set_global_parameter",
                                  "Sets a global parameter", [=, &session] {
                                    session.client().send("PUT", path("global-parameters", o->name),
-                                                         {{"value", json_or_text(o->value)}});
+                                                         {{"value", parameter_value(o->value)}});
                                  });
   global->add_option("name", o->name)->required();
   global->add_option("value", o->value, "JSON value or plain text")->required();
