@@ -211,7 +211,7 @@ def definitions(world):
     world.run("import_definitions", file, status=USAGE)
     world.run("import_definitions", os.path.join(world.folder, "none.json"), status=USAGE)
     _, err = world.run("import_definitions", "-", stdin='{"users": [\n{"password": "secret\n', status=USAGE)
-    check("line 3, column" in err and "secret" not in err, err)
+    check("line 2, column 21" in err and "secret" not in err, err)
     dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "stream"}}]}
     out, _ = world.run("import_definitions", "-", stdin=json.dumps(dump))
     check("skipped or changed: queue 's'" in out, out)
