@@ -36,6 +36,10 @@ GOOD = (
     ("2, LOCAL", v2(0, b"", command=0), None),
     ("2, LOCAL with addresses", v2(0x11, tcp4("192.0.2.8", "198.51.100.1", 1, 2), command=0), None),
     ("2, no family", v2(0, b""), None),
+    ("2, UDP4", v2(0x12, tcp4("192.0.2.8", "198.51.100.1", 1, 2)), None),
+    ("2, UDP6", v2(0x22, tcp6("2001:db8::8", "2001:db8::1", 1, 2)), None),
+    ("2, UNIX stream", v2(0x31, b"/run/proxy.sock".ljust(216, b"\0")), None),
+    ("2, UNIX datagram", v2(0x32, b"\0" * 216), None),
 )
 BAD = (
     (b"PROXY TCP4 192.0.2.7 198.51.100.1 51000\r\n", "too few fields"),
@@ -57,8 +61,8 @@ BAD = (
     (SIGNATURE[:-1] + b"X" + b"\x21\x11\0\x0c" + b"\0" * 12, "does not start with a PROXY header"),
     (SIGNATURE + b"\x11\x11\0\x0c" + b"\0" * 12, "the version is not 2"),
     (SIGNATURE + b"\x22\x11\0\x0c" + b"\0" * 12, "neither LOCAL nor PROXY"),
-    (v2(0x12, tcp4("192.0.2.8", "198.51.100.1", 1, 2)), "neither TCP over IPv4 nor TCP over IPv6"),
-    (v2(0x31, b"\0" * 216), "neither TCP over IPv4 nor TCP over IPv6"),
+    (v2(0x13, tcp4("192.0.2.8", "198.51.100.1", 1, 2)), "the address family or the transport is unknown"),
+    (v2(0x41, b"\0" * 216), "the address family or the transport is unknown"),
     (v2(0x11, b"\0" * 11), "too short for its addresses"),
     (v2(0x21, b"\0" * 12), "too short for its addresses"),
     (v2(0x11, tcp4("192.0.2.8", "198.51.100.1", 1, 2), length=65535), "longer than 4096 bytes"),

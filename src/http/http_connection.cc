@@ -143,9 +143,10 @@ void HttpConnection::read_proxy_header() {
   const ProxyHeader header =
       parse_proxy_header({static_cast<const std::byte*>(so_far.data()), so_far.size()});
   switch (header.status) {
-    case ProxyHeader::Status::malformed:
+    case ProxyHeader::Status::malformed: {  // Clang 14 needs the braces to end the log's temporary.
       log_for("http")->warn("{} refused: bad PROXY header: {}", peer_host_, header.fault);
       return abort();
+    }
     case ProxyHeader::Status::complete:
       buffer_.consume(header.size);
       if (header.connection) {

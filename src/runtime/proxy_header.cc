@@ -115,10 +115,11 @@ ProxyHeader parse_proxy_binary(std::string_view bytes) {
     return malformed_proxy("the header is longer than 4096 bytes");
   const bool local = (command & 15) == 0;
   const bool v4 = family == 0x11, v6 = family == 0x21;
-  if (!local && !v4 && !v6 && family != 0) {
-    return malformed_proxy("the transport is neither TCP over IPv4 nor TCP over IPv6");
-  }
-  const size_t needed = local || family == 0 ? 0 : v4 ? 12 : 36;
+  // The families end with UNIX sockets (3) and the transports with datagrams (2). Only TCP names a
+  // client that the broker can use. For the others the specification says to use the real peer.
+  if (!local && (family >> 4 > 3 || (family & 15) > 2))
+    return malformed_proxy("the address family or the transport is unknown");
+  const size_t needed = local ? 0 : v4 ? 12 : v6 ? 36 : 0;
   if (length < needed) return malformed_proxy("the header is too short for its addresses");
   if (bytes.size() < kBinaryHead + length) return proxy_header_of_at_least(kBinaryHead + length);
   ProxyHeader header;

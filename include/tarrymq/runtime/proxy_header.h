@@ -9,8 +9,8 @@
 
 namespace tarry {
 
-/// What a proxy says of the connection that it hands on. None: it speaks for itself (LOCAL,
-/// UNKNOWN, a health check).
+/// The TCP connection that a proxy hands on. A header has none if the proxy speaks for itself
+/// (LOCAL, UNKNOWN), or if its client came over UDP or a UNIX socket.
 struct ProxiedConnection {
   struct End {
     boost::asio::ip::address address;
