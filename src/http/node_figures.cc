@@ -6,6 +6,7 @@
 
 #include <filesystem>
 
+#include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::http {
@@ -44,8 +45,9 @@ NodeFigures node_figures(Context& context) {
     out.descriptors_max = static_cast<uint64_t>(descriptors.rlim_cur);
   struct statvfs disk {};
   if (!info.facts.data_dir.empty() && statvfs(info.facts.data_dir.c_str(), &disk) == 0) {
-    out.disk_free = static_cast<uint64_t>(disk.f_bavail) * disk.f_frsize;
-    out.disk_total = static_cast<uint64_t>(disk.f_blocks) * disk.f_frsize;
+    const DiskSpace space = disk_space_of(disk);
+    out.disk_free = space.free_bytes;
+    out.disk_total = space.total_bytes;
   }
   rusage usage{};
   if (getrusage(RUSAGE_SELF, &usage) == 0) {

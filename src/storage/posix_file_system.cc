@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <cstdlib>
 
+#include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/file_system.h"
 
@@ -200,7 +201,7 @@ class PosixFileSystem final : public FileSystem {
   Result<uint64_t> free_bytes(const std::string& path) override {
     struct statvfs st;
     if (::statvfs(path.c_str(), &st) != 0) return last_error();
-    return static_cast<uint64_t>(st.f_bavail) * st.f_frsize;
+    return disk_space_of(st).free_bytes;
   }
   Result<std::unique_ptr<FileLock>> lock(const std::string& path) override {
     int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0640);
