@@ -266,9 +266,20 @@ def every_number_saturates(c):
     listed = http("queues/%2F/amq.delayed-d2/delayed")
     now = time.time() * 1000
     check(listed["total_count"] == 9 and all(now + 2e9 < m["due_at"] < 2.6e14 for m in listed["items"]), "listed: %s" % listed)
-    for bad in ("5000", True, None, {}, [5]):
+    for bad in ("5 s", True, None, {}, [5]):
         c.send_headers("d2", "", {"x-delay": bad}, b"bad")
         c.refused(406, "invalid header 'x-delay'")
+
+
+def delay_as_text(c):
+    c.exchange("d-text", "x-delayed-message", {"x-delayed-type": "fanout"})
+    q = c.temp()
+    c.bind(q, "d-text")
+    c.consume(1, q, no_ack=True)
+    began = time.monotonic()
+    c.send_headers("d-text", "", {"x-delay": "150"})
+    got = c.next(Delivery)
+    check(time.monotonic() - began >= 0.15 and got.headers["x-delay"] == -150, "came early: %s" % (got,))
 
 
 def delayed_declarations(c):
@@ -523,6 +534,7 @@ CHECKS = (
     ("a topic exchange with 100,000 bindings", topic_with_many_bindings),
     ("x-delayed-message: by due time, never early, x-delay negated", delays_by_milliseconds),
     ("x-delay of every kind of number saturates", every_number_saturates),
+    ("x-delay as a number in a text", delay_as_text),
     ("declarations of x-delayed-message, and its queue is nobody else's", delayed_declarations),
     ("inner types, CC and BCC, exchange bindings", inner_types_and_keys),
     ("expiration begins when the delay is over", expiration_begins_after_the_delay),

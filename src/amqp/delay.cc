@@ -1,6 +1,7 @@
 #include "tarrymq/amqp/delay.h"
 
 #include <cmath>
+#include <cstdlib>
 
 #include "tarrymq/amqp/table_view.h"
 
@@ -15,6 +16,19 @@ uint64_t as_delay(double ms) {
   if (ms <= 0) return 0;
   ms = std::ceil(ms);
   return ms >= kTwoTo64 ? UINT64_MAX : static_cast<uint64_t>(ms);
+}
+
+/// Reads a decimal number with optional white space around it. Anything else gives NaN.
+double number_in_text(const std::string& text) {
+  constexpr const char* kBlanks = " \t\r\n";
+  const size_t first = text.find_first_not_of(kBlanks);
+  if (first == std::string::npos) return std::nan("");
+  const std::string number = text.substr(first, text.find_last_not_of(kBlanks) + 1 - first);
+  // strtod would also accept "inf" and hexadecimal numbers.
+  if (number.find_first_not_of("0123456789+-.eE") != std::string::npos) return std::nan("");
+  char* end = nullptr;
+  const double value = std::strtod(number.c_str(), &end);
+  return *end == '\0' ? value : std::nan("");
 }
 
 }  // namespace
@@ -34,6 +48,9 @@ Delay delay_of(const PropertiesView& properties) {
   double fraction = std::nan("");
   if (const float* f = std::get_if<float>(&value.value)) fraction = static_cast<double>(*f);
   if (const double* d = std::get_if<double>(&value.value)) fraction = *d;
+  if (const auto* d = std::get_if<FieldDecimal>(&value.value))  // Clients send it with a sign.
+    fraction = static_cast<int32_t>(d->unscaled) / std::pow(10.0, d->scale);
+  if (const auto* text = std::get_if<std::string>(&value.value)) fraction = number_in_text(*text);
   if (std::isnan(fraction)) return {0, false};
   return {as_delay(fraction), true};
 }

@@ -4,7 +4,6 @@
 #include <bit>
 #include <cmath>
 #include <cstdio>
-#include <limits>
 #include <utility>
 #include "amqp/append_be.h"
 
@@ -218,14 +217,8 @@ struct TextMaker {
 
 bool is_float(const FieldValue& v) { return v.type == 'f' || v.type == 'd'; }
 
-// 64 bits of mantissa: every integer of ours and every double is exact.
-static_assert(std::numeric_limits<long double>::digits >= 64);
-long double number_of(const FieldValue& v) {
-  if (v.type == 'f') return std::get<float>(v.value);
-  if (v.type == 'd') return std::get<double>(v.value);
-  const int64_t integer = std::get<int64_t>(v.value);
-  return v.type == 'L' ? static_cast<long double>(static_cast<uint64_t>(integer))
-                       : static_cast<long double>(integer);
+double fraction_of(const FieldValue& v) {
+  return v.type == 'f' ? static_cast<double>(std::get<float>(v.value)) : std::get<double>(v.value);
 }
 
 FieldDecimal reduced(FieldDecimal v) {
@@ -238,9 +231,12 @@ FieldDecimal reduced(FieldDecimal v) {
 std::string FieldValue::to_text() const { return std::visit(TextMaker{type}, value); }
 
 bool FieldValue::equivalent(const FieldValue& other) const {
-  if ((is_integer() || is_float(*this)) && (other.is_integer() || is_float(other))) {
+  // An unsigned value above 2^63-1 has the bits of a negative one, but no integer().
+  if (is_integer() && other.is_integer())
+    return value == other.value && integer() == other.integer();
+  if (is_float(*this) && is_float(other)) {
     // Bindings are looked up with this comparison, so every value must be equivalent to itself.
-    const long double a = number_of(*this), b = number_of(other);
+    const double a = fraction_of(*this), b = fraction_of(other);
     return a == b || (std::isnan(a) && std::isnan(b));
   }
   if (type != other.type) return false;

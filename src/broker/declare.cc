@@ -241,6 +241,8 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     const FieldValue* received = declare.arguments.find(rule.name);
     const FieldValue* current = existing.arguments.find(rule.name);
     if (!received && !current) continue;
+    // No argument takes a fraction, and check_queue() says so more clearly.
+    if (received && current && (received->type == 'f' || received->type == 'd')) continue;
     bool same = rule.name == "x-queue-type" ? same_queue_type(received, current)
                                             : received && current && received->equivalent(*current);
     if (!same) return inequivalent_argument(rule.name, whose, received, current);

@@ -1,7 +1,9 @@
 #include "queue/dead_letter.h"
 
 #include <algorithm>
+#include <functional>
 #include <limits>
+#include <map>
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
@@ -17,6 +19,7 @@ constexpr std::string_view kDeath = "x-death";
 /// of the time that a chain of queues needs.
 struct PastDeath {
   std::string_view queue, reason;
+  int64_t count = 1;  // Old brokers wrote an entry without a count for each death.
   FieldView element;
 };
 
@@ -35,11 +38,60 @@ std::vector<PastDeath> well_formed(ByteSpan history) {
       if (!queue && field.name == "queue") queue = field;
       if (!reason && field.name == "reason") reason = field;
     }
-    if (!count || field_integer(*count).value_or(-1) < 0) continue;
+    const int64_t times = count ? field_integer(*count).value_or(-1) : 1;
+    if (times < 0) continue;
     if (!queue || queue->type != 'S' || !reason || reason->type != 'S') continue;
-    deaths.push_back({as_text(queue->value), as_text(reason->value), element});
+    deaths.push_back({as_text(queue->value), as_text(reason->value), times, element});
   }
   return deaths;
+}
+
+int64_t sum_of_counts(int64_t a, int64_t b) {
+  return a + std::min(b, std::numeric_limits<int64_t>::max() - a);
+}
+
+/// Compares hashes only, because this runs at every hop and a duplicate is rare.
+bool may_have_duplicates(const std::vector<PastDeath>& past) {
+  if (past.size() < 2) return false;
+  const std::hash<std::string_view> hash;
+  std::vector<size_t> hashes;
+  hashes.reserve(past.size());
+  for (const PastDeath& entry : past) hashes.push_back(hash(entry.queue) + entry.reason.size());
+  std::ranges::sort(hashes);
+  return std::ranges::adjacent_find(hashes) != hashes.end();
+}
+
+/// Returns `history` with one entry for each queue and reason. The newest entry of each stays, and
+/// it gets the sum of the counts. All other elements are copied as they are.
+std::string with_duplicates_merged(ByteSpan history, const std::vector<PastDeath>& past) {
+  struct Group {
+    size_t entries = 0;
+    int64_t count = 0;
+    bool written = false;
+  };
+  std::map<std::pair<std::string_view, std::string_view>, Group> groups;
+  for (const PastDeath& entry : past) {
+    Group& group = groups[{entry.queue, entry.reason}];
+    ++group.entries;
+    group.count = sum_of_counts(group.count, entry.count);
+  }
+  std::string merged;
+  const std::byte* copied_to = history.data();
+  for (const PastDeath& entry : past) {
+    Group& group = groups[{entry.queue, entry.reason}];
+    if (group.entries == 1) continue;
+    const ByteSpan table = entry.element.value;
+    merged.append(as_text(ByteSpan(copied_to, table.data() - 1)));  // up to the type letter
+    copied_to = table.data() + table.size();
+    if (group.written) continue;
+    group.written = true;
+    auto newest = std::get<FieldTable>(field_value(entry.element).value);
+    newest.set("count", FieldValue::int64(group.count));
+    merged.push_back('F');
+    newest.encode(merged);
+  }
+  merged.append(as_text(ByteSpan(copied_to, history.data() + history.size())));
+  return merged;
 }
 
 /// Decodes a checked table but for the value of x-death, whose encoded elements go to `history`.
@@ -95,9 +147,7 @@ FieldValue add_death(ByteSpan history, const std::vector<PastDeath>& past, const
     const auto at = static_cast<size_t>(it->element.value.data() - history.data());
     before = history.first(at - 1);  // without the entry's type letter
     behind = history.subspan(at + it->element.value.size());
-    int64_t count = *entry.find("count")->integer();
-    if (count < std::numeric_limits<int64_t>::max()) ++count;
-    entry.set("count", FieldValue::int64(count));
+    entry.set("count", FieldValue::int64(sum_of_counts(it->count, 1)));
     entry.set("time", FieldValue::timestamp(death.time_s));
   } else {
     entry.set("count", FieldValue::int64(1));
@@ -149,7 +199,13 @@ Rewritten rewrite_dead_letter(const Death& death) {
     }
   }
 
-  const std::vector<PastDeath> past = well_formed(history);
+  std::vector<PastDeath> past = well_formed(history);
+  std::string merged;
+  if (may_have_duplicates(past)) {
+    merged = with_duplicates_merged(history, past);
+    history = as_bytes(merged);
+    past = well_formed(history);
+  }
   out.cycle_queues = cycle_queues(death, past);
   headers.set(kDeath, add_death(history, past, death, exchange, keys,
                                 view ? view->expiration : std::nullopt));

@@ -78,8 +78,13 @@ bool satisfies(const MessageHeaders& headers, const Criterion& criterion) {
   const FieldView* field = headers.find(criterion.name);
   if (field == nullptr) return false;
   if (criterion.value.type == 'V') return true;  // is there at all
-  if (const std::string* text = criterion.value.text()) {
-    return field->type == 'S' && as_text(field->value) == *text;
+  if (const auto* bytes = std::get_if<std::string>(&criterion.value.value)) {
+    // Clients differ in whether they send a string as a text or as a byte array.
+    return (field->type == 'S' || field->type == 'x') && as_text(field->value) == *bytes;
+  }
+  if (criterion.value.type == 'T' && field->type != 'T') {  // RabbitMQ reads it as an integer.
+    const int64_t seconds = std::get<int64_t>(criterion.value.value);
+    return seconds >= 0 && field_integer(*field) == seconds;
   }
   return field_value(*field).equivalent(criterion.value);
 }

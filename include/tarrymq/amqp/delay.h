@@ -17,7 +17,7 @@ struct Delay {
   bool is_number =
       true;  // false: the header is there, but is no number (an error of the publisher's)
 };
-/// Any integer type; a fraction is rounded up; what is above 2^64-1 is that.
+/// Accepts a number of any type, also in a text. A fraction is rounded up, and the delay saturates.
 Delay delay_of(const PropertiesView& properties);
 /// The header's value in words, for the error.
 std::string delay_in_words(const PropertiesView& properties);

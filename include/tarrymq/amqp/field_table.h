@@ -80,8 +80,8 @@ struct FieldValue {
   std::string to_text() const;
   std::string_view type_name() const;  // as RabbitMQ's wording: signedint, long, longstr, bool, ...
 
-  /// Numbers by value whatever their width (5 as byte equals 5 as long); the rest by type and value
-  /// (retry-rules 6).
+  /// Compares integers with integers and floats with floats by value, whatever their width, and
+  /// everything else by type and value (retry-rules 6).
   bool equivalent(const FieldValue& other) const;
   friend bool operator==(const FieldValue&, const FieldValue&) = default;
 };

@@ -32,6 +32,17 @@ TEST(Delay, AnyNumberCounts) {
   EXPECT_EQ(delay_with({'f', 5.0f}).ms, 5u);
 }
 
+TEST(Delay, ANumberInATextCounts) {
+  for (const char* text : {"400", "+400", "0400", " 400\r\n", "400.0", "399.5", "4e2"}) {
+    EXPECT_EQ(delay_with(FieldValue::text(text)).ms, 400u) << text;
+    EXPECT_EQ(delay_with({'x', std::string(text)}).ms, 400u) << text;
+  }
+  EXPECT_EQ(delay_with({'D', FieldDecimal{1, 4000}}).ms, 400u);
+  EXPECT_EQ(delay_with(FieldValue::text(std::string(400, '9'))).ms, UINT64_MAX);
+  EXPECT_EQ(delay_with(FieldValue::text("-400")).ms, 0u);
+  EXPECT_TRUE(delay_with(FieldValue::text("-400")).is_number);
+}
+
 TEST(Delay, ANegativeOneIsNone) {
   for (const int64_t ms : {int64_t{-1}, INT64_MIN}) {
     EXPECT_EQ(delay_with(FieldValue::int64(ms)).ms, 0u);
@@ -41,7 +52,8 @@ TEST(Delay, ANegativeOneIsNone) {
 }
 
 TEST(Delay, WhatIsNoNumberIsSaid) {
-  EXPECT_FALSE(delay_with(FieldValue::text("5000")).is_number);
+  for (const char* text : {"", " ", "soon", "5s", "5 000", "1,5", "0x10", "inf", "nan", "-", "1e"})
+    EXPECT_FALSE(delay_with(FieldValue::text(text)).is_number) << text;
   EXPECT_FALSE(delay_with(FieldValue::boolean(true)).is_number);
   EXPECT_FALSE(delay_with({'d', std::nan("")}).is_number);
   EXPECT_FALSE(delay_with(FieldValue::timestamp(5)).is_number);

@@ -151,11 +151,12 @@ TEST(FieldTable, TooLongNamesAreCutSoThatWhatIsWrittenIsWellFormed) {
 TEST(FieldValue, NumbersAreEquivalentByValueWhateverTheirWidth) {
   const std::vector<FieldValue> fives = {{'b', int64_t{5}}, {'B', int64_t{5}}, {'s', int64_t{5}},
                                          {'U', int64_t{5}}, {'u', int64_t{5}}, {'I', int64_t{5}},
-                                         {'i', int64_t{5}}, {'l', int64_t{5}}, {'L', int64_t{5}},
-                                         {'f', 5.0F},       {'d', 5.0}};
+                                         {'i', int64_t{5}}, {'l', int64_t{5}}, {'L', int64_t{5}}};
+  EXPECT_TRUE((FieldValue{'f', 5.0F}).equivalent({'d', 5.0}));
   for (const auto& a : fives) {
     for (const auto& b : fives) EXPECT_TRUE(a.equivalent(b)) << a.type << b.type;
     EXPECT_FALSE(a.equivalent(FieldValue::int32(6)));
+    EXPECT_FALSE(a.equivalent({'d', 5.0}));
     EXPECT_FALSE(a.equivalent(FieldValue::text("5")));
     EXPECT_FALSE(a.equivalent(FieldValue::timestamp(5)));
     EXPECT_FALSE(a.equivalent(FieldValue::boolean(true)));

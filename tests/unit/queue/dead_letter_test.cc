@@ -117,18 +117,41 @@ TEST(DeadLetter, Rule30_CcKeysRouteUnlessTheKeyIsReplaced) {
 
 TEST(DeadLetter, Rule30_MalformedEntriesOfAClientPassThrough) {
   Letter letter;
-  FieldTable no_count;
-  no_count.set("queue", FieldValue::text("q"));
-  no_count.set("reason", FieldValue::text("rejected"));
-  FieldTable text_count = no_count;
+  FieldTable no_reason;
+  no_reason.set("queue", FieldValue::text("q"));
+  FieldTable text_count = no_reason;
+  text_count.set("reason", FieldValue::text("rejected"));
   text_count.set("count", FieldValue::text("many"));
-  const FieldArray odd{FieldValue::int32(5), FieldValue::table(no_count),
+  const FieldArray odd{FieldValue::int32(5), FieldValue::table(no_reason),
                        FieldValue::table(text_count)};
   letter.headers.set("x-death", FieldValue::array(odd));
   letter.die("q", DeathReason::rejected);
   ASSERT_EQ(letter.deaths().size(), 4u);
   EXPECT_EQ(letter.count(0), 1);
   for (size_t i = 0; i < odd.size(); ++i) EXPECT_EQ(letter.deaths()[i + 1], odd[i]) << i;
+}
+
+TEST(DeadLetter, Rule30_DuplicateEntriesOfAClientAreMerged) {
+  const auto entry = [](const char* queue, const char* reason, std::optional<int64_t> count) {
+    FieldTable table;
+    table.set("queue", FieldValue::text(queue));
+    table.set("reason", FieldValue::text(reason));
+    if (count) table.set("count", FieldValue::int64(*count));
+    return FieldValue::table(table);
+  };
+  Letter letter;
+  letter.headers.set(
+      "x-death", FieldValue::array({entry("old", "expired", {}), entry("q", "rejected", 2),
+                                    FieldValue::int32(5), entry("old", "expired", {}),
+                                    entry("q", "expired", {}), entry("big", "maxlen", INT64_MAX),
+                                    entry("q", "rejected", 5), entry("big", "maxlen", 3)}));
+  letter.die("q", DeathReason::rejected);
+  ASSERT_EQ(letter.deaths().size(), 5u);
+  EXPECT_EQ(letter.count(0), 8);
+  EXPECT_EQ(letter.deaths()[1], entry("old", "expired", 2));
+  EXPECT_EQ(letter.deaths()[2], FieldValue::int32(5));
+  EXPECT_EQ(letter.deaths()[3], entry("q", "expired", {}));
+  EXPECT_EQ(letter.deaths()[4], entry("big", "maxlen", INT64_MAX));
 }
 
 TEST(DeadLetter, Rule30_AnXDeathThatIsNoArrayIsReplaced) {

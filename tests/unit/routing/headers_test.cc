@@ -68,19 +68,38 @@ TEST(Headers, AVoidValueMatchesPresence) {
   EXPECT_FALSE(routes({{"a", number(0)}}, {{"a", kVoid}})) << "but not the other way";
 }
 
-TEST(Headers, NumbersAreEqualByValueAndNothingElseAcrossTypes) {
+TEST(Headers, IntegersMatchIntegersAndFloatsMatchFloats) {
   const std::vector<FieldValue> ones = {
       {'b', int64_t{1}}, {'B', int64_t{1}}, {'s', int64_t{1}}, {'u', int64_t{1}}, {'I', int64_t{1}},
       {'i', int64_t{1}}, {'l', int64_t{1}}, {'L', int64_t{1}}, {'f', 1.0F},       {'d', 1.0}};
+  const FieldValue time = FieldValue::timestamp(1), decimal{'D', FieldDecimal{0, 1}};
   for (const auto& a : ones) {
-    for (const auto& b : ones) EXPECT_TRUE(routes({{"n", a}}, {{"n", b}})) << a.type << b.type;
-    for (const auto& b :
-         {FieldValue::boolean(true), text("1"), FieldValue::timestamp(1), number(2)}) {
+    for (const auto& b : ones) {
+      EXPECT_EQ(routes({{"n", a}}, {{"n", b}}), a.is_integer() == b.is_integer())
+          << a.type << b.type;
+    }
+    for (const auto& b : {FieldValue::boolean(true), text("1"), decimal, number(2)}) {
       EXPECT_FALSE(routes({{"n", a}}, {{"n", b}})) << a.type << b.type;
       EXPECT_FALSE(routes({{"n", b}}, {{"n", a}})) << a.type << b.type;
     }
+    EXPECT_FALSE(routes({{"n", a}}, {{"n", time}})) << a.type;
+    EXPECT_EQ(routes({{"n", time}}, {{"n", a}}), a.is_integer()) << a.type;
   }
-  EXPECT_FALSE(routes({{"n", text("a")}}, {{"n", FieldValue{'x', std::string("a")}}}));
+  EXPECT_TRUE(routes({{"n", time}}, {{"n", time}}));
+}
+
+TEST(Headers, AnIntegerAndAFloatAreTwoBindings) {
+  auto x = make_exchange("headers");
+  EXPECT_TRUE(*x->bind(test::queue(1), "", FieldTable{{{"n", number(1)}}}));
+  EXPECT_TRUE(*x->bind(test::queue(1), "", FieldTable{{{"n", FieldValue{'d', 1.0}}}}));
+}
+
+TEST(Headers, ByteArraysMatchTextsWithTheSameBytes) {
+  const FieldValue bytes{'x', std::string("a")};
+  EXPECT_TRUE(routes({{"n", text("a")}}, {{"n", bytes}}));
+  EXPECT_TRUE(routes({{"n", bytes}}, {{"n", text("a")}}));
+  EXPECT_TRUE(routes({{"n", bytes}}, {{"n", bytes}}));
+  EXPECT_FALSE(routes({{"n", bytes}}, {{"n", text("b")}}));
 }
 
 TEST(Headers, TheFirstHeaderOfANameCounts) {
