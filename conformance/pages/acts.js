@@ -21,6 +21,25 @@ const gone = async (api, name) => {
   return !all.some((q) => q.name === name);
 };
 
+check('64-bit timestamps of a message are shown digit for digit', async (world) => {
+  const { page, troubles } = await admin(world);
+  const { api, base } = world;
+  await api.call('PUT', 'queues/%2F/far-future', { durable: true });
+  const properties = '{"timestamp": 18446744073709551615, "headers": {"x-death": [{"queue": "q", "time": 18446744073709551613}]}}';
+  await fetch(new URL('api/exchanges/%2F/amq.default/publish', base), {
+    method: 'POST',
+    headers: { Authorization: 'Basic ' + btoa('guest:guest') },
+    body: `{"routing_key": "far-future", "payload": "m", "payload_encoding": "string", "properties": ${properties}}`,
+  });
+  await visit(page, base, 'queues/%2F/far-future?tab=messages');
+  await button(page, 'Get').click();
+  await page.locator('.card .pairs').getByText('18446744073709551615').waitFor();
+  await page.locator('.card .deaths').getByText('18446744073709551613').waitFor();
+  none(troubles, 'troubles');
+  await page.close();
+  await api.call('DELETE', 'queues/%2F/far-future');
+});
+
 check('a queue with retries is declared, its message rejected, seen waiting, and the queue purged and deleted', async (world) => {
   const { page, troubles } = await admin(world, { expect_status: (r) => r.status() === 404 && r.url().includes('by-hand') });
   const { api, base } = world;

@@ -12,6 +12,13 @@ const load = async (name) => {
 const checks = [];
 const check = (name, run) => checks.push({ name, run });
 
+check('timestamps that no calendar has are shown as they are', async () => {
+  const f = await load('format.js');
+  equal(f.timestamp_text(9000000000000000), '9000000000000000', 'beyond the calendar');
+  equal(f.timestamp_text(undefined), '–', 'missing');
+  equal(f.timestamp_text(1700000000), f.clock(1700000000000), 'seconds');
+});
+
 check('figures are written as people read them', async () => {
   const f = await load('format.js');
   const all = (write, pairs) => { for (const [from, to] of pairs) equal(write(from), to, `${write.name}(${from})`); };

@@ -40,7 +40,8 @@ json to_json(const FieldTable& table) {
 }
 
 json to_json(const FieldValue& value) {
-  if (value.type == 'L') return static_cast<uint64_t>(std::get<int64_t>(value.value));
+  if (value.type == 'L' || value.type == 'T')
+    return static_cast<uint64_t>(std::get<int64_t>(value.value));
   struct Visitor {
     json operator()(std::monostate) const { return nullptr; }
     json operator()(bool v) const { return v; }

@@ -2,33 +2,10 @@
 
 #include "http/controllers/common.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
 namespace {
-
-/// Whole UTF-8, no overlong forms, no surrogates.
-bool is_utf8(std::string_view text) {
-  for (size_t i = 0; i < text.size();) {
-    const auto byte = [&](size_t k) { return static_cast<unsigned char>(text[k]); };
-    const unsigned char c = byte(i);
-    const size_t more = c < 0x80                ? 0
-                        : c >= 0xC2 && c < 0xE0 ? 1
-                        : c >= 0xE0 && c < 0xF0 ? 2
-                        : c >= 0xF0 && c < 0xF5 ? 3
-                                                : SIZE_MAX;
-    if (more == SIZE_MAX || text.size() - i <= more) return false;
-    for (size_t k = 1; k <= more; ++k) {
-      if ((byte(i + k) & 0xC0) != 0x80) return false;
-    }
-    const unsigned char second = more > 0 ? byte(i + 1) : 0;
-    if ((c == 0xE0 && second < 0xA0) || (c == 0xED && second >= 0xA0) ||
-        (c == 0xF0 && second < 0x90) || (c == 0xF4 && second >= 0x90)) {
-      return false;
-    }
-    i += more + 1;
-  }
-  return true;
-}
 
 std::optional<std::string> short_text(BodyReader& reader, const char* key) {
   auto value = reader.optional_text(key);
@@ -66,8 +43,12 @@ Result<std::string, std::string> properties_from_json(const Json& properties, ui
     builder.delivery_mode = static_cast<uint8_t>(reader.integer("delivery_mode", 1, 0, 255));
   if (has("priority"))
     builder.priority = static_cast<uint8_t>(reader.integer("priority", 0, 0, 255));
-  if (has("timestamp"))
-    builder.timestamp = static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
+  if (has("timestamp")) {
+    const Json& timestamp = from["timestamp"];
+    builder.timestamp = timestamp.is_number_unsigned()
+                            ? timestamp.get<uint64_t>()
+                            : static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
+  }
   if (has("headers")) builder.headers = reader.table("headers");
   if (reader.reason()) return Answer(kError, "properties: " + *reader.reason());
   return Answer(boost::system::in_place_value, builder.build(body_bytes));

@@ -1,5 +1,6 @@
 // Calls to the management API. The credentials are sent by us with each call and by no browser on its own: a page of
 // another site cannot make this browser act, and a wrong password opens no dialog of the browser.
+import { parse_exactly } from './format.js';
 import { keep, store } from './lib.js';
 
 /** What went wrong, in the API's own words. status 0: no answer came. */
@@ -107,7 +108,9 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
   if (response.status === 204) return null;
   const text = await response.text();
   if (!text) return null;
-  return response.headers.get('Content-Type')?.startsWith('application/json') ? JSON.parse(text) : text;
+  if (!response.headers.get('Content-Type')?.startsWith('application/json')) return text;
+  // The properties of messages hold 64-bit ids and timestamps. All other answers are calculated with.
+  return text.includes('"properties":') ? parse_exactly(text) : JSON.parse(text);
 }
 
 export const get = (target, options) => call('GET', target, undefined, options);

@@ -78,6 +78,16 @@ export function clock(at) {
 /** For a tooltip: the whole instant, in UTC. */
 export const utc = (at) => (known(at) && at !== 0 ? new Date(at).toISOString().replace('T', ' ') : '');
 
+/** Like JSON.parse, but an integer above 2^53 becomes an object that value_text and JSON.stringify write digit for digit. */
+export const parse_exactly = (text) => JSON.parse(text, (_, value, context) => (
+  typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(context?.source ?? '') ? JSON.rawJSON(context.source) : value));
+
+/** The instant of an AMQP timestamp in ms, if it is one. Timestamps are seconds, but some programs write ms. */
+export const instant = (t) => (!known(t) || Math.abs(t) > 8.64e15 ? undefined : t > 1e11 ? t : t * 1000);
+
+/** An AMQP timestamp as a time, or as it is if no calendar has it. */
+export const timestamp_text = (t) => (t === undefined || instant(t) !== undefined ? clock(instant(t)) : value_text(t));
+
 /** A value of a table of arguments or headers. */
 export const value_text = (value) => (typeof value === 'string' ? value : JSON.stringify(value, null, 1).replace(/\n\s*/g, ' '));
 

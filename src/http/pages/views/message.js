@@ -1,17 +1,15 @@
 // One message, as one reads it: where from, why it failed, headers, payload.
-import { bytes, clock, count } from '../js/format.js';
+import { bytes, count, parse_exactly, timestamp_text, value_text } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { Badge, Table } from '../js/parts.js';
 
 /** The newest entry of x-death, or undefined. */
 export const last_death = (m) => (Array.isArray(m.properties?.headers?.['x-death']) ? m.properties.headers['x-death'][0] : undefined);
-/** AMQP timestamps are seconds, but some write ms. */
-export const instant = (t) => (typeof t !== 'number' ? undefined : t > 1e11 ? t : t * 1000);
 
 export const Reason = ({ of }) => of ? html`<${Badge} kind="warn">${of}<//>` : null;
 
 function pretty(text) {
-  try { return JSON.stringify(JSON.parse(text), null, 2); } catch { return null; }
+  try { return JSON.stringify(parse_exactly(text), null, 2); } catch { return null; }
 }
 
 export function Payload({ m }) {
@@ -31,7 +29,7 @@ const Deaths = ({ list }) => html`
   <ul class="deaths">${list.map((d, i) => html`
     <li key=${i}><${Reason} of=${d.reason} /> ${count(d.count)} × in <span class="name">${d.queue}</span>${d.exchange !== undefined && html`
       <span class="quiet"> from exchange ${d.exchange === '' ? '(default)' : d.exchange}, key ${(d['routing-keys'] ?? []).join(', ')}</span>`}
-      ${d.time !== undefined && html` <span class="quiet">${clock(instant(d.time))}</span>`}</li>`)}</ul>`;
+      ${d.time !== undefined && html` <span class="quiet">${timestamp_text(d.time)}</span>`}</li>`)}</ul>`;
 
 /** Properties without the headers, then headers without what is shown on its own. */
 export function Details({ m }) {
@@ -39,7 +37,7 @@ export function Details({ m }) {
   const { 'x-death': deaths, 'x-last-error': error, ...others } = headers;
   return html`
     <div class="details">
-      ${error !== undefined && html`<p class="last-error"><span class="label">Last error</span> <span class="data">${String(error)}</span></p>`}
+      ${error !== undefined && html`<p class="last-error"><span class="label">Last error</span> <span class="data">${value_text(error)}</span></p>`}
       ${Array.isArray(deaths) && html`<h3>Dead-letter history</h3><${Deaths} list=${deaths} />`}
       <div class="side-by-side">
         <div><h3>Headers</h3><${Table} of=${others} /></div>

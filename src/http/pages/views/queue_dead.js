@@ -1,12 +1,12 @@
 // The dead letters of a queue, both ways: those that it gave up (and where they are now), and those that it holds.
 import { path, post, query } from '../js/api.js';
 import { ask, done, failed } from '../js/dialog.js';
-import { clock, count } from '../js/format.js';
+import { count, instant, timestamp_text } from '../js/format.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Count, Empty, ExchangeLink, Facts, Loaded, Panel, QueueLink } from '../js/parts.js';
 import { go } from '../js/route.js';
-import { Details, Reason, instant, last_death } from './message.js';
+import { Details, Reason, last_death } from './message.js';
 import { Redrive } from './redrive.js';
 
 const LOOKED = 200;
@@ -42,7 +42,7 @@ function Letter({ m, from }) {
   return html`
     <li class="letter">
       <div class="head">
-        <span class="when">${clock(instant(death?.time))}</span> <${Reason} of=${death?.reason ?? 'no x-death'} />
+        <span class="when">${timestamp_text(death?.time)}</span> <${Reason} of=${death?.reason ?? 'no x-death'} />
         ${!from && html`<span class="quiet">dead-lettered from</span> <span class="name">${death?.queue ?? '–'}</span>`}
         ${m.properties?.message_id && html`<span class="name mono">${m.properties.message_id}</span>`}
         <span class="quiet">key <span class="mono name">${death?.['routing-keys']?.[0] ?? m.routing_key}</span></span>
