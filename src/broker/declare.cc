@@ -162,6 +162,11 @@ bool same_queue_type(const FieldValue* a, const FieldValue* b) {
   return (a ? *a : classic).equivalent(b ? *b : classic);
 }
 
+bool is_integer_as_float(const FieldValue& value, const FieldValue& integer) {
+  const auto number = integer.integer();
+  return number && value.equivalent({'d', static_cast<double>(*number)});
+}
+
 const char* flag(bool on) { return on ? "'true'" : "'false'"; }
 
 }  // namespace
@@ -241,8 +246,8 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     const FieldValue* received = declare.arguments.find(rule.name);
     const FieldValue* current = existing.arguments.find(rule.name);
     if (!received && !current) continue;
-    // No argument takes a fraction, and check_queue() says so more clearly.
-    if (received && current && (received->type == 'f' || received->type == 'd')) continue;
+    // check_queue() refuses 10.0 in place of 10 with a clearer text.
+    if (received && current && is_integer_as_float(*received, *current)) continue;
     bool same = rule.name == "x-queue-type" ? same_queue_type(received, current)
                                             : received && current && received->equivalent(*current);
     if (!same) return inequivalent_argument(rule.name, whose, received, current);

@@ -7,6 +7,8 @@
 #include "broker/holding.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
+#include "broker/meant_names.h"
+#include "broker/misspelt_arguments.h"
 #include "broker/retry_overrides.h"
 #include "broker/vhost_face.h"
 #include "tarrymq/runtime/shard.h"
@@ -154,6 +156,8 @@ class Import : public std::enable_shared_from_this<Import> {
 
   void queue(Defined<QueueDefinition>& entry) {
     QueueDeclare& declare = entry.value.declare;
+    declare.name = meant_queue(core_.registry, entry.vhost, declare.name);
+    if (declare.name.empty()) return note(entry.label + " left out: it has no name");
     if (is_internal_queue_name(declare.name)) {
       return note(entry.label +
                   " left out: it is an internal queue, which is created with the queue or exchange "
@@ -183,7 +187,8 @@ class Import : public std::enable_shared_from_this<Import> {
     if (asks_for_stream(arguments)) return;  // The whole queue is refused.
     const QueueType type = queue_type_of(arguments);
     std::erase_if(arguments.entries, [&](const auto& entry) {
-      const auto complaint = foreign_complaint(entry.first, entry.second, type);
+      auto complaint = foreign_complaint(entry.first, entry.second, type);
+      if (const auto hint = spelling_hint(entry.first)) complaint = ": " + *hint;
       if (complaint)
         note(label + ": argument " + entry.first + " left out: not a valid argument" + *complaint);
       return complaint.has_value();

@@ -7,6 +7,7 @@
 #include "broker/passwords.h"
 #include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 
@@ -78,7 +79,7 @@ Result<void, PeerError> ManagementFace::may_write_to(const Login& login, std::st
   std::shared_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
   if (!found) return no_vhost(std::string(vhost));
-  return Core::check_right(*found, &login, Right::write, "exchange", exchange);
+  return Core::check_right(*found, &login, Right::write, "exchange", without_line_ends(exchange));
 }
 
 std::vector<UserInfo> ManagementFace::users() {

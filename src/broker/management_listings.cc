@@ -4,6 +4,7 @@
 
 #include "broker/definition_codec.h"
 #include "broker/management_face.h"
+#include "broker/meant_names.h"
 #include "broker/passwords.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/retry/retry_arguments.h"
@@ -319,8 +320,9 @@ std::optional<ExchangeInfo> ManagementFace::exchange(std::string_view vhost,
   std::shared_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
   if (!found) return std::nullopt;
-  if (name.empty()) return default_exchange(*found);
-  Exchange* one = found->find_exchange(name);
+  const std::string meant = without_line_ends(name);
+  if (meant.empty()) return default_exchange(*found);
+  Exchange* one = found->find_exchange(meant);
   if (!one) return std::nullopt;
   return exchange_info(*found, *one);
 }
@@ -342,12 +344,13 @@ std::optional<QueueInfo> ManagementFace::queue(std::string_view vhost, std::stri
   std::shared_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
   if (!found) return std::nullopt;
-  if (is_companion_name(name)) {
-    auto owner = found->find_queue(companion_owner(name));
+  const std::string meant = meant_queue(*found, name);
+  if (is_companion_name(meant)) {
+    auto owner = found->find_queue(companion_owner(meant));
     if (!owner || !has_companion(*owner)) return std::nullopt;
     return companion_info(*owner);
   }
-  auto entry = found->find_queue(name);
+  auto entry = found->find_queue(meant);
   if (!entry) return std::nullopt;
   return queue_info(core_.registry, *entry);
 }
@@ -367,10 +370,15 @@ std::vector<BindingInfo> ManagementFace::bindings(const Scope& scope, const Bind
   std::shared_lock lock(core_.registry.mutex);
   std::vector<BindingInfo> out;
   for (const auto& vhost : in_scope(scope)) {
-    if (ends.destination)
-      add_bindings_to(*vhost, ends, out);
-    else
-      add_bindings_from(*vhost, ends.source, out);
+    BindingEnds meant = ends;
+    if (ends.source) meant.source = without_line_ends(*ends.source);
+    if (!ends.destination) {
+      add_bindings_from(*vhost, meant.source, out);
+      continue;
+    }
+    meant.destination = ends.destination_is_queue ? meant_queue(*vhost, *ends.destination)
+                                                  : without_line_ends(*ends.destination);
+    add_bindings_to(*vhost, meant, out);
   }
   return out;
 }
@@ -453,7 +461,7 @@ void ManagementFace::look_at_queue(std::string vhost, std::string queue,
   {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(vhost);
-    auto entry = found ? found->find_queue(queue) : nullptr;
+    auto entry = found ? found->find_queue(meant_queue(*found, queue)) : nullptr;
     if (entry) handle = entry->handle;
   }
   if (!handle)

@@ -6,6 +6,7 @@
 #include "broker/holding.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
+#include "broker/meant_names.h"
 #include "broker/publish_alarm.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
@@ -140,6 +141,7 @@ void ManagementFace::declare_exchange(const Login& login, std::string vhost,
 
 void ManagementFace::delete_exchange(const Login& login, std::string vhost, std::string name,
                                      bool if_unused, Answer<void> answer) {
+  name = without_line_ends(name);
   if (!exchange(vhost, name))
     return answer_already_deleted(core_, definition::exchange_key(vhost, name), answer,
                                   no_exchange(name, vhost));
@@ -151,6 +153,8 @@ void ManagementFace::delete_exchange(const Login& login, std::string vhost, std:
 
 void ManagementFace::declare_queue(const Login& login, std::string vhost, QueueDeclare declare,
                                    Answer<bool> answer) {
+  declare.name = meant_queue(core_.registry, vhost, declare.name);
+  if (declare.name.empty()) return answer(bad_request("a queue needs a name"));
   if (is_internal_queue_name(declare.name))
     return answer(bad_request(internal_queue(declare.name, vhost).text));
   bool is_new = !queue(vhost, declare.name);
@@ -205,6 +209,7 @@ void ManagementFace::hide_companion(const std::string& vhost, const std::string&
 
 void ManagementFace::delete_queue(const Login& login, std::string vhost, std::string name,
                                   bool if_unused, bool if_empty, Answer<uint64_t> answer) {
+  name = meant_queue(core_.registry, vhost, name);
   if (is_companion_name(name)) {
     return drop_companion(login, vhost, name, if_empty,
                           [this, vhost, name, answer](Result<uint64_t, PeerError> dropped) {
@@ -226,6 +231,7 @@ void ManagementFace::delete_queue(const Login& login, std::string vhost, std::st
 
 void ManagementFace::purge_queue(const Login& login, std::string vhost, std::string name,
                                  Answer<uint64_t> answer) {
+  name = meant_queue(core_.registry, vhost, name);
   if (is_internal_queue_name(name))
     return drop_companion(login, vhost, name, false, std::move(answer));
   in_vhost<uint64_t>(login, vhost, std::move(answer),
@@ -236,6 +242,7 @@ void ManagementFace::purge_queue(const Login& login, std::string vhost, std::str
 
 void ManagementFace::bind(const Login& login, std::string vhost, BindingSpec binding,
                           Answer<std::string> answer) {
+  resolve_ends(core_.registry, vhost, binding);
   if (binding.destination_is_queue && is_internal_queue_name(binding.destination)) {
     return answer(bad_request(internal_queue(binding.destination, vhost).text));
   }
@@ -270,6 +277,7 @@ void ManagementFace::unbind(const Login& login, std::string vhost, BindingSpec b
 }
 
 void ManagementFace::publish(const Login& login, PublishMessage message, Answer<bool> answer) {
+  message.exchange = without_line_ends(message.exchange);
   if (message.exchange.empty() && is_internal_queue_name(message.routing_key))
     return answer(success(false));
   if (message.exchange == kRetryExchange) {

@@ -10,6 +10,7 @@
 #include "broker/definition_schema.h"
 #include "broker/desk.h"
 #include "broker/holding.h"
+#include "broker/misspelt_arguments.h"
 #include "broker/passwords.h"
 #include "broker/redrives.h"
 #include "tarrymq/runtime/as_shard.h"
@@ -213,6 +214,8 @@ Result<void, std::string> Recovery::make_queue(const StoredDefinition& s) {
   auto checked = check_queue(s.parts[0], stored.declare);
   if (!checked)
     return "queue '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + checked.error().text;
+  if (auto spelt = check_spelling(s.parts[0], stored.declare, {}); !spelt)
+    log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
   r.id = stored.id;
   r.checked = std::move(*checked);
   r.entry = std::make_shared<QueueEntry>();

@@ -4,6 +4,7 @@
 #include "broker/desk.h"
 #include "broker/holding.h"
 #include "broker/in_force.h"
+#include "broker/meant_names.h"
 #include "broker/publish_alarm.h"
 #include "broker/redrives.h"
 #include "broker/success.h"
@@ -59,6 +60,7 @@ Result<std::shared_ptr<QueueHandle>, PeerError> RetryFace::find(const Login& log
 void RetryFace::with_queue(
     const Login& login, std::string vhost, std::string queue, bool publishing,
     std::function<void(Result<std::shared_ptr<QueueHandle>, PeerError>)> work) {
+  queue = meant_queue(core_.registry, vhost, queue);
   after_what_was_sent(core_,
                       [this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
                        work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
@@ -116,6 +118,8 @@ void RetryFace::park(const Login& login, std::string vhost, std::string queue,
 
 void RetryFace::start_redrive(const Login& login, std::string vhost, std::string queue,
                               RedriveRequest request, Answer<RedriveStarted> answer) {
+  queue = meant_queue(core_.registry, vhost, queue);
+  request.target = meant_queue(core_.registry, vhost, request.target);
   if (is_companion_name(queue) || is_holding_name(queue)) {
     return answer(
         bad_request(queue_named(queue, vhost) +

@@ -4,6 +4,7 @@
 #include "broker/definition_codec.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
+#include "broker/meant_names.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 
@@ -51,7 +52,7 @@ Result<RetryInfo, PeerError> ManagementFace::queue_retry(std::string_view vhost_
   std::shared_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(vhost_name);
   if (!vhost) return PeerError::not_found("no vhost '" + std::string(vhost_name) + "'");
-  auto entry = find_retry_queue(*vhost, queue);
+  auto entry = find_retry_queue(*vhost, meant_queue(*vhost, queue));
   if (!entry) return entry.error();
   const QueueSettings effective = core_.registry.effective((*entry)->identity(), **entry);
   RetryInfo info;
@@ -96,6 +97,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
 void ManagementFace::put_retry_override(const Login& login, std::string vhost_name,
                                         std::string queue, RetryOverride changes,
                                         Answer<void> answer) {
+  queue = meant_queue(core_.registry, vhost_name, queue);
   after_what_was_sent(core_, [this, login, vhost_name, queue, changes, answer = std::move(answer)] {
     change_retry_override(core_, &login, vhost_name, queue, changes, once_in_force(core_, answer));
   });

@@ -2,6 +2,7 @@
 #include "broker/definition_memory.h"
 #include "broker/holding.h"
 #include "broker/kept_actor.h"
+#include "broker/meant_names.h"
 #include "broker/vhost_face.h"
 #include "broker/walk.h"
 #include "broker/wording.h"
@@ -75,9 +76,9 @@ Stored binding_stored(const Core& core, const std::string& vhost, const BindingS
 
 void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
                                  VhostAnswer<void> answer) {
+  declare.name = without_line_ends(declare.name);
   if (declare.name.size() > kNameBytesMax)
     return answer(name_too_long("exchange name", declare.name));
-  declare.name = without_line_ends(std::move(declare.name));
   const bool delays = !declare.passive && declares_delay(declare);
   if (delays && declare.name.size() > kDelayedExchangeNameBytesMax)
     return answer(delayed_name_too_long(declare.name));
@@ -119,7 +120,8 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     if (!other || !other->text()) continue;
     if (auto right = check(actor, Right::read, "exchange", declare.name); !right)
       return refuse(right.error());
-    if (auto right = check(actor, Right::write, "exchange", *other->text()); !right)
+    if (auto right = check(actor, Right::write, "exchange", without_line_ends(*other->text()));
+        !right)
       return refuse(right.error());
   }
   if (!definitions_may_grow()) return refuse(no_memory_for(exchange_named(declare.name, name())));
@@ -154,6 +156,7 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
 
 void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, bool if_unused,
                                 VhostAnswer<void> answer) {
+  exchange_name = without_line_ends(exchange_name);
   Lock lock(core_.registry.mutex);
   auto refuse = [&](PeerError error) {
     lock.unlock();
@@ -257,8 +260,7 @@ Result<void, PeerError> VhostFace::check_binding(const Actor& actor,
 void VhostFace::bind(const Actor& actor, BindingSpec spec, VhostAnswer<void> answer) {
   if (spec.routing_key.size() > kNameBytesMax)
     return answer(name_too_long("binding key", spec.routing_key));
-  spec.source = without_line_ends(std::move(spec.source));
-  spec.destination = without_line_ends(std::move(spec.destination));
+  resolve_ends(core_.registry, name(), spec);
   Lock lock(core_.registry.mutex);
   DefinitionBatch batch;
   auto allowed = check_binding(actor, spec);
@@ -288,6 +290,7 @@ bool VhostFace::is_bound(const Vhost& vhost, const BindingSpec& spec) {
 }
 
 void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> answer) {
+  resolve_ends(core_.registry, name(), spec);
   Lock lock(core_.registry.mutex);
   if (auto allowed = check_binding(actor, spec); !allowed) {
     const bool nothing_there = allowed.error().code == 404 || !is_bound(*vhost_, spec);

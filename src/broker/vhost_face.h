@@ -94,7 +94,4 @@ class VhostFace final : public VhostPort {
   const std::shared_ptr<Vhost> vhost_;
 };
 
-/// Takes out what clients paste into names by accident, as RabbitMQ does.
-std::string without_line_ends(std::string name);
-
 }  // namespace tarry

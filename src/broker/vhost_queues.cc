@@ -7,6 +7,8 @@
 #include "broker/foreign_arguments.h"
 #include "broker/holding.h"
 #include "broker/kept_actor.h"
+#include "broker/meant_names.h"
+#include "broker/misspelt_arguments.h"
 #include "broker/passwords.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
@@ -30,9 +32,8 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
   constexpr size_t kPrefixBytesMax = 64;
   const FieldValue* value = arguments.find("x-name-prefix");
   if (!value) return std::string("amq.gen-");
-  const std::string* text = value->text();
-  if (text && !text->empty() && text->size() <= kPrefixBytesMax && !is_reserved_name(*text))
-    return *text;
+  const std::string text = value->text() ? without_line_ends(*value->text()) : "";
+  if (!text.empty() && text.size() <= kPrefixBytesMax && !is_reserved_name(text)) return text;
   return PeerError::precondition_failed(
       "invalid arg 'x-name-prefix' for " + queue_named("", vhost) + ": expected 1 to " +
       std::to_string(kPrefixBytesMax) + " bytes that do not begin with 'amq.', got " +
@@ -40,11 +41,6 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
 }
 
 }  // namespace
-
-std::string without_line_ends(std::string name) {
-  std::erase_if(name, [](char c) { return c == '\r' || c == '\n'; });
-  return name;
-}
 
 Result<std::shared_ptr<QueueEntry>, PeerError> VhostFace::usable_queue(
     const Actor& actor, Right right, std::string_view queue) const {
@@ -60,7 +56,8 @@ Result<std::shared_ptr<QueueEntry>, PeerError> VhostFace::usable_queue(
 Result<std::shared_ptr<QueueHandle>, PeerError> VhostFace::open_queue(const Actor& actor,
                                                                       std::string_view queue) {
   std::shared_lock lock(core_.registry.mutex);
-  auto entry = usable_queue(actor, Right::read, queue);
+  auto entry = has_line_end(queue) ? usable_queue(actor, Right::read, meant_queue(*vhost_, queue))
+                                   : usable_queue(actor, Right::read, queue);
   if (!entry) return entry.error();
   return (*entry)->handle;
 }
@@ -75,7 +72,7 @@ std::shared_ptr<QueueHandle> VhostFace::find_queue(std::string_view queue) {
 
 void VhostFace::declare_queue(const Actor& actor, QueueDeclare declare,
                               VhostAnswer<QueueDeclared> answer) {
-  declare.name = without_line_ends(std::move(declare.name));
+  declare.name = meant_queue(core_.registry, name(), declare.name);
   if (is_internal_queue_name(declare.name)) {
     answer(internal_queue(declare.name, name()));
     return;
@@ -152,12 +149,14 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     answer(locked_queue(declare.name, name()));
     return;
   }
+  if (auto spelt = check_spelling(name(), declare, entry->arguments); !spelt)
+    return answer(spelt.error());
   ExistingQueue existing{entry->durable, entry->identity().auto_delete, entry->arguments};
   if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
     answer(same.error());
     return;
   }
-  // Equal in value may still be of a type that is none for this argument, as 10.0.
+  // What was not compared must still be valid, such as 10.0 in place of 10.
   if (!(declare.arguments == entry->arguments)) {
     if (auto checked = check_queue(name(), declare); !checked) {
       answer(checked.error());
@@ -205,11 +204,12 @@ Result<void, PeerError> VhostFace::check_dead_letter_rights(const Actor& actor,
   const FieldValue* dlx = declare.arguments.find("x-dead-letter-exchange");
   if (!dlx || !dlx->text()) return {};
   if (auto right = check(actor, Right::read, "queue", declare.name); !right) return right;
-  return check(actor, Right::write, "exchange", *dlx->text());
+  return check(actor, Right::write, "exchange", without_line_ends(*dlx->text()));
 }
 
 void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                              VhostAnswer<QueueDeclared> answer) {
+  if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
   auto checked = check_queue(name(), declare);
   if (!checked) {
     answer(checked.error());
@@ -283,6 +283,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
 void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unused, bool if_empty,
                              VhostAnswer<uint64_t> answer) {
   std::shared_lock lock(core_.registry.mutex);
+  queue = meant_queue(*vhost_, queue);
   auto entry = usable_queue(actor, Right::configure, queue);
   // The answer waits for changes to these definitions. They include an earlier deletion of this
   // name, and the auto-delete exchanges that even a transient queue can take with it.
@@ -319,12 +320,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
 }
 
 void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) {
-  auto handle = [&]() -> Result<std::shared_ptr<QueueHandle>, PeerError> {
-    std::shared_lock lock(core_.registry.mutex);
-    auto entry = usable_queue(actor, Right::read, queue);
-    if (!entry) return entry.error();
-    return (*entry)->handle;
-  }();
+  auto handle = open_queue(actor, queue);
   if (!handle) {
     answer(handle.error());
     return;

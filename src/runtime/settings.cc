@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/networks.h"
 
 namespace tarry {
@@ -18,22 +19,6 @@ std::vector<std::string_view> split_choices(std::string_view choices) {
     choices.remove_prefix(std::min(bar + 1, choices.size()));
   }
   return words;
-}
-
-// Levenshtein: single-character edits that turn one into the other.
-size_t edit_distance(std::string_view a, std::string_view b) {
-  std::vector<size_t> row(b.size() + 1);
-  for (size_t j = 0; j <= b.size(); ++j) row[j] = j;
-  for (size_t i = 1; i <= a.size(); ++i) {
-    size_t diagonal = row[0];
-    row[0] = i;
-    for (size_t j = 1; j <= b.size(); ++j) {
-      size_t above = row[j];
-      row[j] = std::min({above + 1, row[j - 1] + 1, diagonal + (a[i - 1] != b[j - 1])});
-      diagonal = above;
-    }
-  }
-  return row[b.size()];
 }
 
 /// The name that was probably meant; "" if none is near.

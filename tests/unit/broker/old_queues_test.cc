@@ -1,0 +1,52 @@
+// Queues that earlier versions could store, and that this version would not create.
+#include "broker/definition_codec.h"
+#include "unit/broker/broker_fixture.h"
+
+namespace tarry {
+namespace {
+
+class OldQueues : public BrokerTest {
+ protected:
+  /// Restarts the broker with a stored queue that has not passed the checks of a declaration.
+  void restart_with(const std::string& name, const FieldTable& stored_arguments) {
+    ASSERT_TRUE(declare(queue("stand-in")));
+    {
+      QueueEntry entry;
+      entry.durable = true;
+      entry.handle = vhost().find_queue("stand-in");
+      entry.arguments = stored_arguments;
+      DefinitionBatch batch;
+      batch.erases.push_back(definition::queue_key("/", "stand-in"));
+      batch.puts.emplace_back(definition::queue_key("/", name), definition::queue_value(entry));
+      store_->definitions().write_and_wait(std::move(batch));
+    }
+    restart();
+  }
+};
+
+TEST_F(OldQueues, ANameWithALineEndMeansThatQueueForAsLongAsItExists) {
+  restart_with("q\n", {});
+  ASSERT_TRUE(declare(queue("q")));
+  EXPECT_EQ(declare(queue("q\n"))->name, "q\n");
+  ASSERT_TRUE(bind({"amq.direct", "q\n", "k", true, {}}));
+  ASSERT_TRUE(publish("amq.direct", "k", "bound"));
+  ASSERT_TRUE(publish("", "q\n", "by name"));
+  EXPECT_TRUE(get("q").empty());
+  EXPECT_EQ(get("q\n", 5).size(), 2u);
+  ASSERT_TRUE(delete_queue("q\n"));
+  EXPECT_EQ(management().queue("/", "q\n")->name, "q");
+}
+
+TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
+  const FieldValue delay = FieldValue::int32(500);
+  restart_with("q", arguments({{"x-delayed-retry-mni", delay}}));
+  EXPECT_TRUE(declare(queue("q", arguments({{"x-delayed-retry-mni", delay}}))));
+  EXPECT_TRUE(declare(queue("q", arguments({{"x-delayed-retry-mni", delay}, {"own", delay}}))));
+  EXPECT_TRUE(declare(queue("q")));
+  const auto another = declare(queue("q", arguments({{"x-delayed-retry-mxa", delay}})));
+  ASSERT_FALSE(another);
+  EXPECT_TRUE(another.error().text.ends_with("did you mean x-delayed-retry-max?"));
+}
+
+}  // namespace
+}  // namespace tarry
