@@ -108,7 +108,8 @@ std::array<int64_t, kChannelValues> channel_values(const ChannelFigures& channel
   v[kChannelDeliverGet] =
       v[kChannelDeliver] + v[kChannelDeliverNoAck] + v[kChannelGet] + v[kChannelGetNoAck];
   v[kChannelRedeliver] = read(channel.redelivered);
-  v[kChannelAck] = read(channel.settled);
+  v[kChannelAck] = read(channel.acked);
+  v[kChannelReject] = read(channel.rejected);
   return v;
 }
 

@@ -62,6 +62,7 @@ enum ChannelValue : size_t {
   kChannelDeliverGet,
   kChannelRedeliver,
   kChannelAck,
+  kChannelReject,
   kChannelValues
 };
 std::array<int64_t, kChannelValues> channel_values(const ChannelFigures& channel);

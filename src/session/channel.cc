@@ -115,7 +115,8 @@ void Channel::end_turn() {
   f.got_no_ack.store(got_no_ack_, relaxed);
   f.got_empty.store(got_empty_, relaxed);
   f.redelivered.store(redelivered_, relaxed);
-  f.settled.store(settled_, relaxed);
+  f.acked.store(acked_, relaxed);
+  f.rejected.store(rejected_, relaxed);
   f.active_at_ns.store(connection_.shard().now().ns, relaxed);
 }
 

@@ -126,8 +126,11 @@ class Channel {
   /// `request`: with route, header and body; the rest is filled in. Answers where it went if a
   /// message of which only the body is another would go there too, by the same request; else null.
   const RouteTargets* publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
+  void publish_without_line_ends(PublishRequest request, bool mandatory,
+                                 const PropertiesView& view);
   bool check_properties(const PropertiesView& view, uint32_t& ttl_ms);
   bool check_extra_keys(const PropertiesView& view, ByteSpan& header);
+  /// Returns null if the channel has failed, or if the exchange's name has a line end.
   const RouteTargets* targets_of(ByteSpan route, const PropertiesView& view);
   /// `whole_header`: with BCC, for those that only hold it.
   void post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
@@ -271,7 +274,8 @@ class Channel {
   uint64_t granted_out_ = 0;         // granted to consumers and not used
   std::vector<ConsumerId> waiting_;  // consumers that want credit, first come first served
 
-  uint64_t published_ = 0, confirmed_ = 0, returned_ = 0, settled_ = 0, unroutable_ = 0;
+  uint64_t published_ = 0, confirmed_ = 0, returned_ = 0, unroutable_ = 0;
+  uint64_t acked_ = 0, rejected_ = 0;
   uint64_t delivered_ = 0, delivered_no_ack_ = 0, got_ = 0, got_no_ack_ = 0, got_empty_ = 0,
            redelivered_ = 0;
 };

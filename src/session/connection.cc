@@ -358,12 +358,6 @@ void ConnectionImpl::on_confirm(std::span<const ConfirmRange> ranges) {
   }
 }
 
-void ConnectionImpl::on_cancelled(ConsumerId id) {
-  affine_.check();
-  Consumer* consumer = find_consumer(id);
-  if (consumer && consumer->channel) consumer->channel->on_cancelled(*consumer);
-}
-
 void ConnectionImpl::on_credit_wanted(ConsumerId id) {
   affine_.check();
   Consumer* consumer = find_consumer(id);

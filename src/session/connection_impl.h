@@ -83,6 +83,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
     append_method(port_.outbound(), channel, m);
     flush_later();
   }
+  /// Returns a content header that fits into one frame: `header` itself, or a shortened copy that
+  /// is valid until the next call on this shard. Every header that is sent passes through here.
+  ByteSpan fit_into_frame(ByteSpan header) {
+    if (header.size() + kFrameOverheadBytes <= frame_max_) [[likely]]
+      return header;
+    return shorten(header);
+  }
   OutboundBuffer& outbound() { return port_.outbound(); }
   void flush_later() { shard().at_turn_end(TurnStage::connections, *this); }
   void touch(Channel& channel);
@@ -122,6 +129,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void note_owed(Channel& channel, bool first);
   /// The channel ends, and owed so many.
   void forget_owed(Channel& channel, size_t count);
+
+  // -- The order of queue.delete-ok and basic.cancel (cancel_order.cc)
+
+  /// Holds back the cancels of this queue's consumers until the deletion has been answered.
+  void begin_deletion(const std::string& queue);
+  /// Call it after each answer of the vhost, with the channel that asked, or null if it is gone.
+  void note_vhost_answer(const Channel* channel);
 
   /// A token for a command to a queue; `then` runs with its reply, and with a null channel when the
   /// channel that asked is gone. `waits`: no input is taken until then.
@@ -194,6 +208,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
     PeerError error;
     uint32_t method;
   };
+  /// A queue.delete of this connection whose reply has not been sent yet.
+  struct Deletion {
+    static constexpr uint64_t kUnanswered = UINT64_MAX;
+    std::string queue;
+    uint64_t change = kUnanswered;  // the reply has been sent once this change is durable
+    std::vector<ConsumerId> cancelled{};
+  };
   struct AutoAck {
     uint64_t end;  // position in the outbound stream behind the last of them
     QueueRef* queue;
@@ -221,6 +242,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void close_channel(Channel& channel);
   void remove_channel(uint16_t number);
   void on(const method::ConnectionClose& m);
+
+  // deliver.cc
+  ByteSpan shorten(ByteSpan header);
+
+  // cancel_order.cc
+  void release_cancels();
 
   // owed.cc
   bool is_held(const DecodedFrame& frame);
@@ -311,12 +338,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   size_t owed_count_ = 0;               // replies, of all channels
   std::vector<Channel*> owing_;         // channels that owe some
   std::vector<LaterFailure> failures_;  // no input is taken while there are any
+  std::vector<Deletion> deletions_;     // oldest first
   bool held_by_owed_ = false;           // the next frame waits for replies that are owed
 
   std::unique_ptr<BodySender> body_sender_;  // null until a body is sent from a file
   Channel* committer_ = nullptr;
   std::unique_ptr<PeerError> postponed_close_;
-  bool peer_lost_ = false, dropped_a_reply_ = false;
+  bool peer_lost_ = false, dropped_a_reply_ = false, shortened_a_header_ = false;
 
   int waits_ = 0;
   bool in_on_bytes_ = false;

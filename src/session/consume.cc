@@ -193,8 +193,8 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
   connection_.send(number, method::BasicGetOk{tag, d.redelivered, names.exchange, names.routing_key,
                                               static_cast<uint32_t>(std::min<uint64_t>(
                                                   reply.message_count, UINT32_MAX))});
-  append_content(connection_.outbound(), number, header_of(d), d.record.body.bytes(),
-                 connection_.frame_max());
+  append_content(connection_.outbound(), number, connection_.fit_into_frame(header_of(d)),
+                 d.record.body.bytes(), connection_.frame_max());
   send_if_in_file(d.record.body, tag);
   const SettleRun one{Run{d.position, 1}, d.lane, d.counter, {}, d.record.body.size()};
   QueueRef& ref = connection_.queues().hold(queue);

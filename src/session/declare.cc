@@ -1,5 +1,6 @@
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/amqp/line_ends.h"
 
 namespace tarry {
 namespace {
@@ -10,6 +11,13 @@ uint32_t as_count(uint64_t n) { return static_cast<uint32_t>(std::min<uint64_t>(
 FieldTable arguments_of(ByteSpan table) {
   auto decoded = FieldTable::decode(table);
   return decoded ? std::move(*decoded) : FieldTable{};
+}
+
+/// The vhost removes line ends too, but the empty name and the names of direct reply-to are
+/// recognised here.
+std::string queue_name_meant(VhostPort& vhost, std::string_view name) {
+  return has_line_end(name) && !vhost.find_queue(name) ? without_line_ends(name)
+                                                       : std::string(name);
 }
 
 }  // namespace
@@ -36,6 +44,7 @@ VhostAnswer<T> Channel::answer(F then) {
         then(*c, stored, *result);
       }
     }
+    connection->note_vhost_answer(connection->open_channel(channel, serial_then));
     connection->end_wait();
   };
 }
@@ -55,10 +64,8 @@ void Channel::reply(Stored stored, bool no_wait, const Ok& ok) {
 }
 
 bool Channel::resolve_queue(std::string_view name, std::string& out) {
-  if (!name.empty()) {
-    out = name;
-    return true;
-  }
+  out = queue_name_meant(connection_.vhost(), name);
+  if (!out.empty()) return true;
   if (last_queue_.empty()) {
     connection_.fail(this, PeerError::not_found("no previously declared queue"));
     return false;
@@ -101,7 +108,7 @@ void Channel::on(const method::ExchangeUnbind& m) {
 
 void Channel::on(const method::QueueDeclare& m) {
   QueueDeclare declare;
-  declare.name = m.queue;
+  declare.name = queue_name_meant(connection_.vhost(), m.queue);
   if (is_reply_name(declare.name) || is_reply_address(declare.name)) {
     if (!connection_.reply_name_known(declare.name)) {
       return connection_.fail(this,
@@ -129,6 +136,7 @@ void Channel::on(const method::QueueDeclare& m) {
 void Channel::on(const method::QueueDelete& m) {
   std::string name;
   if (!resolve_queue(m.queue, name)) return;
+  if (!m.no_wait) connection_.begin_deletion(name);
   connection_.vhost().delete_queue(
       connection_.actor(), std::move(name), m.if_unused, m.if_empty,
       answer<uint64_t>([no_wait = m.no_wait](Channel& c, Stored stored, uint64_t count) {

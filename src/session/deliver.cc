@@ -1,28 +1,25 @@
+#include <utility>
+
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/amqp/shortened_header.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
-/// The header to send: as it was published, with the counter spliced in where the queue shows it
-/// (retry-rules 14), and what the consumer before said was wrong (35). Valid until the next call.
+/// Returns the header as it was published, with the counter where the queue shows it (retry-rules
+/// 14) and the last consumer's error text (retry-rules 35). It is valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery) {
+  const ByteSpan stored = delivery.record.header;
   const int64_t count = delivery.show_counter ? delivery.counter : 0;
-  if (count == 0 && delivery.last_error.empty()) return delivery.record.header;
-  auto view = PropertiesView::parse(delivery.record.header);
-  if (!view)
-    return delivery.record.header;  // was checked at publish; an old record is served as it is
+  if (count == 0 && delivery.last_error.empty()) return stored;
+  auto view = PropertiesView::parse(stored);
+  if (!view) return stored;  // It was checked at the publish, so an old record is served as it is.
   rewritten_header_.clear();
-  // A content header must fit into one frame: the end of the text goes before anything else does.
-  constexpr size_t kOtherBytes = 64;
-  const size_t room = connection_.frame_max() - kFrameOverheadBytes;
-  const size_t used = delivery.record.header.size() + kOtherBytes;
-  const std::string_view error = delivery.last_error.substr(0, room > used ? room - used : 0);
-  if (!error.empty()) {
-    append_with_last_error(rewritten_header_, delivery.record.header, *view, count, error);
-  } else if (count > 0) {
-    append_with_delivery_count(rewritten_header_, delivery.record.header, *view, count);
+  if (delivery.last_error.empty()) {
+    append_with_delivery_count(rewritten_header_, stored, *view, count);
   } else {
-    return delivery.record.header;
+    append_with_last_error(rewritten_header_, stored, *view, count, delivery.last_error);
   }
   return as_bytes(rewritten_header_);
 }
@@ -34,8 +31,9 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
-    consumer.frames.append(out, tag, d.redelivered, d.record.route, header_of(d),
-                           d.record.body.bytes(), frame_max);
+    consumer.frames.append(out, tag, d.redelivered, d.record.route,
+                           connection_.fit_into_frame(header_of(d)), d.record.body.bytes(),
+                           frame_max);
     send_if_in_file(d.record.body, tag);
     const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};
     if (consumer.no_ack) {
@@ -75,6 +73,20 @@ void Channel::pause_consumer(Consumer& consumer) {
 }
 
 // The connection's part.
+
+ByteSpan ConnectionImpl::shorten(ByteSpan header) {
+  if (!std::exchange(shortened_a_header_, true)) {
+    log_for("session")->warn(
+        "{}: shortening the headers of a message whose properties need a frame of {} bytes, "
+        "because this connection agreed on a frame_max of {}; further cases on this connection are "
+        "not logged",
+        name_, header.size() + kFrameOverheadBytes, frame_max_);
+  }
+  // The connections of a shard share the buffer, because the caller copies it at once.
+  thread_local std::string shortened;
+  shortened = shortened_header(header, frame_max_ - kFrameOverheadBytes);
+  return as_bytes(shortened);
+}
 
 void ConnectionImpl::on_deliver(ConsumerId id, std::span<const Delivery> batch) {
   affine_.check();

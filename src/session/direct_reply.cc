@@ -113,8 +113,9 @@ void Channel::publish_reply(ByteSpan route, bool mandatory, ByteSpan header, Bod
 bool Channel::deliver_reply(const ReplyAddress& address, ByteSpan route, ByteSpan header,
                             Body body) {
   if (!replies_ || !(replies_->address == address)) return false;
-  replies_->frames.append(connection_.outbound(), ++delivery_tag_, false, route, header,
-                          body.bytes(), connection_.frame_max());
+  replies_->frames.append(connection_.outbound(), ++delivery_tag_, false, route,
+                          connection_.fit_into_frame(header), body.bytes(),
+                          connection_.frame_max());
   send_if_in_file(body, 0);
   ++delivered_no_ack_;
   connection_.touch(*this);

@@ -68,6 +68,7 @@ void ConnectionImpl::changes_stored(uint64_t change) {
       owing_.erase(owing_.begin() + static_cast<ptrdiff_t>(i));
     }
   }
+  release_cancels();
   flush_later();
   std::vector<LaterFailure> failures;
   failures.swap(failures_);

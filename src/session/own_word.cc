@@ -4,6 +4,7 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
 namespace {
@@ -15,14 +16,6 @@ std::string in_words(const FieldValue& value) {
   return "the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) + "'";
 }
 
-/// Not in the middle of a UTF-8 sequence.
-std::string cut_error(const std::string& text) {
-  if (text.size() <= kErrorBytesMax) return text;
-  size_t end = kErrorBytesMax;
-  while (end > kErrorBytesMax - 4 && (static_cast<unsigned char>(text[end]) & 0xC0) == 0x80) --end;
-  return text.substr(0, end);
-}
-
 /// Empty, or what is wrong with this header.
 std::string read_header(const std::string& name, const FieldValue& value, OwnWord& word) {
   if (name == "x-retry-delay") {
@@ -32,7 +25,7 @@ std::string read_header(const std::string& name, const FieldValue& value, OwnWor
     word.delay_ms = static_cast<uint64_t>(delay_ms);
   } else if (name == "x-retry-error") {
     if (!value.text()) return "expected a string";
-    word.error = cut_error(*value.text());
+    word.error = utf8_prefix(*value.text(), kErrorBytesMax);
   } else if (name == "x-retry-permanent") {
     const auto permanent = value.boolean();
     if (!permanent) return "expected a boolean";
@@ -114,7 +107,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
 
 void Channel::send_word(const UnackedRun& run, OwnWord word) {
   if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
-  settled_ += run.count();
+  rejected_ += run.count();
   connection_.queues().flush();  // what was settled before it
   word.delivery = run.settle;
   run.queue->handle->settle_by_word(std::move(word));

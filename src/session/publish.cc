@@ -4,6 +4,7 @@
 #include "session/connection_impl.h"
 #include "session/content_frame.h"
 #include "session/own_word.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/retry_names.h"
@@ -175,6 +176,7 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
     }
   }
   const RouteParts names = split_route(route);
+  if (has_line_end(names.exchange)) return nullptr;
   if (names.exchange.empty() && is_companion_name(names.routing_key)) {
     connection_.fail(this, PeerError::access_refused(
                                "queue '" + std::string(names.routing_key) + "' in vhost '" +
@@ -217,7 +219,11 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   if ((view.has_cc || view.has_bcc) && !check_extra_keys(view, request.header)) return nullptr;
   const bool to_reply = is_reply_route(route);
   const RouteTargets* targets = to_reply ? nullptr : targets_of(route, view);
-  if (!targets && !to_reply) return nullptr;
+  if (!targets && !to_reply) [[unlikely]] {
+    request.header = header;
+    publish_without_line_ends(request, mandatory, view);
+    return nullptr;
+  }
   connection_.touch(*this);
   if (tx_ && !tx_->committing) {
     hold_publish({route, header, request.body, mandatory});
@@ -251,6 +257,16 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
   }
   post(*targets, request, mandatory, header);
   return targets == &asked_targets_ ? nullptr : targets;
+}
+
+/// A route with a line end in its exchange is never cached, so other publishes need no check.
+void Channel::publish_without_line_ends(PublishRequest request, bool mandatory,
+                                        const PropertiesView& view) {
+  const RouteParts names = split_route(request.route);
+  if (!has_line_end(names.exchange)) return;
+  const std::string route = make_route(without_line_ends(names.exchange), names.routing_key);
+  request.route = as_bytes(route);
+  publish(request, mandatory, view);
 }
 
 void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
@@ -322,7 +338,8 @@ void Channel::return_unroutable(ByteSpan route, ByteSpan header, Body body) {
   const RouteParts names = split_route(route);
   connection_.send(number, method::BasicReturn{reply::no_route, reply::name(reply::no_route),
                                                names.exchange, names.routing_key});
-  append_content(connection_.outbound(), number, header, body.bytes(), connection_.frame_max());
+  append_content(connection_.outbound(), number, connection_.fit_into_frame(header), body.bytes(),
+                 connection_.frame_max());
   send_if_in_file(body, 0);
   ++returned_;
 }

@@ -13,7 +13,12 @@ void Channel::hold(const UnackedRun& one) {
 
 void Channel::give_back(const UnackedRun& run, Outcome outcome) {
   if (run.settle.consumer.value != 0) limited_out_ -= std::min<uint64_t>(limited_out_, run.count());
-  settled_ += run.count();
+  if (outcome == Outcome::ack) {
+    acked_ += run.count();
+  } else if (outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||
+             outcome == Outcome::drop) {
+    rejected_ += run.count();
+  }
   connection_.queues().settle(*run.queue, outcome, run.settle);
 }
 

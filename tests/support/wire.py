@@ -113,7 +113,7 @@ def untable(b, o=0):
 
 class Wire:
     def __init__(self, port, host="127.0.0.1", timeout=60.0, channel_max=100, vhost="/", user="guest", password="guest",
-                 capabilities=None, before=b"", heartbeat=0, tls=None):
+                 capabilities=None, before=b"", heartbeat=0, tls=None, frame_max=131072):
         """`before`: bytes that come before AMQP, as a proxy's. `tls`: an ssl.SSLContext. No heartbeats are sent."""
         try:
             self.s = socket.create_connection((host, port), timeout=timeout)
@@ -126,12 +126,13 @@ class Wire:
         self.readable.register(self.s, select.POLLIN)
         self.buf, self.out = bytearray(), bytearray()
         self.content, self.early = {}, []
+        self.body_bytes_max, self.largest_frame, self.last_header = frame_max - 8, 0, b""
         self._write(before + b"AMQP\0\0\x09\x01")
         self.expect(0, 10, 10)
         properties = {"capabilities": dict.fromkeys(capabilities, True)} if capabilities else {}
         secret = long(b"\0" + user.encode() + b"\0" + password.encode())
         self.call(0, 10, 11, table(properties) + short("PLAIN") + secret + short("en_US"), (10, 30))
-        self.method(0, 10, 31, struct.pack(">HIH", channel_max, 131072, heartbeat))
+        self.method(0, 10, 31, struct.pack(">HIH", channel_max, frame_max, heartbeat))
         self.call(0, 10, 40, short(vhost) + short("") + b"\0", (10, 41))
 
     # -- writing
@@ -177,8 +178,8 @@ class Wire:
         p += (table(headers) if headers else b"") + (b"\2" if persistent else b"")
         p += b"" if priority is None else bytes([priority])
         self.out += struct.pack(">BHI", 2, ch, len(p)) + p + b"\xce"
-        for o in range(0, len(body), 131064):
-            part = body[o:o + 131064]
+        for o in range(0, len(body), self.body_bytes_max):
+            part = body[o:o + self.body_bytes_max]
             self.out += struct.pack(">BHI", 3, ch, len(part)) + part + b"\xce"
         if flush:
             self.flush()
@@ -233,6 +234,7 @@ class Wire:
                 break
             p = bytes(b[o + 7:o + 7 + n])
             o += n + 8
+            self.largest_frame = max(self.largest_frame, n + 8)
             e = self._frame(kind, ch, p)
             if e is not None:
                 events.append(e)
@@ -264,7 +266,7 @@ class Wire:
 
     def _complete(self, ch):
         (mid, a), (_, header), body = self.content.pop(ch)
-        body = bytes(body)
+        body, self.last_header = bytes(body), header
         flags = struct.unpack_from(">H", header, 12)[0]
         o = 14
         for bit in (15, 14):

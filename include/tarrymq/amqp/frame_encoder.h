@@ -71,8 +71,8 @@ void append_body(Sink& out, uint16_t channel, ByteSpan body, uint32_t frame_max)
   }
 }
 
-/// Content header (`header`: its payload) and body. A header frame cannot be split, so one that is
-/// above frame_max goes out as it is.
+/// Appends the content header with the payload `header`, and the body. A header frame cannot be
+/// split, so the caller must make it fit (shortened_header.h).
 template <FrameSink Sink>
 void append_content(Sink& out, uint16_t channel, ByteSpan header, ByteSpan body,
                     uint32_t frame_max) {

@@ -28,4 +28,16 @@ inline bool is_utf8(std::string_view text) {
   return true;
 }
 
+/// Returns at most the first `bytes_max` bytes of `text`, without ending inside a character. If the
+/// text is not UTF-8, the result may be up to three bytes shorter than it has to be.
+inline std::string_view utf8_prefix(std::string_view text, size_t bytes_max) {
+  if (text.size() <= bytes_max) return text;
+  const auto continues = [&](size_t i) {
+    return (static_cast<unsigned char>(text[i]) & 0xc0) == 0x80;
+  };
+  size_t end = bytes_max;
+  while (end > 0 && bytes_max - end < 3 && continues(end)) --end;
+  return text.substr(0, end);
+}
+
 }  // namespace tarry

@@ -23,7 +23,10 @@ struct ChannelFigures {
   std::atomic<uint32_t> consumers{0};
   std::atomic<uint32_t> prefetch{0}, global_prefetch{0};  // 0: no limit
   std::atomic<uint64_t> unacked{0}, unconfirmed{0}, uncommitted{0};
-  std::atomic<uint64_t> published{0}, confirmed{0}, returned{0}, settled{0};
+  std::atomic<uint64_t> published{0}, confirmed{0}, returned{0};
+  /// Deliveries that the client acknowledged, and those that it rejected with basic.reject,
+  /// basic.nack or amq.retry. A requeue by basic.recover or by a close counts as neither.
+  std::atomic<uint64_t> acked{0}, rejected{0};
   std::atomic<uint64_t> delivered{0}, delivered_no_ack{0}, got{0}, got_no_ack{0}, got_empty{0},
       redelivered{0};
   std::atomic<uint64_t> unroutable{0};   // went to no queue and was not to be returned

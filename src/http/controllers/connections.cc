@@ -108,7 +108,8 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
         {"get_empty", kChannelGetEmpty},
         {"deliver_get", kChannelDeliverGet},
         {"redeliver", kChannelRedeliver},
-        {"ack", kChannelAck}};
+        {"ack", kChannelAck},
+        {"reject", kChannelReject}};
     const auto values = channel_values(channel);
     const auto view =
         context.history.look(channel_thing(connection, channel.number), values, stats_now());

@@ -52,6 +52,8 @@ TEST_F(FieldsOf, AChannelCountsDeliveriesByTheirKindWithRates) {
   channel->got_empty = 5;
   channel->redelivered = 6;
   channel->unroutable = 7;
+  channel->acked = 8;
+  channel->rejected = 9;
   channel->active_at_ns = before_ms(90'000);
   connect(1)->add_channel(channel);
   const Json got = get("/api/channels").json().at(0);
@@ -63,7 +65,9 @@ TEST_F(FieldsOf, AChannelCountsDeliveriesByTheirKindWithRates) {
                                     {"get_empty", 5},
                                     {"deliver_get", 10},
                                     {"redeliver", 6},
-                                    {"drop_unroutable", 7}}) {
+                                    {"drop_unroutable", 7},
+                                    {"ack", 8},
+                                    {"reject", 9}}) {
     EXPECT_EQ(stats[name], count) << name;
     EXPECT_TRUE(stats[std::string(name) + "_details"]["rate"].is_number()) << name;
   }

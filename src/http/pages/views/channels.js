@@ -27,6 +27,7 @@ export const CHANNEL_COLUMNS = [
   { key: 'publish', label: 'Publish /s', sort: 'message_stats.publish_details.rate', num: true, cell: moved('publish') },
   { key: 'deliver', label: 'Deliver /s', sort: 'message_stats.deliver_get_details.rate', num: true, cell: moved('deliver_get') },
   { key: 'ack', label: 'Ack /s', sort: 'message_stats.ack_details.rate', num: true, wide: true, cell: moved('ack') },
+  { key: 'reject', label: 'Reject /s', sort: 'message_stats.reject_details.rate', num: true, wide: true, cell: moved('reject') },
 ];
 
 export function Channels() {

@@ -1,0 +1,45 @@
+// Sends queue.delete-ok before the basic.cancel of the same connection's consumers, as clients
+// expect. The queue cancels its consumers first, and the reply may also wait for the disk.
+#include <algorithm>
+
+#include "session/connection_impl.h"
+
+namespace tarry {
+
+void ConnectionImpl::begin_deletion(const std::string& queue) {
+  if (!consumers_.empty()) deletions_.push_back({queue});
+}
+
+void ConnectionImpl::note_vhost_answer(const Channel* c) {
+  // No input is taken while the vhost works, so this answer belongs to an unanswered deletion.
+  if (deletions_.empty() || deletions_.back().change != Deletion::kUnanswered) return;
+  deletions_.back().change = c && c->owes() ? last_change_ : 0;
+  release_cancels();
+}
+
+/// A consumer whose cancel is held back stays on its channel, so its tag cannot be reused.
+void ConnectionImpl::on_cancelled(ConsumerId id) {
+  affine_.check();
+  Consumer* consumer = find_consumer(id);
+  if (!consumer || !consumer->channel) return;
+  const auto deletion =
+      std::find_if(deletions_.rbegin(), deletions_.rend(), [consumer](const Deletion& one) {
+        return one.queue == consumer->queue.handle->identity.name;
+      });
+  if (deletion == deletions_.rend()) return consumer->channel->on_cancelled(*consumer);
+  deletion->cancelled.push_back(id);
+}
+
+void ConnectionImpl::release_cancels() {
+  const auto answered = [this](const Deletion& one) { return one.change <= stored_change_; };
+  for (const Deletion& deletion : deletions_) {
+    if (!answered(deletion)) continue;
+    for (const ConsumerId id : deletion.cancelled) {
+      Consumer* consumer = find_consumer(id);
+      if (consumer && consumer->channel) consumer->channel->on_cancelled(*consumer);
+    }
+  }
+  std::erase_if(deletions_, answered);
+}
+
+}  // namespace tarry
