@@ -79,8 +79,8 @@ struct Core {
   LoginGuard login_guard{options.login_failures_per_minute};
   LoginBook login_book;
 
-  std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_declared{0},
-      queues_deleted{0};
+  std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},
+      queues_redeclared{0}, queues_deleted{0};
   std::mutex listeners_mutex;  // guards what follows
   std::vector<ListenerInfo> listeners;
   NodeFacts facts;

@@ -40,7 +40,7 @@ Outcome outcome_of(GetMode mode) {
     case GetMode::reject_requeue_true:
       return Outcome::reject_requeue;
     case GetMode::ack_requeue_false:
-      return Outcome::ack;
+      return Outcome::auto_ack;
     case GetMode::reject_requeue_false:
       return Outcome::drop;
   }

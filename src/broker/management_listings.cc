@@ -169,6 +169,13 @@ void add_bindings_to(const Vhost& vhost, const BindingEnds& ends, std::vector<Bi
   }
 }
 
+void copy_exchange_figures(const ExchangeFigures& figures, ExchangeInfo& info) {
+  info.published_in = figures.in.load(std::memory_order_relaxed);
+  info.published_out = figures.out.load(std::memory_order_relaxed);
+  info.unroutable_returned = figures.returned.load(std::memory_order_relaxed);
+  info.unroutable_dropped = figures.dropped.load(std::memory_order_relaxed);
+}
+
 ExchangeInfo exchange_info(const Vhost& vhost, const Exchange& exchange) {
   const ExchangeSpec& spec = exchange.spec();
   ExchangeInfo info{vhost.name,
@@ -182,8 +189,8 @@ ExchangeInfo exchange_info(const Vhost& vhost, const Exchange& exchange) {
                     {},
                     0,
                     0};
-  info.published_in = exchange.figures()->in.load(std::memory_order_relaxed);
-  info.published_out = exchange.figures()->out.load(std::memory_order_relaxed);
+  copy_exchange_figures(*exchange.figures(), info);
+  info.bindings = exchange.binding_count();
   if (const Policy* policy = ruling_policy(vhost.policies, spec.name, PolicyTarget::exchange)) {
     info.policy = policy->info.name;
     info.effective_policy_definition = policy->info.definition;
@@ -192,17 +199,9 @@ ExchangeInfo exchange_info(const Vhost& vhost, const Exchange& exchange) {
 }
 
 ExchangeInfo default_exchange(const Vhost& vhost) {
-  return {vhost.name,
-          "",
-          "direct",
-          true,
-          false,
-          false,
-          {},
-          "",
-          {},
-          vhost.default_exchange->in.load(std::memory_order_relaxed),
-          vhost.default_exchange->out.load(std::memory_order_relaxed)};
+  ExchangeInfo info{vhost.name, "", "direct", true, false, false, {}, "", {}};
+  copy_exchange_figures(*vhost.default_exchange, info);
+  return info;
 }
 
 }  // namespace
@@ -264,17 +263,23 @@ OverviewInfo ManagementFace::make_overview(const Scope& scope, bool with_totals)
   }
   info.connections_opened = core_.connections_opened.load(std::memory_order_relaxed);
   info.connections_closed = core_.connections_closed.load(std::memory_order_relaxed);
-  info.queues_declared = core_.queues_declared.load(std::memory_order_relaxed);
+  info.queues_created = core_.queues_created.load(std::memory_order_relaxed);
+  info.queues_declared =
+      info.queues_created + core_.queues_redeclared.load(std::memory_order_relaxed);
   info.queues_deleted = core_.queues_deleted.load(std::memory_order_relaxed);
   const ConnectionTotals totals = core_.connections.totals();
   info.channels_opened = totals.channels_opened;
   info.channels_closed = totals.channels_closed;
   info.received = totals.published;
   info.received_confirmed = totals.confirmed;
+  info.received_with_confirm = totals.published_with_confirm;
+  info.received_sizes = totals.published_sizes;
   info.unroutable_returned = totals.returned;
   info.unroutable_dropped = totals.unroutable;
   info.bytes_in = totals.bytes_in;
   info.bytes_out = totals.bytes_out;
+  info.receives = totals.receives;
+  info.sends = totals.sends;
   info.now_ms = core_.clock.wall_now().floor_ms();
   info.disk_alarm_reason = core_.store.disk_alarm_reason();
   info.read_alarm = core_.store.read_alarm();

@@ -174,6 +174,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
       entry->stored() ? core_.stored(definition::queue_key(name(), declare.name)) : Stored::yes;
   auto counted = [self, stored, answer](Result<QueueDeclared, PeerError> result) {
     const bool good = result.has_value();
+    if (good) self->core_.queues_redeclared.fetch_add(1, std::memory_order_relaxed);
     self->tell(answer, std::move(result), good ? stored : Stored::yes);
   };
   answer_counts(entry->handle, true, std::move(counted), std::move(again));
@@ -266,7 +267,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   entry->handle =
       home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
   core_.registry.add_queue(*vhost_, entry);
-  core_.queues_declared.fetch_add(1, std::memory_order_relaxed);
+  core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   DefinitionBatch batch;
   if (entry->stored()) {
     batch.puts.emplace_back(definition::queue_key(name(), declare.name),

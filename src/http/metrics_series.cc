@@ -6,6 +6,8 @@
 #include <memory>
 #include <numeric>
 
+#include "tarrymq/runtime/utf8.h"
+
 namespace tarry::http {
 namespace {
 
@@ -28,6 +30,24 @@ std::string family_header(const MetricSeries& series) {
                                                                         : "gauge";
   return "# HELP " + series.name + ' ' + series.help + "\n# TYPE " + series.name + ' ' + type +
          '\n';
+}
+
+/// Prometheus refuses a whole scrape for one value that is not UTF-8. Such a value therefore shows
+/// its bytes above 127 as \xNN, which also keeps different values apart.
+void append_label_value(std::string_view value, std::string& text) {
+  constexpr std::string_view kHexDigits = "0123456789abcdef";
+  const bool valid = is_utf8(value);
+  for (const char c : value) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (!valid && byte >= 0x80) {
+      text.append(R"(\\x)");
+      text += kHexDigits[byte >> 4];
+      text += kHexDigits[byte & 0xf];
+      continue;
+    }
+    if (c == '\\' || c == '"' || c == '\n') text += '\\';
+    text += c == '\n' ? 'n' : c;
+  }
 }
 
 struct Scrape {
@@ -121,10 +141,7 @@ std::string metric_labels(
   for (const auto& [name, value] : labels) {
     if (!text.empty()) text += ',';
     text.append(name).append("=\"");
-    for (const char c : value) {
-      if (c == '\\' || c == '"' || c == '\n') text += '\\';
-      text += c == '\n' ? 'n' : c;
-    }
+    append_label_value(value, text);
     text += '"';
   }
   return text;

@@ -14,14 +14,16 @@ namespace {
 
 uint64_t page_bytes() { return static_cast<uint64_t>(sysconf(_SC_PAGESIZE)); }
 
-uint64_t open_descriptors() {
+/// Counting needs a descriptor itself. If none is left, all `limit` descriptors are in use.
+uint64_t open_descriptors(uint64_t limit) {
   std::error_code ec;
   uint64_t n = 0;
   for (auto it = std::filesystem::directory_iterator("/proc/self/fd", ec);
        !ec && it != std::filesystem::directory_iterator(); it.increment(ec)) {
     ++n;
   }
-  return n;
+  if (ec == std::errc::too_many_files_open) return limit;
+  return n > 0 ? n - 1 : 0;
 }
 
 uint64_t ms_of(const timeval& time) {
@@ -39,10 +41,10 @@ NodeFigures node_figures(Context& context) {
   out.machine_memory = static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * page_bytes();
   out.memory_limit =
       info.facts.memory_limit_bytes != 0 ? info.facts.memory_limit_bytes : out.machine_memory;
-  out.descriptors = open_descriptors();
   rlimit descriptors{};
   if (getrlimit(RLIMIT_NOFILE, &descriptors) == 0)
     out.descriptors_max = static_cast<uint64_t>(descriptors.rlim_cur);
+  out.descriptors = open_descriptors(out.descriptors_max);
   struct statvfs disk {};
   if (!info.facts.data_dir.empty() && statvfs(info.facts.data_dir.c_str(), &disk) == 0) {
     const DiskSpace space = disk_space_of(disk);
@@ -53,6 +55,9 @@ NodeFigures node_figures(Context& context) {
   if (getrusage(RUSAGE_SELF, &usage) == 0) {
     out.cpu_user_ms = ms_of(usage.ru_utime);
     out.cpu_system_ms = ms_of(usage.ru_stime);
+    constexpr uint64_t kBlockBytes = 512;  // the unit of getrusage on Linux
+    out.disk_read_bytes = static_cast<uint64_t>(usage.ru_inblock) * kBlockBytes;
+    out.disk_written_bytes = static_cast<uint64_t>(usage.ru_oublock) * kBlockBytes;
   }
   out.connections = info.connections;
   return out;

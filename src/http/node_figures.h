@@ -13,6 +13,7 @@ struct NodeFigures {
   uint64_t descriptors = 0, descriptors_max = 0;
   uint64_t disk_free = 0, disk_total = 0;  // of the data directory's disk; 0: not known
   uint64_t cpu_user_ms = 0, cpu_system_ms = 0;
+  uint64_t disk_read_bytes = 0, disk_written_bytes = 0;  // reads from the page cache do not count
   uint64_t connections = 0;
 };
 /// Server's thread: reads some small files.

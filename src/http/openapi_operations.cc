@@ -43,7 +43,7 @@ constexpr ApiOperation kOperations[] = {
      "Does nothing, because there is only one node", "", "", "204"},
     {Method::get, "/metrics", "Broker", "Returns aggregated metrics in Prometheus format"},
     {Method::get, "/metrics/per-object", "Broker",
-     "Returns aggregated and per-queue metrics in Prometheus format"},
+     "Returns the metrics of each queue, exchange, connection and channel in Prometheus format"},
     {Method::get, "/metrics/detailed", "Broker",
      "Returns the selected metric families in Prometheus format", "family vhost"},
     {Method::get, "/api/health/checks/alarms", "Health",

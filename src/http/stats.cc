@@ -82,6 +82,7 @@ std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info) {
   v[kChannelsOpened] = as_value(info.channels_opened);
   v[kChannelsClosed] = as_value(info.channels_closed);
   v[kQueuesDeclared] = as_value(info.queues_declared);
+  v[kQueuesCreated] = as_value(info.queues_created);
   v[kQueuesDeleted] = as_value(info.queues_deleted);
   return v;
 }

@@ -41,6 +41,7 @@ enum OverviewValue : size_t {
   kChannelsOpened,
   kChannelsClosed,
   kQueuesDeclared,
+  kQueuesCreated,
   kQueuesDeleted,
   kOverviewValues
 };

@@ -363,6 +363,9 @@ std::string Daemon::listen() {
   facts.log_file = settings_.log_file;
   facts.memory_limit_bytes = memory_.alarm_bytes;
   facts.disk_free_min_bytes = settings_.disk_free_min_bytes;
+  facts.connections_max = connections_max();
+  facts.descriptors_limit_connections = connections_max() == budget_.amqp_connections &&
+                                        connections_max() != settings_.connections_max;
   broker_->management().set_node_facts(std::move(facts));
   if (listener_) listener_->start();
   return {};

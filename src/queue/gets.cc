@@ -30,6 +30,7 @@ bool Gets::answer(const Request& request) {
     if (attempt == Expiry::Attempt::no_room) return refuse_if_disk_fails(request);
     if (attempt == Expiry::Attempt::no_budget) return false;
   }
+  queue_.counts.add(Figure::got_empty);
   answers_.reply(request.from, request.token, {});
   return true;
 }

@@ -62,6 +62,9 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
   forget_former_places(lane, settled);
   switch (outcome) {
     case Outcome::ack:
+      queue_.counts.add(Figure::acked_manually, settled.run.count);
+      [[fallthrough]];
+    case Outcome::auto_ack:
       queue_.counts.add(Figure::acked, settled.run.count);
       return lane.log->settle(settled.run);
     case Outcome::drop:

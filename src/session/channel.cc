@@ -87,6 +87,9 @@ void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
                 connection_.expect_reply([farewell](const QueueReply&) { farewell->one_left(); }));
   }
   connection_.touch(*this);
+  // The channel may leave the connection's list before the turn ends, and the totals of closed
+  // channels are taken from its figures then.
+  publish_figures();
 }
 
 void Channel::end_turn() {
@@ -99,13 +102,19 @@ void Channel::end_turn() {
     continue_commit();
     flush_confirms();
   }
+  publish_figures();
+}
+
+void Channel::publish_figures() {
   const auto relaxed = std::memory_order_relaxed;
   ChannelFigures& f = *figures_;
   f.consumers.store(static_cast<uint32_t>(consumers_.size()), relaxed);
   f.unacked.store(unacked_.count(), relaxed);
   f.unconfirmed.store(confirms_ ? confirms_->outstanding() : 0, relaxed);
   f.uncommitted.store(tx_ ? tx_->publishes.count() : 0, relaxed);
+  f.uncommitted_acks.store(tx_ ? tx_->settled_deliveries : 0, relaxed);
   f.published.store(published_, relaxed);
+  f.published_with_confirm.store(confirms_ ? confirms_->next_number() - 1 : 0, relaxed);
   f.confirmed.store(confirmed_, relaxed);
   f.returned.store(returned_, relaxed);
   f.unroutable.store(unroutable_, relaxed);

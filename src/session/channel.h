@@ -228,6 +228,9 @@ class Channel {
   template <class Ok>
   void reply(Stored stored, bool no_wait, const Ok& ok);
   void owe_silently(Stored stored);  // owed.cc
+  /// Copies the counters to where other threads read them.
+  void publish_figures();
+  void count_unroutable(const RouteTargets& targets, bool returned);
 
   ConnectionImpl& connection_;
   std::shared_ptr<ChannelFigures> figures_;
@@ -248,6 +251,8 @@ class Channel {
   std::unique_ptr<Timer> stall_timer_;
   RouteCache routes_;
   RouteTargets asked_targets_;  // scratch: of a route that is not in the cache
+  /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.
+  std::shared_ptr<ExchangeFigures> asked_exchange_;
   struct {
     bool held = false, nowhere = false, deduplicates = false, suppressed = false;
   } routed_;                      // of the last route (Routed), none of it for one from the cache
@@ -256,6 +261,7 @@ class Channel {
   std::unique_ptr<Confirms> confirms_;  // confirm.select
   std::unique_ptr<Transaction> tx_;     // tx.select
   uint64_t tx_publish_number_ = 0;
+  uint64_t nacked_publishes_ = 0;
   struct Noted {
     std::string exchange, value;
   };

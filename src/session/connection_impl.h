@@ -167,6 +167,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool outbound_full() const { return outbound_full_; }
   void note_publisher();
   void note_published() { published_in_read_ = true; }
+  void count_size(uint64_t body_bytes) { figures_->published_sizes.observe(body_bytes); }
   /// Counts the extra copies of a message with several targets. It may stop the input in mid-read.
   void note_copies(uint64_t bytes);
   bool takes_input() const {

@@ -42,6 +42,7 @@ void ConnectionFigures::remove_channel(uint16_t number) {
   if (it == channels_.end()) return;
   const ChannelFigures& c = *it->second;
   past_published_ += c.published.load(std::memory_order_relaxed);
+  past_published_with_confirm_ += c.published_with_confirm.load(std::memory_order_relaxed);
   past_confirmed_ += c.confirmed.load(std::memory_order_relaxed);
   past_returned_ += c.returned.load(std::memory_order_relaxed);
   past_unroutable_ += c.unroutable.load(std::memory_order_relaxed);
@@ -72,14 +73,19 @@ void ConnectionList::add_up(ConnectionTotals& sum, const ConnectionFigures& figu
   std::lock_guard lock(figures.mutex_);
   sum.bytes_in += figures.bytes_in.load(std::memory_order_relaxed);
   sum.bytes_out += figures.bytes_out.load(std::memory_order_relaxed);
+  sum.receives += figures.receives.load(std::memory_order_relaxed);
+  sum.sends += figures.sends.load(std::memory_order_relaxed);
+  figures.published_sizes.add_to(sum.published_sizes);
   sum.channels_opened += figures.channels_opened_;
   sum.channels_closed += figures.channels_opened_ - figures.channels_.size();
   sum.published += figures.past_published_;
+  sum.published_with_confirm += figures.past_published_with_confirm_;
   sum.confirmed += figures.past_confirmed_;
   sum.returned += figures.past_returned_;
   sum.unroutable += figures.past_unroutable_;
   for (const auto& [number, channel] : figures.channels_) {
     sum.published += channel->published.load(std::memory_order_relaxed);
+    sum.published_with_confirm += channel->published_with_confirm.load(std::memory_order_relaxed);
     sum.confirmed += channel->confirmed.load(std::memory_order_relaxed);
     sum.returned += channel->returned.load(std::memory_order_relaxed);
     sum.unroutable += channel->unroutable.load(std::memory_order_relaxed);

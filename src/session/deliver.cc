@@ -125,7 +125,7 @@ void ConnectionImpl::on_sent() {
   auto_ack_open_ = false;  // what is partly out must not grow
   while (!auto_acks_.empty() && auto_acks_.front().end <= sent) {
     AutoAck& first = auto_acks_.front();
-    queues_.settle(*first.queue, Outcome::ack, first.run);
+    queues_.settle(*first.queue, Outcome::auto_ack, first.run);
     queues_.release(*first.queue);
     auto_acks_.pop_front();
   }

@@ -169,9 +169,12 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   VhostPort& vhost = connection_.vhost();
   const uint64_t version = vhost.topology_version();
   const bool extra_keys = view.has_cc || view.has_bcc;
+  // A transaction routes its publishes again at the commit, and they count only then.
+  const bool counts = !tx_ || tx_->committing;
   if (!extra_keys) {
     if (const RouteTargets* known = routes_.find(route, version)) {
       routed_ = {};
+      if (!counts) routes_.forget_use();
       return known;
     }
   }
@@ -191,9 +194,11 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
     return nullptr;
   }
   routed_ = {routed->held, routed->nowhere, routed->deduplicates};
+  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = routed->figures;
   if (routed->cacheable && !extra_keys) {
     routes_.put(route, version, asked_targets_, std::move(routed->figures));
-  } else if (routed->figures) {
+    if (!counts) routes_.forget_use();
+  } else if (routed->figures && counts) {
     routed->figures->add(1, asked_targets_.size());
   }
   return &asked_targets_;
@@ -240,6 +245,7 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     return nullptr;
   }
   if (too_large_to_copy(request.body.bytes().size(), targets->size())) [[unlikely]] {
+    if (targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
     asked_targets_ = *targets;
     already_routed_ = true;
     publish_through_file({route, header, request.body, mandatory}, view.delivery_mode == 2);
@@ -276,7 +282,9 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
       return_unroutable(request.route, request.header, request.body);
     else
       ++unroutable_;
+    count_unroutable(targets, mandatory);
   }
+  connection_.count_size(request.body.bytes().size());
   if (confirms_) {
     request.publish_number = confirms_->add(static_cast<uint32_t>(targets.size()));
   } else if (tx_) {
@@ -305,6 +313,12 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
     queue->publish(request);
   }
+}
+
+void Channel::count_unroutable(const RouteTargets& targets, bool returned) {
+  const auto& exchange = &targets == &asked_targets_ ? asked_exchange_ : routes_.last_figures();
+  if (!exchange) return;
+  (returned ? exchange->returned : exchange->dropped).fetch_add(1, std::memory_order_relaxed);
 }
 
 /// What reaches no queue is not noted, nor is what a queue refuses (settle_noted): the publisher is
@@ -369,9 +383,10 @@ void Channel::flush_confirms() {
       connection_.send(number, method::BasicAck{tag, multiple});
     } else {
       connection_.send(number, method::BasicNack{tag, multiple, true});
+      ++nacked_publishes_;  // Confirms never tells of several refusals at once.
     }
   });
-  confirmed_ = confirms_->next_number() - 1 - confirms_->outstanding();
+  confirmed_ = confirms_->next_number() - 1 - confirms_->outstanding() - nacked_publishes_;
 }
 
 }  // namespace tarry

@@ -17,7 +17,8 @@ void QueueRefs::settle(QueueRef& ref, Outcome outcome, const SettleRun& run) {
   touch(ref);
   if (!ref.runs.empty() && ref.outcome != outcome) send(ref);
   ref.outcome = outcome;
-  const bool exact_bytes = ref.limits_bytes && outcome != Outcome::ack;
+  const bool exact_bytes =
+      ref.limits_bytes && outcome != Outcome::ack && outcome != Outcome::auto_ack;
   if (ref.runs.empty() || !ref.runs.back().join(run, exact_bytes)) ref.runs.push_back(run);
 }
 

@@ -39,6 +39,12 @@ class RouteCache {
   void clear(uint64_t version);
   /// So many more uses of what find() found last.
   void count_again(uint64_t uses) { last_->uses += uses; }
+  /// Takes back the use that the last find() or put() counted.
+  void forget_use() {
+    if (--last_->uses == 0) counted_.pop_back();
+  }
+  /// Returns the figures of the exchange of what find() found last. They may be null.
+  const std::shared_ptr<ExchangeFigures>& last_figures() const { return last_->figures; }
   uint64_t version() const { return version_; }
   /// Adds the uses since the last call to the exchanges' figures. At the end of a turn.
   void flush_counts();

@@ -46,6 +46,7 @@ void Channel::hold_publish(const HeldPublishes::Publish& message) {
 
 void Channel::hold_settlement(Transaction::Settlement settlement) {
   progressed_ = true;
+  tx_->settled_deliveries += settlement.run.count();
   Transaction::Settlement* last = tx_->settlements.empty() ? nullptr : &tx_->settlements.back();
   if (last && !last->word && !settlement.word && last->outcome == settlement.outcome &&
       Unacked::join(last->run, settlement.run)) {
@@ -165,6 +166,7 @@ void Channel::continue_commit() {
   tx_->syncing = true;
   std::vector<Transaction::Settlement> settlements;
   settlements.swap(tx_->settlements);
+  tx_->settled_deliveries = 0;
   tx_->word_bytes = 0;
   tx_->update_charge();
   std::vector<std::shared_ptr<QueueHandle>> queues;
@@ -218,6 +220,7 @@ void Channel::on(const method::TxRollback&) {
 /// They become unacknowledged again, at their place.
 void Channel::rollback_settlements() {
   for (const auto& s : std::exchange(tx_->settlements, {})) unacked_.put_back(s.run);
+  tx_->settled_deliveries = 0;
   tx_->word_bytes = 0;
   tx_->update_charge();
 }

@@ -21,6 +21,7 @@ struct Transaction {
   };
   HeldPublishes publishes;
   std::vector<Settlement> settlements;
+  uint64_t settled_deliveries = 0;  // in all settlements
   uint64_t word_bytes = 0;  // of the settlements' words
   MemoryClaim charge{process_memory.unfinished};
 

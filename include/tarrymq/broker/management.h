@@ -70,6 +70,8 @@ struct ExchangeInfo {
   FieldTable effective_policy_definition;
   uint64_t published_in = 0,
            published_out = 0;  // messages that came in, and copies that left for queues
+  uint64_t unroutable_returned = 0, unroutable_dropped = 0;
+  uint64_t bindings = 0;  // that have it as their source; 0 for the default exchange
 };
 struct BindingInfo {
   std::string vhost, source, destination, routing_key;
@@ -144,18 +146,25 @@ struct ListenerInfo {
 struct NodeFacts {
   std::string data_dir, config_file, log_file;
   uint64_t memory_limit_bytes = 0, disk_free_min_bytes = 0;
+  uint64_t connections_max = 0;  // the effective limit of AMQP connections
+  /// The limit of open files, and not a setting or the memory, determines connections_max.
+  bool descriptors_limit_connections = false;
 };
 struct OverviewInfo {
   std::string version, node, cluster_name;
   uint64_t uptime_ms = 0;
   uint64_t connections = 0, channels = 0, exchanges = 0, queues = 0, consumers = 0;
   QueueNumbers totals;  // summed over all queues; companions count as delayed
-  uint64_t connections_opened = 0, connections_closed = 0, queues_declared = 0, queues_deleted = 0;
+  uint64_t connections_opened = 0, connections_closed = 0, queues_created = 0, queues_deleted = 0;
+  uint64_t queues_declared = 0;  // includes declarations of queues that existed
   uint64_t received = 0,
            received_confirmed = 0;  // messages published over AMQP, and of these confirmed
+  uint64_t received_with_confirm = 0;  // published on channels in confirm mode
+  MessageSizes received_sizes;
   uint64_t channels_opened = 0, channels_closed = 0, unroutable_returned = 0,
            unroutable_dropped = 0;
   uint64_t bytes_in = 0, bytes_out = 0;  // of all connections, those that are gone too
+  uint64_t receives = 0, sends = 0;      // reads and writes of their sockets
   uint64_t now_ms = 0;                   // broker time: what due times are to be compared with
   bool disk_alarm = false, memory_alarm = false;
   std::string disk_alarm_reason;

@@ -43,8 +43,10 @@ enum class Figure : uint8_t {
   delivered_no_ack,
   got,
   got_no_ack,
+  got_empty,
   delivered_or_got,
   acked,
+  acked_manually,
   redelivered,
   rejected,
   retries_scheduled,
@@ -116,6 +118,9 @@ struct FigureRow {
   std::string_view metric{};
   /// The name after `rabbitmq_queue_`, or after `rabbitmq_detailed_queue_`.
   std::string_view rabbitmq_metric{};
+  /// The same for RabbitMQ's family queue_delivery_metrics. The total over all queues also has this
+  /// name after `rabbitmq_channel_`.
+  std::string_view delivery_metric{};
   /// The whole name on every endpoint. Only queues with retries or dead letters have a sample.
   std::string_view retry_metric{};
   /// The total over all queues is the counter `rabbitmq_global_messages_<name>_total`.
@@ -184,7 +189,8 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .rabbitmq_metric = "messages_persistent"},
     {.figure = Figure::dead_lettering,  // retry-rules 41
      .help = "Dead letters that are in transit or held until a queue accepts them",
-     .field = "messages_dead_lettering"},
+     .field = "messages_dead_lettering",
+     .metric = "messages_dead_lettering"},
 
     // -- Their sizes
     {.figure = Figure::message_bytes,
@@ -217,7 +223,8 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .shape = FigureShape::computed,
      .help = "Estimated body bytes of persistent messages",
      .formula = estimate_persistent_bytes,
-     .field = "message_bytes_persistent"},
+     .field = "message_bytes_persistent",
+     .rabbitmq_metric = "messages_persistent_bytes"},
 
     // -- Times
     {.figure = Figure::next_due_ms,
@@ -257,12 +264,14 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .unit = FigureUnit::ratio,
      .shape = FigureShape::consumer_use,
      .help = "Share of the last seconds in which a consumer could take a message",
-     .field = "consumer_capacity"},
+     .field = "consumer_capacity",
+     .rabbitmq_metric = "consumer_capacity"},
     {.figure = Figure::consumer_utilisation,
      .unit = FigureUnit::ratio,
      .shape = FigureShape::consumer_use,
      .help = "The older name of consumer_capacity",
-     .field = "consumer_utilisation"},
+     .field = "consumer_utilisation",
+     .rabbitmq_metric = "consumer_utilisation"},
 
     // -- Resources
     {.figure = Figure::memory_bytes,
@@ -295,22 +304,31 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .kind = FigureKind::counter,
      .help = "Messages delivered to consumers with manual acknowledgement",
      .message_stat = "deliver",
+     .delivery_metric = "messages_delivered_ack_total",
      .global_metric = "delivered_consume_manual_ack"},
     {.figure = Figure::delivered_no_ack,
      .kind = FigureKind::counter,
      .help = "Messages delivered to consumers with automatic acknowledgement",
      .message_stat = "deliver_no_ack",
+     .delivery_metric = "messages_delivered_total",
      .global_metric = "delivered_consume_auto_ack"},
     {.figure = Figure::got,
      .kind = FigureKind::counter,
      .help = "Messages fetched by basic.get with manual acknowledgement",
      .message_stat = "get",
+     .delivery_metric = "get_ack_total",
      .global_metric = "delivered_get_manual_ack"},
     {.figure = Figure::got_no_ack,
      .kind = FigureKind::counter,
      .help = "Messages fetched by basic.get with automatic acknowledgement",
      .message_stat = "get_no_ack",
+     .delivery_metric = "get_total",
      .global_metric = "delivered_get_auto_ack"},
+    {.figure = Figure::got_empty,
+     .kind = FigureKind::counter,
+     .help = "Calls of basic.get that found no message",
+     .delivery_metric = "get_empty_total",
+     .global_metric = "get_empty"},
     {.figure = Figure::delivered_or_got,
      .kind = FigureKind::counter,
      .shape = FigureShape::computed,
@@ -322,15 +340,20 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .global_metric = "delivered"},
     {.figure = Figure::acked,
      .kind = FigureKind::counter,
-     .help = "Messages acknowledged by consumers",
+     .help = "Messages acknowledged by consumers or automatically",
      .message_stat = "ack",
-     .metric = "acknowledged_total",
+     .metric = "acknowledged_total"},
+    {.figure = Figure::acked_manually,
+     .kind = FigureKind::counter,
+     .help = "Messages acknowledged by consumers",
+     .delivery_metric = "messages_acked_total",
      .global_metric = "acknowledged"},
     {.figure = Figure::redelivered,
      .kind = FigureKind::counter,
      .help = "Deliveries that had the redelivered flag set",
      .message_stat = "redeliver",
      .metric = "redelivered_total",
+     .delivery_metric = "messages_redelivered_total",
      .global_metric = "redelivered"},
     {.figure = Figure::rejected,
      .kind = FigureKind::counter,

@@ -56,6 +56,7 @@ struct ConsumeRequest {
 /// How a delivery ends.
 enum class Outcome : uint8_t {
   ack,
+  auto_ack,        // The socket has taken a delivery that the client does not acknowledge.
   reject_requeue,  // basic.reject with requeue=true.
   nack_requeue,    // basic.nack with requeue=true.
   drop,            // Either method with requeue=false. The message is dead-lettered as rejected.
@@ -71,7 +72,7 @@ enum class Outcome : uint8_t {
 /// Consecutive deliveries that are settled together. They share a lane, a counter and a consumer.
 ///
 /// Every delivery and every get is settled exactly once, even if the client does not acknowledge.
-/// In that case the outcome is `ack` once the socket has taken the last byte
+/// In that case the outcome is `auto_ack` once the socket has taken the last byte
 /// (docs/crash-safety.md), and otherwise channel_closed or not_delivered.
 struct SettleRun {
   Run run;

@@ -83,6 +83,7 @@ struct RouteMatches {
 /// thread; who publishes gathers and adds once a turn.
 struct ExchangeFigures {
   std::atomic<uint64_t> in{0}, out{0};
+  std::atomic<uint64_t> returned{0}, dropped{0};  // unroutable publishes of AMQP clients
   void add(uint64_t messages, uint64_t copies) {
     in.fetch_add(messages, std::memory_order_relaxed);
     out.fetch_add(copies, std::memory_order_relaxed);

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "tarrymq/queue/connection_home.h"
+#include "tarrymq/session/message_sizes.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -31,6 +32,8 @@ struct ChannelFigures {
       redelivered{0};
   std::atomic<uint64_t> unroutable{0};   // went to no queue and was not to be returned
   std::atomic<int64_t> active_at_ns{0};  // broker time of the last turn in which it did something
+  std::atomic<uint64_t> published_with_confirm{0};
+  std::atomic<uint64_t> uncommitted_acks{0};  // includes rejections
   std::atomic<bool> confirm{false}, transactional{false}, flow_active{true};
 };
 
@@ -47,6 +50,7 @@ class ConnectionFigures {
   std::atomic<uint64_t> receives{0}, sends{0};  // of the socket
   std::atomic<uint64_t> unsent_bytes{0};        // that the socket did not take yet
   std::atomic<uint32_t> channel_count{0}, consumer_count{0};
+  MessageSizeCounter published_sizes;
 
   std::vector<std::shared_ptr<const ChannelFigures>> channels() const;
   void add_channel(std::shared_ptr<const ChannelFigures> channel);
@@ -58,6 +62,7 @@ class ConnectionFigures {
   std::map<uint16_t, std::shared_ptr<const ChannelFigures>>
       channels_;  // by number: 65,535 are closed one by one
   uint64_t channels_opened_ = 0;
+  uint64_t past_published_with_confirm_ = 0;
   uint64_t past_published_ = 0, past_confirmed_ = 0, past_returned_ = 0,
            past_unroutable_ = 0;  // of closed channels
 };
@@ -66,6 +71,8 @@ class ConnectionFigures {
 struct ConnectionTotals {
   uint64_t bytes_in = 0, bytes_out = 0, channels_opened = 0, channels_closed = 0;
   uint64_t published = 0, confirmed = 0, returned = 0, unroutable = 0;
+  uint64_t published_with_confirm = 0, receives = 0, sends = 0;
+  MessageSizes published_sizes;
 };
 
 /// The connections that are open (from connection.open to the end), over all shards. One a process;

@@ -90,7 +90,7 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   out.put("messages_unacknowledged", read(channel.unacked));
   out.put("messages_unconfirmed", read(channel.unconfirmed));
   out.put("messages_uncommitted", read(channel.uncommitted));
-  out.put("acks_uncommitted", 0);
+  out.put("acks_uncommitted", read(channel.uncommitted_acks));
   out.put("user_who_performed_action", info.user);
   out.lazy("connection_details", [&] {
     return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};

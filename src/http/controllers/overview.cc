@@ -1,4 +1,5 @@
 // The broker as a whole.
+#include "http/controllers/cluster_name.h"
 #include "http/controllers/common.h"
 #include "http/controllers/exchange_types.h"
 #include "http/controllers/queue_json.h"
@@ -40,18 +41,6 @@ void count_own_connections(Context& context, const Request& request, OverviewInf
   }
 }
 
-constexpr const char* kClusterNameParameter = "cluster_name";
-
-/// As set by PUT, which keeps it as a global parameter, like RabbitMQ.
-std::string cluster_name(Context& context, const OverviewInfo& info) {
-  for (const ParameterInfo& parameter : context.broker.parameters()) {
-    if (!parameter.component.empty() || parameter.name != kClusterNameParameter) continue;
-    const Json value = Json::parse(parameter.value_json, nullptr, false);
-    if (value.is_string()) return value.get<std::string>();
-  }
-  return info.cluster_name;
-}
-
 Json listeners_json(const OverviewInfo& info) {
   Json out = Json::array();
   for (const ListenerInfo& listener : info.listeners) {
@@ -76,7 +65,7 @@ Json churn_json(const OverviewInfo& info, const HistoryBook::View& view, History
   put_count(out, "channel_created", info.channels_opened, view, kChannelsOpened, range);
   put_count(out, "channel_closed", info.channels_closed, view, kChannelsClosed, range);
   put_count(out, "queue_declared", info.queues_declared, view, kQueuesDeclared, range);
-  put_count(out, "queue_created", info.queues_declared, view, kQueuesDeclared, range);
+  put_count(out, "queue_created", info.queues_created, view, kQueuesCreated, range);
   put_count(out, "queue_deleted", info.queues_deleted, view, kQueuesDeleted, range);
   return out;
 }

@@ -8,13 +8,21 @@
 namespace tarry::http {
 namespace {
 
-/// Returns the names of a figure's metrics, except for its global_metric.
-std::vector<std::string> metric_names(const FigureRow& row, const std::string& infix) {
+/// Returns the names of a figure's selected metrics, except for its global_metric.
+std::vector<std::string> metric_names(const FigureRow& row, const MetricSelection& selection) {
   std::vector<std::string> names;
-  if (!row.metric.empty()) names.push_back(("tarrymq_" + infix + "queue_").append(row.metric));
-  if (!row.rabbitmq_metric.empty())
-    names.push_back(("rabbitmq_" + infix + "queue_").append(row.rabbitmq_metric));
-  if (!row.retry_metric.empty()) names.emplace_back(row.retry_metric);
+  const auto add = [&](MetricGroups groups, const std::string& prefix, std::string_view name) {
+    if (!name.empty() && selection.wants(metric_group::kWholeBroker | groups))
+      names.push_back(prefix + std::string(name));
+  };
+  const std::string rabbitmq = selection.rabbitmq_prefix() + "queue_";
+  const bool is_published = row.figure == Figure::published;
+  add(metric_group::kQueueState, selection.own_prefix() + "queue_", row.metric);
+  add(metric_group::kQueueState | (is_published ? metric_group::kChannelQueueExchange : 0),
+      rabbitmq, row.rabbitmq_metric);
+  add(metric_group::kQueueState, "", row.retry_metric);
+  add(metric_group::kQueueDeliveries, rabbitmq, row.delivery_metric);
+  if (is_published) add(metric_group::kQueueExchange, rabbitmq + "exchange_", row.rabbitmq_metric);
   return names;
 }
 
@@ -50,7 +58,7 @@ bool has_retry_metrics(const QueueSummary& queue) {
 }
 
 constexpr bool has_plain_metric(const FigureRow& row) {
-  return !row.metric.empty() || !row.rabbitmq_metric.empty();
+  return !row.metric.empty() || !row.rabbitmq_metric.empty() || !row.delivery_metric.empty();
 }
 
 static_assert(std::ranges::none_of(kFigureTable,
@@ -64,23 +72,25 @@ static_assert(std::ranges::none_of(kFigureTable,
 /// What the metrics show of the queues, copied at one time. A scrape holds it until it is sent.
 struct QueueSnapshot {
   struct Column {
-    Figure figure;
-    std::vector<uint64_t> values;  // one for each of `labels`
+    const FigureRow* row;
+    std::vector<double> values;  // one for each of `labels`
   };
   struct Retrying {
     size_t queue;  // its position in `labels`
     QueueNumbers numbers;
   };
 
-  QueueSnapshot(Management& broker, const std::set<std::string>& vhosts) {
-    const size_t expected = vhosts.empty() ? broker.overview_without_totals().queues : 0;
+  QueueSnapshot(Management& broker, const MetricSelection& selection)
+      : with_state(selection.wants(metric_group::kPerObject | metric_group::kQueueState)),
+        now_ns(broker.now().ns) {
+    const size_t expected = selection.vhosts.empty() ? broker.overview_without_totals().queues : 0;
     labels.reserve(expected);
     for (const FigureRow& row : kFigureTable) {
-      if (has_plain_metric(row))
-        columns.emplace_back(Column{row.figure, {}}).values.reserve(expected);
+      if (has_plain_metric(row) && !metric_names(row, selection).empty())
+        columns.emplace_back(Column{&row, {}}).values.reserve(expected);
     }
-    if (vhosts.empty()) add(broker, {});
-    for (const std::string& vhost : vhosts) {
+    if (selection.vhosts.empty()) add(broker, {});
+    for (const std::string& vhost : selection.vhosts) {
       if (!vhost.empty()) add(broker, {vhost});
     }
   }
@@ -88,13 +98,23 @@ struct QueueSnapshot {
   void add(Management& broker, const Scope& scope) {
     broker.each_queue(scope, [&](const QueueSummary& queue) {
       if (queue.internal) return;
-      if (has_retry_metrics(queue)) retrying.push_back({labels.size(), queue.numbers});
+      if (with_state && has_retry_metrics(queue))
+        retrying.push_back({labels.size(), queue.numbers});
       labels.push_back(metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}}));
-      for (Column& column : columns) column.values.push_back(queue.numbers[column.figure]);
+      types.push_back(queue.type);
+      for (Column& column : columns) {
+        const FigureRow& row = *column.row;
+        column.values.push_back(row.shape == FigureShape::consumer_use
+                                    ? queue.numbers.consumer_capacity(now_ns)
+                                    : metric_value(row, queue.numbers[row.figure]));
+      }
     });
   }
 
+  bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
+  int64_t now_ns;
   std::vector<std::string> labels;
+  std::vector<QueueType> types;
   std::vector<Column> columns;
   std::deque<Retrying> retrying;
 };
@@ -125,11 +145,23 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
               write_retry_samples(row, queues->labels[queue.queue], queue.numbers, out);
             }};
   }
-  const auto column =
-      std::ranges::find(queues->columns, row.figure, &QueueSnapshot::Column::figure);
+  const auto column = std::ranges::find(queues->columns, &row, &QueueSnapshot::Column::row);
   return {name, row.help, metric_type(row), queues->labels.size(),
-          [queues, &row, column](size_t i, SampleWriter& out) {
-            out.sample(queues->labels[i], metric_value(row, column->values[i]));
+          [queues, column](size_t i, SampleWriter& out) {
+            out.sample(queues->labels[i], column->values[i]);
+          }};
+}
+
+/// There is only one node, so it leads every queue.
+MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queues,
+                               const MetricSelection& selection) {
+  return {selection.rabbitmq_prefix() + "queue_info", "The type of the queue, as a label",
+          prometheus::MetricType::Gauge, queues->labels.size(),
+          [queues](size_t i, SampleWriter& out) {
+            const char* type = queues->types[i] == QueueType::quorum
+                                   ? R"(,queue_type="rabbit_quorum_queue",membership="leader")"
+                                   : R"(,queue_type="rabbit_classic_queue",membership="leader")";
+            out.sample(queues->labels[i] + type, 1);
           }};
 }
 
@@ -153,8 +185,13 @@ void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& r
 }  // namespace
 
 void put_queue_sums(MetricsText& out, const QueueNumbers& sums) {
+  const MetricSelection selection{metric_group::kAggregated};
   for (const FigureRow& row : kFigureTable) {
-    for (const std::string& name : metric_names(row, "")) put_queue_sum(out, name, row, sums);
+    if (row.shape == FigureShape::consumer_use) continue;  // A sum of shares has no meaning.
+    for (const std::string& name : metric_names(row, selection))
+      put_queue_sum(out, name, row, sums);
+    if (!row.delivery_metric.empty())
+      put_queue_sum(out, std::string("rabbitmq_channel_").append(row.delivery_metric), row, sums);
   }
 }
 
@@ -178,15 +215,18 @@ void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums) {
   }
 }
 
-std::vector<MetricSeries> queue_series(Management& broker, const std::set<std::string>& vhosts,
-                                       const std::string& infix) {
-  const auto queues = std::make_shared<const QueueSnapshot>(broker, vhosts);
-  std::vector<MetricSeries> out;
+void add_queue_series(Management& broker, const MetricSelection& selection,
+                      std::vector<MetricSeries>& out) {
+  if (!selection.wants(metric_group::kPerObject | metric_group::kQueueState |
+                       metric_group::kQueueDeliveries | metric_group::kQueueExchange |
+                       metric_group::kChannelQueueExchange))
+    return;
+  const auto queues = std::make_shared<const QueueSnapshot>(broker, selection);
   for (const FigureRow& row : kFigureTable) {
-    for (const std::string& name : metric_names(row, infix))
+    for (const std::string& name : metric_names(row, selection))
       out.push_back(series_of(queues, row, name));
   }
-  return out;
+  if (queues->with_state) out.push_back(queue_info_series(queues, selection));
 }
 
 }  // namespace tarry::http

@@ -61,14 +61,16 @@ class FigureTable : public ManagementWorld {
     EXPECT_THAT(text, HasSubstr("# HELP " + name + " " + row.help + "\n"));
     EXPECT_THAT(text, HasSubstr("# TYPE " + name + " " + type + "\n"));
     std::string sample = name + (row.shape == FigureShape::histogram ? "_count" : "");
-    uint64_t value = numbers[row.figure];
+    uint64_t value = row.shape == FigureShape::consumer_use ? 0 : numbers[row.figure];
     if (row.shape == FigureShape::by_reason) {
       sample += "{reason=\"expired\"" + (labels.empty() ? "" : "," + labels) + "}";
       value = numbers.of_reason(row.figure, DeathReason::expired);
     } else if (!labels.empty()) {
       sample += "{" + labels + "}";
     }
-    EXPECT_EQ(sample_value(text, sample), static_cast<double>(value)) << sample;
+    const double expected =
+        row.shape == FigureShape::consumer_use ? 0.25 : static_cast<double>(value);
+    EXPECT_EQ(sample_value(text, sample), expected) << sample;
   }
 
   /// Returns -1 if the sample is missing.
@@ -93,8 +95,9 @@ TEST_F(FigureTable, RowsAreConsistent) {
     EXPECT_FALSE((row.details || row.in_overview || row.default_column) && row.field.empty());
     EXPECT_FALSE(!row.global_metric.empty() && row.kind != FigureKind::counter);
     int place = 0;
-    for (const std::string_view name : {row.field, row.message_stat, row.retry_stat, row.metric,
-                                        row.rabbitmq_metric, row.retry_metric, row.global_metric}) {
+    for (const std::string_view name :
+         {row.field, row.message_stat, row.retry_stat, row.metric, row.rabbitmq_metric,
+          row.delivery_metric, row.retry_metric, row.global_metric}) {
       EXPECT_TRUE(name.empty() || names.emplace(place, name).second) << name << " is used twice";
       ++place;
     }
@@ -130,19 +133,25 @@ TEST_F(FigureTable, EveryFigureShowsInTheApi) {
 
 TEST_F(FigureTable, EveryFigureShowsInTheMetrics) {
   const std::string totals = get("/metrics").body, each = get("/metrics/per-object").body,
-                    detailed = get("/metrics/detailed?family=queue_metrics").body;
+                    detailed =
+                        get("/metrics/detailed?family=queue_metrics&family=queue_delivery_metrics")
+                            .body;
   const std::string labels = R"(vhost="/",queue="q")";
   for (const FigureRow& row : kFigureTable) {
     SCOPED_TRACE(row.help);
     const auto expect_everywhere = [&](const std::string& prefix,
                                        const std::string& detailed_prefix, std::string_view name) {
       if (name.empty()) return;
-      expect_metric(totals, prefix + std::string(name), "", row);
+      if (row.shape != FigureShape::consumer_use)
+        expect_metric(totals, prefix + std::string(name), "", row);
       expect_metric(each, prefix + std::string(name), labels, row);
       expect_metric(detailed, detailed_prefix + std::string(name), labels, row);
     };
     expect_everywhere("tarrymq_queue_", "tarrymq_detailed_queue_", row.metric);
     expect_everywhere("rabbitmq_queue_", "rabbitmq_detailed_queue_", row.rabbitmq_metric);
+    expect_everywhere("rabbitmq_queue_", "rabbitmq_detailed_queue_", row.delivery_metric);
+    if (!row.delivery_metric.empty())
+      expect_metric(totals, "rabbitmq_channel_" + std::string(row.delivery_metric), "", row);
     expect_everywhere("", "", row.retry_metric);
     if (row.global_metric.empty()) continue;
     const std::string stem = "rabbitmq_global_messages_" + std::string(row.global_metric);

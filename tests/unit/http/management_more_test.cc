@@ -277,7 +277,9 @@ TEST_F(ManagementMore, DetailedMetricsAreOfTheChosenFamiliesAlone) {
                            "exchange=\"\"} 0\n"),
             std::string::npos)
       << exchanges;
-  EXPECT_EQ(get("/metrics/detailed").body, "");
+  const std::string none = get("/metrics/detailed").body;
+  EXPECT_NE(none.find("rabbitmq_endpoint=\"detailed\"} 1\n"), std::string::npos) << none;
+  EXPECT_EQ(none.find("_detailed_"), std::string::npos) << none;
 }
 
 // Clients with typed answers (rabbitmqadmin 2) want every one of these.

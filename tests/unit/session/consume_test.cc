@@ -185,7 +185,7 @@ TEST_F(Consume, AutoAckedIsSettledOnceTheSocketTookTheLastByte) {
   });
   auto s = settled();
   ASSERT_EQ(s.size(), 1u);
-  EXPECT_EQ(s[0].outcome, Outcome::ack);
+  EXPECT_EQ(s[0].outcome, Outcome::auto_ack);
   EXPECT_EQ(s[0].run.run.count, 2u);
   on_shard([&] { connection->on_closed(); });
   s = settled();
@@ -317,7 +317,7 @@ TEST_F(Consume, GetAnswersWithTheMessageOrEmpty) {
   expect_nothing();
   auto s = settled();
   ASSERT_EQ(s.size(), 2u);
-  EXPECT_EQ(s[0].outcome, Outcome::ack) << "the auto-acked one was sent";
+  EXPECT_EQ(s[0].outcome, Outcome::auto_ack) << "the auto-acked one was sent";
   EXPECT_EQ(s[1].outcome, Outcome::reject_requeue);
   EXPECT_EQ(s[1].run.consumer.value, 0u);
 }

@@ -1,0 +1,23 @@
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "http/api.h"
+
+namespace tarry::http {
+
+/// The global parameter in which PUT /api/cluster-name keeps the name, as RabbitMQ does.
+inline constexpr const char* kClusterNameParameter = "cluster_name";
+
+/// Returns the name that an operator has given the cluster, or else the default name.
+inline std::string cluster_name(Context& context, const OverviewInfo& info) {
+  for (const ParameterInfo& parameter : context.broker.parameters()) {
+    if (!parameter.component.empty() || parameter.name != kClusterNameParameter) continue;
+    const auto value = nlohmann::json::parse(parameter.value_json, nullptr, false);
+    if (value.is_string()) return value.get<std::string>();
+  }
+  return info.cluster_name;
+}
+
+}  // namespace tarry::http
