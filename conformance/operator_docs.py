@@ -246,7 +246,9 @@ def code_of(text: str) -> list[str]:
     return lines + [span for prose in parts[::2] for span in re.findall(r"`([^`]+)`", prose)]
 
 
-CODE = [piece for text in PAGES.values() for piece in code_of(text)]
+# prometheus.py checks the names in this last section of monitoring.md, many of which need traffic or do not exist.
+RABBITMQ_METRICS = "\n## RabbitMQ's dashboards and alert rules"
+CODE = [piece for text in PAGES.values() for piece in code_of(text.partition(RABBITMQ_METRICS)[0])]
 
 
 def require_known(what: str, named: set[str], known: set[str]) -> None:
@@ -309,6 +311,7 @@ def routes_exist(site: Site) -> None:
 
 def metrics_exist(site: Site) -> None:
     named = set(re.findall(r"\b(?:tarrymq_[a-z]|rabbitmq_(?!version))[a-z_]+", "\n".join([*CODE, RULES])))
+    named.remove("tarrymq_tls_certificate_expiry_timestamp_seconds")  # It needs TLS, so prometheus.py checks it.
     # A queue's series of dropped messages appears with its first drop.
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
     until("the drop is counted", lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1])
