@@ -38,6 +38,19 @@ groups:
         annotations:
           summary: "The broker at {{ $labels.instance }} cannot read stored messages."
 
+      - alert: TarryMQOutOfDescriptors
+        expr: tarrymq_alarms_file_descriptor_limit == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} refuses new clients because of its limit of open files."
+
+      - alert: TarryMQCertificateExpiring
+        expr: tarrymq_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of the {{ $labels.protocol }} listener of {{ $labels.instance }} expires within 14 days or has expired."
+
       # Above 80%, the broker refuses new queues, exchanges, bindings and vhosts.
       - alert: TarryMQMemoryHigh
         expr: tarrymq_process_resident_memory_bytes / tarrymq_resident_memory_limit_bytes > 0.8
@@ -96,6 +109,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Messages of {{ or $labels.queue $labels.instance }} have used up their retries and were dead-lettered."
+
+      # Dead letters in transit count too, so a busy queue may never reach zero. Its dead letters keep leaving, however.
+      - alert: TarryMQDeadLettersHeld
+        expr: tarrymq_queue_messages_dead_lettering > 0 and resets(tarrymq_queue_messages_dead_lettering[10m]) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} dead letters of {{ or $labels.queue $labels.instance }} are held because no queue takes them."
 
       - alert: TarryMQRetryRateHigh
         expr: rate(tarrymq_retries_scheduled_total[5m]) / rate(tarrymq_queue_delivered_total[5m]) > 0.25

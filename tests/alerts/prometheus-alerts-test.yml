@@ -45,6 +45,38 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQDiskAlarm", alertstate="firing"}', value: 1}]
 
+  - name: TarryMQOutOfDescriptors
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_alarms_file_descriptor_limit{job="tarrymq", instance="mq"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQOutOfDescriptors", alertstate="firing"}', value: 1}]
+
+  # The test begins at time 0, and the certificate expires 14 days and 30 minutes later.
+  - name: TarryMQCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_tls_certificate_expiry_timestamp_seconds{job="tarrymq", instance="mq"}', values: 1211400x60}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQCertificateExpiring", alertstate="firing"}', value: 1}]
+
+  # Dead letters that keep leaving are ignored.
+  - name: TarryMQDeadLettersHeld
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_messages_dead_lettering{job="tarrymq", instance="mq", queue="orders"}', values: 90-2x30 30+1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 55m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQDeadLettersHeld", alertstate="firing", queue="orders"}', value: 1}]
+
   - name: TarryMQReadAlarm
     interval: 1m
     input_series:
