@@ -178,8 +178,9 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
   for (const auto& [key, value] : operator_policy->info.definition.entries) {
     const FieldValue* mine = merged.find(key);
     auto theirs = value.integer();
-    bool mine_is_lower =
-        mine && theirs && mine->integer() && *mine->integer() >= 0 && *mine->integer() <= *theirs;
+    // A delivery-limit of -1 on either side leaves the other side's limit in force.
+    const bool mine_is_lower = mine && theirs && mine->integer() && *mine->integer() >= 0 &&
+                               (*theirs < 0 || *mine->integer() <= *theirs);
     if (!mine_is_lower) merged.set(key, value);
   }
   return merged;

@@ -85,6 +85,15 @@ TEST(Policies, OperatorNumbersWinWhereLower) {
   EXPECT_EQ(merged.find("expires")->integer(), 5);
 }
 
+TEST(Policies, ADeliveryLimitOfMinusOneLeavesTheOtherPolicysLimit) {
+  for (const auto& [own, operators] : {std::pair{3, -1}, std::pair{-1, 3}}) {
+    const Policy mine = *check_policy(info("p", "", 0, number("delivery-limit", own)), false);
+    const Policy theirs =
+        *check_policy(info("o", "", 0, number("delivery-limit", operators)), true);
+    EXPECT_EQ(merge_definitions(&mine, &theirs).find("delivery-limit")->integer(), 3);
+  }
+}
+
 TEST(Policies, NumbersLowerWinsTextsArgumentWins) {
   QueueSettings declared;
   declared.max_length = 10;
