@@ -41,22 +41,26 @@ void put_topic_permission(Context& context, std::shared_ptr<Request> request, Re
 
 void add_topic_permission_routes(Router& router, Context& context) {
   const std::string one = "/api/topic-permissions/{vhost}/{user}";
-  const auto list = [&context](auto member, size_t capture) {
-    return [&context, member, capture](const Request& request) {
-      return list_topic_permissions(context, request, [&](const TopicPermissionInfo& p) {
-        return p.*member == request.capture(capture);
-      });
+  const auto list = [&context](std::string TopicPermissionInfo::*member) {
+    return [&context, member](const Request& request) {
+      const std::string& name = request.capture(0);
+      const bool exists = member == &TopicPermissionInfo::vhost
+                              ? vhost_exists(context, name)
+                              : context.broker.user(name).has_value();
+      if (!exists) return Response::not_found();
+      return list_topic_permissions(
+          context, request, [&](const TopicPermissionInfo& p) { return p.*member == name; });
     };
   };
   router.add_direct(
       Method::get, "/api/topic-permissions", Access::administrator,
       [&context](const Request& request) { return list_topic_permissions(context, request, {}); });
   router.add_direct(Method::get, "/api/topic-permissions/{vhost}", Access::administrator,
-                    list(&TopicPermissionInfo::vhost, 0));
+                    list(&TopicPermissionInfo::vhost));
   router.add_direct(Method::get, "/api/vhosts/{vhost}/topic-permissions", Access::administrator,
-                    list(&TopicPermissionInfo::vhost, 0));
+                    list(&TopicPermissionInfo::vhost));
   router.add_direct(Method::get, "/api/users/{user}/topic-permissions", Access::administrator,
-                    list(&TopicPermissionInfo::user, 0));
+                    list(&TopicPermissionInfo::user));
   router.add_direct(Method::get, one, Access::administrator, [&context](const Request& request) {
     const auto wanted = [&](const TopicPermissionInfo& p) {
       return p.vhost == request.capture(0) && p.user == request.capture(1);

@@ -133,6 +133,9 @@ TEST_F(ManagementMore, TopicPermissionsByVhostUserAndExchange) {
   EXPECT_EQ(
       client->call("PUT", "/api/topic-permissions/%2F/guest", R"({"write":"a","read":"b"})").status,
       400);
+  for (const char* path : {"/api/topic-permissions/none", "/api/vhosts/none/topic-permissions",
+                           "/api/users/none/topic-permissions"})
+    EXPECT_EQ(get(path).status, 404) << path;
   EXPECT_EQ(client->call("DELETE", "/api/topic-permissions/%2F/guest/amq.topic").status, 204);
   EXPECT_EQ(broker.deleted_topic_exchange, "amq.topic");
 }
