@@ -41,10 +41,8 @@ std::unique_ptr<const RE2> compile_linear(const std::string& text, bool utf8, bo
 
 std::string quote_expression(const std::string& text) {
   constexpr size_t kShownBytesMax = 500;
-  if (text.size() <= kShownBytesMax) return "'" + text + "'";
-  size_t end = kShownBytesMax;
-  while (end > 0 && (static_cast<unsigned char>(text[end]) & 0xc0) == 0x80) --end;
-  return "'" + text.substr(0, end) + "...'";
+  const std::string shown(utf8_prefix(text, kShownBytesMax));
+  return "'" + shown + (shown.size() < text.size() ? "...'" : "'");
 }
 
 /// Unlike the time on a clock, this does not depend on the machine's load.
@@ -104,7 +102,7 @@ bool Pattern::matches(std::string_view name) const {
     log_for("broker")->warn(
         "the regular expression {} took too long on '{}' and counts as not matching it "
         "(occurrence {}); avoid nested repetitions such as (a+)+",
-        compiled_->quoted, name.substr(0, 255), times);
+        compiled_->quoted, utf8_prefix(name, 255), times);
   }
   return false;
 }

@@ -2,8 +2,9 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <numeric>
 #include <utility>
+
+#include "tarrymq/runtime/edit_distance.h"
 
 namespace ctl {
 namespace {
@@ -15,24 +16,6 @@ std::string folded(std::string name) {
     if (c == '-') c = '_';
   }
   return name;
-}
-
-/// Counts the insertions, deletions, replacements and swaps of neighbours that turn `a` into `b`.
-size_t edits_between(const std::string& a, const std::string& b) {
-  std::vector<size_t> older(b.size() + 1), previous(b.size() + 1), row(b.size() + 1);
-  std::iota(row.begin(), row.end(), size_t{0});
-  for (size_t i = 1; i <= a.size(); ++i) {
-    older.swap(previous);
-    previous.swap(row);
-    row[0] = i;
-    for (size_t j = 1; j <= b.size(); ++j) {
-      const size_t replaced = previous[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1);
-      row[j] = std::min({previous[j] + 1, row[j - 1] + 1, replaced});
-      if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
-        row[j] = std::min(row[j], older[j - 2] + 1);
-    }
-  }
-  return row.back();
 }
 
 /// Returns whether `word` is a part of `name`, or starts like it and only leaves letters out.
@@ -52,7 +35,7 @@ std::string nearest_name(const std::string& typed, const std::vector<std::string
   std::pair best{SIZE_MAX, SIZE_MAX};
   for (const std::string& name : known) {
     const std::string candidate = folded(name);
-    const size_t edits = edits_between(word, candidate);
+    const size_t edits = tarry::edit_distance(word, candidate);
     const bool is_short = abbreviates(word, candidate, edits);
     if (!is_short && edits > std::max(word.size(), candidate.size()) / 3) continue;
     const std::pair rank{is_short ? std::min(edits, kAbbreviationRank) : edits, edits};
