@@ -3,12 +3,57 @@
 #include "storage/rocks_stores_db.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
+#include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_shard.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
 namespace {
+
+/// Publishes to queues as a session does with what it read before a disk alarm. The management
+/// interface would refuse these messages. It lives on one shard.
+class DirectPublisher final : public DeliverySink {
+ public:
+  explicit DirectPublisher(QueueShard& home) : home_(home) { home_.add_sink(kId, *this); }
+  ~DirectPublisher() override { home_.remove_sink(kId); }
+  DirectPublisher(const DirectPublisher&) = delete;
+  DirectPublisher& operator=(const DirectPublisher&) = delete;
+
+  /// The future says whether the queue has confirmed the persistent message.
+  std::future<bool> publish(QueueHandle& queue) {
+    PropertiesBuilder properties;
+    properties.delivery_mode = 2;
+    const std::string header = properties.build(1), route = make_route("", queue.identity.name);
+    auto confirmed = confirms_.emplace_back().get_future();
+    PublishRequest request;
+    request.route = as_bytes(route);
+    request.header = as_bytes(header);
+    request.body = as_bytes(std::string_view("x"));
+    request.persistent = true;
+    request.publish_number = confirms_.size();
+    request.from = {&home_, kId};
+    queue.publish(request);
+    return confirmed;
+  }
+
+  void on_confirm(std::span<const ConfirmRange> ranges) override {
+    for (const ConfirmRange& range : ranges) {
+      for (uint64_t n = range.first; n <= range.last; ++n)
+        confirms_.at(n - 1).set_value(!range.refused);
+    }
+  }
+  void on_deliver(ConsumerId, std::span<const Delivery>) override {}
+  void on_reply(uint64_t, const QueueReply&) override {}
+  void on_cancelled(ConsumerId) override {}
+  void on_credit_wanted(ConsumerId) override {}
+  void on_credit_returned(ConsumerId, uint32_t) override {}
+
+ private:
+  static constexpr ConnectionId kId{8};
+  QueueShard& home_;
+  std::vector<std::promise<bool>> confirms_;
+};
 
 class BadDisk : public BrokerTest {
  protected:
@@ -207,20 +252,29 @@ TEST_F(BadDisk, AMessageIsConfirmedOnlyOnceTheDefinitionOfItsQueueIsDurable) {
   ASSERT_TRUE(declare(queue("known", true)));
   ASSERT_TRUE(publish("", "known", "x")) << "its definition is known to be durable from here on";
   fill_definitions();
-  std::vector<std::future<Answered<bool>>> early;
+  std::optional<DirectPublisher> publisher;
+  const auto publish_to = [&](const char* name) {
+    return on_shard<std::future<bool>>([&](auto answer) {
+      if (!publisher) publisher.emplace(broker_->queue_shard(0));
+      answer(publisher->publish(*vhost().find_queue(name)));
+    });
+  };
+  std::vector<std::future<bool>> early;
   for (const char* name : {"new on one shard", "new on the other"}) {
     ASSERT_TRUE(declare_early(queue(name, true)).first);
-    auto promise = std::make_shared<std::promise<Answered<bool>>>();
-    early.push_back(promise->get_future());
-    PropertiesBuilder properties;
-    properties.delivery_mode = 2;
-    management().publish(guest, {"/", "", name, properties.build(1), "x"},
-                         [promise](auto answer) { promise->set_value(std::move(answer)); });
+    early.push_back(publish_to(name));
   }
-  for (int i = 0; i < 5; ++i) ASSERT_TRUE(publish("", "known", "y")) << "the disk takes messages";
+  for (int i = 0; i < 5; ++i) {
+    auto confirmed = publish_to("known");
+    EXPECT_TRUE(take(confirmed)) << "the disk takes messages";
+  }
   for (auto& one : early) EXPECT_FALSE(answered(one)) << "a crash would take the queue with it";
   fill(false);
-  for (auto& one : early) EXPECT_TRUE(*take(one));
+  for (auto& one : early) EXPECT_TRUE(take(one));
+  on_shard<bool>([&](auto answer) {
+    publisher.reset();
+    answer(true);
+  });
   restart();
   EXPECT_EQ(get("new on one shard").size(), 1u);
   EXPECT_EQ(get("new on the other").size(), 1u);
