@@ -306,6 +306,19 @@ def publish_and_close_in_one_write(folder: str) -> None:
                                            "channel_messages_unroutable_dropped_total": 2})
 
 
+def large_and_dropped_messages(folder: str) -> None:
+    with Broker(folder, "--large-message-bytes", "262144") as broker, connect(broker) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("q")
+        channel.basic_publish("", "q", b"x" * 300_000)
+        channel.basic_reject(channel.basic_get("q")[0].delivery_tag, requeue=False)
+        rejected = "global_messages_dead_lettered_rejected_total"
+        Scraper(broker.http).expect(SUMS, {
+            "message_size_bytes_sum": 300_000, 'message_size_bytes_bucket{le="100000"}': 0,
+            rejected + '{dead_letter_strategy="disabled"}': 1, rejected + '{dead_letter_strategy="at_most_once"}': 0})
+
+
 def login_names_are_text_and_private(folder: str) -> None:
     [port] = free_ports(1)
     with Broker(folder, "--metrics-port", str(port), "--login-failure-delay-ms", "0") as broker:
@@ -375,6 +388,7 @@ def main() -> None:
         report.run([("the totals include closed channels", totals_survive_their_channels)], scraper)
     report.run([
         ("a publish that arrives together with a close is counted", in_folder(publish_and_close_in_one_write)),
+        ("bodies in files and dropped messages are counted", in_folder(large_and_dropped_messages)),
         ("tried user names are valid text and need a login", in_folder(login_names_are_text_and_private)),
         ("held dead letters and the certificate's expiry are shown", in_folder(held_dead_letters_and_certificates)),
         ("the descriptor alarm is on while no descriptor is left", in_folder(descriptor_alarm)),

@@ -105,7 +105,7 @@ bool Channel::address_request(const PropertiesView& view, ByteSpan header, std::
 void Channel::publish_reply(ByteSpan route, bool mandatory, ByteSpan header, Body body) {
   connection_.touch(*this);
   ++published_;
-  connection_.count_size(body.bytes().size());
+  connection_.count_size(body.size());
   const bool routed = connection_.send_reply(route, header, body);
   if (!routed && mandatory) return_unroutable(route, header, body);
   if (confirms_) confirms_->add(0);

@@ -284,7 +284,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
       ++unroutable_;
     count_unroutable(targets, mandatory);
   }
-  connection_.count_size(request.body.bytes().size());
+  connection_.count_size(request.body.size());
   if (confirms_) {
     request.publish_number = confirms_->add(static_cast<uint32_t>(targets.size()));
   } else if (tx_) {

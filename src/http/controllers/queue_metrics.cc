@@ -207,10 +207,12 @@ void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums) {
     // RabbitMQ has one metric for each of its reasons, and max_age is not among them.
     for (const DeathReason reason : kDeathReasons) {
       if (reason == DeathReason::max_age) continue;
-      out.counter(
-          stem + "_" + death_reason_name(reason) + "_total", row.help,
-          as_double(sums.of_reason(row.figure, reason)),
-          {{"queue_type", "rabbit_classic_queue"}, {"dead_letter_strategy", "at_most_once"}});
+      for (const auto& [figure, strategy] :
+           {std::pair{row.figure, "at_most_once"}, std::pair{Figure::dropped, "disabled"}}) {
+        out.counter(stem + "_" + death_reason_name(reason) + "_total", row.help,
+                    as_double(sums.of_reason(figure, reason)),
+                    {{"queue_type", "rabbit_classic_queue"}, {"dead_letter_strategy", strategy}});
+      }
     }
   }
 }
