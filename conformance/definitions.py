@@ -81,7 +81,8 @@ def converted_values(api: Api) -> None:
         "vhosts": [{"name": 7, "limits": {"max-queues": "9"}}],
         "users": [{"name": 42, "password": 1234, "tags": "management, monitoring", "limits": {"max-channels": 5.0}}],
         "policies": [{"vhost": 7, "name": 1, "pattern": "^none$", "priority": "7", "definition": {"max-length": "3"}}],
-        "exchanges": [{"vhost": 7, "name": "x", "type": "headers", "durable": "False", "internal": 1}],
+        "exchanges": [{"vhost": 7, "name": "x", "type": "headers", "durable": "False", "internal": 1,
+                       "arguments": {"alternate-exchange": 5}}],
         "queues": [{"vhost": 7, "name": 8, "durable": "true", "auto_delete": "false", "retry_override": {"limit": "2"},
                     "arguments": {"x-message-ttl": "60000", "x-delayed-retry-min": 1e3, "own": "5",
                                   "x-single-active-consumer": "true"}}],
@@ -91,7 +92,7 @@ def converted_values(api: Api) -> None:
     api.shows("users/42", {"limits": {"max-channels": 5}})
     same(api.call("GET", "vhost-limits/7")[0]["value"], {"max-queues": 9})
     api.shows("policies/7/1", {"priority": 7, "definition": {"max-length": 3}})
-    api.shows("exchanges/7/x", {"durable": False, "internal": True})
+    api.shows("exchanges/7/x", {"durable": False, "internal": True, "arguments": {"alternate-exchange": "5"}})
     exported = api.call("GET", "definitions/7")
     same(exported["queues"], [{"name": "8", "durable": True, "auto_delete": False, "retry_override": {"limit": 2},
                                "arguments": {"x-message-ttl": 60000, "x-delayed-retry-min": 1000, "own": "5",
@@ -254,9 +255,12 @@ def policy_keys_without_effect(api: Api) -> None:
     for key, value in (("queue-mode", "fast"), ("queue-version", 3), ("ha-mode", "all")):
         reason = api.refusal("PUT", "policies/%2F/bad", {"pattern": "a", "definition": {key: value}})
         check(key in reason, reason)
+    for key in ("max-lenght", "x-max-length"):
+        reason = api.refusal("PUT", "policies/%2F/bad", {"pattern": "a", "definition": {key: 1}})
+        check("did you mean max-length?" in reason, reason)
     api.load(in_root(policies=[{"name": "lazy", "pattern": "^none$",
                                 "definition": {"queue-mode": "lazy", "queue-version": 3}}]),
-             "queue-mode is kept but has no effect", "queue-version left out")
+             "queue-mode is kept but has no effect", "queue-version left out: queue-version: expected an integer")
     api.shows("policies/%2F/lazy", {"definition": {"queue-mode": "lazy"}})
 
 

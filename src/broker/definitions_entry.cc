@@ -163,6 +163,8 @@ FieldTable EntryReader::settings(const char* key, std::string_view prefix) {
   json values = object(key);
   for (auto it = values.begin(); it != values.end(); ++it) {
     const std::string_view setting = it.key();
+    // This is the only argument without the prefix.
+    if (setting == "alternate-exchange") convert_setting(setting, it.value());
     if (setting.starts_with(prefix)) convert_setting(setting.substr(prefix.size()), it.value());
   }
   return to_table(key, values);

@@ -27,6 +27,7 @@ constexpr std::string_view kWithoutEffect[] = {"x-queue-mode",
                                                "x-max-in-memory-bytes",
                                                "x-consumer-disconnected-timeout"};
 
+constexpr const char* kLeftOut = " left out";
 constexpr const char* kKeepsItsSettings = " already exists and keeps its current settings";
 
 VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
@@ -83,11 +84,12 @@ class Import : public std::enable_shared_from_this<Import> {
 
   /// Returns the answer for one step. A failure goes into the report, and the import continues.
   template <class T>
-  Answer<T> step(std::string label, std::shared_ptr<VhostFace> keep_alive = nullptr) {
+  Answer<T> step(std::string label, std::shared_ptr<VhostFace> keep_alive = nullptr,
+                 const char* on_failure = kLeftOut) {
     ++open_steps_;
-    return [self = shared_from_this(), label = std::move(label),
+    return [self = shared_from_this(), label = std::move(label), on_failure,
             keep_alive = std::move(keep_alive)](const Result<T, PeerError>& result) {
-      if (!result) self->note(label + ": " + result.error().text);
+      if (!result) self->note(label + on_failure + ": " + result.error().text);
       self->step_done();
     };
   }
@@ -111,7 +113,7 @@ class Import : public std::enable_shared_from_this<Import> {
   std::shared_ptr<Vhost> vhost_of(const Defined<T>& entry) {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(entry.vhost);
-    if (!found) note(entry.label + ": no vhost '" + entry.vhost + "'");
+    if (!found) note(entry.label + " left out: no vhost '" + entry.vhost + "'");
     return found;
   }
 
@@ -151,7 +153,7 @@ class Import : public std::enable_shared_from_this<Import> {
     // A declaration of an existing exchange changes nothing, and its error names the difference.
     const auto face = core_.face(vhost);
     face->declare_exchange(actor(), std::move(entry.value),
-                           step<void>(entry.label + (exists ? kKeepsItsSettings : ""), face));
+                           step<void>(entry.label, face, exists ? kKeepsItsSettings : kLeftOut));
   }
 
   void queue(Defined<QueueDefinition>& entry) {
@@ -204,7 +206,7 @@ class Import : public std::enable_shared_from_this<Import> {
     }
     if (wanted.retry_override && !wanted.retry_override->empty()) {
       change_retry_override(core_, nullptr, entry.vhost, name, *wanted.retry_override,
-                            step<void>(entry.label + ": retry_override left out"));
+                            step<void>(entry.label + ": retry_override"));
     }
   }
 

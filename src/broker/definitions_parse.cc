@@ -355,12 +355,8 @@ class DefinitionsParser {
 
   void add_policy(PolicyInfo info, bool for_operators) {
     // retry-rules 7: the policy is kept without what cannot come from one.
-    for (const std::string& key : remove_unknown_keys(info, for_operators)) {
-      note(key + (key.starts_with("delayed-retry-")
-                      ? " left out: retries are set by queue arguments or a retry override, not by "
-                        "a policy"
-                      : " left out: this broker does not support this setting or its value"));
-    }
+    for (const RemovedKey& removed : remove_unknown_keys(info, for_operators))
+      note(removed.key + " left out: " + removed.reason);
     if (info.definition.empty()) return leave_out("none of its settings is supported");
     for (const std::string& key : policy_keys_without_effect(info.definition))
       note(key + " is kept but has no effect on this broker");

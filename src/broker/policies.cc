@@ -3,8 +3,10 @@
 #include <array>
 
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/retry/policy.h"
+#include "tarrymq/runtime/edit_distance.h"
 
 namespace tarry {
 namespace {
@@ -56,6 +58,17 @@ const KeyRule* find_key(std::string_view name, bool operator_policy) {
   return nullptr;
 }
 
+std::string hint_at_nearest_key(std::string_view key, bool operator_policy) {
+  constexpr size_t kMistakesMax = 2;
+  if (key.starts_with("x-")) key.remove_prefix(2);  // The argument's name is an easy mistake.
+  for (const KeyRule& rule : kKeys) {
+    if ((rule.for_operators || !operator_policy) && key.size() <= rule.name.size() + kMistakesMax &&
+        edit_distance(key, rule.name) <= kMistakesMax)
+      return "; did you mean " + std::string(rule.name) + "?";
+  }
+  return "";
+}
+
 std::optional<std::string> complaint_about(std::string_view key, const FieldValue& value,
                                            bool operator_policy) {
   std::string name(key);
@@ -65,9 +78,10 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
            "existing queue, use the retry override: PUT /api/queues/{vhost}/{queue}/retry";
   }
   const KeyRule* rule = find_key(key, operator_policy);
-  if (!rule)
+  if (!rule) {
     return name + " is not a recognised " + (operator_policy ? "operator policy" : "policy") +
-           " setting";
+           " setting" + hint_at_nearest_key(key, operator_policy);
+  }
   if (rule->kind == KeyKind::number) {
     auto number = value.integer();
     if (number && *number >= rule->min && *number <= rule->max) return std::nullopt;
@@ -142,15 +156,16 @@ Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
   return Policy{std::move(info), std::move(*pattern)};
 }
 
-std::vector<std::string> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
-  std::vector<std::string> removed;
+std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
+  std::vector<RemovedKey> removed;
   for (const auto& [key, value] : info.definition.entries) {
-    const KeyRule* rule = find_key(key, operator_policy);
     // A bad value of a key without effect is no reason to lose the rest of the policy.
-    if (!rule || (!rule->has_effect && complaint_about(key, value, operator_policy)))
-      removed.push_back(key);
+    const KeyRule* rule = find_key(key, operator_policy);
+    if (rule && rule->has_effect) continue;
+    if (auto complaint = complaint_about(key, value, operator_policy))
+      removed.push_back({key, std::move(*complaint)});
   }
-  for (const std::string& key : removed) info.definition.erase(key);
+  for (const RemovedKey& one : removed) info.definition.erase(one.key);
   return removed;
 }
 
@@ -196,6 +211,8 @@ QueueSettings effective_settings(const QueueSettings& declared, bool overflow_de
   lower(out.delivery_limit, definition, "delivery-limit");
   lower(out.consumer_timeout_ms, definition, "consumer-timeout");
   fill(out.dead_letter_exchange, definition, "dead-letter-exchange");
+  if (out.dead_letter_exchange)
+    out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
   fill(out.dead_letter_routing_key, definition, "dead-letter-routing-key");
   const FieldValue* overflow = overflow_declared ? nullptr : definition.find("overflow");
   if (overflow && overflow->text()) out.overflow = overflow_of(*overflow->text());

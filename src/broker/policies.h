@@ -20,9 +20,13 @@ using PolicySet = std::map<std::string, Policy, std::less<>>;
 
 /// Checks pattern, apply-to and every key (retry-rules 7). Errors: 400 with the reason to show.
 Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
-/// Takes the keys out that check_policy would refuse because of what they are; their names. For
-/// imported definitions.
-std::vector<std::string> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
+
+struct RemovedKey {
+  std::string key, reason;
+};
+/// Removes the keys that an imported policy can do without: unknown ones, and those without effect
+/// that have a bad value.
+std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
 
 enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue };
 /// The policy that rules an object: the highest priority that matches, then the first by name. Null

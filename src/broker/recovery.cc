@@ -182,6 +182,13 @@ Result<void, std::string> Recovery::make_names() {
           check_policy(definition::policy_from(s.parts[0], s.parts[1], s.table), operators);
       if (!policy)
         return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
+      if (policy->info.pattern.empty()) {
+        // Early releases applied it to nothing, so this line explains what an upgrade changed.
+        log_for("broker")->warn(
+            "{} '{}' in vhost '{}' has an empty pattern and applies to every name; write .* if "
+            "that is intended",
+            operators ? "operator policy" : "policy", s.parts[1], s.parts[0]);
+      }
       (operators ? vhost->operator_policies : vhost->policies)[s.parts[1]] = std::move(*policy);
     }
   }

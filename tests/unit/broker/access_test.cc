@@ -1,6 +1,7 @@
 #include <algorithm>
 
 #include "broker/login_book.h"
+#include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -192,6 +193,17 @@ TEST_F(AccessTest, LookaheadsWorkInPermissionsAndPoliciesAlsoAfterARestart) {
   ASSERT_TRUE(declare(queue("tmp.q")));
   EXPECT_EQ(management().queue("/", "nova.q")->policy, "p");
   EXPECT_EQ(management().queue("/", "tmp.q")->policy, "");
+}
+
+TEST_F(AccessTest, AStoredPolicyWithAnEmptyPatternAppliesAndIsNamedAtTheStart) {
+  ASSERT_TRUE(declare(queue("q")));
+  ASSERT_TRUE(put_policy(""));
+  const uint64_t line = last_log_line();
+  restart();
+  EXPECT_EQ(management().queue("/", "q")->policy, "p");
+  EXPECT_TRUE(std::ranges::any_of(recent_log_lines(line, 100, "warning"), [](const LogLine& one) {
+    return one.text.starts_with("policy 'p' in vhost '/' has an empty pattern");
+  }));
 }
 
 TEST_F(AccessTest, APolicyThatIsTooSlowForTheExistingNamesIsRefused) {

@@ -142,8 +142,11 @@ TEST(Policies, ImportedPoliciesLoseWhatIsNotOurs) {
                       {{{"max-length", FieldValue::int32(1)},
                         {"delayed-retry-min", FieldValue::int32(1)},
                         {"ha-mode", FieldValue::text("all")}}});
-  EXPECT_EQ(remove_unknown_keys(p, false),
-            (std::vector<std::string>{"delayed-retry-min", "ha-mode"}));
+  const auto removed = remove_unknown_keys(p, false);
+  ASSERT_EQ(removed.size(), 2U);
+  EXPECT_EQ(removed[0].key, "delayed-retry-min");
+  EXPECT_EQ(removed[1].key, "ha-mode");
+  EXPECT_EQ(removed[1].reason, "ha-mode is not a recognised policy setting");
   EXPECT_EQ(refusal(p), "");
 }
 
