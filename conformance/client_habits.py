@@ -68,7 +68,6 @@ def line_ends_in_methods(site: Site) -> None:
     c.send_headers("", "nowhere", {"CC": ["lq\n"]})
     equal(c.call(1, 50, 30, TICKET + short("lq\n") + b"\0", (50, 31)), struct.pack(">I", 1))
     c.consume(1, "lq\n")
-    c.consume(1, "\n", tag="the last declared queue")
     c.call(1, 50, 50, TICKET + short("lq\n") + short("lx\n") + short("k") + table(None), (50, 51))
     equal(site.sources("lq"), [])
     c.call(1, 40, 40, TICKET + short("lx\n") + short("front\n") + short("k") + b"\0" + table(None), (40, 51))
@@ -79,6 +78,15 @@ def line_ends_in_methods(site: Site) -> None:
     check("\n" not in c.temp({"x-name-prefix": "worker\n"}), "the generated name has a line end")
 
 
+def blank_lines_name_no_queue(site: Site) -> None:
+    c = site.client
+    for blank in ("\n", "\r\n"):
+        c.send("", c.temp(name="last", flags=DURABLE), b"m")
+        equal(c.call(1, 50, 40, delete_queue(blank), (50, 41)), struct.pack(">I", 0))
+        c.ask(50, 30, TICKET + short(blank) + b"\0", 404, "no queue")
+        equal(c.get("last").body, b"m")
+
+
 def line_ends_in_arguments(site: Site) -> None:
     c = site.client
     failed = c.temp(name="la-failed")
@@ -86,7 +94,8 @@ def line_ends_in_arguments(site: Site) -> None:
     c.bind(failed, "la-last")
     c.exchange("la-first\n", "direct", {"alternate-exchange": "la-last\n"})
     c.consume(1, failed, no_ack=True)
-    for exchange in ("la-first\n", ""):
+    c.exchange("la-default", "direct", {"alternate-exchange": "\n"})
+    for exchange in ("la-first\n", "la-default", "", "\r\n"):
         queue = c.temp({"x-dead-letter-exchange": exchange, "x-dead-letter-routing-key": failed + "\n"})
         c.send("", queue)
         c.send_headers("amq.retry\n", str(c.get(queue, no_ack=False).tag), {"x-retry-permanent": True})
@@ -101,6 +110,8 @@ def line_ends_over_http(site: Site) -> None:
     equal(site.sources("hq%0A"), ["hx"])
     message = {"routing_key": "k", "payload": "m", "payload_encoding": "string", "properties": {}}
     equal(site.http("POST", exchange + "/publish", message), (200, {"routed": True}))
+    to_queue = {**message, "routing_key": "hq"}
+    equal(site.http("POST", "exchanges/%2F/amq.default%0A/publish", to_queue), (200, {"routed": True}))
     equal([site.status("DELETE", path) for path in (binding + "/k", queue + "/contents")], [204, 204])
     equal((site.sources("hq"), site.client.depth(1, "hq")), ([], 0))
     equal([site.status("DELETE", path) for path in (queue, exchange)], [204, 204])
@@ -134,7 +145,8 @@ def misspelt_arguments(site: Site) -> None:
                          (prefix + "maximum", "max"), (prefix + "mult", "multiplier"), (prefix + "maxage", "max-age"),
                          (prefix + "jiter", "jitter"), (prefix + "min\n", "min"), ("x_delayed_retry_type", "type"),
                          ("X-Delayed-Retry-Max", "max"), ("x-delay-retry-min", "min"), ("x-dealyed-rety-max", "max"),
-                         ("delayed-retry-min", "min"), ("xDelayedRetryJitter", "jitter")):
+                         ("delayed-retry-min", "min"), ("xDelayedRetryJitter", "jitter"),
+                         (prefix + "factor", "multiplier"), (prefix + "age", "max-age"), (prefix + "max-delay", "max")):
         c.ask(50, 10, queue_declare("mq", {prefix + "max": 9, given: 5}), 406, f"did you mean {prefix}{meant}\\?$")
     c.ask(50, 10, queue_declare("mq", {prefix + "limit": 5}), 406, "x-delivery-limit")
     status, answer = site.http("PUT", "queues/%2F/mq", {"arguments": {prefix + "mim": 5}})
@@ -219,6 +231,7 @@ def at_site(broker: Any, case: Callable[[Site], None]) -> None:
 
 CASES = (
     ("a name with a line end means the same in every method", line_ends_in_methods),
+    ("a blank line does not stand for the last declared queue", blank_lines_name_no_queue),
     ("line ends in the names of dead-letter and alternate exchanges", line_ends_in_arguments),
     ("line ends in names over HTTP and in an import", line_ends_over_http),
     ("permissions apply to a name without its line ends", line_ends_and_permissions),

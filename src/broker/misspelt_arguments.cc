@@ -4,6 +4,7 @@
 #include <array>
 #include <cctype>
 #include <set>
+#include <utility>
 
 #include "broker/wording.h"
 #include "tarrymq/runtime/edit_distance.h"
@@ -39,6 +40,17 @@ bool looks_like_retry_argument(std::string_view name) {
 }
 
 std::string_view nearest_retry_argument(std::string_view name) {
+  // Other retry libraries use these words, whose spelling is closer to the wrong argument.
+  constexpr std::pair<std::string_view, std::string_view> kSynonyms[] = {
+      {"-factor", "x-delayed-retry-multiplier"}, {"-backoff", "x-delayed-retry-multiplier"},
+      {"-age", "x-delayed-retry-max-age"},       {"-ttl", "x-delayed-retry-max-age"},
+      {"-timeout", "x-delayed-retry-max-age"},   {"-cap", "x-delayed-retry-max"},
+      {"-max-delay", "x-delayed-retry-max"},     {"-max-interval", "x-delayed-retry-max"},
+      {"-delay", "x-delayed-retry-min"},         {"-interval", "x-delayed-retry-min"},
+      {"-initial", "x-delayed-retry-min"},       {"-base", "x-delayed-retry-min"}};
+  for (const auto& [ending, meant] : kSynonyms) {
+    if (name.ends_with(ending)) return meant;
+  }
   return std::ranges::min(kRetryArgumentNames, {}, [name](std::string_view known) {
     // An abbreviation such as "mult" counts as a single mistake.
     if (name != known && known.starts_with(name)) return size_t{1};

@@ -5,6 +5,7 @@
 #include <unordered_set>
 
 #include "tarrymq/amqp/delay.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry {
@@ -61,7 +62,7 @@ void visit(const Exchange& exchange, const RouteQuery& query, Walk& walk, RouteR
   if (matches.exchanges.empty() && !matches.queues.empty()) return;
   if (walk.seen.empty()) walk.seen.insert(exchange.name());
   if (matches.empty()) {
-    if (auto alternate = exchange.alternate()) walk.go_to(*std::move(alternate));
+    if (auto alternate = exchange.alternate()) walk.go_to(without_line_ends(*alternate));
   }
   for (std::string& name : matches.exchanges) walk.go_to(std::move(name));
 }

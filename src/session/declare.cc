@@ -13,8 +13,7 @@ FieldTable arguments_of(ByteSpan table) {
   return decoded ? std::move(*decoded) : FieldTable{};
 }
 
-/// The vhost removes line ends too, but the empty name and the names of direct reply-to are
-/// recognised here.
+/// The vhost removes line ends too, but the names of direct reply-to are recognised here.
 std::string queue_name_meant(VhostPort& vhost, std::string_view name) {
   return has_line_end(name) && !vhost.find_queue(name) ? without_line_ends(name)
                                                        : std::string(name);
@@ -64,8 +63,11 @@ void Channel::reply(Stored stored, bool no_wait, const Ok& ok) {
 }
 
 bool Channel::resolve_queue(std::string_view name, std::string& out) {
-  out = queue_name_meant(connection_.vhost(), name);
-  if (!out.empty()) return true;
+  // A blank line from a file of names must not delete or purge the last declared queue.
+  if (!name.empty()) {
+    out = queue_name_meant(connection_.vhost(), name);
+    return true;
+  }
   if (last_queue_.empty()) {
     connection_.fail(this, PeerError::not_found("no previously declared queue"));
     return false;

@@ -9,6 +9,7 @@
 #include "http/api.h"
 #include "http/listing.h"
 #include "http/stats.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/retry_names.h"
@@ -24,7 +25,7 @@ inline constexpr const char* kCompatibleVersion = "4.0.0";
 inline constexpr std::string_view kDefaultExchange = "amq.default";
 
 inline std::string exchange_of_path(const std::string& name) {
-  return name == kDefaultExchange ? "" : name;
+  return without_line_ends(name) == kDefaultExchange ? "" : name;
 }
 
 Login login_of(const Request& request);
