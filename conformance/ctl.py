@@ -82,7 +82,7 @@ def a_failed_check_names_the_alarm(world):
 def misspellings_name_the_nearest(world):
     for words, nearest in ((("list-queues",), "list_queues"), (("-p", "/", "purge", "q"), "purge_queue"), (("staus",), "status"),
                            (("LIST_USERS",), "list_users"), (("list_queues", "--vhots", "v"), "--vhost"),
-                           (("delete_queue", "q", "--if-emtpy"), "--if-empty")):
+                           (("delete_queue", "q", "--if-emtpy"), "--if-empty"), (("check", "alarm"), "alarms")):
         check("did you mean '%s'?" % nearest in world.run(*words, status=USAGE)[1], words)
     check("--help lists all" in world.run("xyzzy", status=USAGE)[1], "a word that resembles no command")
     # There are exchanges, but no queues or connections.
@@ -115,6 +115,8 @@ def queues(world):
     got = world.json("get", "work", "-n", "5")
     check([m["payload"] for m in got] == ["hello", "from stdin"], got)
     world.run("get", "work", "--mode", "take")
+    out, err = world.run("purge_queue", "zzz", "other", status=NOT_FOUND)
+    check("from queue 'other'" in out and "zzz" in err, "a missing queue stops the purge: " + out + err)
     out, _ = world.run("purge_queue", "work", "other")
     check(out == "purged 1 message from queue 'work'\npurged 0 messages from queue 'other'\n", out)
     counted(world, "work", "messages", 0)
@@ -215,6 +217,8 @@ def definitions(world):
     dump = {"queues": [{"name": "s", "vhost": "/", "durable": True, "arguments": {"x-queue-type": "stream"}}]}
     out, _ = world.run("import_definitions", "-", stdin=json.dumps(dump))
     check("skipped or changed: queue 's'" in out, out)
+    check(world.run("import_definitions", "--strict", "-", stdin=json.dumps(dump), status=REFUSED)[0] == out, "--strict")
+    world.run("import_definitions", "--strict", "-", stdin=json.dumps(first))
     world.run("delete_queue", "kept")
 
 

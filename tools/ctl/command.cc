@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "ctl/display_text.h"
+#include "ctl/spelling.h"
 #include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
 
@@ -143,6 +144,18 @@ CLI::Validator not_empty() {
             return std::string(value.empty() ? "the value must not be empty" : "");
           },
           ""};
+}
+
+CLI::Validator one_of(const std::vector<std::string>& words) {
+  std::string list;
+  for (const std::string& word : words) list += (list.empty() ? "" : ",") + word;
+  return {[words, list](const std::string& value) {
+            if (std::ranges::find(words, value) != words.end()) return std::string();
+            const std::string nearest = nearest_name(value, words);
+            return "'" + value + "' is not one of " + list +
+                   (nearest.empty() ? "" : "; did you mean '" + nearest + "'?");
+          },
+          "{" + list + "}"};
 }
 
 void add_example(CLI::App& command, const std::string& lines) {

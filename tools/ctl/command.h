@@ -72,6 +72,8 @@ void add_example(CLI::App& command, const std::string& lines);
 /// Refuses an empty value. Use it for options that narrow a selection, where an unset shell
 /// variable would otherwise select everything.
 CLI::Validator not_empty();
+/// Accepts only these words, and suggests the nearest one for any other.
+CLI::Validator one_of(const std::vector<std::string>& words);
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies
 /// and parameters.
 Json json_or_text(const std::string& text);

@@ -143,7 +143,7 @@ void add_completion_command(CLI::App& app) {
                       : *shell == "zsh" ? zsh_script(app)
                                         : fish_script(app));
       });
-  command->add_option("shell", *shell)->required()->check(CLI::IsMember({"bash", "zsh", "fish"}));
+  command->add_option("shell", *shell)->required()->check(one_of({"bash", "zsh", "fish"}));
 }
 
 }  // namespace ctl

@@ -19,7 +19,7 @@ constexpr const char* kDefinitionGroup = "Definitions";
 
 struct DefinitionOptions {
   std::string file;
-  bool one_vhost = false;
+  bool one_vhost = false, strict = false;
 };
 
 /// Returns the vhost that --vhost names, or "/" if only --one-vhost is given.
@@ -101,18 +101,24 @@ void export_definitions(Session& session, const std::optional<std::string>& vhos
 }
 
 void import_definitions(Session& session, const std::optional<std::string>& vhost,
-                        const std::string& file) {
+                        const std::string& file, bool strict) {
   const std::string text = read_file(file);
   const Json definitions = parse_definitions(file, text);
   session.confirm([&] { return import_plan(definitions, vhost); });
   const Json answer = with_bar(session, "import", "POST", definitions_path(vhost), text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
-  if (session.format() == Format::json)
-    return print_object(Json{{"skipped", skipped}}, Format::json);
-  for (const Json& line : skipped) std::cout << "skipped or changed: " << cell(line) << "\n";
-  session.say(skipped.empty() ? "imported all definitions"
-                              : "imported the definitions, except as listed above (" +
-                                    std::to_string(skipped.size()) + " skipped or changed)");
+  const std::string summary = skipped.empty()
+                                  ? "imported all definitions"
+                                  : "imported the definitions, except as listed above (" +
+                                        std::to_string(skipped.size()) + " skipped or changed)";
+  const bool as_json = session.format() == Format::json;
+  if (as_json) {
+    print_object(Json{{"skipped", skipped}}, Format::json);
+  } else {
+    for (const Json& line : skipped) std::cout << "skipped or changed: " << cell(line) << "\n";
+  }
+  if (strict && !skipped.empty()) throw Failure{kExitRefused, summary};
+  if (!as_json) session.say(summary);
 }
 
 }  // namespace
@@ -134,9 +140,11 @@ void add_definition_commands(CLI::App& app, Session& session) {
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
       "permissions and policies, but not queues or exchanges",
       [=, &session](const VhostFilter& vhosts) {
-        import_definitions(session, only_vhost(vhosts, *o), o->file);
+        import_definitions(session, only_vhost(vhosts, *o), o->file, o->strict);
       });
   in->add_option("file", o->file, "File to read, or - for standard input")->required();
+  in->add_flag("--strict", o->strict,
+               "Exit with status 1 if anything was skipped or changed; the rest is still imported");
   in->add_flag("--one-vhost", o->one_vhost,
                "Import everything into one vhost, which is / unless --vhost is given");
 }

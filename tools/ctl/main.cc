@@ -44,7 +44,7 @@ void add_options(CLI::App& app, ctl::Session& session) {
       ->default_str("/")
       ->check(ctl::not_empty());
   app.add_option("-f,--format", session.format_word, "Output format")
-      ->check(CLI::IsMember({"table", "json"}))
+      ->check(ctl::one_of({"table", "json"}))
       ->capture_default_str();
   app.add_flag("-q,--quiet,-s,--silent", session.quiet,
                "Print only results, without table headers or status messages");

@@ -58,6 +58,22 @@ QueueContents contents_of(Session& session, const std::string& vhost,
   return contents;
 }
 
+/// Acts on every queue that exists, as the announcement says. It returns the first failure for a
+/// missing one.
+std::optional<Failure> for_each_queue(const std::vector<std::string>& names,
+                                      const std::function<void(const std::string&)>& act) {
+  std::optional<Failure> missing;
+  for (const std::string& name : names) {
+    try {
+      act(name);
+    } catch (const Failure& failure) {
+      if (failure.code != kExitNotFound) throw;
+      if (!missing) missing = failure;
+    }
+  }
+  return missing;
+}
+
 void delete_queues(Session& session, const std::string& vhost, const QueueOptions& o) {
   session.confirm([&]() -> std::string {
     const QueueContents contents = contents_of(session, vhost, o.names);
@@ -68,8 +84,10 @@ void delete_queues(Session& session, const std::string& vhost, const QueueOption
            counted(contents.consumers, "consumer") + (o.if_empty ? ", if empty" : "") +
            (o.if_unused ? ", if unused" : "");
   });
-  for (const std::string& name : o.names)
+  const auto missing = for_each_queue(o.names, [&](const std::string& name) {
     session.client().remove(with_query(path("queues", vhost, name), conditions(o)));
+  });
+  if (missing) throw Failure(*missing);
 }
 
 /// Returns the number of purged messages, or null if the broker does not report it.
@@ -86,15 +104,16 @@ void purge_queues(Session& session, const std::string& vhost, const QueueOptions
     return "remove " + counted(contents.queued, "message") + " from " + contents.label;
   });
   Json results = Json::array();
-  for (const std::string& name : o.names) {
+  const auto missing = for_each_queue(o.names, [&](const std::string& name) {
     const Json count = purge_queue(session, vhost, name);
     results.push_back(Json{{"name", name}, {"purged", count}});
-    if (session.format() == Format::json || session.quiet) continue;
+    if (session.format() == Format::json || session.quiet) return;
     std::cout << "purged "
               << (count.is_number() ? counted(count.get<uint64_t>(), "message") + " from " : "")
               << "queue '" << printable(name) << "'" << std::endl;
-  }
-  if (session.format() == Format::json) print_object(results, Format::json);
+  });
+  if (session.format() == Format::json && !results.empty()) print_object(results, Format::json);
+  if (missing) throw Failure(*missing);
 }
 
 void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
@@ -115,7 +134,7 @@ void add_queue_management(CLI::App& app, Session& session, const Shared& o) {
                    "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'")
       ->capture_default_str();
   declare->add_option("--type", o->type, "Queue type (x-queue-type)")
-      ->check(CLI::IsMember({"classic", "quorum"}));
+      ->check(one_of({"classic", "quorum"}));
   declare->add_flag("--transient", o->transient, "Do not keep it across a broker restart");
   declare->add_flag("--auto-delete", o->auto_delete,
                     "Delete the queue when its last consumer leaves");
@@ -182,7 +201,7 @@ void add_binding_management(CLI::App& app, Session& session, const Shared& o) {
     command->add_option("destination", o->name, "Destination queue or exchange")->required();
     command->add_option("key", o->key, "Binding key");
     command->add_option("--to", o->kind, "Kind of destination")
-        ->check(CLI::IsMember({"queue", "exchange"}))
+        ->check(one_of({"queue", "exchange"}))
         ->capture_default_str();
   };
   CLI::App* bind = add_command_in_vhost(
@@ -251,7 +270,7 @@ void add_messages(CLI::App& app, Session& session, const Shared& o) {
           "--mode", o->mode,
           "peek leaves the messages in the queue, take removes them, reject rejects them with "
           "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
-      ->check(CLI::IsMember({"peek", "take", "reject", "dead-letter"}))
+      ->check(one_of({"peek", "take", "reject", "dead-letter"}))
       ->capture_default_str();
 }
 

@@ -170,7 +170,7 @@ void add_check(CLI::App& app, Session& session) {
       ->add_option("what", options->what,
                    "Check to run; port takes a port number, and retries takes a limit in ms")
       ->required()
-      ->check(CLI::IsMember({"alive", "ready", "alarms", "port", "retries"}));
+      ->check(one_of({"alive", "ready", "alarms", "port", "retries"}));
   check->add_option("argument", options->argument,
                     "For port, the port that must have a listener. For retries, how many ms a due "
                     "message may be late (default 60000)");
@@ -217,7 +217,7 @@ void add_status_commands(CLI::App& app, Session& session) {
       ->capture_default_str()
       ->check(CLI::Range(1, 10000));
   tail->add_option("--level", log->level, "Show only lines of this level or a more severe one")
-      ->check(CLI::IsMember({"trace", "debug", "info", "warning", "error"}));
+      ->check(one_of({"trace", "debug", "info", "warning", "error"}));
   tail->add_flag("--follow", log->follow, "Keep printing new lines until interrupted");
 }
 

@@ -37,7 +37,7 @@ void add_vhost_commands(CLI::App& app, Session& session) {
   add->add_option("--tags", o->tags, "Tags, separated by commas")->delimiter(',');
   add->add_option("--default-queue-type", o->queue_type,
                   "Type of queues that are declared without x-queue-type")
-      ->check(CLI::IsMember({"classic", "quorum"}));
+      ->check(one_of({"classic", "quorum"}));
   add_command_naming_vhost(app, kGroup, "delete_vhost",
                            "Deletes a vhost with ALL its queues and messages",
                            [&session](const std::string& vhost) {
