@@ -16,7 +16,8 @@ struct HttpStream::SocketBelowTls {
   template <class Handler>
   void async_read_some(boost::asio::mutable_buffer buffer, Handler&& handler) {
     Transferred done = copyable(std::forward<Handler>(handler));
-    owner.async_read_raw(buffer, in_handshake ? in_turn(std::move(done)) : std::move(done));
+    if (in_handshake) done = in_turn(std::move(done));
+    owner.async_read_raw(buffer, std::move(done));
   }
   template <class Handler>
   void async_write_some(boost::asio::const_buffer buffer, Handler&& handler) {
