@@ -42,7 +42,7 @@ std::string remark_on_column(const std::string& column, const Json& rows,
   const bool is_known = std::find(known.begin(), known.end(), checked) != known.end();
   const std::string nearest = is_known ? "" : nearest_name(checked, known);
   if (rows.empty() && nearest.empty()) return "";
-  const std::string remark = "no row has the field '" + column + "'";
+  std::string remark = "no row has the field '" + column + "'";
   if (is_known) return remark;
   if (nearest.empty()) return remark + "; the fields are " + top_level_fields(known);
   return remark + "; did you mean '" + nearest + column.substr(checked.size()) + "'?";
