@@ -108,7 +108,7 @@ def line_ends_over_http(site: Site) -> None:
     equal([site.status("PUT", exchange, {"type": "direct"}) for _ in range(2)], [201, 204])
     equal(site.status("POST", binding, {"routing_key": "k"}), 201)
     equal(site.sources("hq%0A"), ["hx"])
-    message = {"routing_key": "k", "payload": "m", "payload_encoding": "string", "properties": {}}
+    message: dict[str, Any] = {"routing_key": "k", "payload": "m", "payload_encoding": "string", "properties": {}}
     equal(site.http("POST", exchange + "/publish", message), (200, {"routed": True}))
     to_queue = {**message, "routing_key": "hq"}
     equal(site.http("POST", "exchanges/%2F/amq.default%0A/publish", to_queue), (200, {"routed": True}))
