@@ -39,7 +39,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"GET /api/(nodes|logs|backup|drain|shovels|federation-links).*", "monitoring"),
     (r"\w+ /api/auth/attempts.*", "monitoring"),
     (r"GET /metrics.*", "monitoring"),
-    (r"\w+ /api/(policies/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),
+    (r"\w+ /api/((policies|retry-rules)/{vhost}/{name}|parameters.*|global-parameters.*)", "policymaker"),
     (r"\w+ /api/.*", "management"))]
 # Which tags may GET a route with a vhost in its path without permissions there. For all other routes, only administrator may.
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
@@ -50,7 +50,7 @@ OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
 # In which lists a tag sees a vhost without permissions there.
 LISTED_TO_OUTSIDERS = {
     **dict.fromkeys(("queues", "queues/detailed", "queues?page=1", "queues?name=q", "exchanges", "bindings", "policies",
-                     "operator-policies", "redrives"), ("administrator",)),
+                     "operator-policies", "retry-rules", "redrives"), ("administrator",)),
     **dict.fromkeys(("vhosts", "vhost-limits", "connections", "channels", "consumers"), ("monitoring", "administrator"))}
 # Who has what of a tag's rights.
 GRANTS = {"management": {"management"}, "policymaker": {"management", "policymaker"},
@@ -71,6 +71,7 @@ class World:
 
     def make(self):
         for path, body in (("queues/%2F/q", {}), ("queues/%2F/r", {"arguments": RETRIES}), ("exchanges/%2F/x", {"type": "topic"}), ("exchanges/%2F/y", {"type": "topic"}),
+                           ("retry-rules/%2F/p", {"pattern": "^none", "min": 5}),
                            ("policies/%2F/p", {"pattern": "^none", "definition": {"max-length": 5}})):
             self.must("PUT", "/api/" + path, body)
         self.must("POST", "/api/bindings/%2F/e/x/q/q", {"routing_key": "k"})

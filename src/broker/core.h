@@ -132,10 +132,6 @@ struct Core {
   std::shared_ptr<VhostFace> face(const std::shared_ptr<Vhost>& vhost);
   void bump_all_versions();  // under the lock, after rights changed
 
-  /// Held while a policy change is worked into the registry and then into the queues, so that two
-  /// changes reach a queue in the order in which they were made. Taken before the registry's lock.
-  std::mutex policy_mutex;
-
  private:
   /// The way back from the store thread, which may find the disk well again only after this object
   /// has ended.

@@ -224,7 +224,7 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
     out.identity.type = QueueType::holding;
     out.identity.holds_for = declare.name.substr(kHoldingPrefix.size());
   }
-  out.identity.retry_enabled = retry->enabled;
+  out.settings.retry_enabled = retry->enabled;
   out.settings.retry = retry->settings;
   out.settings.delivery_limit = retry->delivery_limit;
   return out;

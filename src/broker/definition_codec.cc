@@ -8,9 +8,11 @@
 namespace tarry::definition {
 namespace {
 
-constexpr std::array<std::string_view, 12> kKindNames = {
-    "vhost",           "user",      "permission", "exchange",         "queue",  "binding", "policy",
-    "operator_policy", "parameter", "tombstone",  "topic_permission", "redrive"};
+constexpr std::array<std::string_view, 13> kKindNames = {
+    "vhost",     "user",      "permission",       "exchange",
+    "queue",     "binding",   "policy",           "operator_policy",
+    "parameter", "tombstone", "topic_permission", "redrive",
+    "retry_rule"};
 
 std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   std::string key(kKindNames[static_cast<size_t>(kind)]);
@@ -67,27 +69,27 @@ FieldValue limits_value(const std::map<std::string, int64_t>& limits) {
   return FieldValue::table(std::move(t));
 }
 
-constexpr std::array<std::pair<const char*, std::optional<uint64_t> RetryOverride::*>, 6>
-    kOverrideEntries{{
-        {"min", &RetryOverride::min_ms},
-        {"multiplier", &RetryOverride::multiplier},
-        {"max", &RetryOverride::max_ms},
-        {"limit", &RetryOverride::limit},
-        {"jitter", &RetryOverride::jitter_percent},
-        {"max_age", &RetryOverride::max_age_ms},
-    }};
-
-FieldTable override_table(const RetryOverride& changes) {
+FieldValue retry_settings_value(const RetryOverride& settings) {
   FieldTable t;
-  for (const auto& [name, value] : kOverrideEntries) {
-    if (changes.*value) t.set(name, FieldValue::int64(static_cast<int64_t>(*(changes.*value))));
+  for (const RetryKey& key : kRetryKeys) {
+    if (const auto& value = settings.*key.value)
+      t.set(key.name, FieldValue::int64(static_cast<int64_t>(*value)));
   }
-  return t;
+  return FieldValue::table(std::move(t));
 }
 
 FieldTable table_of(const FieldTable& table, std::string_view name) {
   const FieldValue* value = table.find(name);
   return value && value->table() ? *value->table() : FieldTable();
+}
+
+RetryOverride retry_settings_of(const FieldTable& table, std::string_view name) {
+  const FieldTable values = table_of(table, name);
+  RetryOverride out;
+  for (const RetryKey& key : kRetryKeys) {
+    if (values.find(key.name)) out.*key.value = static_cast<uint64_t>(number_of(values, key.name));
+  }
+  return out;
 }
 
 std::map<std::string, int64_t> limits_of(const FieldTable& table) {
@@ -122,6 +124,9 @@ std::string binding_key(std::string_view vhost, std::string_view source, const D
 std::string policy_key(std::string_view vhost, std::string_view name, bool operator_policy) {
   return make_key(operator_policy ? Kind::operator_policy : Kind::policy, {vhost, name});
 }
+std::string retry_rule_key(std::string_view vhost, std::string_view name) {
+  return make_key(Kind::retry_rule, {vhost, name});
+}
 std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name) {
   return make_key(Kind::parameter, {component, vhost, name});
@@ -146,7 +151,7 @@ std::optional<Parsed> parse_key(std::string_view key) {
     parsed.parts.emplace_back(rest.substr(4, size));
     rest.remove_prefix(4 + size);
   }
-  static constexpr std::array<size_t, 12> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1};
+  static constexpr std::array<size_t, 13> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2};
   if (parsed.parts.size() != kParts[kind]) return std::nullopt;
   return parsed;
 }
@@ -200,8 +205,10 @@ std::string queue_value(const QueueEntry& entry) {
   t.set("id", FieldValue::int64(static_cast<int64_t>(entry.handle->id.value)));
   t.set("auto_delete", FieldValue::boolean(entry.identity().auto_delete));
   t.set("arguments", FieldValue::table(entry.arguments));
-  if (!entry.retry_override.empty())
-    t.set("retry_override", FieldValue::table(override_table(entry.retry_override)));
+  // A release of format 3 would apply only the limit of an override on a queue that was declared
+  // without retries. It refuses a field that it does not know instead.
+  const char* field = entry.declared.retry_enabled ? "retry_override" : "added_retries";
+  if (!entry.retry_override.empty()) t.set(field, retry_settings_value(entry.retry_override));
   return make_value(t);
 }
 
@@ -221,6 +228,14 @@ std::string policy_value(const PolicyInfo& policy) {
   t.set("apply_to", FieldValue::text(policy.apply_to));
   t.set("priority", FieldValue::int64(policy.priority));
   t.set("definition", FieldValue::table(policy.definition));
+  return make_value(t);
+}
+
+std::string retry_rule_value(const RetryRuleInfo& rule) {
+  FieldTable t;
+  t.set("pattern", FieldValue::text(rule.pattern));
+  t.set("priority", FieldValue::int64(rule.priority));
+  t.set("settings", retry_settings_value(rule.settings));
   return make_value(t);
 }
 
@@ -291,12 +306,8 @@ StoredQueue queue_from(const std::string& name, const FieldTable& table) {
   stored.declare.durable = true;
   stored.declare.auto_delete = flag_of(table, "auto_delete");
   stored.declare.arguments = table_of(table, "arguments");
-  const FieldTable changes = table_of(table, "retry_override");
-  for (const auto& [key, value] : kOverrideEntries) {
-    const FieldValue* number = changes.find(key);
-    if (number && number->integer())
-      stored.retry_override.*value = static_cast<uint64_t>(*number->integer());
-  }
+  stored.retry_override =
+      retry_settings_of(table, table.find("added_retries") ? "added_retries" : "retry_override");
   return stored;
 }
 
@@ -319,6 +330,12 @@ PolicyInfo policy_from(const std::string& vhost, const std::string& name, const 
   policy.priority = number_of(table, "priority");
   policy.definition = table_of(table, "definition");
   return policy;
+}
+
+RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
+                              const FieldTable& table) {
+  return {vhost, name, text_of(table, "pattern"), number_of(table, "priority"),
+          retry_settings_of(table, "settings")};
 }
 
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {

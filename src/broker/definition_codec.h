@@ -30,7 +30,8 @@ enum class Kind : uint8_t {
   parameter,
   tombstone,
   topic_permission,
-  redrive
+  redrive,
+  retry_rule
 };
 
 std::string vhost_key(std::string_view vhost);
@@ -43,6 +44,7 @@ std::string queue_key(std::string_view vhost, std::string_view name);
 std::string binding_key(std::string_view vhost, std::string_view source, const Destination& to,
                         std::string_view key, const FieldTable& arguments);
 std::string policy_key(std::string_view vhost, std::string_view name, bool operator_policy);
+std::string retry_rule_key(std::string_view vhost, std::string_view name);
 std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name);
 /// The queue with this id was deleted; its directory may still be there.
@@ -63,6 +65,7 @@ std::string exchange_value(const ExchangeSpec& spec);
 std::string queue_value(const QueueEntry& entry);
 std::string binding_value(const BindingSpec& binding);
 std::string policy_value(const PolicyInfo& policy);
+std::string retry_rule_value(const RetryRuleInfo& rule);
 std::string parameter_value(const ParameterInfo& parameter);
 std::string tombstone_value();
 /// What is in it is redrives.cc's.
@@ -86,6 +89,8 @@ ExchangeDeclare exchange_from(const std::string& name, const FieldTable& table);
 StoredQueue queue_from(const std::string& name, const FieldTable& table);
 BindingSpec binding_from(const FieldTable& table);
 PolicyInfo policy_from(const std::string& vhost, const std::string& name, const FieldTable& table);
+RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
+                              const FieldTable& table);
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table);
 
 }  // namespace definition

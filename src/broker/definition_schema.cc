@@ -38,7 +38,10 @@ constexpr KnownField kRetryOverrideFields[] = {{"min", 'l'},    {"multiplier", '
 constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"auto_delete", 't'},
                                        {"arguments", 'F'},
-                                       {"retry_override", 'F', kRetryOverrideFields}};
+                                       {"retry_override", 'F', kRetryOverrideFields},
+                                       {"added_retries", 'F', kRetryOverrideFields}};
+constexpr KnownField kRetryRuleFields[] = {
+    {"pattern", 'S'}, {"priority", 'l'}, {"settings", 'F', kRetryOverrideFields}};
 constexpr KnownField kBindingFields[] = {{"source", 'S'},
                                          {"destination", 'S'},
                                          {"destination_is_queue", 't'},
@@ -92,6 +95,8 @@ std::span<const KnownField> known_fields(Kind kind) {
       return kParameterFields;
     case Kind::redrive:
       return kRedriveFields;
+    case Kind::retry_rule:
+      return kRetryRuleFields;
     case Kind::tombstone:
       break;
   }

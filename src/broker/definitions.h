@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/retry_rules.h"
 
 namespace tarry {
 
@@ -53,6 +54,7 @@ struct Definitions {
   std::vector<Defined<TopicPermissionInfo>> topic_permissions;
   std::vector<Defined<ParameterInfo>> global_parameters;
   std::vector<Defined<PolicyInfo>> policies, operator_policies;
+  std::vector<Defined<RetryRuleInfo>> retry_rules;
   std::vector<Defined<ExchangeDeclare>> exchanges;
   std::vector<Defined<QueueDefinition>> queues;
   std::vector<Defined<BindingSpec>> bindings;

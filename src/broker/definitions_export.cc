@@ -78,7 +78,7 @@ void sort_by(json& list, std::initializer_list<const char*> keys) {
 struct Lists {
   json permissions = json::array(), topic_permissions = json::array(), policies = json::array(),
        operator_policies = json::array(), exchanges = json::array(), queues = json::array(),
-       bindings = json::array(), parameters = json::array();
+       bindings = json::array(), parameters = json::array(), retry_rules = json::array();
   bool with_vhost = true;  // an export of one vhost does not name it in its entries
 
   json entry(const std::string& vhost, const std::string& name) const {
@@ -121,6 +121,13 @@ struct Lists {
       parameter["value"] = policy_value_json(policy.info);
       parameters.push_back(std::move(parameter));
       operator_policies.push_back(policy_entry(vhost, policy.info));
+    }
+    for (const auto& [name, rule] : vhost.retry_rules) {
+      json out = entry(vhost.name, name);
+      out["pattern"] = rule->info.pattern;
+      out["priority"] = rule->info.priority;
+      out.update(to_json(rule->info.settings));
+      retry_rules.push_back(std::move(out));
     }
     for (const auto& [name, exchange] : vhost.exchanges) add(vhost, *exchange);
     for (const auto& [name, queue] : vhost.queues) {
@@ -214,6 +221,7 @@ Result<std::string, PeerError> ManagementFace::export_definitions(const std::str
   out["parameters"] = std::move(lists.parameters);
   out["policies"] = std::move(lists.policies);
   out["operator_policies"] = std::move(lists.operator_policies);
+  out["retry_rules"] = std::move(lists.retry_rules);
   out["exchanges"] = std::move(lists.exchanges);
   out["queues"] = std::move(lists.queues);
   out["bindings"] = std::move(lists.bindings);

@@ -74,6 +74,8 @@ class Import : public std::enable_shared_from_this<Import> {
       management_.put_policy(policy.value, false, step<bool>(policy.label));
     for (const auto& policy : all_->operator_policies)
       management_.put_policy(policy.value, true, step<bool>(policy.label));
+    for (const auto& rule : all_->retry_rules)
+      management_.retry_rules()->put(rule.value, step<bool>(rule.label));
     for (auto& entry : all_->exchanges) exchange(entry);
     for (auto& entry : all_->queues) queue(entry);
     step_done();

@@ -114,7 +114,7 @@ class DefinitionsParser {
     void (DefinitionsParser::*read)(EntryReader&);
     bool entries_have_vhost, in_export_of_vhost;
   };
-  static const std::array<Section, 11> kSections;
+  static const std::array<Section, 12> kSections;
 
   bool uses(const Section& section) const {
     return only_vhost_.empty() || section.in_export_of_vhost;
@@ -364,6 +364,22 @@ class DefinitionsParser {
         .push_back({label_, vhost_, std::move(info)});
   }
 
+  void retry_rule(EntryReader& in) {
+    RetryRuleInfo rule{vhost_,
+                       read_name(in, "retry rule"),
+                       in.required_text("pattern"),
+                       in.integer("priority").value_or(0),
+                       {}};
+    for (const RetryKey& key : kRetryKeys) {
+      const auto number = in.integer(key.name);
+      if (!number) continue;
+      if (auto set = set_retry_value(rule.settings, key.name, *number); !set) in.fail(set.error());
+    }
+    if (in.find("type"))
+      note("'type' left out: only the queue argument x-delayed-retry-type sets the retry type");
+    add(in, out_.retry_rules, std::move(rule));
+  }
+
   void exchange(EntryReader& in) {
     // Some files list the default exchange, or the exchanges of RabbitMQ's log and trace.
     const auto name = in.text("name");
@@ -440,7 +456,7 @@ class DefinitionsParser {
 };
 
 // The parameters must come before the operator policies.
-const std::array<DefinitionsParser::Section, 11> DefinitionsParser::kSections{{
+const std::array<DefinitionsParser::Section, 12> DefinitionsParser::kSections{{
     {"vhosts", &DefinitionsParser::vhost, false, false},
     {"users", &DefinitionsParser::user, false, false},
     {"permissions", &DefinitionsParser::permission, true, false},
@@ -449,6 +465,7 @@ const std::array<DefinitionsParser::Section, 11> DefinitionsParser::kSections{{
     {"parameters", &DefinitionsParser::parameter, true, true},
     {"policies", &DefinitionsParser::policy, true, true},
     {"operator_policies", &DefinitionsParser::operator_policy, true, true},
+    {"retry_rules", &DefinitionsParser::retry_rule, true, true},
     {"exchanges", &DefinitionsParser::exchange, true, true},
     {"queues", &DefinitionsParser::queue, true, true},
     {"bindings", &DefinitionsParser::binding, true, true},

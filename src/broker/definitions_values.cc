@@ -114,15 +114,9 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
 
 json to_json(const RetryOverride& changes) {
   json out = json::object();
-  const auto put = [&out](const char* key, const std::optional<uint64_t>& value) {
-    if (value) out[key] = *value;
-  };
-  put("min", changes.min_ms);
-  put("multiplier", changes.multiplier);
-  put("max", changes.max_ms);
-  put("limit", changes.limit);
-  put("jitter", changes.jitter_percent);
-  put("max_age", changes.max_age_ms);
+  for (const RetryKey& key : kRetryKeys) {
+    if (const auto& value = changes.*key.value) out[key.name] = *value;
+  }
   return out;
 }
 

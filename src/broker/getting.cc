@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/shard.h"
@@ -17,19 +18,9 @@ GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   message.routing_key = route.routing_key;
   message.redelivered = delivery.redelivered;
   message.message_count = still_ready;
-  message.header = as_text(delivery.record.header);
-  const int64_t count =
-      delivery.show_counter ? delivery.counter : 0;  // the first one has none (retry-rules 14)
-  if (count == 0 && delivery.last_error.empty()) return message;
-  if (auto view = PropertiesView::parse(delivery.record.header)) {
-    message.header.clear();
-    if (delivery.last_error.empty()) {
-      append_with_delivery_count(message.header, delivery.record.header, *view, count);
-    } else {
-      append_with_last_error(message.header, delivery.record.header, *view, count,
-                             delivery.last_error);
-    }
-  }
+  std::string buffer;
+  message.header = as_text(delivered_header(buffer, delivery.record.header,
+                                            delivery.shown_counter(), delivery.last_error));
   return message;
 }
 

@@ -12,30 +12,6 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
-namespace {
-
-PeerError no_vhost(const std::string& name) {
-  return PeerError::not_found("no vhost '" + name + "'");
-}
-
-/// Policies are applied under the registry's exclusive lock. A pattern that may be slow is
-/// therefore tried first, on a copy of the names.
-bool too_slow_to_apply(const Registry& registry, const Policy& policy) {
-  if (!policy.pattern.backtracks()) return false;
-  std::vector<std::string> names;
-  {
-    std::shared_lock lock(registry.mutex);
-    const auto vhost = registry.find_vhost(policy.info.vhost);
-    if (!vhost) return false;
-    for (const auto& [name, entry] : vhost->queues) names.emplace_back(name);
-    for (const auto& [name, exchange] : vhost->exchanges) names.emplace_back(name);
-  }
-  PatternScan scan(policy.pattern);
-  for (const std::string& name : names) scan.matches(name);
-  return scan.gave_up();
-}
-
-}  // namespace
 
 void ManagementFace::on_first_shard(std::function<void()> work) {
   core_.shards[0]->post(std::move(work));
@@ -78,7 +54,7 @@ Result<void, PeerError> ManagementFace::may_write_to(const Login& login, std::st
                                                      std::string_view exchange) {
   std::shared_lock lock(core_.registry.mutex);
   auto found = core_.registry.find_vhost(vhost);
-  if (!found) return no_vhost(std::string(vhost));
+  if (!found) return no_vhost(vhost);
   return Core::check_right(*found, &login, Right::write, "exchange", without_line_ends(exchange));
 }
 
@@ -259,6 +235,8 @@ void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
     for (const auto& [policy, info] : vhost->operator_policies) {
       batch.erases.push_back(definition::policy_key(name, policy, true));
     }
+    for (const auto& [rule, info] : vhost->retry_rules)
+      batch.erases.push_back(definition::retry_rule_key(name, rule));
     for (const auto& [user, exchanges] : vhost->topic_rights) {
       for (const auto& [exchange, rights] : exchanges) {
         batch.erases.push_back(definition::topic_permission_key(name, user, exchange));
@@ -304,9 +282,8 @@ std::vector<PolicyInfo> ManagementFace::policies(const Scope& scope, bool operat
 void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bool> answer) {
   auto policy = check_policy(std::move(info), operator_policy);
   if (!policy) return answer(policy.error());
-  if (too_slow_to_apply(core_.registry, *policy))
+  if (too_slow_on_names(core_.registry, policy->info.vhost, policy->pattern))
     return answer(bad_request("pattern: " + PatternScan::too_slow(policy->info.pattern)));
-  std::lock_guard one_change(core_.policy_mutex);
   std::unique_lock lock(core_.registry.mutex);
   std::string vhost_name = policy->info.vhost, name = policy->info.name;
   auto vhost = core_.registry.find_vhost(vhost_name);
@@ -328,7 +305,6 @@ void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bo
 
 void ManagementFace::delete_policy(std::string vhost_name, std::string name, bool operator_policy,
                                    Answer<void> answer) {
-  std::lock_guard one_change(core_.policy_mutex);
   std::unique_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(vhost_name);
   if (!vhost || (operator_policy ? vhost->operator_policies : vhost->policies).erase(name) == 0) {

@@ -8,6 +8,7 @@
 
 #include "broker/core.h"
 #include "broker/retry_face.h"
+#include "broker/retry_rule_face.h"
 #include "tarrymq/broker/management.h"
 
 namespace tarry {
@@ -16,9 +17,10 @@ namespace tarry {
 /// come, too.
 class ManagementFace final : public Management {
  public:
-  explicit ManagementFace(Core& core) : core_(core), retry_face_(core) {}
+  explicit ManagementFace(Core& core) : core_(core), retry_face_(core), retry_rule_face_(core) {}
 
   RetryOperations* retry_operations() override { return &retry_face_; }
+  RetryRuleOperations* retry_rules() override { return &retry_rule_face_; }
   void when_shards_caught_up(std::function<void()> then) override;
 
   void log_in(std::string user, std::string password, LoginOrigin from,
@@ -91,7 +93,7 @@ class ManagementFace final : public Management {
 
   Result<RetryInfo, PeerError> queue_retry(std::string_view vhost, std::string_view queue) override;
   void put_retry_override(const Login& login, std::string vhost, std::string queue,
-                          RetryOverride changes, Answer<void> answer) override;
+                          std::optional<RetryOverride> changes, Answer<void> answer) override;
 
   std::vector<PolicyInfo> policies(const Scope& scope, bool operator_policies) override;
   void put_policy(PolicyInfo policy, bool operator_policy, Answer<bool> answer) override;
@@ -123,6 +125,7 @@ class ManagementFace final : public Management {
   Core& core_;
   TimeOfDayMeter time_of_day_;
   RetryFace retry_face_;
+  RetryRuleFace retry_rule_face_;
 };
 
 /// Names a binding among those of its pair, as RabbitMQ does: the percent-encoded routing key, and

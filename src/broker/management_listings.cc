@@ -6,6 +6,7 @@
 #include "broker/management_face.h"
 #include "broker/meant_names.h"
 #include "broker/passwords.h"
+#include "broker/queue_retry.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/shard.h"
@@ -31,12 +32,14 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.durable = entry.durable;
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
-  info.retry_enabled = identity.retry_enabled;
   info.arguments = entry.arguments;
   info.policy = entry.policy;
   info.operator_policy = entry.operator_policy;
   info.effective_policy_definition = entry.definition;
-  info.delivery_limit = registry.effective(identity, entry).delivery_limit;
+  const QueueSettings settings = registry.effective(identity, entry);
+  info.retry_enabled = settings.retry_enabled;
+  info.delivery_limit = settings.delivery_limit;
+  if (const RetryRule* rule = ruling_retry_rule(identity, entry)) info.retry_rule = rule->info.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.numbers = entry.handle->figures().read();
   info.id = entry.handle->id.value;
@@ -48,11 +51,12 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   return info;
 }
 
-bool has_companion(const QueueEntry& entry) {
-  if (!entry.identity().retry_enabled) return false;
-  const QueueFigures& figures = entry.handle->figures();
-  return figures[Figure::delayed] > 0 ||
-         entry.companion_gone_at != figures[Figure::retries_scheduled];
+/// After retries are turned off, the companion stays until nothing waits (retry-rules 45).
+bool has_companion(const QueueIndex::Item& queue) {
+  const QueueFigures& figures = *queue.figures;
+  if (figures[Figure::delayed] > 0) return queue.identity->type != QueueType::holding;
+  return figures.retry_enabled.load(std::memory_order_relaxed) &&
+         queue.entry->companion_gone_at != figures[Figure::retries_scheduled];
 }
 
 QueueNumbers companion_numbers(const QueueNumbers& owner) {
@@ -92,9 +96,9 @@ void summarize(const Vhost& vhost, const QueueIndex::Item& queue, std::string& n
   QueueNumbers numbers = queue.figures->read();
   if (holding) show_delayed_as_ready(numbers, numbers);
   visit({vhost.name, identity.name, identity.holds_for, queue.entry->policy, identity.type, durable,
-         identity.exclusive, identity.auto_delete, holding, identity.retry_enabled, numbers,
-         queue.id.value});
-  if (!identity.retry_enabled || !has_companion(*queue.entry)) return;
+         identity.exclusive, identity.auto_delete, holding,
+         queue.figures->retry_enabled.load(std::memory_order_relaxed), numbers, queue.id.value});
+  if (!has_companion(queue)) return;
   name_buffer.assign(kCompanionPrefix).append(identity.name);
   visit({vhost.name, name_buffer, identity.name, kNoPolicy, QueueType::classic, durable,
          identity.exclusive, identity.auto_delete, true, false, companion_numbers(numbers),
@@ -339,7 +343,7 @@ std::vector<QueueInfo> ManagementFace::queues(const Scope& scope) {
     if (out.empty()) out.reserve(vhost->queues.size());
     vhost->queue_index.walk({.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
       out.push_back(queue_info(core_.registry, *queue.entry));
-      if (has_companion(*queue.entry)) out.push_back(companion_info(*queue.entry));
+      if (has_companion(queue)) out.push_back(companion_info(*queue.entry));
     });
   }
   return out;
@@ -352,7 +356,7 @@ std::optional<QueueInfo> ManagementFace::queue(std::string_view vhost, std::stri
   const std::string meant = meant_queue(*found, name);
   if (is_companion_name(meant)) {
     auto owner = found->find_queue(companion_owner(meant));
-    if (!owner || !has_companion(*owner)) return std::nullopt;
+    if (!owner || !has_companion(found->queue_index.at(owner->position))) return std::nullopt;
     return companion_info(*owner);
   }
   auto entry = found->find_queue(meant);

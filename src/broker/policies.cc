@@ -74,8 +74,9 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
   std::string name(key);
   if (key.starts_with(kRetryPrefix)) {
     return name +
-           " is a queue argument and cannot be set by a policy; to change the retries of an "
-           "existing queue, use the retry override: PUT /api/queues/{vhost}/{queue}/retry";
+           " is a queue argument and cannot be set by a policy; use a retry rule (PUT "
+           "/api/retry-rules/{vhost}/{name}), or for one queue the retry override (PUT "
+           "/api/queues/{vhost}/{queue}/retry)";
   }
   const KeyRule* rule = find_key(key, operator_policy);
   if (!rule) {
@@ -202,7 +203,7 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
 }
 
 QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
-                                 bool retry_enabled, const FieldTable& definition) {
+                                 const FieldTable& definition) {
   QueueSettings out = declared;
   lower(out.message_ttl_ms, definition, "message-ttl");
   lower(out.expires_ms, definition, "expires");
@@ -216,7 +217,7 @@ QueueSettings effective_settings(const QueueSettings& declared, bool overflow_de
   fill(out.dead_letter_routing_key, definition, "dead-letter-routing-key");
   const FieldValue* overflow = overflow_declared ? nullptr : definition.find("overflow");
   if (overflow && overflow->text()) out.overflow = overflow_of(*overflow->text());
-  if (!out.delivery_limit && retry_enabled) out.delivery_limit = kDefaultDeliveryLimit;
+  if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = kDefaultDeliveryLimit;
   return out;
 }
 

@@ -39,6 +39,6 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
 /// overflow: the argument wins. The default delivery limit is filled in where retries are on and
 /// nobody said one (retry-rules 7).
 QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
-                                 bool retry_enabled, const FieldTable& definition);
+                                 const FieldTable& definition);
 
 }  // namespace tarry

@@ -27,6 +27,9 @@ class QueueIndex {
     bool name = false, figures = false;
   };
 
+  size_t size() const { return items_.size(); }
+  const Item& at(size_t position) const { return items_[position]; }
+
   /// Returns the queue's position.
   uint32_t add(QueueEntry& entry, const QueueHandle& handle) {
     items_.push_back({&entry, &handle.identity, &handle.figures(), handle.id});

@@ -13,6 +13,7 @@
 #include "broker/misspelt_arguments.h"
 #include "broker/passwords.h"
 #include "broker/redrives.h"
+#include "broker/wording.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
@@ -76,6 +77,7 @@ class Recovery {
   void begin_anew();
   Result<void, std::string> sort_in(const std::string& key, const std::string& value);
   Result<void, std::string> make_names();
+  Result<void, std::string> make_retry_rules();
   Result<void, std::string> make_queue(const StoredDefinition& stored);
   void bring_queues_back();
   /// The three steps of it: on that shard, then once, then on that shard.
@@ -192,6 +194,7 @@ Result<void, std::string> Recovery::make_names() {
       (operators ? vhost->operator_policies : vhost->policies)[s.parts[1]] = std::move(*policy);
     }
   }
+  if (auto made = make_retry_rules(); !made) return made;
   for (const StoredDefinition& s : stored_[Kind::exchange]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
@@ -209,6 +212,17 @@ Result<void, std::string> Recovery::make_names() {
   returning_.reserve(stored_[Kind::queue].size());
   for (const StoredDefinition& s : stored_[Kind::queue]) {
     if (auto made = make_queue(s); !made) return made;
+  }
+  return {};
+}
+
+Result<void, std::string> Recovery::make_retry_rules() {
+  for (const StoredDefinition& s : stored_[Kind::retry_rule]) {
+    auto vhost = core_.registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    auto rule = check_retry_rule(definition::retry_rule_from(s.parts[0], s.parts[1], s.table));
+    if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
+    vhost->retry_rules[s.parts[1]] = std::move(*rule);
   }
   return {};
 }
@@ -232,6 +246,7 @@ Result<void, std::string> Recovery::make_queue(const StoredDefinition& s) {
   r.entry->declared = r.checked.settings;
   r.entry->retry_override = stored.retry_override;
   core_.registry.refresh_policy(*r.vhost, r.checked.identity, *r.entry);
+  Registry::refresh_retry_rule(*r.vhost, r.checked.identity, *r.entry);
   returning_.push_back(std::move(r));
   return {};
 }

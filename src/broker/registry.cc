@@ -5,6 +5,7 @@
 #include "broker/definition_codec.h"
 #include "broker/holding.h"
 #include "broker/management_face.h"
+#include "broker/queue_retry.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
@@ -27,6 +28,22 @@ constexpr std::array kSystemExchanges = {
 };
 
 }  // namespace
+
+bool too_slow_on_names(const Registry& registry, std::string_view vhost_name,
+                       const Pattern& pattern) {
+  if (!pattern.backtracks()) return false;
+  std::vector<std::string> names;
+  {
+    std::shared_lock lock(registry.mutex);
+    const auto vhost = registry.find_vhost(vhost_name);
+    if (!vhost) return false;
+    for (const auto& [name, entry] : vhost->queues) names.emplace_back(name);
+    for (const auto& [name, exchange] : vhost->exchanges) names.emplace_back(name);
+  }
+  PatternScan scan(pattern);
+  for (const std::string& name : names) scan.matches(name);
+  return scan.gave_up();
+}
 
 bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
 
@@ -249,6 +266,17 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
   FieldTable merged = merge_definitions(policy, operator_policy);
   if (merged == entry.definition) return false;
   entry.definition = std::move(merged);
+  ++entry.revision;
+  return true;
+}
+
+bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
+                                  QueueEntry& entry) {
+  if (identity.type == QueueType::holding) return false;
+  SharedRetryRule rule = winning_retry_rule(vhost.retry_rules, identity.name);
+  if (rule == entry.retry_rule) return false;
+  entry.retry_rule = std::move(rule);
+  ++entry.revision;
   return true;
 }
 
@@ -274,13 +302,13 @@ std::vector<std::pair<std::shared_ptr<QueueHandle>, QueueSettings>> Registry::re
 
 QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
   QueueSettings own = entry.declared;
-  own.retry = with_override(own.retry, entry.retry_override);
-  if (entry.retry_override.limit) own.delivery_limit = entry.retry_override.limit;
+  own.revision = entry.revision;
+  merge_retry_settings(identity, entry, own);
   const FieldValue* strategy = entry.definition.find("dead-letter-strategy");
   if (strategy && strategy->text() && !entry.arguments.find("x-dead-letter-strategy")) {
     own.dead_letter_at_least_once = *strategy->text() == "at-least-once";
   }
-  return effective_settings(own, entry.overflow_declared, identity.retry_enabled, entry.definition);
+  return effective_settings(own, entry.overflow_declared, entry.definition);
 }
 
 }  // namespace tarry

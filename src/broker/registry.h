@@ -16,6 +16,7 @@
 
 #include "broker/policies.h"
 #include "broker/queue_index.h"
+#include "broker/retry_rule.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
@@ -41,6 +42,8 @@ struct QueueEntry {
   FieldTable arguments;          // as declared
   QueueSettings declared;        // by the arguments alone
   RetryOverride retry_override;  // retry-rules 36
+  SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
+  uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
   ConnectionId exclusive_owner;  // 0: not exclusive
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
   /// (retry-rules 18).
@@ -86,6 +89,7 @@ struct Vhost {
   std::map<std::string, std::map<std::string, TopicRights, std::less<>>, std::less<>>
       topic_rights;  // by user, exchange
   PolicySet policies, operator_policies;
+  RetryRuleSet retry_rules;
   std::atomic<uint64_t> version{1};
 
   Exchange* find_exchange(std::string_view name_) const;
@@ -134,6 +138,9 @@ class Registry {
   /// to be applied.
   bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry) const;
   void refresh_policy(const Vhost& vhost, Exchange& exchange) const;
+  /// The same for the retry rules.
+  static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
+                                 QueueEntry& entry);
   /// All of a vhost. Returns the queues that are to be told, once the lock is no longer held: a
   /// queue that gets tighter limits may dead-letter at once, which looks into the registry.
   std::vector<std::pair<std::shared_ptr<QueueHandle>, QueueSettings>> refresh_policies(
@@ -151,6 +158,10 @@ class Registry {
   std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
                                             bool& stored) const;
 };
+
+/// Policies and retry rules are matched under the registry's exclusive lock. This tries a pattern
+/// that may be slow on a copy of the vhost's names first. It takes the lock itself.
+bool too_slow_on_names(const Registry& registry, std::string_view vhost, const Pattern& pattern);
 
 /// Names that a client may not declare: `amq.`.
 bool is_reserved_name(std::string_view name);

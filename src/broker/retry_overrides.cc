@@ -2,20 +2,17 @@
 #include "broker/retry_overrides.h"
 
 #include "broker/definition_codec.h"
+#include "broker/holding.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/meant_names.h"
+#include "broker/queue_retry.h"
 #include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
-
-PeerError no_retries(std::string_view queue, const std::string& vhost) {
-  return PeerError::soft(400, queue_named(std::string(queue), vhost) +
-                                  " does not have retries enabled; only a queue declared with "
-                                  "x-delayed-retry-min can have an override");
-}
 
 /// Under the registry's lock.
 Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vhost,
@@ -27,13 +24,32 @@ Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vho
   }
   auto entry = vhost.find_queue(queue);
   if (!entry) return no_queue(queue, vhost.name);
-  if (!entry->identity().retry_enabled) return no_retries(queue, vhost.name);
+  if (is_holding_name(queue)) return bad_request(internal_queue(queue, vhost.name).text);
   return entry;
+}
+
+Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes) {
+  const QueueIdentity& identity = entry.identity();
+  if (has_retries(identity, entry, changes)) return {};
+  const std::string queue = queue_named(identity.name, identity.vhost);
+  if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
+    return bad_request(queue + " cannot have retries because " + std::string(obstacle));
+  return bad_request("min is missing: " + queue +
+                     " gets no retries from its arguments or from a retry rule, so the override "
+                     "must set the first delay in milliseconds");
+}
+
+void note_retries_turned_on(QueueEntry& entry) {
+  entry.companion_gone_at.reset();
+  if (dead_letter_exchange_of(entry)) return;
+  log_for("broker")->warn(
+      "an override has turned retries on for {}, which has no dead-letter exchange; it drops a "
+      "message that reaches the delivery limit",
+      queue_named(entry.identity().name, entry.identity().vhost));
 }
 
 /// What the queue's settings are by now, so that of two changes the later one wins.
 void apply_effective(Core& core, QueueHandle& handle) {
-  std::lock_guard one_change(core.policy_mutex);
   QueueSettings settings;
   {
     std::shared_lock lock(core.registry.mutex);
@@ -51,23 +67,14 @@ Result<RetryInfo, PeerError> ManagementFace::queue_retry(std::string_view vhost_
                                                          std::string_view queue) {
   std::shared_lock lock(core_.registry.mutex);
   auto vhost = core_.registry.find_vhost(vhost_name);
-  if (!vhost) return PeerError::not_found("no vhost '" + std::string(vhost_name) + "'");
+  if (!vhost) return no_vhost(vhost_name);
   auto entry = find_retry_queue(*vhost, meant_queue(*vhost, queue));
   if (!entry) return entry.error();
-  const QueueSettings effective = core_.registry.effective((*entry)->identity(), **entry);
-  RetryInfo info;
-  info.declared = (*entry)->declared.retry;
-  info.declared_limit = (*entry)->declared.delivery_limit;
-  const FieldValue* type = (*entry)->arguments.find("x-delayed-retry-type");
-  if (type && type->text()) info.type = *type->text();
-  info.changes = (*entry)->retry_override;
-  info.effective = effective.retry;
-  info.effective_limit = effective.delivery_limit.value_or(kDefaultDeliveryLimit);
-  return info;
+  return retry_info(core_.registry, **entry);
 }
 
 void change_retry_override(Core& core, const Login* login, const std::string& vhost_name,
-                           const std::string& queue, const RetryOverride& changes,
+                           const std::string& queue, const std::optional<RetryOverride>& changes,
                            Answer<void> answer) {
   std::unique_lock lock(core.registry.mutex);
   const auto refuse = [&](PeerError error) {
@@ -75,14 +82,19 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
     answer(std::move(error));
   };
   auto vhost = core.registry.find_vhost(vhost_name);
-  if (!vhost) return refuse(PeerError::not_found("no vhost '" + vhost_name + "'"));
+  if (!vhost) return refuse(no_vhost(vhost_name));
   auto found = find_retry_queue(*vhost, queue);
   if (!found) return refuse(found.error());
   if (auto right = Core::check_right(*vhost, login, Right::configure, "queue", queue); !right) {
     return refuse(right.error());
   }
   QueueEntry& entry = **found;
-  entry.retry_override = changes;
+  if (changes) {
+    if (auto valid = check_override(entry, *changes); !valid) return refuse(valid.error());
+    if (!has_retries(entry.identity(), entry, entry.retry_override)) note_retries_turned_on(entry);
+  }
+  entry.retry_override = changes.value_or(RetryOverride());
+  ++entry.revision;
   DefinitionBatch batch;
   if (entry.stored()) {
     batch.puts.emplace_back(definition::queue_key(vhost_name, queue),
@@ -95,7 +107,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
 }
 
 void ManagementFace::put_retry_override(const Login& login, std::string vhost_name,
-                                        std::string queue, RetryOverride changes,
+                                        std::string queue, std::optional<RetryOverride> changes,
                                         Answer<void> answer) {
   queue = meant_queue(core_.registry, vhost_name, queue);
   after_what_was_sent(core_, [this, login, vhost_name, queue, changes, answer = std::move(answer)] {

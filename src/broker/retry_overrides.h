@@ -1,5 +1,6 @@
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "broker/core.h"
@@ -7,11 +8,11 @@
 
 namespace tarry {
 
-/// Replaces the override of a live queue (retry-rules 36); the answer comes when it is durable and
-/// in effect. First shard. `login`: who asks, for whom the right is checked; null (an import): may
-/// do it.
+/// Replaces the override of a live queue (retry-rules 36), or removes it if `changes` has no value.
+/// The answer comes when that is durable and in effect. Only the first shard may call it. An import
+/// has no `login` and needs no right.
 void change_retry_override(Core& core, const Login* login, const std::string& vhost,
-                           const std::string& queue, const RetryOverride& changes,
+                           const std::string& queue, const std::optional<RetryOverride>& changes,
                            Answer<void> answer);
 
 }  // namespace tarry

@@ -10,6 +10,7 @@
 #include "broker/meant_names.h"
 #include "broker/misspelt_arguments.h"
 #include "broker/passwords.h"
+#include "broker/queue_retry.h"
 #include "broker/success.h"
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
@@ -264,9 +265,11 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
   core_.registry.refresh_policy(*vhost_, checked->identity, *entry);
+  Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
   entry->handle =
       home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
   core_.registry.add_queue(*vhost_, entry);
+  log_if_rule_skips(*entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   DefinitionBatch batch;
   if (entry->stored()) {

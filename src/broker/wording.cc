@@ -4,6 +4,10 @@
 
 namespace tarry {
 
+PeerError no_vhost(std::string_view name) {
+  return PeerError::not_found("no vhost '" + std::string(name) + "'");
+}
+
 PeerError no_queue(std::string_view name, std::string_view vhost) {
   return PeerError::not_found("no " + queue_named(name, vhost));
 }

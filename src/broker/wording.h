@@ -38,6 +38,7 @@ std::string with_vhost(std::string text, const std::string& subject, std::string
 /// What HTTP answers with 400: `text` names what was wrong and what is allowed.
 PeerError bad_request(std::string text);
 
+PeerError no_vhost(std::string_view name);
 PeerError no_queue(std::string_view name, std::string_view vhost);
 PeerError no_exchange(std::string_view name, std::string_view vhost);
 PeerError locked_queue(std::string_view name, std::string_view vhost);

@@ -89,6 +89,7 @@ ManagementApi::ManagementApi(Management& broker, ProcessOperations* process)
   add_delayed_routes(router_, context_);
   add_redrive_routes(router_, context_);
   add_retry_routes(router_, context_);
+  add_retry_rule_routes(router_, context_);
   add_binding_routes(router_, context_);
   add_connection_routes(router_, context_);
   add_consumer_routes(router_, context_);

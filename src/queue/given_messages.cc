@@ -48,9 +48,10 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
                          std::function<void(WaitingOutcome)> done) {
   QueueContext& queue = parts.queue;
   WaitingOutcome outcome;
-  if (!queue.identity.retry_enabled) {
-    outcome.error = PeerError::precondition_failed(queue.label(
-        " has no retries, so messages cannot wait in it; declare it with x-delayed-retry-min"));
+  if (!queue.settings().retry_enabled) {
+    outcome.error = PeerError::precondition_failed(
+        queue.label(" has no retries, so messages cannot wait in it; declare it with "
+                    "x-delayed-retry-min, or set a retry rule or an override"));
   } else if (queue.disk_refuses()) {
     outcome.error = PeerError::soft(506, queue.label(": the disk is full or writes to it fail"));
   }

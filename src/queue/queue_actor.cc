@@ -120,10 +120,12 @@ void QueueActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t 
 }
 
 void QueueActor::apply(QueueSettings settings) {
-  if (queue_.gone()) return;
+  if (queue_.gone() || settings.revision < queue_.settings().revision) return;
+  const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
   queue_.set_settings(std::move(settings));
+  if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
   if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
   if (queue_.ttl_ms() != ttl_before_ms) {
     expiry_.ttl_changed();

@@ -21,7 +21,7 @@ Retries::Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetter
               (queue.id.value * 0x9E3779B97F4A7C15)) {}
 
 bool Retries::delays(Outcome outcome) const {
-  if (!queue_.identity.retry_enabled) return false;
+  if (!queue_.settings().retry_enabled) return false;
   const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed;
   const bool returned = outcome == Outcome::nack_requeue || outcome == Outcome::timed_out;
   switch (queue_.settings().retry.type) {
@@ -40,14 +40,15 @@ bool Retries::delays(Outcome outcome) const {
 void Retries::reject(Lane& lane, const SettleRun& settled) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
   for (uint32_t i = 0; i < settled.run.count; ++i)
-    decide(lane,
-           {lane.number, nth_of(settled.run, i), settled.counter, each, queue_.now_ceil_ms()});
+    decide(lane, {lane.number, nth_of(settled.run, i), settled.counter, each,
+                  delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms()});
 }
 
 void Retries::reject(Lane& lane, OwnWord word) {
   const SettleRun settled = word.delivery;
+  const uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
   decide(lane, {lane.number, settled.run.first, settled.counter,
-                static_cast<uint32_t>(settled.body_bytes), queue_.now_ceil_ms(),
+                static_cast<uint32_t>(settled.body_bytes), delay_ms, queue_.now_ceil_ms(),
                 std::make_unique<OwnWord>(std::move(word))});
 }
 
@@ -86,20 +87,22 @@ void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
   answers_.confirm_settlement(*rejection.word);
 }
 
-/// `counter` is the number of this retry, starting at 1.
-uint64_t Retries::delay_ms_of(const Rejection& rejection, uint32_t counter) {
+/// `counter` belongs to the rejected delivery. No delay exceeds kDelayMsMax, so it fits in 32 bits.
+uint32_t Retries::delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms) {
   const RetrySettings& retry = queue_.settings().retry;
-  if (rejection.word && rejection.word->delay_ms)
-    return std::min({*rejection.word->delay_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax});
-  const uint64_t delay_ms = retry_delay_ms(retry, counter);
-  return retry.jitter_percent > 0 ? jittered_delay_ms(retry, delay_ms, jitter_() >> 20) : delay_ms;
+  if (asked_ms)
+    return static_cast<uint32_t>(
+        std::min({*asked_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax}));
+  uint64_t delay_ms = retry_delay_ms(retry, raised(counter));
+  if (retry.jitter_percent > 0) delay_ms = jittered_delay_ms(retry, delay_ms, jitter_() >> 20);
+  return static_cast<uint32_t>(delay_ms);
 }
 
 /// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that
 /// wakes the queue. `record` is given if the message may expire and could be read.
 void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record) {
   const uint32_t counter = raised(rejection.counter);
-  const auto delay_ms = static_cast<uint32_t>(delay_ms_of(rejection, counter));
+  const uint32_t delay_ms = rejection.delay_ms;
   const uint64_t due_ms = due_after(rejection.rejected_ms, delay_ms);
   ParkEvent event{due_ms, rejection.rejected_ms, counter, delay_ms,
                   rejection.word ? std::string_view(rejection.word->error) : std::string_view()};

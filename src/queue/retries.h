@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <random>
 #include <vector>
 
@@ -53,6 +54,7 @@ class Retries {
     Position position;
     uint32_t counter;  // the x-delivery-count of the rejected delivery
     uint32_t body_bytes;
+    uint32_t delay_ms;  // is fixed at once, because the settings may change while it is undecided
     uint64_t rejected_ms;
     std::unique_ptr<OwnWord> word = nullptr;  // set if it came as a publish to amq.retry
   };
@@ -60,7 +62,7 @@ class Retries {
   void decide(Lane& lane, Rejection rejection);
   void decide_again();
   void kill(Lane& lane, const Rejection& rejection, DeathReason reason);
-  uint64_t delay_ms_of(const Rejection& rejection, uint32_t counter);
+  uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
   void park(Lane& lane, const Rejection& rejection, const RecordView* record);
   void forget_undecided(Answers::Verdict verdict);
   void release_replies();

@@ -27,6 +27,7 @@ void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
   for (const SettleRun& run : runs) settle_run(outcome, run);
+  if (unacked_ == 0) uncounted_out_ = false;
   queue_.schedule();
 }
 
@@ -105,8 +106,9 @@ void Settlement::settle(OwnWord word) {
     paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
     // A positive confirm would promise that the counter, the delay and the error text are stored.
     return answers_.confirm_settlement(word, Answers::Verdict::refused);
-  } else if (queue_.identity.retry_enabled) {
-    // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply.
+  } else if (queue_.settings().retry_enabled || word.delay_ms) {
+    // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply. A delay
+    // that the session has accepted holds even if retries have been turned off since.
     return retries_.reject(lane, std::move(word));
   } else if (has_reached_limit(settled)) {
     dead_letters_.kill_and_log(lane, position, DeathReason::delivery_limit, settled.counter,
@@ -124,14 +126,34 @@ bool Settlement::has_reached_limit(const SettleRun& settled) const {
 }
 
 /// A queue that does not count deliveries keeps the counter only in memory. It is needed for the
-/// redelivered flag, and for a limit that a policy sets later.
+/// redelivered flag, and for a limit or retries that an operator sets later.
 void Settlement::requeue(Lane& lane, const SettleRun& settled) {
   const uint32_t counter = raised(settled.counter);
-  const bool counts = queue_.counts_deliveries();
-  lane.log->requeue(settled.run, counter, counts);
-  // A raised counter must be on the disk before a client sees it (retry-rules 16).
-  const Ticket ticket = counts && queue_.identity.durable ? queue_.store.ticket() : 0;
+  Ticket ticket = 0;
+  if (queue_.counts_deliveries())
+    ticket = store_counter(lane, settled.run, counter);
+  else
+    lane.log->requeue(settled.run, counter, false);
   add_requeued(lane, {settled.run, counter, true, settled.body_bytes, ticket});
+}
+
+/// A counter must be on the disk before a client sees it (retry-rules 16), so the run may be
+/// delivered only when the returned ticket has passed.
+Ticket Settlement::store_counter(Lane& lane, const Run& run, uint32_t counter) {
+  lane.log->requeue(run, counter, true);
+  return queue_.identity.durable ? queue_.store.ticket() : 0;
+}
+
+void Settlement::begin_counting() {
+  uncounted_out_ = unacked_ > 0;
+  for (Lane* lane : lanes_.all()) {
+    const auto returned =
+        lane->requeued.take_if([](const auto& entry) { return entry.counter > 0; });
+    for (RequeuedRuns::Entry entry : returned) {
+      entry.ticket = store_counter(*lane, entry.run, entry.counter);
+      lane->requeued.add(entry);
+    }
+  }
 }
 
 /// Returns each message to the place that it was taken from, with its counter unchanged.
@@ -141,7 +163,7 @@ void Settlement::put_back(Lane& lane, const SettleRun& settled) {
   const bool maybe_paced = lane.paced && lane.paced->in_use();
   if (!maybe_paced && !lane.may_be_return(counter)) {
     lane.log->note_no_delivery(settled.run, counter);
-    return add_requeued(lane, {settled.run, counter, counter > 0, settled.body_bytes, 0});
+    return put_back_requeued(lane, settled.run, counter, settled.body_bytes);
   }
   const uint64_t each = settled.body_bytes / settled.run.count;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
@@ -153,13 +175,20 @@ void Settlement::put_back(Lane& lane, const SettleRun& settled) {
     lane.log->note_no_delivery({position, 1}, counter);
     const auto out = lane.returns_out.find(position_key(position));
     if (out == lane.returns_out.end()) {
-      add_requeued(lane, {{position, 1}, counter, counter > 0, each, 0});
+      put_back_requeued(lane, {position, 1}, counter, each);
       continue;
     }
     lane.returns.add(out->second, {position, counter, static_cast<uint32_t>(each)});
     expiry_.watch_returned(lane, position, out->second);
     lane.returns_out.erase(out);
   }
+}
+
+void Settlement::put_back_requeued(Lane& lane, const Run& run, uint32_t counter,
+                                   uint64_t body_bytes) {
+  const bool maybe_unstored = uncounted_out_ && counter > 0 && queue_.counts_deliveries();
+  const Ticket ticket = maybe_unstored ? store_counter(lane, run, counter) : 0;
+  add_requeued(lane, {run, counter, counter > 0, body_bytes, ticket});
 }
 
 void Settlement::add_requeued(Lane& lane, const RequeuedRuns::Entry& entry) {

@@ -38,6 +38,10 @@ class Settlement {
   /// Takes back deliveries that have never reached their client.
   void take_back(ConsumerId consumer, std::span<const Delivery> deliveries);
 
+  /// Call this when the queue begins to count deliveries. It stores the counters that were only in
+  /// memory, so that a crash cannot lower them once they have been shown (retry-rules 44).
+  void begin_counting();
+
   void check_disk() { paced_.check_disk(); }
   /// The queue has ended, so no settlement is expected any more.
   void end() { unacked_ = unacked_bytes_ = 0; }
@@ -51,7 +55,9 @@ class Settlement {
     return queue_.counts_deliveries() ? settled.counter : 0;
   }
   void requeue(Lane& lane, const SettleRun& settled);
+  Ticket store_counter(Lane& lane, const Run& run, uint32_t counter);
   void put_back(Lane& lane, const SettleRun& settled);
+  void put_back_requeued(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);
   void add_requeued(Lane& lane, const RequeuedRuns::Entry& entry);
 
   QueueContext& queue_;
@@ -63,6 +69,7 @@ class Settlement {
   Consumers& consumers_;
 
   uint64_t unacked_ = 0, unacked_bytes_ = 0;
+  bool uncounted_out_ = false;  // Deliveries from before begin_counting() may still be out.
   PacedRequeues paced_;
 };
 

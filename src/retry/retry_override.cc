@@ -1,27 +1,11 @@
 #include "tarrymq/retry/retry_override.h"
 
 #include <algorithm>
-#include <array>
 
 namespace tarry {
 namespace {
 
-struct OverrideKey {
-  std::string_view name;
-  std::optional<uint64_t> RetryOverride::*value;
-  int64_t min, max;
-  std::string_view unit;
-};
-constexpr std::array<OverrideKey, 6> kOverrideKeys{{
-    {"min", &RetryOverride::min_ms, 1, INT64_MAX, " (milliseconds)"},
-    {"multiplier", &RetryOverride::multiplier, 1, INT64_MAX, ""},
-    {"max", &RetryOverride::max_ms, 1, INT64_MAX, " (milliseconds)"},
-    {"limit", &RetryOverride::limit, 0, INT64_MAX, ""},
-    {"jitter", &RetryOverride::jitter_percent, 0, 100, " (percent)"},
-    {"max_age", &RetryOverride::max_age_ms, 1, INT64_MAX, " (milliseconds)"},
-}};
-
-std::string allowed_values(const OverrideKey& key) {
+std::string allowed_values(const RetryKey& key) {
   std::string text = "an integer ";
   if (key.max == INT64_MAX) {
     text += ">= " + std::to_string(key.min);
@@ -44,11 +28,12 @@ uint64_t shortest_ms(const RetrySettings& settings, uint64_t delay_ms) {
 
 Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view key,
                                           const ArgumentValue& value) {
-  const auto known = std::find_if(kOverrideKeys.begin(), kOverrideKeys.end(),
-                                  [&](const OverrideKey& k) { return k.name == key; });
-  if (known == kOverrideKeys.end()) {
+  const auto known = std::find_if(kRetryKeys.begin(), kRetryKeys.end(),
+                                  [&](const RetryKey& k) { return k.name == key; });
+  if (known == kRetryKeys.end()) {
     return "unknown key '" + std::string(key) +
-           "': expected min, multiplier, max, limit, jitter or max_age";
+           "': expected min, multiplier, max, limit, jitter or max_age" +
+           (key == "type" ? "; only the queue argument x-delayed-retry-type sets the type" : "");
   }
   const auto* number = std::get_if<int64_t>(&value);
   if (!number || *number < known->min || *number > known->max) {
@@ -57,6 +42,13 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
   }
   out.*known->value = static_cast<uint64_t>(*number);
   return {};
+}
+
+RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback) {
+  for (const RetryKey& key : kRetryKeys) {
+    if (!(settings.*key.value)) settings.*key.value = fallback.*key.value;
+  }
+  return settings;
 }
 
 RetrySettings with_override(RetrySettings declared, const RetryOverride& changes) {

@@ -2,26 +2,16 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/shortened_header.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
-/// Returns the header as it was published, with the counter where the queue shows it (retry-rules
-/// 14) and the last consumer's error text (retry-rules 35). It is valid until the next call.
+/// The result is valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery) {
-  const ByteSpan stored = delivery.record.header;
-  const int64_t count = delivery.show_counter ? delivery.counter : 0;
-  if (count == 0 && delivery.last_error.empty()) return stored;
-  auto view = PropertiesView::parse(stored);
-  if (!view) return stored;  // It was checked at the publish, so an old record is served as it is.
-  rewritten_header_.clear();
-  if (delivery.last_error.empty()) {
-    append_with_delivery_count(rewritten_header_, stored, *view, count);
-  } else {
-    append_with_last_error(rewritten_header_, stored, *view, count, delivery.last_error);
-  }
-  return as_bytes(rewritten_header_);
+  return delivered_header(rewritten_header_, delivery.record.header, delivery.shown_counter(),
+                          delivery.last_error);
 }
 
 void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
@@ -43,7 +33,8 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     }
   }
   (consumer.no_ack ? delivered_no_ack_ : delivered_) += batch.size();
-  if (!consumer.no_ack && consumer.queue.handle->identity.retry_enabled)
+  if (!consumer.no_ack &&
+      consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed))
     unacked_.count_retriable(batch.size());
   if (!consumer.no_ack) limited_out_ += batch.size();
   if (consumer.granted > 0) {

@@ -304,7 +304,7 @@ class QueueWorld : public ::testing::Test {
     on_shard([&] { queue_ = queues_->create(QueueId(++next_id_), identity_, settings_); });
   }
   void retry_queue(uint64_t min_ms, std::optional<uint64_t> multiplier = 1, uint64_t limit = 20) {
-    identity_.retry_enabled = true;
+    settings_.retry_enabled = true;
     settings_.retry.min_ms = min_ms;
     settings_.retry.multiplier = multiplier;
     settings_.delivery_limit = limit;

@@ -102,6 +102,7 @@ struct QueueInfo {
   std::string policy, operator_policy;     // names, "" if none
   FieldTable effective_policy_definition;  // policy and operator policy merged
   std::optional<uint64_t> delivery_limit;  // the effective one
+  std::string retry_rule;                  // name, "" if none
   ConnectionId exclusive_owner;
   QueueNumbers numbers;
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
@@ -123,14 +124,17 @@ struct BindingEnds {
   std::optional<std::string> source{}, destination{};
   bool destination_is_queue = true;
 };
-/// A queue's retries as declared, as an operator has changed them, and as they are (retry-rules
-/// 36).
+/// A queue's retry settings, and the three sources that they are merged from (retry-rules 43).
 struct RetryInfo {
-  RetrySettings declared, effective;
-  std::optional<uint64_t> declared_limit;  // none: not declared
-  std::string type;                        // x-delayed-retry-type, "" if not declared
-  RetryOverride changes;
-  uint64_t effective_limit = 0;  // policies included
+  RetryOverride changes, declared, rule_settings;
+  std::string rule;      // name, "" if none
+  std::string type;      // x-delayed-retry-type, "" if not declared
+  std::string obstacle;  // why the queue cannot have retries, "" if it can
+  bool enabled = false;
+  RetrySettings effective;                  // only meaningful when enabled
+  std::optional<uint64_t> effective_limit;  // policies included
+  bool limit_from_policy = false;
+  std::optional<std::string> dead_letter_exchange;
 };
 struct ConsumerView {
   std::string vhost, queue;
@@ -197,6 +201,7 @@ struct ImportReport {
       skipped;  // one line each: what was left out and why (retry-rules 7 and 21)
 };
 class RetryOperations;
+class RetryRuleOperations;
 struct Scope {  // what a listing covers; "" is everything
   std::string vhost;
 };
@@ -213,6 +218,8 @@ class Management {
 
   /// Waiting messages and redrives (retry_operations.h). Null in a face that has none.
   virtual RetryOperations* retry_operations() { return nullptr; }
+  /// Retry rules (retry_rules.h). Null in a face that has none.
+  virtual RetryRuleOperations* retry_rules() { return nullptr; }
 
   // -- Who
   /// Null after login_failure_delay_ms if refused.
@@ -323,13 +330,14 @@ class Management {
                             Answer<std::vector<GotMessage>> answer) = 0;
 
   // -- Retry override (retry-rules 36)
-  /// 404: no such queue; 400: one without retries.
+  /// 404: no such queue; 400: an internal one.
   virtual Result<RetryInfo, PeerError> queue_retry(std::string_view vhost,
                                                    std::string_view queue) = 0;
-  /// Replaces the whole override, for rejections from then on; an empty one removes it. Answered
-  /// when durable. Needs the right to configure the queue. Errors as above.
+  /// Replaces the whole override, for rejections from then on; no value removes it. Answered
+  /// when durable. Needs the right to configure the queue. Errors as above, and 400 if the queue
+  /// would have no retries with the override.
   virtual void put_retry_override(const Login& login, std::string vhost, std::string queue,
-                                  RetryOverride changes, Answer<void> answer) = 0;
+                                  std::optional<RetryOverride> changes, Answer<void> answer) = 0;
 
   // -- Policies and parameters
   virtual std::vector<PolicyInfo> policies(const Scope& scope, bool operator_policies) = 0;

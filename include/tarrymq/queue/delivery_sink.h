@@ -24,6 +24,10 @@ struct Delivery {
       false;  // put x-delivery-count into the headers (retry-rules 14; never when counter is 0)
   std::string_view
       last_error;  // put x-last-error into the headers (retry-rules 35); "": no. Lives for the call
+
+  std::optional<uint32_t> shown_counter() const {
+    return show_counter ? std::optional(counter) : std::nullopt;
+  }
 };
 
 /// Publishes of one channel that were stored (durably where that is owed) or refused by a queue.

@@ -150,9 +150,10 @@ class QueueFigures {
   uint64_t operator[](Figure figure) const;
   QueueNumbers read() const;
 
-  // Sessions need this state of the queue. It is not shown to operators.
+  // Sessions and listings need this state of the queue.
   std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
+  std::atomic<bool> retry_enabled{false};
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:

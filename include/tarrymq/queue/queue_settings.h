@@ -22,20 +22,22 @@ struct QueueIdentity {
   bool auto_delete = false;
   uint16_t max_priority = 0;  // 0: no priorities; else lanes 0..max_priority (<= 255)
   bool single_active_consumer = false;
-  bool retry_enabled = false;  // it has a companion amq.retry-<name>
   std::optional<Deduplication> deduplication{};
   /// The name of the delayed exchange, if the type is `holding`.
   std::string holds_for{};
 };
 
 /// The settings that may change while a queue exists. The broker merges them from the arguments,
-/// the policies and the retry override.
+/// the policies, the retry rule and the retry override.
 struct QueueSettings {
   std::optional<uint64_t> message_ttl_ms;
   std::optional<uint64_t> expires_ms;        // >= 1
   std::optional<uint64_t> max_length;        // ready messages
   std::optional<uint64_t> max_length_bytes;  // their bodies
   Overflow overflow = Overflow::drop_head;
+  bool retry_enabled = false;
+  /// Grows with each change. Several threads send changes, so a queue may get an older one later.
+  uint32_t revision = 0;
   std::optional<std::string> dead_letter_exchange;  // "" is the default exchange
   std::optional<std::string> dead_letter_routing_key;
   bool dead_letter_at_least_once =

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
@@ -13,13 +14,32 @@
 
 namespace tarry {
 
-/// What an operator has changed of a live queue's retries (retry-rules 36), or what a preview asks
-/// about. Unset: as declared. Ranges are those of the arguments (retry-rules, sections 1 and 7).
+/// Retry settings of which each may be unset. An override (retry-rules 36), a retry rule and a
+/// preview have this form. Ranges are those of the arguments (retry-rules, sections 1 and 7).
 struct RetryOverride {
   std::optional<uint64_t> min_ms, multiplier, max_ms, limit, jitter_percent, max_age_ms;
   bool empty() const { return *this == RetryOverride(); }
   friend bool operator==(const RetryOverride&, const RetryOverride&) = default;
 };
+
+/// A setting with its key in JSON and in stored definitions, and its range.
+struct RetryKey {
+  const char* name;
+  std::optional<uint64_t> RetryOverride::*value;
+  int64_t min, max;
+  std::string_view unit;
+};
+inline constexpr std::array<RetryKey, 6> kRetryKeys{{
+    {"min", &RetryOverride::min_ms, 1, INT64_MAX, " (milliseconds)"},
+    {"multiplier", &RetryOverride::multiplier, 1, INT64_MAX, ""},
+    {"max", &RetryOverride::max_ms, 1, INT64_MAX, " (milliseconds)"},
+    {"limit", &RetryOverride::limit, 0, INT64_MAX, ""},
+    {"jitter", &RetryOverride::jitter_percent, 0, 100, " (percent)"},
+    {"max_age", &RetryOverride::max_age_ms, 1, INT64_MAX, " (milliseconds)"},
+}};
+
+/// Returns `settings` with each unset value taken from `fallback`.
+RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback);
 
 /// Sets one value by its key in the HTTP API: min, multiplier, max, limit, jitter or max_age
 /// (retry-rules, section 8). The error names the key, what the value was and what is allowed.

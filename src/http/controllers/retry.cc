@@ -3,6 +3,7 @@
 #include <charconv>
 
 #include "http/controllers/common.h"
+#include "http/controllers/retry_json.h"
 #include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {
@@ -13,23 +14,60 @@ Json or_null(const std::optional<Value>& value) {
   return value ? Json(*value) : Json();
 }
 
-Json settings_json(const RetrySettings& settings, const std::optional<uint64_t>& limit,
-                   const std::string& type) {
-  return Json{{"min", settings.min_ms},
-              {"multiplier", or_null(settings.multiplier)},
-              {"max", or_null(settings.max_ms)},
-              {"limit", or_null(limit)},
-              {"jitter", settings.jitter_percent},
-              {"max_age", or_null(settings.max_age_ms)},
-              {"type", type.empty() ? Json() : Json(type)}};
+/// Unlike to_json(), this writes every key.
+Json settings_json(const RetryOverride& settings, const std::string& type) {
+  Json out{{"type", type.empty() ? Json() : Json(type)}};
+  for (const RetryKey& key : kRetryKeys) out[key.name] = or_null(settings.*key.value);
+  return out;
 }
 
-void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit) {
-  const RetrySchedule schedule = retry_schedule(settings, limit);
-  out["schedule"] = schedule.delays_ms;
-  if (schedule.cut) out["schedule_truncated"] = true;
-  out["total_ms"] = schedule.total_ms;
-  out["deliveries_max"] = schedule.deliveries_max;
+RetryOverride effective_values(const RetryInfo& info) {
+  RetryOverride out;
+  out.limit = info.effective_limit;
+  if (!info.enabled) return out;
+  out.min_ms = info.effective.min_ms;
+  out.multiplier = info.effective.multiplier;
+  out.max_ms = info.effective.max_ms;
+  out.jitter_percent = info.effective.jitter_percent;
+  out.max_age_ms = info.effective.max_age_ms;
+  return out;
+}
+
+const char* source_of(const RetryInfo& info, const RetryKey& key) {
+  if (key.value == &RetryOverride::limit && info.limit_from_policy) return "policy";
+  if (info.enabled && info.changes.*key.value) return "override";
+  if (info.declared.*key.value) return "declared";
+  return info.rule_settings.*key.value ? "rule" : "default";
+}
+
+Json retry_json(const RetryInfo& info) {
+  RetryOverride declared = info.declared;
+  if (declared.min_ms && !declared.jitter_percent) declared.jitter_percent = 0;
+  const RetryOverride effective = effective_values(info);
+  Json out{{"enabled", info.enabled},
+           {"unavailable", info.obstacle.empty() ? Json() : Json(info.obstacle)},
+           {"declared", settings_json(declared, info.type)},
+           {"override", to_json(info.changes)},
+           {"rule", nullptr},
+           {"effective",
+            settings_json(effective, info.enabled && info.type == "disabled" ? "" : info.type)},
+           {"sources", Json::object()},
+           {"dead_letter_exchange", or_null(info.dead_letter_exchange)}};
+  if (!info.rule.empty()) {
+    out["rule"] = to_json(info.rule_settings);
+    out["rule"]["name"] = info.rule;
+  }
+  for (const RetryKey& key : kRetryKeys) {
+    if (effective.*key.value) out["sources"][key.name] = source_of(info, key);
+  }
+  if (info.enabled) {
+    put_schedule(out, info.effective, effective.limit.value_or(kDefaultDeliveryLimit));
+  } else {
+    out["schedule"] = Json::array();
+    out["total_ms"] = 0;
+    out["deliveries_max"] = effective.limit ? Json(*effective.limit + 1) : Json();
+  }
+  return out;
 }
 
 Response get_retry(Context& context, const Request& request) {
@@ -38,11 +76,7 @@ Response get_retry(Context& context, const Request& request) {
     return std::move(*refusal);
   const auto info = context.broker.queue_retry(vhost, request.capture(1));
   if (!info) return error_response(info.error());
-  Json out{{"declared", settings_json(info->declared, info->declared_limit, info->type)},
-           {"override", to_json(info->changes)},
-           {"effective", settings_json(info->effective, info->effective_limit, info->type)}};
-  put_schedule(out, info->effective, info->effective_limit);
-  return Response::json(out);
+  return Response::json(retry_json(*info));
 }
 
 void put_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -56,7 +90,7 @@ void put_retry(Context& context, std::shared_ptr<Request> request, Responder res
 
 void delete_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
   context.broker.put_retry_override(login_of(*request), request->capture(0), request->capture(1),
-                                    {}, no_content(responder));
+                                    std::nullopt, no_content(responder));
 }
 
 /// A query's value: an integer if it is one.
@@ -90,6 +124,14 @@ Response preview(Context&, const Request& request) {
 }
 
 }  // namespace
+
+void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit) {
+  const RetrySchedule schedule = retry_schedule(settings, limit);
+  out["schedule"] = schedule.delays_ms;
+  if (schedule.cut) out["schedule_truncated"] = true;
+  out["total_ms"] = schedule.total_ms;
+  out["deliveries_max"] = schedule.deliveries_max;
+}
 
 void add_retry_routes(Router& router, Context& context) {
   constexpr const char* kPath = "/api/queues/{vhost}/{queue}/retry";

@@ -24,6 +24,8 @@ bool only_known(const Json& object, std::initializer_list<std::string_view> know
                 const std::string& what, BodyReader& reader);
 /// Text, or a number or boolean as one would write it.
 std::optional<std::string> text_or_number(const Json& object, const char* key, BodyReader& reader);
+/// Adds `schedule`, `total_ms` and `deliveries_max` to an object.
+void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit);
 /// A handler with its context, as the router takes it.
 inline Handler with_context(Context& context,
                             void (*handler)(Context&, std::shared_ptr<Request>, Responder)) {

@@ -95,7 +95,7 @@ TEST(Declare, Rule1_MinTurnsRetriesOnAndTheDeclaredLimitIsKeptApartFromTheDefaul
   auto checked = check_queue("/", with({{"x-delayed-retry-min", FieldValue::int32(500)},
                                         {"x-delayed-retry-multiplier", FieldValue::int32(2)}}));
   ASSERT_TRUE(checked);
-  EXPECT_TRUE(checked->identity.retry_enabled);
+  EXPECT_TRUE(checked->settings.retry_enabled);
   EXPECT_EQ(checked->settings.retry.min_ms, 500u);
   EXPECT_EQ(checked->settings.retry.multiplier, 2u);
   EXPECT_EQ(checked->settings.delivery_limit, std::nullopt);

@@ -206,7 +206,7 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
   other["queues"][0]["name"] = "plain";
   other["queues"][0]["arguments"] = json::object();
   other["queues"][0]["retry_override"] = {{"limit", 3}};
-  EXPECT_TRUE(names(import(other), "queue 'plain' in vhost '/' does not have retries enabled"));
+  EXPECT_TRUE(names(import(other), "min is missing: queue 'plain' in vhost '/' gets no retries"));
   EXPECT_TRUE(management().queue("/", "plain"));
 }
 

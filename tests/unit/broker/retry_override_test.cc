@@ -35,7 +35,7 @@ TEST_F(RetryOverrides, Rule36_ItIsDurableAndShownBesideWhatWasDeclared) {
     auto info = management().queue_retry("/", "q");
     ASSERT_TRUE(info);
     EXPECT_EQ(info->declared.min_ms, 500u);
-    EXPECT_EQ(info->declared_limit, 5u);
+    EXPECT_EQ(info->declared.limit, 5u);
     EXPECT_EQ(info->changes, changes_of(20, 2));
     EXPECT_EQ(info->effective.min_ms, 20u);
     EXPECT_EQ(info->effective_limit, 2u);
@@ -67,11 +67,11 @@ TEST_F(RetryOverrides, Rule36_APolicysDeliveryLimitStillCountsIfItIsLower) {
   EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 1u);
 }
 
-TEST_F(RetryOverrides, Rule36_OnlyForQueuesWithRetriesAndForWhoMayConfigureThem) {
+TEST_F(RetryOverrides, Rule36_ItNeedsAMinimumAndTheRightToConfigureTheQueue) {
   ASSERT_TRUE(declare(queue("plain")));
-  EXPECT_EQ(refused(put_override("plain", changes_of(20, {}))).code, 400);
+  EXPECT_EQ(refused(put_override("plain", changes_of({}, 3))).code, 400);
   EXPECT_EQ(refused(put_override("missing", changes_of(20, {}))).code, 404);
-  EXPECT_EQ(management().queue_retry("/", "plain").error().code, 400);
+  EXPECT_FALSE(management().queue_retry("/", "plain")->enabled);
   EXPECT_EQ(management().queue_retry("nowhere", "q").error().code, 404);
   const auto companion = management().queue_retry("/", "amq.retry-q");
   EXPECT_EQ(companion.error().code, 400);

@@ -262,10 +262,10 @@ class FakeManagement : public Management {
     if (auto error = std::exchange(next_error, std::nullopt)) return *error;
     return retry_info;
   }
-  void put_retry_override(const Login&, std::string, std::string name, RetryOverride changes,
-                          Answer<void> answer) override {
+  void put_retry_override(const Login&, std::string, std::string name,
+                          std::optional<RetryOverride> changes, Answer<void> answer) override {
     overridden_queue = std::move(name);
-    retry_info.changes = changes;
+    retry_info.changes = changes.value_or(RetryOverride());
     give(answer);
   }
 

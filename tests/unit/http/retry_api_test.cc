@@ -16,7 +16,8 @@ class RetryApi : public ManagementWorld {
     broker.retry_info.declared.multiplier = broker.retry_info.effective.multiplier = 2;
     broker.retry_info.effective.max_ms = 3000;
     broker.retry_info.changes.max_ms = 3000;
-    broker.retry_info.declared_limit = broker.retry_info.effective_limit = 4;
+    broker.retry_info.declared.limit = broker.retry_info.effective_limit = 4;
+    broker.retry_info.enabled = true;
   }
 };
 
@@ -25,7 +26,8 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
   ASSERT_EQ(reply.status, 200);
   EXPECT_EQ(reply.json(), Json::parse(R"({
     "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null},
-    "override": {"max": 3000},
+    "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
+    "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
     "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null},
     "schedule": [500, 1000, 2000, 3000], "total_ms": 6500, "deliveries_max": 5})"));
 }
@@ -57,7 +59,8 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
       {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
       {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
       {R"({"type": "all"})",
-       "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age"}};
+       "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age; only the "
+       "queue argument x-delayed-retry-type sets the type"}};
   for (const auto& [body, reason] : cases) {
     const auto reply = client->call("PUT", kRetryPath, body);
     EXPECT_EQ(reply.status, 400) << body;
@@ -69,7 +72,7 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
 TEST_F(RetryApi, Rule36_WhatTheBrokerRefusesIsShown) {
   broker.next_error = PeerError::not_found("no queue 'q' in vhost '/'");
   EXPECT_EQ(client->call("GET", kRetryPath).status, 404);
-  broker.next_error = PeerError::soft(400, "queue 'q' in vhost '/' does not have retries enabled");
+  broker.next_error = PeerError::soft(400, "min is missing");
   EXPECT_EQ(client->call("PUT", kRetryPath, R"({"min": 5})").status, 400);
   EXPECT_EQ(client->call("GET", kRetryPath, "", TestClient::kTenant).status, 403);
 }

@@ -570,7 +570,7 @@ TEST_F(Waiting, GivenMessagesWaitOnWithTheirDelayAndCounterAlsoAfterARestart) {
 }
 
 TEST_F(Waiting, GivenMessagesNeedAQueueWithRetries) {
-  identity_.retry_enabled = false;
+  settings_.retry_enabled = false;
   declare();
   std::optional<WaitingOutcome> parked;
   on_shard([&] { queue_->park_given({GivenMessage{}}, [&](WaitingOutcome o) { parked = o; }); });

@@ -186,9 +186,9 @@ std::shared_ptr<QueueHandle> FakeHome::make_queue(std::string name, bool retry_e
   QueueIdentity identity;
   identity.name = std::move(name);
   identity.vhost = "/";
-  identity.retry_enabled = retry_enabled;
   queues_.push_back(std::make_shared<FakeQueue>());
   queues_.back()->profile.identity = std::move(identity);
+  queues_.back()->profile.figures.retry_enabled = retry_enabled;
   return std::make_shared<FakeHandle>(QueueId(++last_id), shard(), queues_.back());
 }
 

@@ -1,0 +1,59 @@
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/retry/retry_override.h"
+#include "tarrymq/runtime/result.h"
+#include "tarrymq/session/vhost_port.h"
+
+namespace tarry {
+
+/// Gives retries to the queues whose names match a pattern (retry-rules 43).
+struct RetryRuleInfo {
+  std::string vhost, name, pattern;
+  int64_t priority = 0;
+  RetryOverride settings;
+};
+
+/// A queue's name, and a reason or another name that belongs to it.
+struct QueueNote {
+  std::string queue, text;
+  friend bool operator<(const QueueNote& a, const QueueNote& b) { return a.queue < b.queue; }
+};
+
+/// A rule and what it does at present.
+struct RetryRuleState {
+  RetryRuleInfo rule;
+  uint64_t queues = 0;  // that take their settings from the rule
+  uint64_t without_dead_letter_exchange = 0;
+  std::vector<QueueNote> skipped{};  // cannot have retries; the text is the reason
+};
+
+/// What a rule would do. Each list is sorted by the queues' names.
+struct RetryRulePreview {
+  RetryRuleState state;
+  std::vector<std::string> queues{}, without_dead_letter_exchange{};
+  std::vector<QueueNote> missing_exchanges{};  // The text names a dead-letter exchange.
+  std::vector<QueueNote> overruled{};          // The text names the rule that wins.
+};
+
+/// The part of Management for retry rules. Any thread may call it, and it checks no rights. An
+/// invalid rule is error 400, and a missing vhost or rule is 404.
+class RetryRuleOperations {
+ public:
+  virtual ~RetryRuleOperations() = default;
+
+  /// The vhost "" stands for all vhosts. This and preview() visit every queue, so a shard should
+  /// not call them.
+  virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
+  virtual Result<RetryRulePreview, PeerError> preview(RetryRuleInfo rule) = 0;
+  /// Queues that are declared after the call see the change. The answer comes when it is durable
+  /// and has reached all other queues. It is true if the rule is new.
+  virtual void put(RetryRuleInfo rule, Answer<bool> answer) = 0;
+  virtual void remove(std::string vhost, std::string name, Answer<void> answer) = 0;
+};
+
+}  // namespace tarry

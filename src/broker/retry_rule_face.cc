@@ -1,0 +1,158 @@
+#include "broker/retry_rule_face.h"
+
+#include <algorithm>
+#include <unordered_map>
+#include <utility>
+
+#include "broker/definition_codec.h"
+#include "broker/definition_memory.h"
+#include "broker/in_force.h"
+#include "broker/queue_retry.h"
+#include "broker/success.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
+
+namespace tarry {
+namespace {
+
+/// What a preview needs of a queue. It is copied, so that the matching holds no lock.
+struct RuleCandidate {
+  std::string name;
+  std::string_view obstacle;
+  bool has_exchange = false;
+  std::string missing_exchange{};  // The default exchange always exists, so "" means none.
+};
+
+RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry) {
+  const std::string* exchange = dead_letter_exchange_of(entry);
+  RuleCandidate queue{entry.identity().name, retry_rule_obstacle(entry.identity(), entry),
+                      exchange != nullptr};
+  if (exchange && !vhost.find_exchange(without_line_ends(*exchange)))
+    queue.missing_exchange = without_line_ends(*exchange);
+  return queue;
+}
+
+void add_covered_queue(RuleCandidate queue, RetryRulePreview& out) {
+  if (!queue.has_exchange) out.without_dead_letter_exchange.push_back(queue.name);
+  if (!queue.missing_exchange.empty())
+    out.missing_exchanges.push_back({queue.name, std::move(queue.missing_exchange)});
+  out.queues.push_back(std::move(queue.name));
+}
+
+void add_rule_states(const Vhost& vhost, std::vector<RetryRuleState>& out) {
+  if (vhost.retry_rules.empty()) return;
+  // During a sweep, a queue may still have an earlier rule of the same name.
+  std::unordered_map<std::string_view, size_t> places;
+  for (const auto& [name, rule] : vhost.retry_rules) {
+    places.emplace(name, out.size());
+    out.push_back({rule->info});
+  }
+  vhost.queue_index.walk({.name = true}, [&](const QueueIndex::Item& queue) {
+    const QueueEntry& entry = *queue.entry;
+    const auto place = entry.retry_rule ? places.find(entry.retry_rule->info.name) : places.end();
+    if (place == places.end()) return;
+    RetryRuleState& state = out[place->second];
+    if (const auto obstacle = retry_rule_obstacle(*queue.identity, entry); !obstacle.empty())
+      return state.skipped.push_back({queue.identity->name, std::string(obstacle)});
+    ++state.queues;
+    if (!dead_letter_exchange_of(entry)) ++state.without_dead_letter_exchange;
+  });
+}
+
+}  // namespace
+
+std::vector<RetryRuleState> RetryRuleFace::list(const std::string& vhost_name) {
+  std::vector<RetryRuleState> out;
+  {
+    const std::shared_lock lock(core_.registry.mutex);
+    for (const auto& [name, vhost] : core_.registry.vhosts) {
+      if (vhost_name.empty() || name == vhost_name) add_rule_states(*vhost, out);
+    }
+  }
+  for (RetryRuleState& state : out) std::sort(state.skipped.begin(), state.skipped.end());
+  return out;
+}
+
+Result<SharedRetryRule, PeerError> RetryRuleFace::check(RetryRuleInfo info) const {
+  auto rule = check_retry_rule(std::move(info));
+  if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))
+    return bad_request("pattern: " + PatternScan::too_slow((*rule)->info.pattern));
+  return rule;
+}
+
+Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
+  const auto checked = check(std::move(info));
+  if (!checked) return checked.error();
+  const SharedRetryRule& rule = *checked;
+  RetryRuleSet rules;
+  std::vector<RuleCandidate> queues;
+  {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(rule->info.vhost);
+    if (!vhost) return no_vhost(rule->info.vhost);
+    rules = vhost->retry_rules;
+    queues.reserve(vhost->queues.size());
+    vhost->queue_index.walk({.name = true}, [&](const QueueIndex::Item& queue) {
+      if (queue.identity->type != QueueType::holding)
+        queues.push_back(candidate_of(*vhost, *queue.entry));
+    });
+  }
+  rules.insert_or_assign(rule->info.name, rule);
+  std::erase_if(queues, [&](const auto& queue) { return !rule->pattern.matches(queue.name); });
+  std::ranges::sort(queues, {}, &RuleCandidate::name);
+  RetryRulePreview out{{rule->info}};
+  for (RuleCandidate& queue : queues) {
+    if (const auto winner = winning_retry_rule(rules, queue.name); winner && winner != rule)
+      out.overruled.push_back({std::move(queue.name), winner->info.name});
+    else if (!queue.obstacle.empty())
+      out.state.skipped.push_back({std::move(queue.name), std::string(queue.obstacle)});
+    else
+      add_covered_queue(std::move(queue), out);
+  }
+  out.state.queues = out.queues.size();
+  out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
+  return out;
+}
+
+void RetryRuleFace::put(RetryRuleInfo info, Answer<bool> answer) {
+  const auto checked = check(std::move(info));
+  if (!checked) return answer(checked.error());
+  const RetryRuleInfo& rule = (*checked)->info;
+  std::unique_lock lock(core_.registry.mutex);
+  auto vhost = core_.registry.find_vhost(rule.vhost);
+  const bool is_new = vhost && !vhost->retry_rules.contains(rule.name);
+  if (!vhost || (is_new && !definitions_may_grow())) {
+    lock.unlock();
+    return answer(vhost ? no_memory_for(named("retry rule", rule.name, rule.vhost))
+                        : no_vhost(rule.vhost));
+  }
+  vhost->retry_rules.insert_or_assign(rule.name, *checked);
+  DefinitionBatch batch;
+  batch.puts.emplace_back(definition::retry_rule_key(rule.vhost, rule.name),
+                          definition::retry_rule_value(rule));
+  core_.commit(lock, std::move(batch));
+  spread(std::move(vhost),
+         [done = once_in_force(core_, std::move(answer)), is_new] { done(success(is_new)); });
+}
+
+void RetryRuleFace::remove(std::string vhost_name, std::string name, Answer<void> answer) {
+  const std::string key = definition::retry_rule_key(vhost_name, name);
+  std::unique_lock lock(core_.registry.mutex);
+  auto vhost = core_.registry.find_vhost(vhost_name);
+  if (!vhost || vhost->retry_rules.erase(name) == 0) {
+    lock.unlock();
+    return answer_already_deleted(
+        core_, key, answer, PeerError::not_found("no " + named("retry rule", name, vhost_name)));
+  }
+  core_.commit(lock, {{}, {key}});
+  spread(std::move(vhost), [done = once_in_force(core_, std::move(answer))] { done({}); });
+}
+
+/// Rejections that clients have sent before the change are handled first, with the old settings.
+void RetryRuleFace::spread(std::shared_ptr<Vhost> vhost, std::function<void()> then) {
+  after_what_was_sent(core_, [this, vhost = std::move(vhost), then = std::move(then)] {
+    sweeps_.request(vhost, [this, then] { core_.when_durable(then); });
+  });
+}
+
+}  // namespace tarry

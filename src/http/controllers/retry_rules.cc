@@ -1,0 +1,155 @@
+// Retry rules (retry-rules 43 to 45 and section 8).
+#include "tarrymq/broker/retry_rules.h"
+
+#include "http/controllers/common.h"
+#include "http/controllers/retry_json.h"
+#include "tarrymq/broker/retry_override_json.h"
+
+namespace tarry::http {
+namespace {
+
+/// The keys of a body that are not settings. A rule that was read can be sent back as it is.
+constexpr const char* kOtherRuleKeys[] = {
+    "pattern", "priority", "dry_run", "vhost", "name", "queues", "without_dead_letter_exchange",
+    "skipped"};
+
+Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
+  Json out = Json::array();
+  for (const QueueNote& note : notes) out.push_back({{"queue", note.queue}, {text_key, note.text}});
+  return out;
+}
+
+Json rule_json(const RetryRuleState& state) {
+  Json out = to_json(state.rule.settings);
+  out["vhost"] = state.rule.vhost;
+  out["name"] = state.rule.name;
+  out["pattern"] = state.rule.pattern;
+  out["priority"] = state.rule.priority;
+  out["queues"] = state.queues;
+  out["without_dead_letter_exchange"] = state.without_dead_letter_exchange;
+  out["skipped"] = notes_json(state.skipped, "reason");
+  return out;
+}
+
+Json preview_json(const RetryRulePreview& preview) {
+  Json out = rule_json(preview.state);
+  out["dry_run"] = true;
+  out["queue_names"] = preview.queues;
+  out["queue_names_without_dead_letter_exchange"] = preview.without_dead_letter_exchange;
+  out["missing_dead_letter_exchanges"] = notes_json(preview.missing_exchanges, "exchange");
+  out["overruled"] = notes_json(preview.overruled, "rule");
+  const RetryOverride& settings = preview.state.rule.settings;
+  put_schedule(out, with_override({}, settings), settings.limit.value_or(kDefaultDeliveryLimit));
+  return out;
+}
+
+std::optional<RetryRuleState> find_rule(Context& context, const std::string& vhost,
+                                        const std::string& name) {
+  for (RetryRuleState& state : context.broker.retry_rules()->list(vhost)) {
+    if (state.rule.name == name) return std::move(state);
+  }
+  return std::nullopt;
+}
+
+std::optional<Response> rule_refusal(Context& context, const Request& request) {
+  if (!context.broker.retry_rules()) return Response::not_found();
+  return vhost_refusal(context, request, request.capture(0), request.caller.administrator());
+}
+
+Response list_rules(Context& context, const Request& request) {
+  if (!context.broker.retry_rules()) return Response::not_found();
+  const auto vhost = listed_vhost(context, request, request.caller.administrator());
+  if (!vhost) return vhost.error();
+  VhostFilter visible(context, request.caller);
+  std::vector<Json> objects;
+  for (const RetryRuleState& state : context.broker.retry_rules()->list(*vhost)) {
+    if (visible(state.rule.vhost)) objects.push_back(rule_json(state));
+  }
+  return list_response(request, objects);
+}
+
+Response get_rule(Context& context, const Request& request) {
+  if (auto refusal = rule_refusal(context, request)) return std::move(*refusal);
+  const auto state = find_rule(context, request.capture(0), request.capture(1));
+  return state ? Response::json(rule_json(*state)) : Response::not_found();
+}
+
+RetryOverride read_rule_settings(Json body, BodyReader& reader) {
+  for (const RetryKey& key : kRetryKeys) {
+    if (body.contains(key.name) && body[key.name].is_null()) body.erase(key.name);
+  }
+  for (const char* key : kOtherRuleKeys) body.erase(key);
+  auto settings = retry_override_from_json(body);
+  if (!settings) reader.fail(settings.error());
+  return settings ? *settings : RetryOverride();
+}
+
+/// A misspelt dry run must not change anything, so every other parameter is refused.
+bool query_asks_for_dry_run(const Request& request, BodyReader& reader) {
+  bool asked = false;
+  for (const auto& [key, value] : request.query) {
+    if (key != "dry_run")
+      reader.fail("unknown query parameter '" + key + "': expected dry_run");
+    else if (value.empty() || value == "true" || value == "1")
+      asked = true;
+    else if (value != "false" && value != "0")
+      reader.fail("dry_run: got '" + value + "', expected true or false");
+  }
+  return asked;
+}
+
+/// A 204 has no body, so the numbers that retry-rules 44 asks for are also in the headers.
+Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
+  // Another request may have deleted the rule meanwhile.
+  const auto state = find_rule(context, rule.vhost, rule.name).value_or(RetryRuleState{rule});
+  Response out = is_new ? Response::json(rule_json(state), 201) : Response::no_content();
+  out.headers.emplace_back("Tarry-Queues", std::to_string(state.queues));
+  out.headers.emplace_back("Tarry-Without-Dead-Letter-Exchange",
+                           std::to_string(state.without_dead_letter_exchange));
+  out.headers.emplace_back("Tarry-Skipped", std::to_string(state.skipped.size()));
+  return out;
+}
+
+void put_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (auto refusal = rule_refusal(context, *request)) return responder.send(std::move(*refusal));
+  const auto body = body_object(*request);
+  if (!body) return responder.send(body.error());
+  BodyReader reader(*body);
+  const RetryRuleInfo rule{
+      request->capture(0), request->capture(1), reader.required_text("pattern"),
+      reader.integer("priority", 0, INT32_MIN, INT32_MAX), read_rule_settings(*body, reader)};
+  const bool in_body = reader.flag("dry_run", false);
+  const bool in_query = query_asks_for_dry_run(*request, reader);
+  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (in_body || in_query) {
+    const auto preview = context.broker.retry_rules()->preview(rule);
+    return responder.send(preview ? Response::json(preview_json(*preview))
+                                  : error_response(preview.error()));
+  }
+  context.broker.retry_rules()->put(rule, [&context, rule, responder](Result<bool, PeerError> set) {
+    if (!set) return responder.send(error_response(set.error()));
+    responder.send_later(
+        [&context, rule, is_new = *set] { return rule_stored(context, rule, is_new); });
+  });
+}
+
+void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (auto refusal = rule_refusal(context, *request)) return responder.send(std::move(*refusal));
+  if (!request->query.empty())
+    return responder.send(Response::bad_request("a DELETE of a retry rule takes no parameters"));
+  context.broker.retry_rules()->remove(request->capture(0), request->capture(1),
+                                       no_content(std::move(responder)));
+}
+
+}  // namespace
+
+void add_retry_rule_routes(Router& router, Context& context) {
+  constexpr const char* kPath = "/api/retry-rules/{vhost}/{name}";
+  for (const char* path : {"/api/retry-rules", "/api/retry-rules/{vhost}"})
+    router.add_direct(Method::get, path, Access::management, bound(context, list_rules));
+  router.add_direct(Method::get, kPath, Access::policymaker, bound(context, get_rule));
+  router.add(Method::put, kPath, Access::policymaker, bound(context, put_rule));
+  router.add(Method::del, kPath, Access::policymaker, bound(context, delete_rule));
+}
+
+}  // namespace tarry::http
