@@ -9,7 +9,7 @@ import subprocess
 from broker import DEADLINE_S, PROGRAM, ROOT, Broker
 from report import check
 
-PAGES = ("README.md", "docs/retries.md", "docs/dead-letters.md", "docs/migration.md")
+PAGES = ("README.md", "docs/retries.md", "docs/existing-queues.md", "docs/dead-letters.md", "docs/migration.md")
 
 
 def pages() -> str:
