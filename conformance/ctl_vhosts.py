@@ -22,7 +22,8 @@ NAMING = "add_vhost; enable_vhost_deletion_protection; disable_vhost_deletion_pr
 # The output of each shows the word "chosen" and not the word "other".
 LISTING = """list_queues vhost; list_exchanges vhost; list_bindings vhost; list_consumers queue.vhost; list_connections
 list_channels vhost; list_vhosts; list_permissions; list_topic_permissions; list_policies vhost
-list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -"""
+list_operator_policies vhost; list_vhost_limits; list_user_permissions kim; list_redrives; export_definitions -
+list_retry_rules vhost"""
 # These run in order, on objects that only the chosen vhost has or that the other vhosts must keep.
 ACTING = """declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
 get new; purge_queue new; delete_queue new; retry chosen; retry_set chosen --min 600000; retry_clear chosen
@@ -32,7 +33,7 @@ migrate_waiting chosen --wait-queue empty --from SOURCE; set_policy p ^b {"max-l
 set_operator_policy p ^b {"max-length":2}; clear_operator_policy p; set_vhost_limits {"max-queues":70}
 clear_vhost_limits; set_topic_permissions kim amq.topic b b; clear_topic_permissions kim; set_permissions kim b b b
 clear_permissions kim; set_parameter shovel move SHOVEL; list_parameters; import_definitions -
-close_connection CONNECTION; close_all_connections"""
+retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections"""
 # The broker keeps no parameter of a vhost, so there is none to clear.
 FAILING = "clear_parameter shovel absent"
 SHOVEL = """{"src-uri": "amqp://", "src-queue": "empty", "dest-uri": "amqp://", "dest-queue": "chosen",
@@ -70,6 +71,7 @@ class Site(Rig):
             self.api("PUT", f"vhost-limits/{vhost}/max-queues", {"value": 50})
             for kind in "policies", "operator-policies":
                 self.api("PUT", f"{kind}/{vhost}/p", {"pattern": "^a", "definition": {"max-length": 1}})
+            self.api("PUT", f"retry-rules/{vhost}/p", {"pattern": "^a", "min": 1})
             self.api("PUT", f"queues/{vhost}/{vhost}", RETRIES)
             self.api("PUT", f"queues/{vhost}/empty", {"durable": True})
             self.redrives[vhost] = str(self.api("POST", f"queues/{vhost}/{vhost}/redrive", {})["id"])

@@ -250,7 +250,7 @@ def commands(broker: Broker) -> Object:
     general = broker.ctl("--help").stdout
     out = {"": options(general.split("Status:")[0])}
     for names in re.findall(
-        r"^  ([a-z_]{2,}(?:, [a-z_]+)?)(?:  |$)", general.split("\nStatus:")[1].split("\nExamples:")[0], re.M
+        r"^  ([a-z_]{2,}(?:, [a-z_]+)*)(?:  |$)", general.split("\nStatus:")[1].split("\nExamples:")[0], re.M
     ):
         for name in names.split(", "):
             out[name] = options(broker.ctl(name, "--help").stdout)

@@ -69,7 +69,8 @@ std::string missing_thing(const std::string& path) {
   const std::string& kind = parts[1];
   for (const auto& [list, thing] :
        {std::pair{"queues", "queue"}, std::pair{"exchanges", "exchange"},
-        std::pair{"policies", "policy"}, std::pair{"operator-policies", "operator policy"}}) {
+        std::pair{"policies", "policy"}, std::pair{"operator-policies", "operator policy"},
+        std::pair{"retry-rules", "retry rule"}}) {
     if (kind == list && parts.size() == 3) return "no vhost '" + parts[2] + "'";
     if (kind == list)
       return std::string("no ") + thing + " '" + parts[3] + "' in vhost '" + parts[2] + "'";

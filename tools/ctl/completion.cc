@@ -15,6 +15,13 @@ std::vector<const CLI::App*> commands_of(const CLI::App& app) {
   return app.get_subcommands([](const CLI::App*) { return true; });
 }
 
+/// Returns the command's name and its aliases, with the separator between them.
+std::string names_of(const CLI::App& command, const std::string& separator) {
+  std::string out = command.get_name();
+  for (const std::string& alias : command.get_aliases()) out += separator + alias;
+  return out;
+}
+
 std::string options_of(const CLI::App& app) {
   std::string out;
   for (const CLI::Option* option :
@@ -40,7 +47,7 @@ std::string cases_of(const CLI::App& app, const std::string& assignment_begin,
   for (const CLI::App* command : commands_of(app)) {
     const std::string options = options_of(*command);
     if (options.empty()) continue;
-    out += "    " + command->get_name() + ") " + assignment_begin + options.substr(1) +
+    out += "    " + names_of(*command, "|") + ") " + assignment_begin + options.substr(1) +
            assignment_end + " ;;\n";
   }
   return out;
@@ -126,7 +133,8 @@ std::string fish_script(const CLI::App& app) {
   for (const CLI::App* command : commands_of(app)) {
     out += "complete -c tarrymqctl -n __fish_use_subcommand -f -a " + command->get_name() +
            " -d '" + quotable(command->get_description()) + "'\n";
-    out += fish_options(*command, " -n '__fish_seen_subcommand_from " + command->get_name() + "'");
+    out +=
+        fish_options(*command, " -n '__fish_seen_subcommand_from " + names_of(*command, " ") + "'");
   }
   return out;
 }

@@ -127,7 +127,7 @@ void add_definition_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<DefinitionOptions>();
   CLI::App* out = add_command_across_vhosts(
       app, session, kDefinitionGroup, "export_definitions",
-      "Writes users, vhosts, queues, exchanges, policies and other definitions to a file",
+      "Writes users, vhosts, queues, policies, retry rules and all other definitions to a file",
       [=, &session](const VhostFilter& vhosts) {
         export_definitions(session, only_vhost(vhosts, *o), o->file);
       });
@@ -138,7 +138,7 @@ void add_definition_commands(CLI::App& app, Session& session) {
   CLI::App* in = add_command_across_vhosts(
       app, session, kDefinitionGroup, "import_definitions",
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
-      "permissions and policies, but not queues or exchanges",
+      "permissions, policies and retry rules, but not queues or exchanges",
       [=, &session](const VhostFilter& vhosts) {
         import_definitions(session, only_vhost(vhosts, *o), o->file, o->strict);
       });

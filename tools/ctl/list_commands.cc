@@ -44,7 +44,8 @@ const List kLists[] = {
      "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
      "last_due_at memory message_stats messages_details messages_delayed_details "
      "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
-     "owner policy retry_stats single_active_consumer_tag state type vhost"},
+     "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
+     "vhost"},
     {"list_exchanges",
      "Lists exchanges",
      "exchanges",
@@ -109,6 +110,13 @@ const List kLists[] = {
      ListScope::one_vhost,
      {"name", "pattern", "apply-to", "priority", "definition"},
      "vhost"},
+    {"list_retry_rules",
+     "Lists retry rules and how many queues each covers",
+     "retry-rules",
+     ListScope::one_vhost,
+     {"name", "pattern", "priority", "min", "multiplier", "max", "limit", "jitter", "max_age",
+      "queues", "without_dead_letter_exchange"},
+     "skipped vhost"},
     {"list_parameters",
      "Lists runtime parameters",
      "parameters",

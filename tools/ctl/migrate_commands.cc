@@ -9,11 +9,11 @@
 #include <optional>
 
 #include "ctl/command.h"
+#include "ctl/retry_settings.h"
 
 namespace ctl {
 namespace {
 
-constexpr const char* kMigrateGroup = "Retries";
 // In flight to the broker: few enough that one request stays small, many enough that its barrier is
 // shared.
 constexpr int kBatchMessages = 200;
@@ -402,9 +402,11 @@ std::string migration_plan(const std::string& vhost, const MigrateOptions& o) {
 void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
   if (o.main_queue.empty()) o.main_queue = o.into;
   const Json queue = session.client().get(path("queues", vhost, o.into));
-  if (!queue.value("arguments", Json::object()).contains("x-delayed-retry-min")) {
+  // Older brokers omit retry_enabled, and there only the argument turns retries on.
+  if (!queue.value("retry_enabled", has_path(queue, "arguments.x-delayed-retry-min"))) {
     throw Failure{kExitRefused, "queue '" + o.into +
-                                    "' has no retries; declare it with x-delayed-retry-min first"};
+                                    "' has no retries; turn them on first with retry_set, "
+                                    "retry_rule_set or the argument x-delayed-retry-min"};
   }
   if (!o.dry_run) session.confirm([&] { return migration_plan(vhost, o); });
   Source source(o.from);
@@ -422,12 +424,10 @@ void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
 void add_migrate_commands(CLI::App& app, Session& session) {
   auto o = std::make_shared<MigrateOptions>();
   CLI::App* command = add_command_in_vhost(
-      app, session, kMigrateGroup, "migrate_waiting",
+      app, session, kRetryGroup, "migrate_waiting",
       "Moves messages from wait queues on any AMQP broker into the retries of a queue",
       [=, &session](const std::string& vhost) { migrate(session, vhost, *o); });
-  command
-      ->add_option("queue", o->into,
-                   "Target queue on this broker; it must be declared with x-delayed-retry-min")
+  command->add_option("queue", o->into, "Target queue on this broker; it must have retries")
       ->required();
   command
       ->add_option("--wait-queue", o->wait_queues,

@@ -2,63 +2,10 @@
 #include <iostream>
 
 #include "ctl/command.h"
+#include "ctl/retry_settings.h"
 
 namespace ctl {
 namespace {
-
-constexpr const char* kRetryGroup = "Retries";
-
-/// The keys of a retry schedule, as options.
-struct Schedule {
-  int64_t min = -1, multiplier = -1, max = -1, limit = -1, jitter = -1, max_age = -1;
-
-  void add_options(CLI::App& command) {
-    command.add_option("--min", min, "First delay in ms");
-    command.add_option("--multiplier", multiplier,
-                       "Growth of the delay: 1 is constant, 2 or more is exponential; without a "
-                       "multiplier it is linear");
-    command.add_option("--max", max, "Maximum length of one delay in ms");
-    command.add_option("--limit", limit, "Maximum number of redeliveries");
-    command.add_option("--jitter", jitter, "Random variation of each delay, in percent (0 to 100)");
-    command.add_option("--max-age", max_age,
-                       "Dead-letter a rejected message that is older than this many ms");
-  }
-  std::vector<std::pair<std::string, int64_t>> given() const {
-    std::vector<std::pair<std::string, int64_t>> out;
-    for (const auto& [name, value] :
-         {std::pair{"min", min}, std::pair{"multiplier", multiplier}, std::pair{"max", max},
-          std::pair{"limit", limit}, std::pair{"jitter", jitter}, std::pair{"max_age", max_age}}) {
-      if (value >= 0) out.emplace_back(name, value);
-    }
-    return out;
-  }
-};
-
-std::string in_seconds(int64_t ms) {
-  char text[48];
-  if (ms < 1000)
-    std::snprintf(text, sizeof text, "%lld ms", static_cast<long long>(ms));
-  else if (ms < 120'000)
-    std::snprintf(text, sizeof text, "%.1f s", static_cast<double>(ms) / 1000);
-  else
-    std::snprintf(text, sizeof text, "%lld:%02lld:%02lld", static_cast<long long>(ms / 3'600'000),
-                  static_cast<long long>(ms / 60'000 % 60), static_cast<long long>(ms / 1000 % 60));
-  return text;
-}
-
-void print_schedule(const Json& answer) {
-  int64_t after = 0;
-  int attempt = 0;
-  for (const Json& delay : answer.value("schedule", Json::array())) {
-    after += delay.get<int64_t>();
-    std::cout << "retry " << ++attempt << ": " << in_seconds(delay.get<int64_t>()) << " later, "
-              << in_seconds(after) << " after the first rejection\n";
-  }
-  if (answer.value("schedule_truncated", false)) std::cout << "... and so on\n";
-  const Json most = answer.value("deliveries_max", Json());
-  std::cout << "maximum deliveries: " << (most.is_null() ? "no limit" : cell(most))
-            << ", total delay: " << in_seconds(answer.value("total_ms", int64_t{0})) << "\n";
-}
 
 /// "3 delivery_limit, 1 rejected", or "none".
 std::string by_reason(const Json& counts) {
@@ -84,69 +31,127 @@ void show_so_far(const Json& queue) {
             << " ms\n";
 }
 
+/// Returns whether an answer of the route /retry shows retries as on. Older brokers omit the field
+/// and answer only for such queues.
+bool has_retries(const Json& retry) { return retry.is_object() && retry.value("enabled", true); }
+
+std::string retry_state(const Json& retry) {
+  if (has_retries(retry)) return "on";
+  const Json reason = at_path(retry, "unavailable");
+  if (!reason.is_null()) return "off, and the queue cannot have them: " + cell(reason);
+  if (at_path(retry, "declared.type") == "disabled")
+    return "off, and retry rules skip the queue; only retry_set --min turns them on";
+  return "off; turn them on with retry_set --min or with retry_rule_set";
+}
+
+/// Explains why the queue would drop a message at its limit, or returns "" if it has a dead-letter
+/// exchange.
+std::string dead_letter_gap(Session& session, const std::string& vhost, const Json& retry) {
+  if (!has_path(retry, "dead_letter_exchange")) return "";
+  const Json& exchange = retry.at("dead_letter_exchange");
+  if (exchange.is_null()) return "it has no dead-letter exchange";
+  const std::string name = exchange.get<std::string>();
+  if (name.empty()) return "";
+  if (session.client().try_call("GET", path("exchanges", vhost, name)).status != 404) return "";
+  return "its dead-letter exchange '" + cell(exchange) + "' does not exist";
+}
+
 void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
-  const Json answer = session.client().get(path("queues", vhost, queue) + "/retry");
-  if (session.format() == Format::json) return print_object(answer, Format::json);
-  for (const char* part : {"declared", "override", "effective"}) {
-    std::cout << part << ":";
-    const Json values = answer.value(part, Json::object());
-    for (const auto& [name, value] : values.items()) {
-      if (!value.is_null()) std::cout << " " << name << "=" << cell(value);
-    }
-    std::cout << (values.empty() ? " none\n" : "\n");
+  const Json retry = session.client().get(path("queues", vhost, queue) + "/retry");
+  if (session.format() == Format::json) return print_object(retry, Format::json);
+  const Json rule = at_path(retry, "rule"), changes = at_path(retry, "override");
+  const bool dormant = !has_retries(retry) && !changes.empty();
+  std::cout << "retries: " << retry_state(retry) << "\n"
+            << "rule: " << (rule.is_null() ? "" : "'" + cell(rule.at("name")) + "' with ")
+            << settings_text(rule) << "\n"
+            << "declared: " << settings_text(at_path(retry, "declared")) << "\n"
+            << "override: " << settings_text(changes)
+            << (dormant ? " (without effect while retries are off)" : "") << "\n"
+            << "effective: " << settings_text(at_path(retry, "effective")) << "\n"
+            << "sources: " << settings_text(at_path(retry, "sources")) << "\n";
+  print_schedule(retry);
+  if (!at_path(retry, "deliveries_max").is_null()) {
+    const std::string gap = dead_letter_gap(session, vhost, retry);
+    if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
-  print_schedule(answer);
   show_so_far(session.client().get(path("queues", vhost, queue),
                                    {{"columns", "retry_stats,messages_delayed"}}));
+}
+
+void set_override(Session& session, const std::string& vhost, const std::string& queue,
+                  const Json& settings) {
+  if (settings.empty()) {
+    throw Failure{kExitUsage,
+                  "retry_set needs at least one of --min, --multiplier, --max, --limit, "
+                  "--jitter, --max-age"};
+  }
+  const std::string at = path("queues", vhost, queue) + "/retry";
+  const bool had_retries = has_retries(session.client().try_get(at));
+  session.client().send("PUT", at, settings);
+  if (had_retries) return;
+  const Json retry = session.client().try_get(at);
+  if (!has_retries(retry)) return;
+  session.say("retries are now on for queue '" + queue + "'");
+  const std::string gap = dead_letter_gap(session, vhost, retry);
+  if (gap.empty()) return;
+  session.say("tarrymqctl: warning: the queue drops a message when delivery " +
+              cell(at_path(retry, "deliveries_max")) + " fails, because " + gap);
+}
+
+void clear_override(Session& session, const std::string& vhost, const std::string& queue) {
+  const std::string at = path("queues", vhost, queue) + "/retry";
+  const bool had_retries = has_retries(session.client().try_get(at));
+  session.client().remove(at);
+  const Json retry = session.client().try_get(at);
+  if (had_retries && retry.is_object() && !has_retries(retry)) {
+    session.say("retries are now off for queue '" + queue +
+                "'; waiting messages still come back at their due time");
+  } else if (has_retries(retry) && at_path(retry, "sources.min") == "rule") {
+    session.say("queue '" + queue + "' still has retries from retry rule '" +
+                cell(at_path(retry, "rule.name")) + "'");
+  }
 }
 
 void add_schedules(CLI::App& app, Session& session) {
   struct Options {
     std::string queue;
-    Schedule schedule;
+    RetryOptions settings;
   };
   auto o = std::make_shared<Options>();
   add_command_in_vhost(
       app, session, kRetryGroup, "retry",
-      "Shows the retry settings, schedule and statistics of a queue",
+      "Shows the retry settings of a queue with their sources, its schedule and its statistics",
       [=, &session](const std::string& vhost) { show_retry(session, vhost, o->queue); })
       ->add_option("queue", o->queue)
       ->required();
   CLI::App* set = add_command_in_vhost(
       app, session, kRetryGroup, "retry_set",
-      "Overrides the retry settings of a queue for future rejections",
+      "Overrides the retry settings of a queue for future rejections; --min turns retries on",
       [=, &session](const std::string& vhost) {
-        Json body = Json::object();
-        for (const auto& [name, value] : o->schedule.given()) body[name] = value;
-        if (body.empty()) {
-          throw Failure{kExitUsage,
-                        "retry_set needs at least one of --min, --multiplier, --max, --limit, "
-                        "--jitter, --max-age"};
-        }
-        session.client().send("PUT", path("queues", vhost, o->queue) + "/retry", body);
+        set_override(session, vhost, o->queue, o->settings.given());
       });
   set->add_option("queue", o->queue)->required();
-  o->schedule.add_options(*set);
-  add_command_in_vhost(app, session, kRetryGroup, "retry_clear",
-                       "Removes the override, so that the declared retry settings apply again",
-                       [=, &session](const std::string& vhost) {
-                         session.client().remove(path("queues", vhost, o->queue) + "/retry");
-                       })
+  o->settings.add_to(*set);
+  add_command_in_vhost(
+      app, session, kRetryGroup, "retry_clear",
+      "Removes the override, so that only the queue's arguments and its retry rule apply",
+      [=, &session](const std::string& vhost) { clear_override(session, vhost, o->queue); })
       ->add_option("queue", o->queue)
       ->required();
   CLI::App* preview =
       add_command(app, kRetryGroup, "retry_preview",
                   "Shows the schedule that the given retry settings would produce", [=, &session] {
                     Query query;
-                    for (const auto& [name, value] : o->schedule.given())
-                      query.emplace_back(name, std::to_string(value));
+                    const Json settings = o->settings.given();
+                    for (const auto& [name, value] : settings.items())
+                      query.emplace_back(name, cell(value));
                     const Json answer = session.client().get("/api/retry-preview", query);
                     if (session.format() == Format::json)
                       print_object(answer, Format::json);
                     else
                       print_schedule(answer);
                   });
-  o->schedule.add_options(*preview);
+  o->settings.add_to(*preview);
 }
 
 struct DelayedOptions {

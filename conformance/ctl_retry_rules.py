@@ -1,0 +1,146 @@
+#!/usr/bin/python3
+"""Checks tarrymqctl's commands for retry rules, and its other commands on queues declared without retries."""
+import os
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
+from broker import DEADLINE_S, Broker, scratch  # noqa: E402
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, Rig, wait_until  # noqa: E402
+from report import Report, check  # noqa: E402
+
+QUEUES = {
+    "shop.bare": {},
+    "shop.safe": {"x-dead-letter-exchange": "amq.fanout", "x-delivery-limit": 7},
+    "shop.lost": {"x-dead-letter-exchange": "absent"},
+    "shop.unique": {"x-message-deduplication": True},
+    "shop.vip": {},
+    "plain": {},
+}
+SHOP = ("retry_rule_set", "shop", r"^shop\.", "--min", "600000", "--limit", "2")
+
+
+def contains(text: str, *parts: str) -> None:
+    for part in parts:
+        check(part in text, f"{part!r} is not in: {text}")
+
+
+def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
+    rig.run("set_retry_rule", "vip", "vip$", "--min", "5", "--priority", "1")
+    out, _ = rig.run(*SHOP, "--dry-run")
+    contains(out, "retry 2: 0:20:00 later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
+             "another rule wins (1):\n  shop.vip: vip\n", "skipped queues (1):\n  shop.unique: ", "deduplication",
+             "does not exist (1):\n  shop.lost: absent\n", "without a dead-letter exchange (1):\n  shop.bare\n",
+             "would cover 3 queues and skip 1\n", "exchange: 1; their messages would be dropped", "nothing was changed")
+    check(rig.json(*SHOP, "--dry-run")["queue_names_without_dead_letter_exchange"] == ["shop.bare"], "JSON")
+    check(rig.json("list_retry_rules", "name") == [{"name": "vip"}], "the dry run set the rule")
+
+
+def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
+    totals = ("skipped queues (1):\n  shop.unique: ", "the rule covers 3 queues and skips 1\n",
+              "without a dead-letter exchange: 1; their messages are dropped at the limit\n")
+    contains(rig.run(*SHOP)[0], "created retry rule 'shop' in vhost '/'\n", *totals)
+    contains(rig.run(*SHOP, "--jitter", "0")[0], "replaced retry rule 'shop' in vhost '/'\n", *totals)
+    contains(rig.run("retry_rule", "shop")[0], "pattern: ^shop\\.\n", "jitter=0 limit=2 min=600000\n", *totals)
+    check(rig.json(*SHOP) == rig.json("retry_rule_show", "shop") == rig.api("GET", "retry-rules/%2F/shop"), "JSON")
+    out, err = rig.run("list_retry_rules", "--quiet", "--sort", "priority", "--reverse")
+    check([line.split() for line in out.splitlines()] == [
+        ["vip", "vip$", "1", "5", "1", "1"], ["shop", r"^shop\.", "0", "600000", "2", "3", "1"]] and not err, out + err)
+    rows = rig.json("list_queues", "name", "retry_enabled", "retry_rule")
+    check({"name": "shop.bare", "retry_enabled": True, "retry_rule": "shop"} in rows, rows)
+    check({"name": "plain", "retry_enabled": False, "retry_rule": None} in rows, rows)
+
+
+def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
+    check(rig.run("retry_set", "shop.safe", "--max", "700000") == ("", ""), "a remark although retries were on")
+    out, _ = rig.run("retry", "shop.safe")
+    contains(out, "retries: on\n", "rule: 'shop' with limit=2 min=600000\n", "override: max=700000\n",
+             "limit=declared max=override min=rule\n")
+    check("drops" not in out, out)
+    contains(rig.run("retry_clear", "shop.safe")[1], "still has retries from retry rule 'shop'")
+    contains(rig.run("retry", "shop.bare")[0], "at the limit, because it has no dead-letter exchange")
+    contains(rig.run("retry", "shop.lost")[0], "because its dead-letter exchange 'absent' does not exist")
+    contains(rig.run("retry", "shop.unique")[0], "retries: off, and the queue cannot have them: ", "deduplication")
+    contains(rig.run("retry_set", "shop.unique", "--min", "5", status=REFUSED)[1], "deduplication")
+
+
+def an_override_turns_retries_on_and_off(rig: Rig) -> None:
+    contains(rig.run("retry", "plain")[0], "retries: off; ", "rule: none\n", "maximum deliveries: no limit")
+    contains(rig.run("retry_set", "plain", "--limit", "3", status=REFUSED)[1], "min")
+    contains(rig.run("retry_set", "plain", "--min", "600000")[1], "retries are now on for queue 'plain'",
+             "warning: the queue drops a message when delivery 21 fails, because it has no dead-letter exchange")
+    rig.run("publish", "plain", "m")
+    rig.run("get", "plain", "--mode", "reject")
+    wait_until("the message waits", lambda: rig.json("list_delayed", "plain"))
+    contains(rig.run("retry_clear", "plain")[1], "retries are now off")
+    check(rig.run("retry_clear", "plain") == ("", ""), "a remark although nothing changed")
+    check(len(rig.json("list_delayed", "plain")) == 1, "the message no longer waits")
+    check(rig.json("delayed_redeliver", "plain", "--all")["affected"] == 1, "the message was not redelivered")
+
+
+def migrate_waiting_accepts_a_queue_that_a_rule_covers(rig: Rig) -> None:
+    rig.run("declare_queue", "wait.1h")
+    rig.run("publish", "wait.1h", "m")
+    source = ("--wait-queue", "wait.1h", "--from", rig.broker.url)
+    contains(rig.run("migrate_waiting", "shop.unique", *source, status=REFUSED)[1], "retry_rule_set")
+    check(rig.json("migrate_waiting", "shop.bare", *source) == {"moved": 1}, "the message was not moved")
+
+
+def mistakes_are_named(rig: Rig) -> None:
+    before = rig.api("GET", "retry-rules")
+    for status, words, word in (
+            (USAGE, ("r", "^a"), "--min"), (USAGE, ("", "^a", "--min", "1"), "empty"),
+            (USAGE, ("r", "^a", "--min", "1", "--limit="), "empty"), (REFUSED, ("r", "(", "--min", "1"), "pattern"),
+            (REFUSED, ("r", "^a", "--min", "1", "--limit", "-1"), "limit"),
+            (REFUSED, ("r", "^a", "--min", "1", "--jitter", "101"), "jitter")):
+        contains(rig.run("retry_rule_set", *words, status=status)[1], word)
+    for command in "retry_rule", "retry_rule_clear":
+        contains(rig.run(command, "absent", status=NOT_FOUND)[1], "retry rule 'absent'")
+    rig.api("PUT", "users/kim", {"password": "kim", "tags": "management"})
+    rig.api("PUT", "permissions/%2F/kim", {"configure": ".*", "write": ".*", "read": ".*"})
+    rig.run(*SHOP, "-u", "kim", "--password", "kim", status=FORBIDDEN)
+    check(rig.api("GET", "retry-rules") == before, "a refused command changed a rule")
+
+
+def names_cannot_control_the_terminal(rig: Rig) -> None:
+    name = "odd\x1b[2J/\u00e4"
+    rig.run("declare_queue", name)
+    for words in (("retry_rule_set", name, "^odd", "--min", "1", "--dry-run"),
+                  ("retry_rule_set", name, "^odd", "--min", "1"), ("retry_rule", name), ("retry", name)):
+        out, _ = rig.run(*words)
+        check("odd?[2J/\u00e4" in out and "\x1b" not in out, f"{words}: {out}")
+    rig.run("retry_rule_delete", name)
+
+
+def rules_travel_in_definitions_and_can_be_removed(rig: Rig) -> None:
+    definitions = rig.run("export_definitions", "-")[0]
+    rig.run("retry_rule_clear", "shop")
+    rig.run("clear_retry_rule", "vip")
+    check(rig.json("list_retry_rules") == [] and not rig.json("retry", "shop.safe")["enabled"], "a rule is left")
+    contains(rig.run("import_definitions", "-", stdin=definitions.encode())[1], "retry_rules: 2")
+    check(rig.json("retry_rule", "shop")["queues"] == 3, "the imported rule")
+
+
+def options_are_completed_after_an_alias(rig: Rig) -> None:
+    script = rig.run("completion", "bash")[0]
+    script += 'COMP_WORDS=(tarrymqctl set_retry_rule --dr); COMP_CWORD=2; _tarrymqctl; echo "${COMPREPLY[@]}"'
+    out = subprocess.run(["/bin/bash", "-c", script], stdout=subprocess.PIPE, timeout=DEADLINE_S).stdout
+    check(out == b"--dry-run\n", out)
+
+
+def main() -> None:
+    report = Report("tarrymqctl-retry-rules")
+    with scratch() as folder, Broker(folder) as broker:
+        rig = Rig(broker)
+        for name, arguments in QUEUES.items():
+            rig.api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+        report.run([(test.__name__.replace("_", " "), test) for test in (
+            a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
+            retry_shows_where_each_value_comes_from, an_override_turns_retries_on_and_off,
+            migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
+            rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias)], rig)
+    report.end()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,128 @@
+// Retry rules, which give retries to the queues whose names match a pattern. The command
+// list_retry_rules is in list_commands.cc.
+#include <iostream>
+
+#include "ctl/command.h"
+#include "ctl/display_text.h"
+#include "ctl/retry_settings.h"
+
+namespace ctl {
+namespace {
+
+struct RuleOptions {
+  std::string name, pattern;
+  int64_t priority = 0;
+  RetryOptions settings;
+  bool dry_run = false;
+};
+
+/// Prints a heading and one line for each entry of the list `key`, unless that list is empty. An
+/// entry is a queue's name, or an object with the fields "queue" and `detail`.
+void print_queue_section(const Json& rule, const char* key, const char* heading,
+                         const char* detail = "") {
+  const Json entries = at_path(rule, key);
+  if (entries.empty()) return;
+  std::cout << heading << " (" << entries.size() << "):\n";
+  for (const Json& entry : entries) {
+    if (entry.is_object())
+      std::cout << "  " << cell(entry.at("queue")) << ": " << cell(entry.at(detail)) << "\n";
+    else
+      std::cout << "  " << cell(entry) << "\n";
+  }
+}
+
+void print_skipped_queues(const Json& rule) {
+  print_queue_section(rule, "skipped", "skipped queues", "reason");
+}
+
+/// Prints the totals. They come last, so that long lists of names do not push them off the screen.
+void print_rule_totals(const Json& rule, bool dry_run) {
+  const uint64_t covered = number_at(rule, "queues");
+  const uint64_t dropping = number_at(rule, "without_dead_letter_exchange");
+  std::cout << "the rule " << (dry_run ? "would cover " : "covers ") << counted(covered, "queue")
+            << (dry_run ? " and skip " : " and skips ") << at_path(rule, "skipped").size() << "\n";
+  if (covered == 0) return;
+  std::cout << "covered queues without a dead-letter exchange: " << dropping;
+  if (dropping > 0)
+    std::cout << "; their messages " << (dry_run ? "would be" : "are") << " dropped at the limit";
+  std::cout << "\n";
+}
+
+void print_rule_dry_run(const Json& rule) {
+  print_schedule(rule);
+  print_queue_section(rule, "queue_names", "covered queues");
+  print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
+  print_skipped_queues(rule);
+  print_queue_section(rule, "missing_dead_letter_exchanges",
+                      "covered queues whose dead-letter exchange does not exist", "exchange");
+  print_queue_section(rule, "queue_names_without_dead_letter_exchange",
+                      "covered queues without a dead-letter exchange");
+  print_rule_totals(rule, true);
+  std::cout << "this was a dry run, and nothing was changed\n";
+}
+
+void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
+  Json body = o.settings.given();
+  body["pattern"] = o.pattern;
+  body["priority"] = o.priority;
+  if (o.dry_run) body["dry_run"] = true;
+  const std::string at = path("retry-rules", vhost, o.name);
+  Json rule = session.client().send("PUT", at, body);
+  const bool replaced = rule.is_null();  // The broker then answers without a body.
+  if (replaced) rule = session.client().get(at);
+  if (session.format() == Format::json) return print_object(rule, Format::json);
+  if (o.dry_run) return print_rule_dry_run(rule);
+  std::cout << (replaced ? "replaced" : "created") << " retry rule '" << printable(o.name)
+            << "' in vhost '" << printable(vhost) << "'\n";
+  print_skipped_queues(rule);
+  print_rule_totals(rule, false);
+}
+
+void show_retry_rule(Session& session, const std::string& vhost, const std::string& name) {
+  const Json rule = session.client().get(path("retry-rules", vhost, name));
+  if (session.format() == Format::json) return print_object(rule, Format::json);
+  for (const char* key : {"name", "pattern", "priority"})
+    std::cout << key << ": " << cell(rule.at(key)) << "\n";
+  std::cout << "settings: " << settings_text(rule) << "\n";
+  print_skipped_queues(rule);
+  print_rule_totals(rule, false);
+}
+
+}  // namespace
+
+void add_retry_rule_commands(CLI::App& app, Session& session) {
+  auto o = std::make_shared<RuleOptions>();
+  CLI::App* show = add_command_in_vhost(
+      app, session, kRetryGroup, "retry_rule", "Shows a retry rule and how many queues it covers",
+      [=, &session](const std::string& vhost) { show_retry_rule(session, vhost, o->name); });
+  show->alias("retry_rule_show");
+  CLI::App* set = add_command_in_vhost(
+      app, session, kRetryGroup, "retry_rule_set",
+      "Gives retries to all present and future queues whose names match a pattern",
+      [=, &session](const std::string& vhost) { set_retry_rule(session, vhost, *o); });
+  set->alias("set_retry_rule");
+  CLI::App* clear = add_command_in_vhost(
+      app, session, kRetryGroup, "retry_rule_clear",
+      "Removes a retry rule; waiting messages still come back at their due time",
+      [=, &session](const std::string& vhost) {
+        session.client().remove(path("retry-rules", vhost, o->name));
+      });
+  clear->alias("clear_retry_rule")->alias("retry_rule_delete");
+  for (CLI::App* command : {show, set, clear})
+    command->add_option("name", o->name, "Name of the rule")->required()->check(not_empty());
+
+  set->add_option("pattern", o->pattern, "Regular expression that queue names must match")
+      ->required();
+  o->settings.add_to(*set);
+  set->get_option("--min")->required();
+  set->add_option("--priority", o->priority,
+                  "If several rules match, the one with the highest priority applies")
+      ->capture_default_str();
+  set->add_flag("--dry-run", o->dry_run,
+                "Name the queues that the rule would cover or skip, without setting it");
+  add_example(*set,
+              "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2 --dry-run\n"
+              "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2");
+}
+
+}  // namespace ctl
