@@ -12,16 +12,16 @@ from report import check
 PAGES = ("README.md", "docs/retries.md", "docs/existing-queues.md", "docs/dead-letters.md", "docs/migration.md")
 
 
-def pages() -> str:
+def pages(names: tuple[str, ...] = PAGES) -> str:
     text = ""
-    for name in PAGES:
+    for name in names:
         with open(os.path.join(ROOT, name), encoding="utf-8") as page:
             text += page.read()
     return text
 
 
-def example(name: str) -> str:
-    found = re.findall(rf"<!-- example: {re.escape(name)} -->\n(?:```\w+\n(.*?)```|(\|.*?)\n\n)", pages(), re.S)
+def example(name: str, among: tuple[str, ...] = PAGES) -> str:
+    found = re.findall(rf"<!-- example: {re.escape(name)} -->\n(?:```\w+\n(.*?)```|(\|.*?)\n\n)", pages(among), re.S)
     check(len(found) == 1, f"the pages have {len(found)} examples named {name}")
     return "".join(found[0])
 

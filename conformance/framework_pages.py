@@ -1,0 +1,348 @@
+#!/usr/bin/python3
+"""Runs the frameworks' pages under docs/: each page's commands and code, exactly as written, with a real worker.
+
+Usage: framework_pages.py NAME, where NAME is a key of FRAMEWORKS or "commands". The latter runs the commands of the
+pages whose frameworks cannot be installed. It prints "PASS|FAIL NAME-page: check" for each check.
+"""
+import functools
+import json
+import os
+import signal
+import sys
+import textwrap
+import time
+import uuid
+from typing import Callable
+
+import pika
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(HERE, "support"))
+from broker import Broker, scratch  # noqa: E402
+from examples import example, shell  # noqa: E402
+from framework_rig import WORKERS, Call, Rig  # noqa: E402
+from report import Report, check  # noqa: E402
+
+DELAYS_S = (0.5, 1, 2)  # Every page's rule has this schedule.
+Check = tuple[str, Callable[[], None]]
+
+
+def replaced(text: str, old: str, new: str) -> str:
+    check(text.count(old) == 1, f"the program has {old!r} {text.count(old)} times")
+    return text.replace(old, new)
+
+
+def check_schedule(calls: list[Call], count: int) -> None:
+    check([call.attempt for call in calls] == list(range(1, count + 1)), f"the calls are {calls}")
+    for before, after, delay in zip(calls, calls[1:], DELAYS_S):
+        check(after.seconds - before.seconds >= delay, f"attempt {after.attempt} was early: {calls}")
+
+
+def check_coverage(rig: Rig, page: str, work_queues: set[str]) -> None:
+    queues = rig.queues()
+    for field in ("retry_rule", "policy"):
+        covered = {name for name, queue in queues.items() if queue.get(field) == page}
+        check(covered == work_queues, f"the {field} covers {covered} of {list(queues)}")
+
+
+class Framework:
+    """The checks that every framework gets. They run in order, and each leaves the work queue empty."""
+    page: str
+    queue = "orders"
+
+    def __init__(self, rig: Rig) -> None:
+        self.rig = rig
+
+    def example(self, name: str) -> str:
+        return example(f"{self.page}-{name}", FRAMEWORK_PAGES)
+
+    def program(self, name: str) -> str:
+        """Returns a worker's source, which must read the attempt number as the page says."""
+        text = (WORKERS / name).read_text()
+        check(self.example("attempt") in text, f"{name} does not read the attempt number as the page does")
+        return text
+
+    def start(self, with_type: bool = False) -> None:
+        raise NotImplementedError
+
+    def send(self, name: str) -> None:
+        self.rig.channel.basic_publish("", self.queue, self.body(name).encode(), pika.BasicProperties(delivery_mode=2))
+
+    def body(self, name: str) -> str:
+        return name
+
+    def scheduled(self) -> int:
+        return self.rig.queues()[self.queue]["retry_stats"]["scheduled"]
+
+    def start_over(self) -> None:
+        """Ends the worker and deletes its queue, so that the next worker declares it anew."""
+        self.rig.kill_worker()
+        self.rig.channel.queue_delete(self.queue)
+
+    def run_to_the_end(self, name: str, calls: int) -> list[Call]:
+        self.send(name)
+        self.rig.calls(name, calls)
+        self.rig.expect(self.queue, messages=0, messages_delayed=0)
+        return self.rig.calls(name)
+
+    def check_dead_letter(self, name: str, reason: str) -> None:
+        headers, body = self.rig.take("failed-messages")
+        death = headers["x-death"][0]
+        check(name.encode() in body and (death["queue"], death["reason"]) == (self.queue, reason),
+              f"the dead letter is {body!r} with {death}")
+
+    def checks(self) -> list[Check]:
+        return [
+            ("the rule and the policy cover only the work queue of a running worker", self.set_rule),
+            ("retries are counted and never early, and the limit dead-letters", self.retries),
+            *self.own_checks(),
+            ("a killed worker's message is requeued at once and counted, and the worker can declare again", self.crash),
+            ("on a new queue of the type all, a killed worker's message waits", self.crash_with_type),
+        ]
+
+    def own_checks(self) -> list[Check]:
+        return []
+
+    def set_rule(self) -> None:
+        self.start()
+        self.rig.expect(self.queue)
+        self.run_to_the_end("first", 1)
+        shell(self.rig.broker, self.example("rule"))
+        check_coverage(self.rig, self.page, {self.queue})
+
+    def retries(self) -> None:
+        self.send("flaky")
+        check_schedule(self.run_to_the_end("hopeless", 4), 4)
+        check_schedule(self.rig.calls("flaky", 3), 3)
+        self.check_dead_letter("hopeless", "delivery_limit")
+        self.rig.expect("failed-messages", messages=0)
+
+    def crash(self) -> None:
+        scheduled = self.scheduled()
+        self.send("stuck")
+        self.rig.calls("stuck", 1)
+        self.rig.kill_worker()
+        self.rig.expect(self.queue, messages_ready=1)
+        self.start()
+        check([call.attempt for call in self.rig.calls("stuck", 2)] == [1, 2], "the crash was not counted")
+        self.rig.expect(self.queue, messages=0)
+        check(self.scheduled() == scheduled, "the message was delayed")
+
+    def crash_with_type(self) -> None:
+        self.start_over()
+        self.start(with_type=True)
+        self.rig.expect(self.queue)
+        check_coverage(self.rig, self.page, {self.queue})
+        self.send("stuck-again")
+        self.rig.calls("stuck-again", 1)
+        killed = time.monotonic()
+        self.rig.kill_worker()
+        headers, _ = self.rig.take(self.queue)
+        check(time.monotonic() - killed >= DELAYS_S[0], "the message came back early")
+        check(headers["x-delivery-count"] == 1, f"the headers are {headers}")
+        self.rig.until("the retry is counted", lambda: self.scheduled() == 1)
+
+
+class Pika(Framework):
+    page = "pika"
+
+    def start(self, with_type: bool = False) -> None:
+        text = self.example("worker")
+        if with_type:
+            text = replaced(text, 'channel.queue_declare("orders", durable=True, arguments={"x-max-priority": 5})\n',
+                            self.example("type"))
+        self.rig.write("worker.py", text)
+        self.rig.start_worker([sys.executable, "worker.py"])
+
+
+class Amqplib(Framework):
+    page = "amqplib"
+
+    def start(self, with_type: bool = False) -> None:
+        text = self.example("worker")
+        if with_type:
+            text = replaced(text, "await channel.assertQueue('orders', {durable: true, maxPriority: 5});\n",
+                            self.example("type"))
+        self.rig.write("worker.js", text)
+        self.rig.start_worker(["node", "worker.js"])
+
+
+class NestGolevelup(Framework):
+    page = "nestjs"
+
+    def source(self) -> str:
+        return self.program("nestjs_golevelup.js")
+
+    def start(self, with_type: bool = False) -> None:
+        text = self.source()
+        if with_type:
+            text = replaced(text, "queueOptions: {durable: true},\n", self.example("type"))
+        self.start_source(text)
+
+    def start_source(self, text: str) -> None:
+        self.rig.write("worker.js", text)
+        self.rig.start_worker(["node", "worker.js"])
+
+    def body(self, name: str) -> str:
+        return json.dumps({"pattern": "order", "data": name})
+
+
+class NestMicroservice(NestGolevelup):
+    def source(self, service: str = "") -> str:
+        return replaced(self.program("nestjs_microservice.js"), "// EXAMPLES", service or self.example("service"))
+
+    def checks(self) -> list[Check]:
+        return [*super().checks(), ("with the default of noAck, a rule retries nothing", self.defaults)]
+
+    def defaults(self) -> None:
+        self.start_over()
+        creation = self.example("service").partition("app.useGlobalInterceptors")[0]
+        self.start_source(self.source(replaced(creation, "noAck: false,", "") + "await app.listen();"))
+        self.rig.expect(self.queue)
+        check_schedule(self.run_to_the_end("hopeless-by-default", 1), 1)
+        check(self.scheduled() == 0, "a retry was scheduled")
+
+
+class Celery(Framework):
+    page = "celery"
+    queue = "celery"
+
+    def start(self, with_type: bool = False) -> None:
+        self.start_with(self.example("settings") + self.example("class") + (self.example("type") if with_type else ""))
+
+    def start_with(self, setup: str) -> None:
+        self.rig.write("tasks.py", replaced(self.program("celery_tasks.py"), "# EXAMPLES", setup))
+        self.rig.start_worker([sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "1", "--without-mingle"])
+
+    def send(self, name: str, eta: str | None = None) -> None:
+        """Publishes a task in Celery's message protocol 2."""
+        self.rig.channel.basic_publish("", self.queue, json.dumps([[name], {}, {}]).encode(), pika.BasicProperties(
+            content_type="application/json", content_encoding="utf-8", delivery_mode=2,
+            headers={"task": "order", "id": str(uuid.uuid4()), "eta": eta}))
+
+    def set_rule(self) -> None:
+        super().set_rule()
+        names = " ".join(self.rig.queues())
+        check("celeryev." in names and ".celery.pidbox" in names, f"the worker has only the queues {names}")
+
+    def checks(self) -> list[Check]:
+        return [*super().checks(),
+                ("with the settings alone, a task whose process dies waits, but an exception is final", self.settings),
+                ("with the defaults, a rule retries nothing, but it counts the returns of an ETA task", self.defaults)]
+
+    def settings(self) -> None:
+        self.start_over()
+        self.start_with(self.example("settings"))
+        self.rig.expect(self.queue)
+        check_schedule(self.run_to_the_end("hopeless-without-class", 1), 1)
+        check_schedule(self.run_to_the_end("fatal", 2), 2)
+        check(self.scheduled() == 1, f"{self.scheduled()} retries were scheduled")
+
+    def defaults(self) -> None:
+        self.start_over()
+        self.start_with("")
+        self.rig.expect(self.queue)
+        check_schedule(self.run_to_the_end("hopeless-by-default", 1), 1)
+        self.send("later", eta="2999-01-01T00:00:00+00:00")
+        self.rig.expect(self.queue, messages_unacknowledged=1)
+        self.rig.kill_worker()
+        headers, _ = self.rig.take(self.queue)
+        check(headers["x-delivery-count"] == 1, f"the headers are {headers}")
+
+
+class Symfony(Framework):
+    page = "symfony"
+    queue = "messages"
+
+    def start(self, with_type: bool = False) -> None:
+        settings = self.example("settings")
+        if with_type:
+            settings = replaced(settings, "async:\n", "async:\n" + textwrap.indent(self.example("type"), " " * 16))
+        self.start_with(settings)
+
+    def start_with(self, settings: str) -> None:
+        self.rig.write("messenger.yaml", settings)
+        self.rig.write("RequeueTransportFactory.php", self.example("class"))
+        self.rig.write("console.php", self.program("symfony_console.php"))
+        self.rig.start_worker(["php", "console.php", "messenger:consume", "async", "--sleep=0.02"])
+
+    def body(self, name: str) -> str:
+        """Returns an envelope without stamps, as Messenger's PhpSerializer encodes it."""
+        def text(value: str) -> str:
+            return f's:{len(value)}:"{value}";'
+        envelope = "Symfony\\Component\\Messenger\\Envelope"
+        stamps, message = (text(f"\0{envelope}\0{field}") for field in ("stamps", "message"))
+        order = f'O:9:"App\\Order":1:{{{text("name")}{text(name)}}}'
+        serialized = f'O:{len(envelope)}:"{envelope}":2:{{{stamps}a:0:{{}}{message}{order}}}'
+        return serialized.replace("\\", "\\\\").replace('"', '\\"').replace("\0", "\\0")
+
+    def own_checks(self) -> list[Check]:
+        return [("unrecoverable and recoverable exceptions keep their meaning", self.marked_exceptions)]
+
+    def checks(self) -> list[Check]:
+        return [*super().checks(),
+                ("with the stock transport, a rule retries nothing and each failure is a dead letter", self.defaults)]
+
+    def marked_exceptions(self) -> None:
+        scheduled = self.scheduled()
+        self.run_to_the_end("recoverable", 2)
+        check_schedule(self.run_to_the_end("unrecoverable", 1), 1)
+        self.check_dead_letter("unrecoverable", "rejected")
+        check(self.scheduled() == scheduled, "the broker retried as well")
+
+    def defaults(self) -> None:
+        self.start_over()
+        transport = {"dsn": "%env(MESSENGER_TRANSPORT_DSN)%", "retry_strategy": {"max_retries": 1, "delay": 100}}
+        self.start_with(json.dumps({"framework": {"messenger": {"transports": {"async": transport}}}}))
+        self.rig.expect(self.queue)
+        self.run_to_the_end("hopeless-by-default", 2)
+        check_coverage(self.rig, self.page, {self.queue})
+        for _ in range(2):
+            self.check_dead_letter("hopeless-by-default", "rejected")
+        check(self.scheduled() == 0, "a retry was scheduled")
+
+
+def commands_of(rig: Rig, page: str, work_queue: str, *other_queues: str) -> None:
+    if page == "laravel":
+        shell(rig.broker, example("laravel-type", FRAMEWORK_PAGES))
+    else:
+        rig.channel.queue_declare(work_queue, durable=True)
+    for name in other_queues:
+        rig.channel.queue_declare(name, durable=True)
+    shell(rig.broker, example(f"{page}-rule", FRAMEWORK_PAGES))
+    check_coverage(rig, page, {work_queue})
+
+
+def command_checks(rig: Rig) -> list[Check]:
+    return [(f"the commands for {names[0]} cover only its work queue", functools.partial(commands_of, rig, *names))
+            for names in (
+                ("laravel", "default", "default.delay.5000", "default.failed"),
+                ("spring", "orders", "orders.dlq", "spring.gen-MRBv9sqISkuCiPfOYfpo4g"),
+                ("masstransit", "submit-order", "submit-order_error", "submit-order_skipped", "web1_shop_bus_yryyyy"))]
+
+
+FRAMEWORK_PAGES = tuple(f"docs/{name}.md" for name in (
+    "amqplib", "celery", "laravel", "masstransit", "nestjs", "pika", "spring-amqp", "symfony-messenger"))
+FRAMEWORKS = {"pika": Pika, "amqplib": Amqplib, "nestjs": NestMicroservice, "golevelup": NestGolevelup,
+              "celery": Celery, "symfony": Symfony}
+
+
+def main() -> None:
+    name = sys.argv[1]
+    report = Report(f"{name}-page")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with scratch() as folder, Broker(folder) as broker:
+        rig = Rig(folder, broker)
+        try:
+            for step in command_checks(rig) if name == "commands" else FRAMEWORKS[name](rig).checks():
+                report.run([step])
+                if report.failed:  # The later checks build on this one.
+                    print(f"-- the worker's log, its end:\n{rig.log.read_text()[-3000:]}", file=sys.stderr)
+                    break
+        finally:
+            rig.kill_worker()
+    report.end()
+
+
+if __name__ == "__main__":
+    main()
