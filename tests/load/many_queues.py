@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Measures a broker that has very many durable queues with one persistent message of 100 bytes in each.
 
-It prints the rate of confirmed publishes, the times of HTTP requests, the confirms of a neighbour during a scrape, the
-disk space, and the times to stop and to start. It fails if a message is lost or an answer is wrong, but never because
-the broker is slow. The data directory is below TMPDIR. docs/performance.md has the figures.
+It prints the rate of confirmed publishes, the times of HTTP requests, the confirms of a neighbour during a scrape and
+during changes of a policy and a retry rule, the disk space, and the times to stop and to start. It fails if a
+message is lost or an answer is wrong, but never because the broker is slow. The data directory is below TMPDIR.
+docs/performance.md has the figures.
 """
 import argparse
 import functools
@@ -17,7 +18,7 @@ import time
 from typing import Callable, Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import api, check, connect, run_cases  # noqa: E402
+from broker_cases import api, check, connect, request, run_cases  # noqa: E402
 from neighbours import measure  # noqa: E402
 from process import Broker  # noqa: E402
 from wire import Confirm, Delivery, Unconfirmed, Wire, short, table  # noqa: E402
@@ -166,6 +167,29 @@ def measure_metrics(broker: Broker, names: list[str]) -> None:
         check(text.count(f"# TYPE {family} ".encode()) == 1, f"{family} does not have exactly one header")
 
 
+def measure_rules(broker: Broker, names: list[str]) -> None:
+    """Sets and deletes a policy and a retry rule in turns. Both match every queue."""
+    bodies = {"policies": {"pattern": "^many", "definition": {"delivery-limit": 5}},
+              "retry-rules": {"pattern": "^many", "min": 1000, "limit": 5}}
+    runs: dict[str, list[tuple[float, float]]] = {kind: [] for kind in bodies}
+
+    def change(method: str, kind: str) -> None:
+        status, answer = request(broker.http, method, f"/api/{kind}/%2F/all", bodies[kind] if method == "PUT" else None)
+        check(status in (201, 204), f"{method} of {kind} has status {status}")
+        check(not answer or answer["queues"] == len(names), f"the rule does not cover all queues: {answer}")
+
+    for _ in range(5):
+        for kind in bodies:
+            seconds, confirms = measure(broker, functools.partial(change, "PUT", kind), 1, interval_s=0.001)
+            runs[kind].append((seconds, confirms[-1]))
+            check(api(broker, f"queues/%2F/{names[0]}")["delivery_limit"] == 5, f"{kind} did not reach {names[0]}")
+            change("DELETE", kind)
+    for kind, title in (("policies", "a policy"), ("retry-rules", "a retry rule")):
+        seconds, slowest = (statistics.median(column) for column in zip(*runs[kind]))
+        show(f"setting {title} for all queues", f"median {seconds * 1000:,.1f} ms")
+        show("  a neighbour's slowest confirm meanwhile", f"median {slowest * 1000:,.1f} ms")
+
+
 def allocated_bytes(broker: Broker) -> int:
     """Counts the blocks of directories as well as those of files."""
     return sum(os.lstat(os.path.join(folder, name)).st_blocks * 512
@@ -199,6 +223,7 @@ def run(options: argparse.Namespace, broker: Broker) -> None:
     crash = broker.kill()
     check(not crash, crash)
     show("start after kill -9", f"{seconds_of(start):.2f} s")
+    measure_rules(broker, names)
     take_messages(broker, names, 2)
 
 

@@ -148,14 +148,14 @@ def time_confirm(wire: Wire, queue: str) -> float:
     return time.monotonic() - start
 
 
-def neighbour(wire: Wire, queue: str, ended: threading.Event) -> list[float]:
+def neighbour(wire: Wire, queue: str, ended: threading.Event, interval_s: float) -> list[float]:
     times = [time_confirm(wire, queue)]
-    while not ended.wait(INTERVAL_S):
+    while not ended.wait(interval_s):
         times.append(time_confirm(wire, queue))
     return times
 
 
-def measure(broker: Broker, load: Load, workers: int) -> tuple[float, list[float]]:
+def measure(broker: Broker, load: Load, workers: int, interval_s: float = INTERVAL_S) -> tuple[float, list[float]]:
     """Returns the duration of the load and the sorted durations of the neighbours' confirms."""
     wires = {f"neighbour{n}": connect(broker) for n in range(workers)}
     for queue, wire in wires.items():
@@ -164,7 +164,7 @@ def measure(broker: Broker, load: Load, workers: int) -> tuple[float, list[float
         time_confirm(wire, queue)
     ended = threading.Event()
     with ThreadPoolExecutor(workers) as pool:
-        results = [pool.submit(neighbour, wire, queue, ended) for queue, wire in wires.items()]
+        results = [pool.submit(neighbour, wire, queue, ended, interval_s) for queue, wire in wires.items()]
         start = time.monotonic()
         try:
             load()

@@ -123,6 +123,9 @@ QUEUES: Object = {
     "retry-disabled": {"x-delayed-retry-min": ["I", 5], "x-delayed-retry-type": S("disabled")},
     "retry-override": {"x-delayed-retry-min": ["I", 40], "x-delayed-retry-multiplier": ["I", 1]},
     "retry-soon": {"x-delayed-retry-min": ["I", 60000]},
+    "ruled": {},
+    "ruled-once": {},
+    "ruled-by-override": {},
     "parked": {"x-delayed-retry-min": ["I", 1000]},
     "dying": {"x-dead-letter-exchange": S("graves"), "x-dead-letter-routing-key": S("dead")},
     "dying-short": {
@@ -279,6 +282,13 @@ GLOBAL_PARAMETERS: list[Object] = [
 ]
 USER_LIMITS = {"watch": {"max-connections": 50, "max-channels": 500}}
 VHOST_LIMITS = {"shop": {"max-connections": 500, "max-queues": 400}}
+
+
+RETRY_RULES: list[Object] = [
+    {"vhost": "shop", "name": "règle", "pattern": "^ruled$", "priority": 2, "min": 2_000_000_000, "multiplier": 2,
+     "max": 3_000_000_000, "limit": 8, "jitter": 0, "max_age": 50 * YEAR},
+    {"vhost": "shop", "name": "low", "pattern": "^(ruled|dedup)$", "priority": -1, "min": 1},
+]
 
 
 class Ledger:
@@ -662,6 +672,32 @@ def retry(shop: Ledger) -> None:
         )
 
 
+def rule(shop: Ledger) -> None:
+    """Makes messages wait in queues that get their retries from a rule or an override."""
+
+    def change(method: str, path: str, body: Any = None) -> None:
+        status, answer = shop.broker.ask(method, "/api/" + path, body)
+        assert status in (201, 204), (path, status, answer)
+
+    # This message is requeued twice before its queue counts, and turning retries on stores that counter.
+    shop.publish("ruled", "waits by a rule", expect=False)
+    shop.publish("ruled", "requeued before the rule").update(count=2)
+    first = shop.take("ruled")
+    for _ in range(2):
+        shop.channel.basic_nack(shop.take("ruled", "requeued before the rule"), requeue=True)
+        assert until(lambda: shop.count("ruled") == 1)
+    for one in RETRY_RULES:
+        change("PUT", f"retry-rules/shop/{quote(one['name'])}", one)
+    change("PUT", "retry-rules/shop/gone", {"pattern": "^ruled-once$", "min": 2_000_000_000})
+    change("PUT", "queues/shop/ruled-by-override/retry", {"min": 2_000_000_000, "limit": 4})
+    shop.wait("ruled", "waits by a rule", lambda: shop.reject_with(first), 2_000_000_000)
+    for queue in "ruled-once", "ruled-by-override":
+        shop.publish(queue, "waits", expect=False)
+        tag = shop.take(queue)
+        shop.wait(queue, "waits", lambda: shop.reject_with(tag), 2_000_000_000)
+    change("DELETE", "retry-rules/shop/gone")
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -764,6 +800,7 @@ def definitions() -> Object:
         "permissions": PERMISSIONS,
         "topic_permissions": TOPIC_PERMISSIONS,
         "policies": POLICIES,
+        "retry_rules": RETRY_RULES,
         "global_parameters": GLOBAL_PARAMETERS + [{"name": "cluster_name", "value": "the-shop"}],
         "queues": [
             {"vhost": "shop", "name": n, "durable": True, "auto_delete": False, "arguments": plain(a)}
@@ -805,6 +842,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         fill(shop)
         mix(shop)
         retry(shop)
+        rule(shop)
         over = die(shop)
         assert broker.stop() == 0
     # A second run appends to the ack logs and adds segments after sealed ones.
@@ -824,6 +862,9 @@ def make_clean(bin_dir: str, data: str) -> Object:
             "/api/queues/shop/retry-override/retry": {
                 "override": {"min": 2_000_000_000, "limit": 30, "max": 2_100_000_000, "jitter": 0}
             },
+            "/api/queues/shop/ruled": {"retry_enabled": True, "retry_rule": "règle", "delivery_limit": 8},
+            "/api/queues/shop/ruled-once": {"retry_enabled": False, "messages_delayed": 1},
+            "/api/queues/shop/ruled-by-override/retry": {"enabled": True, "override": {"min": 2_000_000_000, "limit": 4}},
             "/api/queues/shop/held": {"messages_dead_lettering": 4},
             "/api/vhosts/shop": {"protected_from_deletion": True},
             "/api/operator-policies/shop/roof": OPERATOR_POLICIES[0],
