@@ -216,7 +216,7 @@ def migration(s: Session) -> None:
 
 def every_example_is_tested() -> None:
     scripts = ""
-    for name in ("doc_examples.py", "own_word.py", "amqplib/own_word.js"):
+    for name in ("doc_examples.py", "own_word.py", "retry_rules.py", "amqplib/own_word.js"):
         with open(os.path.join(HERE, name), encoding="utf-8") as script:
             scripts += script.read()
     for line_before in re.findall(r"^(.*)\n```\w+$", pages(), re.M):

@@ -282,6 +282,8 @@ def settings_and_fields_exist(site: Site) -> None:
     """A word with an underscore is a setting, command, field or value, and some output of the programs must have it."""
     site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
     output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
+    output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
+    until("a queue is idle", lambda: "idle_since" in site.get("/api/queues")[1])
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics"):
         output += site.get(path)[1]

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/table_view.h"
 #include "unit/amqp/amqp_support.h"
 
@@ -253,6 +254,29 @@ TEST(Properties, Rule15_AHeaderIsRemovedAndTheOthersKeptInOrder) {
   const std::string plain = PropertiesBuilder{}.build(1);
   append_without_header(out, as_bytes(plain), view_of(plain), "BCC");
   EXPECT_EQ(out, plain) << "no table at all";
+}
+
+TEST(Properties, Rule15_AQueueThatCountsNeverDeliversTheCountOfAClient) {
+  const auto header = [](std::optional<int64_t> count, const std::string& error) {
+    PropertiesBuilder b;
+    b.headers.emplace().set("note", FieldValue::text("\x10x-delivery-count"));
+    if (count) b.headers->set("x-delivery-count", FieldValue::int64(*count));
+    if (!error.empty()) b.headers->set("x-last-error", FieldValue::text(error));
+    return b.build(1);
+  };
+  for (const std::optional<int64_t> stored :
+       {std::optional<int64_t>(), std::optional<int64_t>(7)}) {
+    const std::string published = header(stored, "");
+    for (const std::string error : {"", "busy"}) {
+      std::string buffer;
+      const auto delivered = [&](std::optional<uint32_t> counter) {
+        return as_text(delivered_header(buffer, as_bytes(published), counter, error));
+      };
+      EXPECT_EQ(delivered(std::nullopt), header(stored, error));
+      EXPECT_EQ(delivered(0), header(std::nullopt, error));
+      EXPECT_EQ(delivered(2), header(2, error));
+    }
+  }
 }
 
 TEST(Properties, WithHeadersAndWithoutExpirationChangeNothingElse) {
