@@ -24,6 +24,7 @@ const PAGES = [
   ['queue', at('queues', '/', 'orders'), '.u-over >> nth=0'],
   ['queue-waiting', at('queues', '/', 'orders') + '?tab=waiting', '.waiting-rows', (page) => page.getByRole('button', { name: 'More' }).first().click()],
   ['queue-retry', at('queues', '/', 'orders') + '?tab=retry', '.schedule'],
+  ['queue-retry-by-rule', at('queues', '/', 'legacy.jobs') + '?tab=retry', 'text=covers this queue'],
   ['queue-messages', at('queues', '/', 'thumbnails') + '?tab=messages', 'text=Get messages', async (page) => {
     await page.getByLabel('How many').fill('2');
     await page.getByRole('button', { name: 'Get', exact: true }).click();
@@ -34,6 +35,7 @@ const PAGES = [
   ['queue-companion', at('queues', '/', 'amq.retry-orders'), 'text=Rejected messages of'],
   ['queue-with-a-long-name', at('queues', '/', LONG), '.u-over >> nth=0'],
   ['retries', 'retries', 'text=payments'],
+  ['retry-rules', 'retries?tab=rules', 'text=^legacy'],
   ['retries-calculator', 'retries?tab=calculator', '.schedule'],
   ['dead-letters', 'dead-letters?size=25', 'text=payments'],
   ['redrives', 'dead-letters?tab=redrives', '.tabs'],
@@ -48,6 +50,12 @@ const PAGES = [
     await page.getByRole('button', { name: 'Declare a queue' }).click();
     await page.getByLabel('retries').check();
     await page.locator('dialog .schedule').waitFor();
+  }],
+  ['dialog-retry-rule-dry-run', 'retries?tab=rules', 'text=^legacy', async (page) => {
+    await page.getByRole('button', { name: 'Change legacy' }).click();
+    await page.getByLabel('Pattern').fill('');
+    await page.getByRole('button', { name: 'Review' }).click();
+    await page.getByRole('button', { name: 'Save the rule' }).waitFor();
   }],
   ['dialog-publish', at('queues', '/', 'orders'), 'text=Publish', (page) => page.getByRole('button', { name: 'Publish' }).click()],
   ['dialog-purge', at('queues', '/', 'orders'), 'text=Purge', (page) => page.getByRole('button', { name: 'Purge' }).click()],
@@ -77,6 +85,14 @@ async function shoot(page, name) {
   await page.screenshot({ path: path.join(FOLDER, name + '.png'), fullPage: true, clip: { x: 0, y: 0, width, height: Math.min(height, 2600) } });
 }
 
+/** Closes the dialogs that the previous page left open. */
+async function close_dialogs(page) {
+  for (let left = await page.locator('dialog').count(); left > 0; --left) {
+    await page.keyboard.press('Escape');
+    await page.locator('dialog').nth(left - 1).waitFor({ state: 'detached' });
+  }
+}
+
 /** All pages in one look; [[page, trouble]]. */
 async function look(world, size, scheme) {
   const { context, page, troubles } = await open(world.browser, world.base, { size, scheme,
@@ -98,7 +114,7 @@ async function look(world, size, scheme) {
   for (const [name, address, there, more] of PAGES) {
     try {
       const hash = typeof address === 'string' ? address : await address(world.api);
-      await page.keyboard.press('Escape');   // of the page before, a dialog
+      await close_dialogs(page);
       await visit(page, world.base, hash);
       await page.locator(there).first().waitFor();
       if (more) await more(page);
@@ -109,7 +125,7 @@ async function look(world, size, scheme) {
     }
   }
   if (size === 'narrow') {
-    await page.keyboard.press('Escape');
+    await close_dialogs(page);
     await visit(page, world.base, '');
     await page.getByRole('button', { name: 'Menu' }).click();
     await settle('menu', with_axe);

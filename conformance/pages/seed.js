@@ -58,6 +58,8 @@ async function topology(channel) {
   await channel.assertQueue('thumbnails', { durable: false, arguments: { 'x-max-priority': 9 } });
   await channel.assertQueue(LONG, { durable: true });
   await channel.assertQueue('busy', { durable: true });
+  await channel.assertQueue('legacy.jobs', { durable: true, arguments: { 'x-delivery-limit': 4 } });
+  await channel.assertQueue('legacy.unique', { durable: true, arguments: { 'x-message-deduplication': true } });
   for (let i = 0; i < 70; ++i) await channel.assertQueue(`shard.${String(i).padStart(3, '0')}`, { durable: true });
   await channel.bindQueue('orders', 'events', 'order.#');
   await channel.bindQueue('mails', 'events', '*.confirmed');
@@ -84,6 +86,7 @@ async function seed(api, url) {
   const connection = await amqp.connect(url, { clientProperties: { connection_name: 'shop backend' } });
   const channel = await connection.createConfirmChannel();
   await topology(channel);
+  await api.call('PUT', 'retry-rules/%2F/legacy', { pattern: '^legacy\\.', min: 2000, multiplier: 2, max: 600000, limit: 10 });
   const publish = (queue, body, options = {}) => channel.sendToQueue(queue, Buffer.from(JSON.stringify(body)), { persistent: true, contentType: 'application/json', ...options });
   for (let i = 0; i < 40; ++i) publish('orders', { order: 1000 + i, items: [{ sku: 'A-17', count: 2 }], total: 129.5 }, { messageId: `order-${i}` });
   for (let i = 0; i < 12; ++i) publish('payments', { payment: i }, { headers: { tenant: 'north' } });

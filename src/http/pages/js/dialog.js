@@ -52,7 +52,7 @@ function Dialog({ id, title, view, answer, is_top }) {
   };
   useEffect(() => {
     element.current.showModal();
-    element.current.querySelector('[data-first], input, select, textarea')?.focus();
+    element.current.querySelector('[data-first], :is(input, select, textarea):enabled')?.focus();
   }, []);
   return html`
     <dialog ref=${element} aria-labelledby=${`title-${id}`} onCancel=${(e) => { e.preventDefault(); close(undefined); }}>
@@ -86,26 +86,37 @@ export function Dialogs() {
     ${now.length === 0 && html`<${Messages} />`}`;
 }
 
-/** A form in a dialog. `send(values)` may throw: then its message is shown and the form stays. */
-export function Form({ close, action, danger = false, send, children }) {
+/** A form in a dialog. It stays open if `send()` returns false, or if it throws, in which case it shows the message. */
+export function Form({ close, action, cancel = 'Cancel', danger = false, send, children }) {
   const [error, set_error] = useState(null);
   const [busy, set_busy] = useState(false);
+  const form = useRef(null);
+  useEffect(() => {   // A long form has its message below the visible part.
+    if (error) form.current.querySelector(':scope > .problem:last-of-type').scrollIntoView({ block: 'center' });
+  }, [error]);
+  const was_busy = useRef(false);
+  useEffect(() => {   // The button loses the focus while it is disabled.
+    if (was_busy.current && !busy && document.activeElement === document.body) form.current.querySelector(':scope > .buttons > :last-child').focus();
+    was_busy.current = busy;
+  }, [busy]);
   async function submit(event) {
     event.preventDefault();
     set_busy(true);
     try {
-      close((await send()) ?? true);
+      const result = await send();
+      if (result !== false) return close(result ?? true);
+      set_error(null);
     } catch (problem) {
       set_error(problem);
-      set_busy(false);
     }
+    set_busy(false);
   }
   return html`
-    <form onSubmit=${submit} class="form">
+    <form ref=${form} onSubmit=${submit} class="form">
       ${children}
       ${error && html`<p class="problem" role="alert">${error.message}</p>`}
       <div class="buttons">
-        <button type="button" onClick=${() => close(undefined)}>Cancel</button>
+        <button type="button" onClick=${() => close(undefined)}>${cancel}</button>
         <button class=${danger ? 'danger' : 'primary'} disabled=${busy}>${action}</button>
       </div>
     </form>`;

@@ -123,7 +123,7 @@ const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'dead-letters', 'policie
 function OwnVhostsOnly({ parts }) {
   const { monitoring, administrator } = may();
   if (!monitoring || administrator || parts.length > 1 || !CONTENTS.includes(parts[0] ?? '')) return null;
-  return html`<p class="quiet">Queues, exchanges and policies are listed only for the vhosts in which you have permissions.</p>`;
+  return html`<p class="quiet">Queues, exchanges, policies and retry rules are listed only for the vhosts in which you have permissions.</p>`;
 }
 
 export function Layout({ children }) {

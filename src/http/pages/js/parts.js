@@ -89,7 +89,7 @@ export function QueueFeatures({ queue, all = false }) {
     ${queue.auto_delete && html`<${Badge} title="Deleted when its last consumer unsubscribes">auto-delete<//>`}
     ${queue.exclusive && html`<${Badge} title="Belongs to one connection and is deleted when it closes">exclusive<//>`}
     ${queue.type && queue.type !== 'classic' && html`<${Badge}>${queue.type}<//>`}
-    ${a['x-delayed-retry-min'] !== undefined && html`<${Badge} kind="wait" title="Rejected messages are redelivered after a delay">retries<//>`}
+    ${queue.retry_enabled && html`<${Badge} kind="wait" title=${`Rejected messages are redelivered after a delay${queue.retry_rule ? ` (retry rule "${queue.retry_rule}")` : ''}`}>retries<//>`}
     ${a['x-dead-letter-exchange'] !== undefined && html`<${Badge} title=${`Dead letters go to exchange "${a['x-dead-letter-exchange']}"`}>DLX<//>`}
     ${a['x-message-ttl'] !== undefined && html`<${Badge} title=${`Messages expire after ${a['x-message-ttl']} ms`}>TTL<//>`}
     ${a['x-max-priority'] !== undefined && html`<${Badge} title=${`Priorities 0 to ${a['x-max-priority']}`}>priorities<//>`}

@@ -4,7 +4,7 @@ import { Form } from '../js/dialog.js';
 import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { useVhosts } from './exchanges.js';
-import { Preview, RetryFields, retry_values } from './schedule.js';
+import { Preview, RetryFields, SUGGESTED_RETRY, retry_values } from './schedule.js';
 
 export const QUEUE_ARGUMENTS = {
   'x-dead-letter-exchange': 'exchange that receives dead letters; "" is the default exchange',
@@ -26,7 +26,7 @@ export function DeclareQueue({ close, vhost }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost, name: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
-  const [retry, set_retry] = useState({ min: '1s', multiplier: '2', max: '5m', limit: '10' });
+  const [retry, set_retry] = useState({ ...SUGGESTED_RETRY, limit: '10' });
   const send = async () => {
     const args = object_of(v.rows);
     if (v.dead.trim() !== '') {

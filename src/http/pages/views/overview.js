@@ -96,7 +96,7 @@ function Definitions() {
     // Windows PowerShell saves text as UTF-16 with a byte order mark.
     const text = new TextDecoder({ 0xff: 'utf-16le', 0xfe: 'utf-16be' }[bytes[0]] ?? 'utf-8').decode(bytes);
     const sure = await confirm({ title: 'Import definitions', action: 'Import', danger: false,
-      text: `This imports the vhosts, users, permissions, policies, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` });
+      text: `This imports the vhosts, users, permissions, policies, retry rules, exchanges, queues and bindings in ${chosen.name}. Existing queues and exchanges keep their arguments.` });
     if (!sure) return;
     try {
       const report = await call('POST', 'definitions', text);
@@ -108,7 +108,7 @@ function Definitions() {
   }
   return html`
     <${Panel} title="Definitions">
-      <p>Vhosts, users, permissions, policies, exchanges, queues and bindings as one JSON file. Messages are not included.</p>
+      <p>Vhosts, users, permissions, policies, retry rules, exchanges, queues and bindings as one JSON file. Messages are not included.</p>
       <div class="buttons left">
         <button onClick=${save}>Export</button>
         <button onClick=${() => file.current.click()}>Import …</button>

@@ -38,7 +38,7 @@ function Edit({ close, kind, vhost, policy }) {
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching policy with the highest priority applies" />
       </div>
       <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
-        hint="To change retry delays, use the queue's Retry schedule tab instead." />
+        hint="A policy cannot set retry delays. Use a rule on the Retries page, or a queue's Retry schedule tab." />
     <//>`;
 }
 

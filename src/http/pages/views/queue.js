@@ -15,13 +15,13 @@ import { Bind, Bindings } from './exchange.js';
 import { Publish } from './publish.js';
 import { QueueDead } from './queue_dead.js';
 import { QueueMessages } from './queue_messages.js';
-import { QueueRetry } from './queue_retry.js';
+import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueueWaiting } from './queue_waiting.js';
 import { QUEUE_RANGES, RangeChoice, RateCharts, useRange } from './rates.js';
 import { Redrive } from './redrive.js';
 
-/** Retries are on: by its arguments. */
-export const retries_on = (q) => q.arguments?.['x-delayed-retry-min'] !== undefined && q.arguments['x-delayed-retry-type'] !== 'disabled';
+/** Messages keep waiting after retries were turned off. */
+const can_have_waiting = (q) => q.retry_enabled || q.messages_delayed > 0;
 
 function Now({ q, live, range, vhost, name }) {
   const stats = q.message_stats ?? {};
@@ -32,17 +32,17 @@ function Now({ q, live, range, vhost, name }) {
     <${Figures}>
       <${Figure} label="Ready" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
       <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(q.messages_unacknowledged)} note=${bytes(q.message_bytes_unacknowledged)} />
-      ${retries_on(q) && html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
+      ${can_have_waiting(q) && html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
           note=${q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` : 'none waiting'} to=${link(['queues', vhost, name], { tab: 'waiting' })} />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${!q.consumers && q.messages_ready ? 'bad' : ''} />
       <${Figure} label="In" value=${per_second('publish')} note=${count(stats.publish)} />
       <${Figure} label="Out" value=${per_second('deliver_get')} note=${count(stats.deliver_get)} />
       <${Figure} label="Acked" value=${per_second('ack')} note=${count(stats.ack)} />
-      ${retries_on(q) && html`<${Figure} label="Retries" title="Retries scheduled" value=${per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
+      ${q.retry_enabled && html`<${Figure} label="Retries" title="Retries scheduled" value=${per_second('retry_scheduled')} note=${count(q.retry_stats?.scheduled)} />`}
       <${Figure} label="Dead-lettered" value=${count(dead)} to=${link(['queues', vhost, name], { tab: 'dead' })} kind=${dead ? 'warn' : ''} />
     <//>
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} />
-    ${retries_on(q) && html`<${Due} vhost=${vhost} name=${name} />`}
+    ${can_have_waiting(q) && html`<${Due} vhost=${vhost} name=${name} />`}
     <div class="columns">
       <${Panel} title="Details">
         <${Facts} of=${[
@@ -50,6 +50,8 @@ function Now({ q, live, range, vhost, name }) {
           ['State', q.state],
           ['Policy', q.policy], ['Operator policy', q.operator_policy],
           ['Policy settings', Object.keys(q.effective_policy_definition ?? {}).length > 0 && html`<${Table} of=${q.effective_policy_definition} />`],
+          ['Retries', html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
+          ['Retry rule', q.retry_rule && html`<${RuleLink} name=${q.retry_rule} />`],
           ['Delivery limit', q.delivery_limit],
           ['Owner', q.owner_pid_details?.name && html`<${Name} to=${link(['connections', q.owner_pid_details.name])}>${q.owner_pid_details.name}<//>`],
           ['Consumer capacity', q.consumers > 0 && `${Math.round(q.consumer_capacity * 100)} % over the last few seconds`],
@@ -97,7 +99,7 @@ export function Queue({ of: [vhost, name] }) {
   };
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
-      text: q.internal ? 'Its waiting messages will be lost. The queue is created again at the next rejection.'
+      text: q.internal ? 'Its waiting messages will be lost. The queue is created again when the next message has to wait.'
         : `The queue, its bindings and its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} will be lost, and its ${many(q.consumers, 'consumer')} will be cancelled.` });
     if (sure && await attempt(() => del(here), `${name} was deleted.`)) go(['queues']);
   };
@@ -107,8 +109,8 @@ export function Queue({ of: [vhost, name] }) {
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button><button onClick=${move}>Move …</button>`}
     <button onClick=${purge}>Purge …</button><button class="danger" onClick=${remove}>Delete …</button>`;
-  const tabs = own ? [['', 'Status'], ...(retries_on(q) ? [['waiting', 'Waiting', q.messages_delayed], ['retry', 'Retry schedule']] : []),
-    ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
+  const tabs = own ? [['', 'Status'], ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
+    ['retry', 'Retry schedule'], ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
   const tab = tabs.some(([key]) => key === search.tab) ? search.tab : '';
   return html`
     <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><span class="name">${name}</span><//>
@@ -116,8 +118,8 @@ export function Queue({ of: [vhost, name] }) {
       <div class="tab-row"><${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
         ${tab === '' && html`<${RangeChoice} range=${range} keys=${QUEUE_RANGES} />`}</div>
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} />`}
-      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} />`}
+      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${live.again} />`}
       ${tab === 'messages' && html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0

@@ -15,7 +15,7 @@ const MODES = [
 ];
 const ASKED = {
   ack_requeue_false: ['Remove these messages?', 'They are shown here once and removed from the queue.', 'Remove them'],
-  reject_requeue_true: ['Reject these messages?', 'Each rejection counts as a failed delivery. The message waits for its retry, or is dead-lettered if it has exceeded the delivery limit.', 'Reject them'],
+  reject_requeue_true: ['Reject these messages?', 'Each rejection counts as a failed delivery. The message is requeued, after a delay if the queue has retries, or is dead-lettered if it has exceeded the delivery limit.', 'Reject them'],
   reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are dropped if the queue has none.', 'Dead-letter them'],
 };
 
@@ -44,7 +44,7 @@ export function QueueMessages({ vhost, name, q, done }) {
         <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
         <button class=${ASKED[v.mode] ? 'danger' : 'primary'} disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
       </form>
-      <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready). Messages waiting for retry are in the Waiting tab.</p>
+      <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_delayed > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
     <//>
     ${got && (got.length === 0 ? html`<${Empty}>No messages are ready.<//>`
       : got.map((m, i) => html`<${MessageCard} key=${i} m=${m} number=${i + 1} />`))}`;

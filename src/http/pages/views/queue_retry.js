@@ -1,60 +1,119 @@
-// The retry schedule of a queue: what was declared, what an operator put over it, what counts.
+// The retries of one queue: whether they are on, where each setting comes from, and the override.
 import { del, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { count, duration } from '../js/format.js';
-import { html, useState } from '../js/lib.js';
+import { useForm } from '../js/form.js';
+import { count, many } from '../js/format.js';
+import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Loaded, Panel } from '../js/parts.js';
-import { Preview, RETRY_KEYS, RetryFields, Schedule, retry_values } from './schedule.js';
+import { Loaded, Name, Panel } from '../js/parts.js';
+import { link } from '../js/route.js';
+import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule, retry_texts, retry_values, setting_text } from './schedule.js';
 
-function shown(key, value) {
-  if (value === undefined || value === null) return html`<span class="quiet">–</span>`;
-  if (key === 'min' || key === 'max' || key === 'max_age') return html`<span title="${count(value)} ms">${duration(value)}</span>`;
-  return key === 'jitter' ? `${value} %` : count(value);
+export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
+
+const has_values = (settings) => Object.values(settings ?? {}).some((value) => value !== null);
+const has_override = (data) => has_values(data.override);
+
+/** Returns the settings that apply where the override has none. */
+function inherited(data) {
+  const texts = { ...retry_texts(data.rule), ...retry_texts(data.declared) };
+  // A queue that was declared with retries reports a jitter of 0 even if it declared none.
+  if (data.sources.jitter === 'rule') texts.jitter = String(data.rule.jitter);
+  if (data.declared.type === 'disabled') delete texts.min;
+  return texts;
 }
 
-const texts_of = (values) => Object.fromEntries(RETRY_KEYS.map(([key]) => [key, values?.[key] ?? '']).filter(([, v]) => v !== '').map(([key, v]) => [key, String(v)]));
+const NoDeadLetterExchange = () => html`
+  <p class="caution">This queue has no dead-letter exchange, so it drops a message that exceeds the limit. To keep such messages,
+    set <span class="mono">dead-letter-exchange</span> in a policy.</p>`;
 
-function Override({ close, here, data }) {
-  const [texts, set] = useState(texts_of(data.override));
+function Override({ close, here, data, policy_limit }) {
+  const base = inherited(data);
+  const [texts, change] = useForm({ ...(data.enabled ? {} : SUGGESTED_RETRY), ...retry_texts(data.override) });
   const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text.trim() !== ''));
   return html`
-    <${Form} close=${close} action="Apply" send=${() => put(here, retry_values(texts))}>
-      <p>These values replace the declared ones for future rejections. An empty field keeps the declared value, shown as its placeholder. Messages that are already waiting keep their due times.</p>
-      <${RetryFields} values=${texts} declared=${data.declared} change=${(changes) => set({ ...texts, ...changes })} />
-      <${Preview} texts=${{ ...texts_of(data.declared), ...given }} />
+    <${Form} close=${close} action=${data.enabled ? 'Apply' : 'Turn on'} send=${() => put(here, retry_values(texts))}>
+      <p>${data.enabled ? 'These values apply to future rejections. Messages that are already waiting keep their due times.'
+        : 'From now on, a rejected message will wait before it is delivered again. Clients keep declaring the queue as they do today.'}
+        ${' '}An empty field keeps the value of the queue's arguments or its retry rule, which is shown as a placeholder.</p>
+      ${data.dead_letter_exchange === null && html`<${NoDeadLetterExchange} />`}
+      <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${base.min === undefined} />
+      ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
+      <${Preview} texts=${{ ...base, ...given }} policy_limit=${policy_limit} drops=${data.dead_letter_exchange === null} />
     <//>`;
 }
 
-export function QueueRetry({ vhost, name }) {
+const Value = ({ of, name }) => {
+  const value = of?.[name] ?? null;
+  if (value === null) return html`<span class="quiet">–</span>`;
+  const text = setting_text(name, value);
+  return html`<span title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${text}</span>`;
+};
+
+function Settings({ data }) {
+  const layers = [['Rule', data.rule], ['Declared', data.declared], ['Override', data.override]].filter(([, values]) => has_values(values));
+  return html`
+    <div class="table-frame" tabindex="0" role="region" aria-label="Retry settings">
+      <table class="rows">
+        <thead><tr><th scope="col">Setting</th><th scope="col" class="num">Effective</th><th scope="col">Source</th>
+          ${layers.map(([label]) => html`<th key=${label} scope="col" class="num">${label}</th>`)}</tr></thead>
+        <tbody>${[...RETRY_KEYS, ['type', 'Type']].map(([key, label]) => html`
+          <tr key=${key}><th scope="row">${label}</th>
+            <td class="num strong"><${Value} of=${data.effective} name=${key} /></td>
+            <td>${data.sources[key] ?? (key === 'type' && data.effective.type ? 'declared' : '')}</td>
+            ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} /></td>`)}
+          </tr>`)}</tbody>
+      </table>
+    </div>`;
+}
+
+const RetriesOff = ({ data, waiting }) => html`
+  <p>A message that a consumer rejects with requeue is delivered again at once.</p>
+  ${data.unavailable ? html`<p class="caution">This queue cannot have retries: ${data.unavailable}.</p>`
+    : data.declared.type === 'disabled'
+      ? html`<p>The queue was declared with <span class="mono">x-delayed-retry-type: disabled</span>, so retry rules skip it. An override can still turn retries on.</p>`
+      : html`<p>You can turn retries on for this queue here, or for many queues with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>.
+          Programs that use the queue need no change.</p>`}
+  ${has_override(data) && html`<p>The override has no effect while retries are off.</p>`}
+  ${waiting > 0 && html`<p>${many(waiting, 'message is', 'messages are')} still waiting and will come back when due.</p>`}`;
+
+/** `changed` is called after the override has changed. */
+export function QueueRetry({ vhost, name, q, changed }) {
   const here = path`queues/${vhost}/${name}/retry`;
   const live = useLive(here);
-  const change = async () => {
-    if (await ask('Override the schedule', (close) => html`<${Override} close=${close} here=${here} data=${live.data} />`)) {
-      done('Override applied.');
-      live.again();
-    }
+  const reload = () => { live.again(); changed(); };
+  const change = async (data) => {
+    const form = (close) => html`<${Override} close=${close} here=${here} data=${data} policy_limit=${q.effective_policy_definition?.['delivery-limit']} />`;
+    if (!await ask(data.enabled ? 'Override the schedule' : `Turn retries on for ${name}`, form)) return;
+    done(data.enabled ? 'Override applied.' : 'Retries were turned on.');
+    reload();
   };
-  const remove = async () => {
-    const sure = await confirm({ title: 'Remove the override?', text: 'The declared values will apply to future rejections.', action: 'Remove', danger: false });
-    if (sure && await attempt(() => del(here), 'Override removed.')) live.again();
+  const remove = async (turns_off) => {
+    const sure = await confirm(turns_off
+      ? { title: `Turn retries off for ${name}?`, action: 'Turn off', danger: false,
+        text: 'This removes the override. Rejected messages will be requeued at once, and those that are already waiting still come back at their due time.' }
+      : { title: 'Remove the override?', action: 'Remove', danger: false, text: "Only the queue's arguments and its retry rule will apply to future rejections." });
+    if (sure && await attempt(() => del(here), turns_off ? 'Retries were turned off.' : 'Override removed.')) reload();
   };
   return html`
-    <${Loaded} live=${live} missing="This broker does not show retry schedules.">${(data) => {
-      const over = data.override && Object.keys(data.override).length > 0 ? data.override : null;
+    <${Loaded} live=${live} missing="This queue does not exist.">${(data) => {
+      const turns_off = data.enabled && inherited(data).min === undefined;
+      const tools = html`
+        ${data.enabled && html`<button onClick=${() => change(data)}>${has_override(data) ? 'Change the override …' : 'Override …'}</button>`}
+        ${has_override(data) && html`<button onClick=${() => remove(turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;
       return html`
         <div class="columns">
-          <${Panel} title="Schedule"><${Schedule} of=${data} /><//>
-          <${Panel} title="Settings" tools=${html`<button onClick=${change}>${over ? 'Change the override …' : 'Override …'}</button>
-              ${over && html`<button onClick=${remove}>Remove the override …</button>`}`}>
-            <table class="rows"><thead><tr><th scope="col">Setting</th><th scope="col" class="num">Declared</th><th scope="col" class="num">Override</th><th scope="col" class="num">Effective</th></tr></thead>
-              <tbody>${[...RETRY_KEYS, ['type', 'Type']].map(([key, label]) => html`
-                <tr key=${key}><th scope="row">${label}</th>
-                  ${key === 'type' ? html`<td class="num">${data.declared?.type ?? html`<span class="quiet">–</span>`}</td><td class="num quiet">–</td><td class="num">${data.effective?.type ?? html`<span class="quiet">–</span>`}</td>`
-                    : html`<td class="num">${shown(key, data.declared?.[key])}</td><td class="num">${shown(key, over?.[key])}</td><td class="num strong">${shown(key, data.effective?.[key])}</td>`}
-                </tr>`)}</tbody></table>
-            <p class="quiet">Clients must still declare the queue with the declared values. An override survives restarts.</p>
-          <//>
+          ${data.enabled ? html`
+            <${Panel} title="Schedule">${data.dead_letter_exchange === null && html`<${NoDeadLetterExchange} />`}
+              <${Schedule} of=${data} drops=${data.dead_letter_exchange === null} /><//>` : html`
+            <${Panel} title="Retries are off" tools=${!data.unavailable && html`<button class="primary" onClick=${() => change(data)}>Turn retries on …</button>`}>
+              <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
+          ${[data.effective, data.declared, data.override].some(has_values) && html`<${Panel} title="Settings" tools=${tools}>
+            ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
+            <${Settings} data=${data} />
+            <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
+              restarts, and clients keep declaring the queue with its original arguments.</p>
+          <//>`}
         </div>`;
     }}<//>`;
 }

@@ -66,7 +66,7 @@ function Row({ m, picked, pick }) {
   <//>`;
 }
 
-export function QueueWaiting({ vhost, name }) {
+export function QueueWaiting({ vhost, name, retries }) {
   const { search } = useStore(route);
   const [picked, pick] = useState(new Set());
   const page = Math.max(1, Number(search.page) || 1);
@@ -94,7 +94,9 @@ export function QueueWaiting({ vhost, name }) {
   const total = data?.total_count ?? data?.items?.length ?? 0;
   const pages = data?.page_count ?? 1;
   if (live.error?.status === 404 && !data) return html`<${Empty}>This broker cannot list waiting messages.<//>`;
-  return html`<${Loaded} live=${live}>${() => total === 0 && !due ? html`<${Empty}>No messages are waiting. A message that a consumer rejects with requeue waits here until its retry is due.<//>` : html`
+  return html`<${Loaded} live=${live}>${() => total === 0 && !due ? html`<${Empty}>No messages are waiting. ${retries
+    ? 'A message that a consumer rejects with requeue waits here until its retry is due.' : 'Retries are off for this queue.'}<//>` : html`
+    ${!retries && html`<p>Retries are off for this queue. These messages were rejected earlier and still come back at their due time.</p>`}
     <${Panel}><${DueChart} data=${data} /><//>
     <h2 class="unseen">Messages</h2>
     <div class="toolbar">

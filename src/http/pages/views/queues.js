@@ -29,6 +29,7 @@ const COLUMNS = [
   { key: 'disk', label: 'Disk', sort: 'disk_bytes', num: true, wide: true, cell: (q) => html`<${Bytes} of=${q.disk_bytes ?? 0} />` },
 ];
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'operator_policy',
+  'retry_enabled', 'retry_rule',
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'next_due_at', 'consumers', 'disk_bytes', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details'].join();
 

@@ -1,16 +1,17 @@
-// Every queue that retries: how much waits, when the next is due; and a calculator of schedules.
-import { path } from '../js/api.js';
+// The page with the queues that have retries, the retry rules and a calculator of schedules.
+import { may, path } from '../js/api.js';
 import { Title } from '../js/layout.js';
 import { html, useState } from '../js/lib.js';
 import { scope } from '../js/live.js';
 import { Bytes, Count, Countdown, Panel, QueueLink, Rate } from '../js/parts.js';
-import { link, route } from '../js/route.js';
+import { go, link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { Tabs } from '../js/parts.js';
 import { useStore } from '../js/use.js';
+import { RetryRules, edit_rule } from './retry_rules.js';
 import { Preview, RetryFields } from './schedule.js';
 
-// The list is that of the companions: one for each queue that retries.
+// The list is that of the companions: one for each queue that has retries or waiting messages.
 const COLUMNS = [
   { key: 'owner', label: 'Queue', sort: 'owner', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.owner} tab="waiting" />` },
   { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (q) => html`<span class="name">${q.vhost}</span>` },
@@ -38,13 +39,22 @@ function Calculator() {
 export function Retries() {
   const vhost = useStore(scope);
   const { search } = useStore(route);
-  const tab = search.tab === 'calculator' ? 'calculator' : '';
+  const tab = ['rules', 'calculator'].includes(search.tab) ? search.tab : '';
+  const rules = {};
+  const add_rule = async () => {
+    if (!await edit_rule(vhost || '/', null)) return;
+    if (tab === 'rules') rules.again?.();
+    else go(['retries'], { tab: 'rules' });
+  };
   return html`
-    <${Title}>Retries<//>
-    <${Tabs} tabs=${[['', 'Queues with retries'], ['calculator', 'Calculator']]} now=${tab} at=${(key) => link(['retries'], { tab: key })} />
-    ${tab === 'calculator' ? html`<${Calculator} />` : html`
+    <${Title} tools=${may().policymaker && html`<button onClick=${add_rule}>Add a retry rule …</button>`}>Retries<//>
+    <${Tabs} tabs=${[['', 'Queues with retries'], ['rules', 'Rules'], ['calculator', 'Calculator']]} now=${tab} at=${(key) => link(['retries'], { tab: key })} />
+    ${tab === 'rules' && html`<${RetryRules} vhost=${vhost} list=${rules} />`}
+    ${tab === 'calculator' && html`<${Calculator} />`}
+    ${tab === '' && html`
     <${List} what="queues with retries" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${COLUMNS} row_key=${(q) => q.vhost + ' ' + q.name}
       sort="messages_ready" reverse=${true}
       name_pattern=${(text, regex) => ({ name: text ? `${PREFIX}.*(?:${regex ? text : escaped(text)})` : PREFIX, use_regex: true })}
-      empty=${html`No queue has retries enabled. Declare one under <a href="#/queues">Queues</a>, or with the argument <span class="mono">x-delayed-retry-min</span>.`} />`}`;
+      empty=${html`No queue has retries. Turn them on with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>, on a queue's Retry schedule tab,
+        or with the queue argument <span class="mono">x-delayed-retry-min</span>.`} />`}`;
 }

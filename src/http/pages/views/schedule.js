@@ -9,8 +9,8 @@ import { useSettled } from '../js/use.js';
 
 const SHOWN = 24;
 
-/** {schedule, total_ms, deliveries_max} as rows with bars. */
-export function Schedule({ of }) {
+/** {schedule, total_ms, deliveries_max} as rows with bars. `drops` says that the queue has no dead-letter exchange. */
+export function Schedule({ of, drops = false }) {
   const delays = of.schedule ?? [];
   const longest = Math.max(1, ...delays);
   let sum = 0;
@@ -18,7 +18,7 @@ export function Schedule({ of }) {
   const hidden = rows.length - SHOWN;
   return html`
     <p>${of.deliveries_max !== undefined && of.deliveries_max !== null ? html`At most <b>${count(of.deliveries_max)}</b> deliveries` : 'Unlimited deliveries'}${
-      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` : ''}; then the message is dead-lettered.</p>
+      of.total_ms ? html`, the last one at least <b>${duration(of.total_ms)}</b> after the first` : ''}; then the message is ${drops ? 'dropped' : 'dead-lettered'}.</p>
     ${rows.length > 0 && html`
       <table class="schedule">
         <thead><tr><th scope="col" class="num">Rejection</th><th scope="col" class="num">Delay</th><th scope="col" class="num">Total</th><th scope="col"><span class="unseen">Length</span></th></tr></thead>
@@ -34,10 +34,23 @@ export const RETRY_KEYS = [
   ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', true],
   ['multiplier', 'Multiplier', 'empty: linear growth; 1: constant; 2 or more: exponential'],
   ['max', 'Max delay', 'empty: no limit', true],
-  ['limit', 'Max redeliveries', 'then the message is dead-lettered'],
+  ['limit', 'Max redeliveries', 'then the message is dead-lettered; 20 by default'],
   ['jitter', 'Jitter', 'random variation of each delay, 0 to 100 percent'],
   ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
 ];
+
+/** What a form starts with when it turns retries on. */
+export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
+
+/** Returns the value of a setting as people read it. */
+export function setting_text(key, value) {
+  if (key === 'type') return value;
+  if (key === 'jitter') return `${value} %`;
+  return RETRY_KEYS.some(([name, , , is_time]) => name === key && is_time) ? duration(value) : count(value);
+}
+
+/** Returns the texts of a form for the settings that an object of the API has. */
+export const retry_texts = (values) => Object.fromEntries(RETRY_KEYS.map(([key]) => [key, String(values?.[key] ?? '')]).filter(([, text]) => text !== ''));
 
 /** Texts of a form to what the API takes. Throws an Error that names the field. */
 export function retry_values(texts) {
@@ -52,21 +65,23 @@ export function retry_values(texts) {
   return out;
 }
 
-/** `declared`: values that count where a field is left empty, shown in it. */
-export const RetryFields = ({ values, change, declared = {} }) => html`
+/** `inherited` holds the texts that apply where a field is left empty. They are shown as placeholders. */
+export const RetryFields = ({ values, change, inherited = {}, needs_min = false }) => html`
   <div class="row three">${RETRY_KEYS.map(([key, label, hint]) => html`
-    <${Text} key=${key} label=${label} hint=${hint} value=${values[key] ?? ''} onChange=${(text) => change({ [key]: text })} placeholder=${declared[key] === undefined || declared[key] === null ? '' : String(declared[key])} />`)}
+    <${Text} key=${key} label=${label} hint=${hint} value=${values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
+      placeholder=${inherited[key] ?? ''} required=${needs_min && key === 'min'} />`)}
   </div>`;
 
-/** What the schedule of these texts would be. */
-export function Preview({ texts }) {
+/** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
+export function Preview({ texts, policy_limit, drops }) {
   let values = {};
   let wrong = '';
   try { values = retry_values(texts); } catch (error) { wrong = error.message; }
+  if (policy_limit >= 0) values.limit = Math.min(values.limit ?? Infinity, policy_limit);
   const asked = useSettled(JSON.stringify(values), 300);
   const usable = JSON.parse(asked);
   const live = useLive(usable.min === undefined ? null : query('retry-preview', usable), { every: false });
   if (wrong) return html`<p class="problem">${wrong}</p>`;
   if (usable.min === undefined) return html`<p class="quiet">Enter a first delay to see the schedule.</p>`;
-  return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} />`}<//>`;
+  return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} drops=${drops} />`}<//>`;
 }

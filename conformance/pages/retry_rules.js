@@ -1,0 +1,138 @@
+// Retry rules on the pages, and retries for a queue that was declared without them.
+'use strict';
+const { log_in, open, visit } = require('./browser.js');
+const { until } = require('./seed.js');
+const { equal, expect, none } = require('./walks.js');
+
+const checks = [];
+const check = (name, run) => checks.push({ name, run });
+const button = (within, name) => within.getByRole('button', { name });
+const top_dialog = (page) => page.locator('dialog').last();
+const listed = (page, title) => top_dialog(page).getByRole('region', { name: title }).locator('li').allTextContents();
+const MARKUP = '<img src=x onerror="owned=1">';
+
+async function page_of({ browser, base }, user, options) {
+  const opened = await open(browser, base, options);
+  await log_in(opened.page, base, user, 'secret');
+  return opened;
+}
+
+check('a retry rule is reviewed in a dry run, saved, changed and removed', async (world) => {
+  const { api, base } = world;
+  const queues = { [`old.${MARKUP}`]: {}, 'old.lost': { 'x-dead-letter-exchange': MARKUP }, 'old.unique': { 'x-message-deduplication': true } };
+  for (const [name, args] of Object.entries(queues)) await api.call('PUT', `queues/%2F/${encodeURIComponent(name)}`, { arguments: args });
+  const stored = async () => (await api.call('GET', 'retry-rules')).find((rule) => rule.name === MARKUP);
+  const { page, troubles } = await page_of(world, 'maker', { expect_status: (r) => r.status() === 400 });
+  await visit(page, base, 'retries');
+  await button(page, 'Add a retry rule').click();
+  const form = page.locator('dialog').first();
+  await form.getByLabel('Name', { exact: true }).fill(MARKUP);
+  await form.getByLabel('Pattern').fill('(');
+  await form.locator('.schedule').waitFor();
+  await button(form, 'Review').click();
+  await form.locator('.problem', { hasText: 'pattern' }).waitFor();
+  await page.waitForFunction(() => document.querySelector('dialog .problem').getBoundingClientRect().bottom < innerHeight);
+  await form.getByLabel('Pattern').fill('^old\\.');
+  await form.getByLabel('First delay').fill('7s');
+  await form.locator('.schedule').getByText('14 s', { exact: true }).waitFor();
+  await button(form, 'Review').click();
+  await top_dialog(page).getByText('The rule will cover 2 queues').waitFor();
+  equal(await listed(page, 'Covered queues'), [`old.${MARKUP}`, 'old.lost'], 'covered queues');
+  equal(await listed(page, 'Without a dead-letter exchange'), [`old.${MARKUP}`], 'queues that drop messages');
+  equal(await listed(page, 'With a missing dead-letter exchange'), [`old.lost needs exchange "${MARKUP}"`], 'missing exchanges');
+  expect(/^old\.unique .*deduplication/.test(await listed(page, 'Skipped queues')), 'the skipped queue is not named with its reason');
+  await button(top_dialog(page), 'Back').click();
+  equal(await stored(), undefined, 'the rule after a dry run');
+  await page.waitForFunction(() => document.activeElement.textContent === 'Review …');
+  await page.keyboard.press('Enter');
+  await button(page, 'Save the rule').click();
+  await button(page, `Change ${MARKUP}`).click();
+  await form.getByLabel('Max redeliveries').fill('0');
+  await button(form, 'Review').click();
+  await top_dialog(page).getByText('It replaces the rule of the same name').waitFor();
+  await button(page, 'Save the rule').click();
+  await page.locator('tr', { hasText: MARKUP }).getByText('Max redeliveries 0').waitFor();
+  const { pattern, min, multiplier, max, limit } = await stored();
+  equal([pattern, min, multiplier, max, limit], ['^old\\.', 7000, 2, 300000, 0], 'the saved rule');
+
+  await visit(page, base, 'queues/%2F/old.lost?tab=retry');
+  await page.getByRole('row', { name: 'First delay 7 s rule 7 s' }).waitFor();
+  await page.getByRole('link', { name: MARKUP }).click();
+  await button(page, `Remove ${MARKUP}`).click();
+  await button(top_dialog(page), 'Remove').click();
+  await page.getByText('was removed').waitFor();
+  equal(await stored(), undefined, 'the removed rule');
+  equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'a name ran as script');
+  for (const name of Object.keys(queues)) await api.call('DELETE', `queues/%2F/${encodeURIComponent(name)}`);
+  none(troubles);
+});
+
+check('the dry run of a retry rule draws only a few of many names', async (world) => {
+  const { page, troubles } = await page_of(world, 'maker');
+  const names = Array.from({ length: 50000 }, (_, i) => `tenant.${i}`);
+  await page.route(/\/api\/retry-rules\/%2F\/legacy$/, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, json: { ...await response.json(), queue_names: names } });
+  });
+  await visit(page, world.base, 'retries?tab=rules');
+  await button(page, 'covered by legacy').click();
+  const covered = page.getByRole('region', { name: 'Covered queues' });
+  await covered.getByText('and 49,995 more').waitFor();
+  await button(covered, 'Show more').click();
+  await covered.getByText('and 49,895 more').waitFor();
+  await covered.getByLabel('Filter').fill('.49999');
+  await covered.getByText('tenant.49999').waitFor();
+  equal(await covered.locator('li').count(), 1, 'names that match the filter');
+  none(troubles);
+});
+
+check('a user without the tag policymaker sees retry rules but cannot change them', async (world) => {
+  const { page, troubles } = await page_of(world, 'watcher');
+  await visit(page, world.base, 'retries?tab=rules');
+  await button(page, 'skipped by legacy').click();
+  await top_dialog(page).getByText('deduplication').waitFor();
+  equal(await button(page, /Add a retry rule|Change|Remove|covered by/).count(), 0, 'buttons');
+  await page.keyboard.press('Escape');
+  await visit(page, world.base, 'queues/%2F/legacy.unique?tab=retry');
+  await page.getByText(/This queue cannot have retries: .*deduplication/).waitFor();
+  equal(await button(page, 'Turn retries on').count(), 0, 'buttons on a queue that cannot have retries');
+  none(troubles);
+});
+
+check('retries are turned on and off for a queue, and what waits stays visible', async (world) => {
+  const { api, base } = world;
+  const here = 'queues/%2F/as-it-is';
+  await api.call('PUT', here, { durable: true });
+  await api.call('PUT', 'policies/%2F/as-it-is', { pattern: '^as-it-is$', definition: { 'delivery-limit': 3 } });
+  const { page, troubles } = await page_of(world, 'watcher');
+  await visit(page, base, `${here}?tab=retry`);
+  await button(page, 'Turn retries on').click();
+  await top_dialog(page).getByText('has no dead-letter exchange').waitFor();
+  await top_dialog(page).getByLabel('First delay').fill('1h');
+  await top_dialog(page).getByLabel('Max delay').fill('');
+  await top_dialog(page).getByText('At most 4 deliveries, the last one at least 7 h after the first; then the message is dropped').waitFor();
+  await button(top_dialog(page), 'Turn on').click();
+  await page.getByRole('row', { name: 'First delay 1 h override' }).waitFor();
+  await page.getByRole('row', { name: 'Max redeliveries 3 policy' }).waitFor();
+  await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'as-it-is', payload: 'm', payload_encoding: 'string', properties: {} });
+  await api.call('POST', `${here}/get`, { count: 1, ackmode: 'reject_requeue_true', encoding: 'auto' });
+  await until('the message waits', async () => (await api.call('GET', here)).messages_delayed === 1);
+  await visit(page, base, 'queues?name=as-it-is');
+  await page.locator('.badges').getByText('retries').waitFor();
+
+  await visit(page, base, `${here}?tab=retry`);
+  await button(page, 'Turn retries off').click();
+  await button(top_dialog(page), 'Turn off').click();
+  await page.getByText('1 message is still waiting').waitFor();
+  await page.locator('.tabs').getByRole('link', { name: 'Waiting' }).click();
+  await page.locator('.waiting-rows tbody tr').waitFor();
+  await button(page, 'Redeliver now').click();
+  await button(top_dialog(page), 'Redeliver now').click();
+  await page.getByText('No messages are waiting. Retries are off').waitFor();
+  await page.close();
+  await api.call('DELETE', here);
+  await api.call('DELETE', 'policies/%2F/as-it-is');
+  none(troubles);
+});
+
+module.exports = { checks };

@@ -1,0 +1,106 @@
+// Retry rules: the list, and the form that shows a dry run before it saves a rule.
+import { del, get, may, path, put } from '../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { Choice, Text, useForm } from '../js/form.js';
+import { count, many } from '../js/format.js';
+import { html } from '../js/lib.js';
+import { Count, Name } from '../js/parts.js';
+import { List } from '../js/table.js';
+import { useVhosts } from './exchanges.js';
+import { Coverage, Skipped } from './rule_coverage.js';
+import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, retry_texts, retry_values, setting_text } from './schedule.js';
+
+const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
+
+/** Returns what the rule would cover, without changing anything. */
+const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dry_run: true });
+
+/** The last step before a rule is saved. `replaced` is the existing rule of the same name, if there is one. */
+const Review = ({ close, rule, coverage, replaced }) => html`
+  <${Form} close=${close} action="Save the rule" cancel="Back" send=${() => put(rule_path(rule), rule)}>
+    <p tabindex="-1" data-first>The rule will cover <b>${many(coverage.queues, 'queue')}</b> and skip ${count(coverage.skipped.length)}. It also applies to matching queues that are declared later.
+      ${replaced && ` It replaces the rule of the same name, which covers ${many(replaced.queues, 'queue')}.`} Nothing has been changed yet.</p>
+    <${Coverage} of=${coverage} />
+  <//>`;
+
+function Edit({ close, vhost, rule }) {
+  const vhosts = useVhosts();
+  const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0) });
+  const [texts, change_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
+  const review = async () => {
+    const wanted = { ...v, priority: Number(v.priority), ...retry_values(texts) };
+    const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}?columns=name,queues`)]);
+    const replaced = rules.find((other) => other.name === v.name);
+    const saved = await ask(`Dry run of retry rule ${v.name}`, (back) => html`<${Review} close=${back} rule=${wanted} coverage=${coverage} replaced=${replaced} />`);
+    return saved ? wanted : false;
+  };
+  return html`
+    <${Form} close=${close} action="Review …" send=${review}>
+      <div class="row">
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(rule)} />
+        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(rule)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+      </div>
+      <div class="row">
+        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })}
+          hint="a regular expression such as ^orders; an empty one matches every queue" />
+        <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
+      </div>
+      <fieldset class="inset"><legend>Retries</legend>
+        <${RetryFields} values=${texts} change=${change_texts} needs_min />
+        <${Preview} texts=${texts} />
+      </fieldset>
+      <p class="quiet">A queue's own arguments and its override take precedence over the rule.</p>
+    <//>`;
+}
+
+/** Opens the form for `rule`, or for a new rule in `vhost`. Resolves to true if the rule was saved. */
+export async function edit_rule(vhost, rule) {
+  const saved = await ask(rule ? `Retry rule ${rule.name}` : 'Add a retry rule', (close) => html`<${Edit} close=${close} vhost=${vhost} rule=${rule} />`);
+  if (saved) done(`Retry rule ${saved.name} was saved.`);
+  return Boolean(saved);
+}
+
+const show_covered = (rule) => attempt(async () => {
+  const coverage = await dry_run(rule);
+  await ask(`Queues of retry rule ${rule.name}`, () => html`<${Coverage} of=${coverage} />`);
+});
+const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, () => html`<${Skipped} of=${rule} />`);
+
+/** A number of queues, which is a button if there are any and `show` can name them. */
+const QueueCount = ({ of, label, show }) => (of > 0 && show
+  ? html`<button class="plain name" aria-label="${count(of)} ${label}" onClick=${show}>${count(of)}</button>` : html`<${Count} of=${of} />`);
+
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${RETRY_KEYS.filter(([key]) => of[key] !== undefined).map(([key, label]) => html`
+  <li key=${key}><span class="key">${label}</span> ${setting_text(key, of[key])}</li>`)}</ul>`;
+
+/** `list.again` is set to a function that reloads the list. */
+export function RetryRules({ vhost, list }) {
+  const writes = may().policymaker;
+  const edit = async (rule) => { if (await edit_rule(rule.vhost, rule)) list.again?.(); };
+  const remove = async (rule) => {
+    const sure = await confirm({ title: `Remove retry rule ${rule.name}?`, action: 'Remove',
+      text: `The rule covers ${many(rule.queues, 'queue')}. Unless another rule, an argument or an override gives them retries, they will `
+        + 'requeue rejected messages at once. Messages that are already waiting still come back at their due time.' });
+    if (sure && await attempt(() => del(rule_path(rule)), `Retry rule ${rule.name} was removed.`)) list.again?.();
+  };
+  const covered = (rule) => writes && (() => show_covered(rule));
+  const columns = [
+    { key: 'name', label: 'Rule', sort: 'name', cell: (r) => html`<${Name}>${r.name}<//>` },
+    { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (r) => html`<span class="name">${r.vhost}</span>` },
+    { key: 'pattern', label: 'Pattern', sort: 'pattern', cell: (r) => (r.pattern === '' ? html`<span class="quiet">every queue</span>` : html`<span class="name mono">${r.pattern}</span>`) },
+    { key: 'settings', label: 'Settings', cell: (r) => html`<${Settings} of=${r} />` },
+    { key: 'priority', label: 'Priority', sort: 'priority', num: true, cell: (r) => r.priority },
+    { key: 'queues', label: 'Queues', sort: 'queues', num: true, always: true,
+      cell: (r) => html`<${QueueCount} of=${r.queues} label="covered by ${r.name}" show=${covered(r)} />` },
+    { key: 'dropping', label: 'No DLX', sort: 'without_dead_letter_exchange', num: true, title: 'Covered queues without a dead-letter exchange, which drop messages at the limit',
+      cell: (r) => html`<${QueueCount} of=${r.without_dead_letter_exchange} label="without a dead-letter exchange in ${r.name}" show=${covered(r)} />` },
+    { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues to which the rule cannot give retries',
+      cell: (r) => html`<${QueueCount} of=${r.skipped.length} label="skipped by ${r.name}" show=${() => show_skipped(r)} />` },
+    { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => edit(r)}>Change …</button>
+        <button class="small" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
+  ];
+  return html`
+    <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
+      row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
+      empty="There are no retry rules. A rule gives retries to all queues whose names match a pattern, without changes to the programs that declare them." />`;
+}

@@ -1,0 +1,43 @@
+// The queues that a retry rule covers and skips, as its dry run names them.
+import { count } from '../js/format.js';
+import { html, useMemo, useState } from '../js/lib.js';
+
+const FIRST_SHOWN = 5;
+const MORE_SHOWN = 100;
+
+/**
+ * A section that lists queues. Each entry is a name, or an object with `queue` that `detail` describes. There may be a
+ * hundred thousand, so it draws only the first few and offers a filter.
+ */
+function QueueNames({ title, note, entries, detail, warns = false }) {
+  const [filter, set_filter] = useState('');
+  const [most, set_most] = useState(FIRST_SHOWN);
+  const name_of = (entry) => entry.queue ?? entry;
+  const matching = useMemo(() => entries.filter((entry) => name_of(entry).toLowerCase().includes(filter.toLowerCase())), [entries, filter]);
+  if (entries.length === 0) return null;
+  const hidden = matching.length - most;
+  return html`
+    <section class="queue-names ${warns ? 'caution' : ''}" aria-label=${title}>
+      <header><h3>${title}: ${count(entries.length)}</h3>
+        ${entries.length > FIRST_SHOWN && html`<input type="search" aria-label="Filter: ${title}" placeholder="Filter" value=${filter} spellcheck=${false} autocomplete="off"
+          onInput=${(e) => { set_filter(e.target.value); set_most(FIRST_SHOWN); }} onKeyDown=${(e) => { if (e.key === 'Enter') e.preventDefault(); }} />`}
+      </header>
+      ${note && html`<p>${note}</p>`}
+      <ul class="plain-list">${matching.slice(0, most).map((entry) => html`
+        <li key=${name_of(entry)}><span class="mono">${name_of(entry)}</span>${detail && html` <span class="quiet">${detail(entry)}</span>`}</li>`)}</ul>
+      ${matching.length === 0 && html`<p class="quiet">No name contains this text.</p>`}
+      ${hidden > 0 && html`<p class="quiet">and ${count(hidden)} more <button type="button" class="plain" onClick=${() => set_most(most + MORE_SHOWN)}>Show more</button></p>`}
+    </section>`;
+}
+
+export const Skipped = ({ of }) => html`<${QueueNames} title="Skipped queues" entries=${of.skipped} detail=${(entry) => entry.reason} />`;
+
+/** `of` is the answer of a dry run. The queues that would lose messages come first. */
+export const Coverage = ({ of }) => html`
+  <${QueueNames} title="Without a dead-letter exchange" warns entries=${of.queue_names_without_dead_letter_exchange}
+    note="These queues drop a message when it exceeds the limit. To keep such messages, set dead-letter-exchange in a policy." />
+  <${QueueNames} title="With a missing dead-letter exchange" warns entries=${of.missing_dead_letter_exchanges}
+    note="These queues name an exchange that does not exist. Declare it to keep their dead letters." detail=${(entry) => `needs exchange "${entry.exchange}"`} />
+  <${Skipped} of=${of} />
+  <${QueueNames} title="Matching, but another rule wins" entries=${of.overruled} detail=${(entry) => `follows rule "${entry.rule}"`} />
+  <${QueueNames} title="Covered queues" entries=${of.queue_names} />`;
