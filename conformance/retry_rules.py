@@ -140,8 +140,10 @@ def rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule(w: Wor
     w.rule("r", "q", min=1, multiplier=3, max=10, jitter=50, limit=9)
     w.override("q", max=700)
     shown = w.retry("q")
-    same(shown["effective"], {"min": 7, "multiplier": 3, "max": 700, "jitter": 0, "limit": 9, "max_age": None, "type": None})
-    same(shown["sources"], {"min": "declared", "multiplier": "rule", "max": "override", "jitter": "declared", "limit": "rule"})
+    same(shown["effective"],
+         {"min": 7, "multiplier": 3, "max": 700, "jitter": 0, "limit": 9, "max_age": None, "type": None})
+    same(shown["sources"],
+         {"min": "declared", "multiplier": "rule", "max": "override", "jitter": "declared", "limit": "rule"})
     for of_policy, limit, source in ((4, 4, "policy"), (30, 9, "rule")):
         w.call("PUT", f"policies/%2F/p{of_policy}", {"pattern": "q", "priority": of_policy,
                                                      "definition": {"delivery-limit": of_policy}}, 201)
@@ -160,7 +162,8 @@ def rule43_only_the_rule_with_the_highest_priority_counts(w: World) -> None:
         w.rule(name, "^q$", min=1, priority=priority)
         same(w.queue("q")["retry_rule"], wanted)
     same(w.retry("q")["effective"]["limit"], 20)
-    same({rule["name"]: rule["queues"] for rule in w.call("GET", "retry-rules")}, {"a": 0, "b": 0, "c": 0, "low": 0, "z": 1})
+    same({rule["name"]: rule["queues"] for rule in w.call("GET", "retry-rules")},
+         {"a": 0, "b": 0, "c": 0, "low": 0, "z": 1})
     w.rule("z", "^other", 204, min=1, priority=1)
     same(w.queue("q")["retry_rule"], "a")
     w.delete_rule("a")
@@ -168,8 +171,9 @@ def rule43_only_the_rule_with_the_highest_priority_counts(w: World) -> None:
 
 
 def rule43_an_invalid_rule_is_refused_with_the_cause(w: World) -> None:
-    for body, cause in (({"pattern": "q"}, "min is missing"), ({"min": 1}, "'pattern'"), ({"pattern": "(", "min": 1}, "pattern:"),
-                        ({"pattern": "q", "min": 0}, "min: got 0"), ({"pattern": "q", "min": 1, "jitter": 101}, "jitter"),
+    for body, cause in (({"pattern": "q"}, "min is missing"), ({"min": 1}, "'pattern'"),
+                        ({"pattern": "(", "min": 1}, "pattern:"), ({"pattern": "q", "min": 0}, "min: got 0"),
+                        ({"pattern": "q", "min": 1, "jitter": 101}, "jitter"),
                         ({"pattern": "q", "min": 1, "type": "all"}, "x-delayed-retry-type"),
                         ({"pattern": "q", "min": 1, "dryrun": True}, "'dryrun'"),
                         ({"pattern": "q", "min": 1, "priority": "high"}, "priority")):
@@ -212,9 +216,10 @@ def rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions(w: Worl
 
 def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
     long = "q" * 246
-    for name, arguments in (("q.bare", None), ("q.safe", TO_DEAD), ("q.by-policy", None), ("q.taken", None), ("other", None),
-                            ("q.nowhere", {"x-dead-letter-exchange": "missing"}), (long, None), (long[1:], TO_DEAD),
-                            ("q.dedup", {"x-message-deduplication": True}), ("q.off", {"x-delayed-retry-type": "disabled"})):
+    for name, arguments in (("q.bare", None), ("q.safe", TO_DEAD), ("q.by-policy", None), ("q.taken", None),
+                            ("other", None), ("q.nowhere", {"x-dead-letter-exchange": "missing"}),
+                            (long, None), (long[1:], TO_DEAD), ("q.dedup", {"x-message-deduplication": True}),
+                            ("q.off", {"x-delayed-retry-type": "disabled"})):
         w.declare(name, arguments)
     w.channel.exchange_declare("q.later", "x-delayed-message", arguments={"x-delayed-type": "direct"})
     w.call("PUT", "policies/%2F/p", {"pattern": "by-policy", "definition": {"dead-letter-exchange": "amq.direct"}}, 201)
@@ -234,7 +239,8 @@ def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
     made = w.rule("r", r"q\.|qq", min=100, limit=2)
     same((made["queues"], made["without_dead_letter_exchange"], made["skipped"]), (5, 1, dry["skipped"]))
     w.rule("r", r"q\.|qq", 204, min=200)
-    same([w.headers["Tarry-" + name] for name in ("Queues", "Without-Dead-Letter-Exchange", "Skipped")], ["5", "1", "3"])
+    same([w.headers["Tarry-" + name] for name in ("Queues", "Without-Dead-Letter-Exchange", "Skipped")],
+         ["5", "1", "3"])
     w.declare("q.dedup-later", {"x-message-deduplication": True})
     for pattern in ("skips queue 'q.dedup' .*deduplication", "skips queue 'q.dedup-later'",
                     "rule 'r' .* 1 queue.* without a dead-letter exchange, such as 'q.bare'"):
@@ -250,7 +256,8 @@ def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
 def rule44_an_override_turns_retries_on_and_off(w: World) -> None:
     w.declare("q")
     shown = w.retry("q")
-    same((shown["enabled"], shown["schedule"], shown["deliveries_max"], set(shown["effective"].values())), (False, [], None, {None}))
+    same((shown["enabled"], shown["schedule"], shown["deliveries_max"], set(shown["effective"].values())),
+         (False, [], None, {None}))
     check("min is missing" in w.override("q", 400, limit=3)["reason"], "the reason")
     w.override("q", min=HOUR_MS)
     w.override("q", 400)
@@ -369,7 +376,8 @@ def main() -> None:
              rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions,
              rule44_the_answer_and_the_dry_run_name_the_queues, rule44_an_override_turns_retries_on_and_off,
              rule44_counters_continue_and_a_crash_does_not_lower_them, rule44_an_earlier_count_of_a_client_is_not_shown,
-             rule45_waiting_messages_outlast_their_rule, rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,
+             rule45_waiting_messages_outlast_their_rule,
+             rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,
              a_rule_reaches_all_of_many_queues_while_others_are_deleted, the_examples_of_the_page]
     report = Report("retry-rules")
     report.run([(test.__name__.replace("_", " "), functools.partial(on_new_broker, test)) for test in tests])

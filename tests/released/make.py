@@ -864,7 +864,10 @@ def make_clean(bin_dir: str, data: str) -> Object:
             },
             "/api/queues/shop/ruled": {"retry_enabled": True, "retry_rule": "règle", "delivery_limit": 8},
             "/api/queues/shop/ruled-once": {"retry_enabled": False, "messages_delayed": 1},
-            "/api/queues/shop/ruled-by-override/retry": {"enabled": True, "override": {"min": 2_000_000_000, "limit": 4}},
+            "/api/queues/shop/ruled-by-override/retry": {
+                "enabled": True,
+                "override": {"min": 2_000_000_000, "limit": 4},
+            },
             "/api/queues/shop/held": {"messages_dead_lettering": 4},
             "/api/vhosts/shop": {"protected_from_deletion": True},
             "/api/operator-policies/shop/roof": OPERATOR_POLICIES[0],

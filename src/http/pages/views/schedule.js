@@ -30,6 +30,7 @@ export function Schedule({ of, drops = false }) {
       ${hidden > 0 && html`<p class="quiet">and ${count(hidden)} more${delays.slice(SHOWN).every((d) => d === delays[SHOWN]) ? ` of ${duration(delays[SHOWN])} each` : ''}.</p>`}`}`;
 }
 
+/** @type {[key: string, label: string, hint: string, is_duration?: boolean][]} */
 export const RETRY_KEYS = [
   ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', true],
   ['multiplier', 'Multiplier', 'empty: linear growth; 1: constant; 2 or more: exponential'],
