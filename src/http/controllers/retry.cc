@@ -42,7 +42,9 @@ const char* source_of(const RetryInfo& info, const RetryKey& key) {
 
 Json retry_json(const RetryInfo& info) {
   RetryOverride declared = info.declared;
-  if (declared.min_ms && !declared.jitter_percent) declared.jitter_percent = 0;
+  // A declaration with retries shows the default jitter, unless a rule replaces it.
+  if (declared.min_ms && !declared.jitter_percent && !info.rule_settings.jitter_percent)
+    declared.jitter_percent = 0;
   const RetryOverride effective = effective_values(info);
   Json out{{"enabled", info.enabled},
            {"unavailable", info.obstacle.empty() ? Json() : Json(info.obstacle)},

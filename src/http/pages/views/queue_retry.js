@@ -17,8 +17,6 @@ const has_override = (data) => has_values(data.override);
 /** Returns the settings that apply where the override has none. */
 function inherited(data) {
   const texts = { ...retry_texts(data.rule), ...retry_texts(data.declared) };
-  // A queue that was declared with retries reports a jitter of 0 even if it declared none.
-  if (data.sources.jitter === 'rule') texts.jitter = String(data.rule.jitter);
   if (data.declared.type === 'disabled') delete texts.min;
   return texts;
 }
