@@ -24,6 +24,7 @@ struct QueueSpec {
   std::optional<uint64_t> multiplier, retry_max, limit, max_age_ms;
   uint64_t jitter_percent = 0;
   RetryOn retry_type = RetryOn::rejections;
+  bool by_rule = false;  // the settings above come from a retry rule, and are not declared
   std::string dead_letter_exchange, dead_letter_key;
   std::vector<size_t> dead_letters_to;  // empty: what dies is dropped
   std::optional<size_t> parent;         // who dead-letters into it, or is redriven into it

@@ -2,11 +2,13 @@
 #include "sim/sim_world.h"
 #include "tarrymq/broker/management.h"
 
-// What operators do meanwhile: with what waits (retry-rules 37), and redrives (retry-rules 38).
+// What operators do meanwhile: with what waits (retry-rules 37), redrives (retry-rules 38),
+// and retry rules (retry-rules 43).
 
 namespace tarry::sim {
 
 void SimWorld::operate() {
+  change_retry_rule();
   RetryOperations& operations = *broker_->management().retry_operations();
   if (!random_.one_in(3)) return act_on_waiting(operations);
   if (model_.redriving(kDeadA)) return;
@@ -23,6 +25,19 @@ void SimWorld::operate() {
                              redrive_asked_ = false;
                              if (!answer) model_.fault("no redrive: " + answer.error().text);
                            });
+}
+
+/// Sets or deletes a second rule with the same settings, which no client may notice.
+void SimWorld::change_retry_rule() {
+  const QueueSpec& spec = model_.queues()[random_.below(kQueueCount)];
+  if (!spec.by_rule) return;
+  RetryRuleOperations& rules = *broker_->management().retry_rules();
+  RetryRuleInfo rule = retry_rule_for(spec);
+  rule.name += ".second";
+  rule.priority = 1;
+  trace("operator changes the retry rule " + rule.name);
+  if (random_.one_in(2)) return rules.remove(rule.vhost, rule.name, [](const auto&) {});
+  rules.put(rule, [](const auto&) {});
 }
 
 /// It goes on over a crash, if it was durable before.

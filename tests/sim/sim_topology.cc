@@ -17,6 +17,7 @@ void draw_retry(Random& r, QueueSpec& spec) {
   if (r.one_in(4)) spec.jitter_percent = r.one_in(4) ? 100 : r.between(1, 99);
   if (r.one_in(5)) spec.max_age_ms = r.between(1, 4000);
   if (r.one_in(4)) spec.retry_type = static_cast<RetryOn>(r.between(1, 3));
+  spec.by_rule = spec.retry_type == RetryOn::rejections && r.one_in(2);
 }
 
 }  // namespace
@@ -63,6 +64,12 @@ std::vector<QueueSpec> draw_queues(Random& r) {
   return q;
 }
 
+RetryRuleInfo retry_rule_for(const QueueSpec& spec) {
+  const RetryOverride settings{spec.retry_min, spec.multiplier,     spec.retry_max,
+                               spec.limit,     spec.jitter_percent, spec.max_age_ms};
+  return {"/", spec.name, "^" + spec.name + "$", 0, settings};
+}
+
 std::string describe_arguments(const FieldTable& arguments) {
   std::string text;
   for (const auto& [name, value] : arguments.entries) text += name + "=" + value.to_text() + " ";
@@ -74,7 +81,7 @@ std::string declare_arguments(const QueueSpec& spec) {
   auto number = [&](const char* name, uint64_t value) {
     arguments.set(name, FieldValue::int64(static_cast<int64_t>(value)));
   };
-  if (spec.retry_min > 0) {
+  if (spec.retry_min > 0 && !spec.by_rule) {
     static const char* const kTypes[] = {"", "failed", "returned", "all"};
     number("x-delayed-retry-min", spec.retry_min);
     if (spec.multiplier) number("x-delayed-retry-multiplier", *spec.multiplier);
@@ -86,7 +93,7 @@ std::string declare_arguments(const QueueSpec& spec) {
                     FieldValue::text(kTypes[static_cast<size_t>(spec.retry_type)]));
     }
   }
-  if (spec.limit) number("x-delivery-limit", *spec.limit);
+  if (spec.limit && !spec.by_rule) number("x-delivery-limit", *spec.limit);
   if (spec.quorum) arguments.set("x-queue-type", FieldValue::text("quorum"));
   if (spec.max_length > 0) number("x-max-length", spec.max_length);
   if (spec.reject_publish) arguments.set("x-overflow", FieldValue::text("reject-publish"));

@@ -6,6 +6,7 @@
 #include "sim/sim_model.h"
 #include "sim/sim_random.h"
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/retry_rules.h"
 
 namespace tarry::sim {
 
@@ -39,5 +40,8 @@ std::string describe_arguments(const FieldTable& arguments);
 
 /// The encoded argument table of its declaration.
 std::string declare_arguments(const QueueSpec& spec);
+
+/// Returns the rule that gives a queue with `by_rule` its retries.
+RetryRuleInfo retry_rule_for(const QueueSpec& spec);
 
 }  // namespace tarry::sim

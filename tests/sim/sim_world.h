@@ -52,6 +52,7 @@ class SimWorld {
   void step();
   void operate();
   void act_on_waiting(RetryOperations& operations);
+  void change_retry_rule();
   void look_at_redrive();
   void spoil_disk();
   void mend_disk();

@@ -109,6 +109,10 @@ void SimWorld::declare(bool all) {
     }
     for (size_t i = 0; i < model_.queues().size(); ++i) {
       const QueueSpec& spec = model_.queues()[i];
+      if (all && spec.by_rule) {
+        ++wanted;
+        broker_->management().retry_rules()->put(retry_rule_for(spec), answered);
+      }
       if (i == kChurned || (!all && !spec.transient)) continue;
       ++wanted;
       QueueDeclare d;

@@ -3,6 +3,7 @@
 
 #include "sim/sim_machine.h"
 #include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/retry_rules.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -69,6 +70,24 @@ class StoredAnswers : public testing::TestWithParam<bool> {
     }
   }
   void get(GetMode mode) { api().get_messages(guest_, "/", "work", 1, mode, UINT64_MAX, answer()); }
+  static RetryOverride retry_after(uint64_t min_ms) {
+    RetryOverride settings;
+    settings.min_ms = min_ms;
+    return settings;
+  }
+  /// The queue "dead" is declared without retries.
+  static RetryRuleInfo rule_for(std::string pattern) {
+    return {"/", "rule", std::move(pattern), 0, retry_after(1'000'000)};
+  }
+  /// Rejects a new message, and returns whether it waits.
+  bool delays_rejections(const std::string& queue) {
+    const auto delayed = [&] { return api().queue("/", queue)->numbers[Figure::delayed]; };
+    const uint64_t before = delayed();
+    machine_->publish(queue);
+    machine_->get(queue, GetMode::reject_requeue_true);
+    machine_->run();
+    return delayed() > before;
+  }
   void declare_delayed_exchange() {
     ExchangeDeclare later;
     later.name = "later";
@@ -156,13 +175,63 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
 
   const std::vector<std::function<void()>> changes{
       [&] { api().delete_policy("/", "short", false, answer()); },
-      [&] { api().put_retry_override(guest_, "/", "work", {}, answer()); },
-      [&] { api().delete_user("guest", answer()); }, [&] { api().delete_vhost("/", answer()); }};
+      [&] { api().put_retry_override(guest_, "/", "work", retry_after(5), answer()); },
+      [&] { api().put_retry_override(guest_, "/", "work", std::nullopt, answer()); },
+      [&] { api().retry_rules()->put(rule_for(".*"), answer()); },
+      [&] { api().retry_rules()->remove("/", "rule", answer()); },
+      [&] { api().delete_user("guest", answer()); },
+      [&] { api().delete_vhost("/", answer()); }};
   for (const auto& change : changes) {
     machine_->stall_shard(1);
     change();
     expect_answer_only_after_stall();
   }
+}
+
+TEST_P(StoredAnswers, ARetryRuleComesChangesAndGoes) {
+  api().retry_rules()->put(rule_for("^dead$"), answer());
+  cut_power_at_answer();
+  EXPECT_TRUE(delays_rejections("dead"));
+
+  api().retry_rules()->put(rule_for("^later$"), answer());
+  cut_power_at_answer();
+  EXPECT_FALSE(delays_rejections("dead"));
+  EXPECT_EQ(machine_->ready("amq.retry-dead"), 1U);
+  machine_->declare("later");
+  EXPECT_TRUE(delays_rejections("later"));
+
+  api().retry_rules()->remove("/", "rule", answer());
+  cut_power_at_answer();
+  EXPECT_FALSE(delays_rejections("later"));
+  EXPECT_TRUE(api().retry_rules()->list("/").empty());
+}
+
+TEST_P(StoredAnswers, SecondPutOfARetryRule) {
+  api().retry_rules()->put(rule_for("^dead$"), kUnheard);
+  api().retry_rules()->put(rule_for("^dead$"), answer());
+  cut_power_at_answer();
+  EXPECT_TRUE(delays_rejections("dead"));
+}
+
+TEST_P(StoredAnswers, SecondDeletionOfARetryRule) {
+  api().retry_rules()->put(rule_for("^dead$"), kUnheard);
+  machine_->run();
+  api().retry_rules()->remove("/", "rule", kUnheard);
+  api().retry_rules()->remove("/", "rule", answer());
+  cut_power_at_answer(404);
+  EXPECT_FALSE(delays_rejections("dead"));
+}
+
+TEST_P(StoredAnswers, AnOverrideTurnsRetriesOnAndOff) {
+  api().put_retry_override(guest_, "/", "dead", retry_after(1'000'000), answer());
+  cut_power_at_answer();
+  EXPECT_TRUE(delays_rejections("dead"));
+
+  api().put_retry_override(guest_, "/", "dead", std::nullopt, kUnheard);
+  api().put_retry_override(guest_, "/", "dead", std::nullopt, answer());
+  cut_power_at_answer();
+  EXPECT_FALSE(delays_rejections("dead"));
+  EXPECT_EQ(machine_->ready("amq.retry-dead"), 1U);
 }
 
 TEST_P(StoredAnswers, CancellationOfARedrive) {

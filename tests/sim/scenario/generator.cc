@@ -1,6 +1,7 @@
 #include "sim/scenario/generator.h"
 
 #include <utility>
+#include <vector>
 
 #include "sim/sim_random.h"
 
@@ -21,9 +22,11 @@ constexpr std::pair<Action, uint32_t> kActionWeights[] = {
     {Action::disconnect, 2}, {Action::cut, 3}, {Action::list_waiting, 3},
     {Action::redeliver_waiting, 3}, {Action::dead_letter_waiting, 3}, {Action::drop_waiting, 1},
     {Action::purge_companion, 2}, {Action::remove_companion, 1}, {Action::set_override, 3},
+    {Action::remove_override, 1}, {Action::set_rule, 2}, {Action::remove_rule, 1},
     {Action::set_policy, 4}, {Action::redrive, 8}, {Action::cancel_redrive, 1}, {Action::stop, 3},
     {Action::kill, 4}, {Action::power_cut, 3}};
 // clang-format on
+static_assert(kRules == kQueues, "add_random() draws a rule's number as it draws a queue");
 constexpr size_t kBasicActions = 4;  // every scenario has the first ones
 
 /// Each scenario leaves out some actions and options and favors others, so that rare ones meet.
@@ -39,10 +42,13 @@ class Generator {
     scenario_.shards = random_.between(1, 3);
     scenario_.small_segments = random_.one_in(2);
     scenario_.little_memory = random_.one_in(3);
+    switches_retries_ = random_.one_in(2);
     for (int queue = 0; queue < kQueues; ++queue) declare(queue, true);
     for (int n = between(0, 4); n > 0; --n) add_random(Action::publish);
-    for (int n = between(20, 70); n > 0; --n)
+    for (int n = between(20, switches_retries_ ? 50 : 70); n > 0; --n) {
+      if (switches_retries_ && random_.one_in(7)) switch_retries();
       add_random(kActionWeights[random_.weighted(weights_)].first);
+    }
     // These steps show every message that is left.
     for (int client = 0; client < kClients; ++client) add(Action::cut, client, 0);
     add(Action::wait, 0, 0).set(ms, 12'000);
@@ -84,8 +90,9 @@ class Generator {
     if (!last().overlaps()) maybe(10, when_due);
   }
 
-  void add_random(Action action) {
-    const int queue = one_of({0, 0, 0, 1, 1, 2});
+  void add_random(Action action) { add_random(action, one_of({0, 0, 0, 1, 1, 2})); }
+
+  void add_random(Action action, int queue) {
     if (action == Action::declare) return declare(queue, random_.one_in(4));
     if (action == Action::publish && messages_ >= kMessagesMax) return;
     int actor = between(0, action <= Action::get ? kOperator : kClients - 1);
@@ -100,7 +107,60 @@ class Generator {
     if (last().has(paced) && random_.one_in(2))
       add(Action::cancel_redrive, kOperator, last().queue);
     if (action == Action::remove && !random_.one_in(5)) declare(queue, random_.one_in(2));
-    for (int lost = 0; action > Action::wait && lost < kQueues; ++lost) {
+    if (action > Action::wait) declare_lost_queues();
+  }
+
+  /// Turns the retries of q0 on or off while its messages are in the states where that matters.
+  void switch_retries() {
+    if (random_.one_in(2)) add_random(Action::publish, 0);
+    const bool in_transaction = random_.one_in(switched_on_.empty() ? 4 : 2);
+    if (in_transaction) {
+      add(Action::get, kTransactingClient, 0);
+      add(Action::settle, kTransactingClient, 0).set(verdict, static_cast<int>(Verdict::retry));
+      last().set(uncommitted);
+      if (!switched_on_.empty()) last().set(delay, one_of({300, 7000}));
+    }
+    for (int n = between(0, 2); n > 0; --n)
+      add(Action::get, kOperator, 0).set(count, between(1, 3));
+    if (random_.one_in(3)) add(Action::get, between(0, kClients - 1), 0);
+    add_switch();
+    maybe_overlap(30);
+    if (in_transaction) follow_closely(Action::commit, kTransactingClient);
+    if (random_.one_in(2)) follow_closely(Action::get, between(0, kClients - 1));
+    if (random_.one_in(8)) add_random(Action::remove, 0);
+    if (!random_.one_in(3)) return;
+    follow_closely(one_of({Action::kill, Action::power_cut, Action::power_cut, Action::stop}), 0);
+    declare_lost_queues();
+  }
+
+  /// Adds a rule or an override for q0, or removes the one that came last.
+  void add_switch() {
+    if (!switched_on_.empty() && !random_.one_in(4)) {
+      const auto [removal, number] = switched_on_.back();
+      switched_on_.pop_back();
+      add(removal, kOperator, number);
+      return;
+    }
+    const bool by_rule = !random_.one_in(3);
+    add(by_rule ? Action::set_rule : Action::set_override, kOperator,
+        by_rule ? between(0, kRules - 1) : 0);
+    add_options();
+    if (!last().has(min)) last().set(min, 2500);
+    if (last().has(pattern)) last().set(pattern, last()[pattern] | 1);
+    const std::pair undoing(by_rule ? Action::remove_rule : Action::remove_override, last().queue);
+    std::erase(switched_on_, undoing);
+    switched_on_.push_back(undoing);
+  }
+
+  void follow_closely(Action action, int actor) {
+    add(action, actor, 0);
+    add_options();
+    if (random_.one_in(3)) return last().set(after_answer);
+    if (!random_.one_in(4)) last().set(after_turns, one_of({0, 1, 2, 3, 4, 6, 10}));
+  }
+
+  void declare_lost_queues() {
+    for (int lost = 0; lost < kQueues; ++lost) {
       if (declared_[lost].has(transient) || declared_[lost].has(exclusive)) declare(lost, false);
     }
   }
@@ -124,12 +184,13 @@ class Generator {
     maybe(12, transient);
     maybe(5, exclusive);
     maybe(8, auto_delete);
-    if (random_.percent(last().queue == 0 ? 85 : 40)) {
+    const int retry_percent = last().queue == 0 ? 85 : 40;
+    if (random_.percent(switches_retries_ ? 15 : retry_percent)) {
       last().set(min, one_of({300, 1000, 2500, 6000}));
       add_retry_options();
       maybe(35, type, between(kFailed, kDisabled));
     }
-    maybe(45, limit, between(0, 3));
+    maybe(switches_retries_ ? 15 : 45, limit, between(0, 3));
     maybe(20, ttl, one_of({0, 1000, 2500, 4000, 9000, 9000}));
     maybe(8, expires, one_of({2500, 9000}));
     if (maybe(30, max_length, between(0, 3)) || maybe(12, max_bytes, between(10, 120)))
@@ -157,7 +218,7 @@ class Generator {
     maybe(15, transient);
     maybe(40, priority, between(1, kPriorities));
     maybe(25, ttl, random_.one_in(10) ? 0 : duration());
-    maybe(10, own_count, 7);
+    maybe(switches_retries_ ? 30 : 10, own_count, 7);
     maybe(30, padding, one_of({10, 40, 40, 700}));
     if (last().actor == kTransactingClient) maybe(25, uncommitted);
   }
@@ -227,6 +288,12 @@ class Generator {
         maybe(50, min, one_of({300, 1500}));
         maybe(40, limit, between(0, 4));
         return add_retry_options();
+      case Action::set_rule:
+        last().set(min, one_of({300, 700, 2000, 5000}));
+        if (!random_.one_in(4)) last().set(pattern, between(0, kEveryQueue));
+        maybe(50, priority, between(1, 2));
+        maybe(40, limit, between(0, 4));
+        return add_retry_options();
       case Action::set_policy:
         maybe(40, ttl, duration());
         maybe(30, max_length, between(0, 3));
@@ -248,6 +315,8 @@ class Generator {
   std::vector<uint32_t> weights_;
   std::array<int, kOptionCount> favor_{};
   std::array<Step, kQueues> declared_;
+  bool switches_retries_ = false;  // most queues are then declared without retries
+  std::vector<std::pair<Action, int>> switched_on_;  // how to remove what add_switch() has set
   int messages_ = 0;
   Scenario scenario_;
 };

@@ -75,6 +75,9 @@ std::string describe(const Gauges& gauges, const Counters& counters) {
   show(out, "dead_lettering", gauges.dead_lettering);
   show(out, "consumers", gauges.consumers);
   show(out, "redriving", gauges.redriving);
+  show(out, "retries", gauges.retries);
+  show(out, "companion", gauges.companion, gauges.retries);
+  show(out, "rule", gauges.rule, kUnset);
   show(out, "+scheduled", counters.scheduled);
   show(out, "+redelivered", counters.redelivered);
   show(out, "+postponed", counters.postponed);

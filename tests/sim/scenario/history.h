@@ -76,6 +76,7 @@ struct Request {
 struct Gauges {
   int exists = 0, ready = 0, unacked = 0, delayed = 0, dead_lettering = 0, consumers = 0;
   int next_due = 0, redriving = 0;
+  int retries = 0, companion = 0, rule = kUnset;
   friend bool operator==(const Gauges&, const Gauges&) = default;
 };
 

@@ -9,7 +9,6 @@ namespace tarry::scenario {
 namespace {
 
 constexpr size_t kFirstCombinations = 4;
-constexpr int kDefaultLimit = 20;
 constexpr int kHeldRetryMsMax = 10'100;
 
 template <class Range>
@@ -41,20 +40,14 @@ Model::Model(Catalog& catalog) : catalog_(&catalog) {
 size_t Model::hash() const {
   size_t hash = round_ * 1024 + deliveries_left_;
   add_to_hash(hash, queues_);
+  add_to_hash(hash, rules_);
+  add_to_hash(hash, stored_rules_);
   add_to_hash(hash, copies_);
   add_to_hash(hash, consumers_);
   add_to_hash(hash, progress_);
   add_to_hash(hash, unwritten_);
   add_to_hash(hash, unwritten_definitions_);
   return hash;
-}
-
-int Model::setting(int queue, Option option) const {
-  const auto& steps = catalog_->steps;
-  const int own =
-      steps[definition(queue).overriding].get(option, declared(queue).get(option, kNever));
-  const int value = std::min(own, steps[definition(queue).policy].get(option, kNever));
-  return value == kNever && option == Option::limit && retries(queue) ? kDefaultLimit : value;
 }
 
 int Model::count(int queue, Place place) const {
@@ -154,8 +147,13 @@ bool Model::apply(const Event& event) {
   if (!(this->*event.run)(event.first, event.second)) return false;
   std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
   std::sort(copies_.begin(), copies_.end());
-  for (int queue = 0; queue < kQueues; ++queue) choose_active_consumer(queue);
+  for (int queue = 0; queue < kQueues; ++queue) {
+    choose_active_consumer(queue);
+    // Turning retries on creates the companion anew (retry-rules 44).
+    if (!retries(queue)) queues_[queue].companion_removed = 0;
+  }
   if (before) note_unwritten(*before);
+  store_counters();
   return round_ == catalog_->explained_round || can_reach_figures();
 }
 
@@ -179,7 +177,10 @@ Gauges Model::gauges(int queue) const {
           count(queue, Place::held),
           consumer_count(queue),
           next_due == kNever ? 0 : next_due,
-          definition(queue).redrive.step != 0};
+          definition(queue).redrive.step != 0,
+          retries(queue),
+          has_companion(queue),
+          queues_[queue].rule == 0 ? kUnset : catalog_->steps[queues_[queue].rule].queue};
 }
 
 bool Model::figures_match() const {

@@ -110,6 +110,19 @@ class Model {
   bool redrive(int copy, int);
   bool end_redrive(int queue, int);
 
+  // model_settings.cc: policies, overrides and retry rules
+  bool retries_without_override(int queue) const;
+  bool retries(int queue) const;
+  /// Merges the override, the declaration, the rule and the policy. Returns kNever if it is unset.
+  int setting(int queue, Option option) const;
+  bool has_companion(int queue) const;
+  int winning_rule(int queue) const;
+  bool adopt_rule(int queue, int);
+  bool change_rule(int number);
+  bool change_override(int number);
+  bool change_policy(int number);
+  void store_counters();
+
   // model_restart.cc: what a stop or a crash leaves
   bool crash_is_near() const;
   void keep_counter(const Copy& seen);
@@ -128,11 +141,6 @@ class Model {
   const Step& declared(int queue) const { return catalog_->steps[definition(queue).declaration]; }
   bool exists(int queue) const { return definition(queue).life != 0; }
   bool durable(int queue) const { return exists(queue) && declared(queue).durable(); }
-  bool retries(int queue) const {
-    return declared(queue).has(Option::min) && declared(queue)[Option::type] != kDisabled;
-  }
-  /// Merges the declaration, the override and the policy. Returns kNever if none of them sets it.
-  int setting(int queue, Option option) const;
   bool counts(int queue) const { return setting(queue, Option::limit) != kNever; }
   bool rejects_when_full(int queue) const { return declared(queue)[Option::overflow] > kDropHead; }
   bool passes_on(int queue) const {
@@ -156,6 +164,8 @@ class Model {
   Catalog* catalog_;
   size_t round_ = 0;
   std::array<Queue, kQueues + 1> queues_;
+  // These name steps. The two differ until a change is answered, and a crash may leave either.
+  std::array<int, kRules> rules_{}, stored_rules_{};
   std::vector<Copy> copies_;
   std::vector<Consumer> consumers_;
   std::vector<Progress> progress_;  // of the round's requests

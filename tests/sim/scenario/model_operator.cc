@@ -1,4 +1,4 @@
-// These are the rules for policies, overrides, waiting messages and redrives (retry-rules 36 to 38).
+// These are the rules for waiting messages and redrives (retry-rules 37 and 38).
 #include <algorithm>
 
 #include "sim/scenario/model.h"
@@ -8,20 +8,10 @@ namespace tarry::scenario {
 bool Model::operate(int number) {
   const Step& step = request(number).step;
   Definition& changed = queues_[step.queue].definition;
-  if (step.action == Action::set_policy) {
-    const bool removes =
-        !step.has(Option::ttl) && !step.has(Option::max_length) && !step.has(Option::limit);
-    if (removes && changed.policy == 0) return answer(number, "404");
-    changed.policy = removes ? 0 : catalog_->steps.add(step);
-    promised_ = request(number).answer.has_value();
-    return answer(number, "ok");
-  }
-  if (step.action == Action::set_override && exists(step.queue)) {
-    if (!retries(step.queue)) return answer(number, "400");
-    changed.overriding = catalog_->steps.add(step);
-    promise(number, step.queue);
-    return answer(number, "ok");
-  }
+  if (step.changes_rule()) return change_rule(number);
+  if (step.action == Action::set_policy) return change_policy(number);
+  if (step.action == Action::set_override || step.action == Action::remove_override)
+    return change_override(number);
   if (step.action == Action::cancel_redrive) {
     promise(number, step.queue);
     return end_redrive(step.queue, 0) && answer(number, "ok");
@@ -29,8 +19,7 @@ bool Model::operate(int number) {
   if (progress_[number].phase > 0) return act_on_waiting(number);
   const bool names_companion =
       step.action == Action::purge_companion || step.action == Action::remove_companion;
-  if (names_companion && step.queue != kHolding &&
-      (!retries(step.queue) || queues_[step.queue].companion_removed))
+  if (names_companion && step.queue != kHolding && !has_companion(step.queue))
     return answer(number, "404");
   if (const std::string code = refusal(step); !code.empty()) return answer(number, code);
   if (step.action == Action::list_waiting) return list_waiting(number);

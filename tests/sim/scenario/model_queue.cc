@@ -69,6 +69,7 @@ void Model::offer_queue(int queue, Events& events) const {
   if (consumers.empty() && !rejects_when_full(queue) && exceeds_limit(queue)) {
     for (int copy : victims(queue)) events.push_back({&Model::die, copy, kMaxLength});
   }
+  if (queues_[queue].rule != winning_rule(queue)) events.push_back({&Model::adopt_rule, queue});
   if (definition(queue).redrive.step != 0) offer_redrive(queue, events);
   const int left = queues_[queue].abandoned_by;
   if (unused_until(queue) <= now() || (left != kUnset && !has_traffic(left, queue, kNever)))
@@ -163,8 +164,8 @@ bool Model::hand_out(Copy& copy, int actor, const Received* seen) {
   Received expected{message(copy), copy.redelivered != 0, seen->tag};
   if (seen->remaining != kUnset) expected.remaining = count(copy.queue, Place::ready);
   if (copy.error != 0) expected.message.error = copy.error;
-  if (counts(copy.queue) && copy.counter > 0) {
-    expected.message.delivery_count = copy.counter;
+  if (counts(copy.queue)) {
+    expected.message.delivery_count = copy.counter;  // this hides the client's own count
     keep_counter(copy);
   }
   return expected == *seen || contradicts([&] { return describe(expected); });
@@ -210,7 +211,11 @@ void Model::note_delivery(Copy& copy) const {
 
 /// See retry-rules, sections 2 and 3.
 void Model::settle(Copy& copy) {
-  const int queue = copy.queue, delay = retries(queue) ? retry_delay(copy, copy.counter + 1) : 0;
+  const int queue = copy.queue;
+  // A consumer's own delay was accepted while retries were on, so it holds even if they are off
+  // now.
+  const bool may_wait = retries(queue) || copy.settlement.delay != kUnset;
+  const int delay = may_wait ? retry_delay(copy, copy.counter + 1) : 0;
   const Settlement settlement = std::exchange(copy.settlement, {});
   const Verdict verdict = settlement.verdict;
   copy.actor = copy.request = kUnset;
@@ -218,12 +223,14 @@ void Model::settle(Copy& copy) {
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;
   note_delivery(copy);
+  const bool was_retry = copy.due != 0;
   copy.due = copy.period = copy.admitted = 0;
   if (settlement.error != 0) copy.error = settlement.error;
   if (verdict == Verdict::discard || verdict == Verdict::permanent) return kill(copy, kRejected);
   if (++copy.counter > setting(queue, Option::limit)) return kill(copy, kDeliveryLimit);
-  if (counts(queue)) copy.stored_counter = copy.counter;
-  if (!retries(queue) || !is_delayed(verdict, declared(queue)[Option::type])) return;
+  if (counts(queue) || was_retry) copy.stored_counter = copy.counter;
+  if (!may_wait || !is_delayed(verdict, declared(queue)[Option::type])) return;
+  copy.stored_counter = copy.counter;
   copy.place = Place::waiting;
   if (const bool too_old = now() - copy.since > setting(queue, Option::max_age);
       too_old || expiry(copy) <= now()) {
@@ -241,11 +248,12 @@ void Model::settle(Copy& copy) {
 /// See retry-rules 1, 2 and 35.
 int Model::retry_delay(const Copy& copy, int attempt) const {
   const int64_t cap = std::min(setting(copy.queue, Option::max), kNever / 2);
+  if (copy.settlement.delay != kUnset)
+    return static_cast<int>(std::min<int64_t>(copy.settlement.delay, cap));
   const int multiplier = setting(copy.queue, Option::multiplier);
   int64_t delay = setting(copy.queue, Option::min);
   if (multiplier == kNever) delay *= attempt;
   for (int n = 1; multiplier != kNever && n < attempt && delay < cap; ++n) delay *= multiplier;
-  if (copy.settlement.delay != kUnset) delay = copy.settlement.delay;
   return static_cast<int>(std::min(delay, cap));
 }
 

@@ -285,6 +285,7 @@ bool Model::declare(int number) {
   if (active && !exists(step.queue)) {
     if (lacks_min(step)) return answer(number, "406");
     queue.definition.declaration = queue.definition.life = catalog_->steps.add(step);
+    adopt_rule(step.queue, 0);
     promise(number, step.queue);
   }
   if (const std::string code = refusal(step); !code.empty()) return answer(number, code);

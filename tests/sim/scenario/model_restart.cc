@@ -123,6 +123,8 @@ bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
   std::array<std::vector<Definition>, kQueues> definitions;
   for (int queue = 0; queue < kQueues; ++queue) definitions[queue] = {definition(queue)};
   for (const Definition& old : unwritten_definitions_) definitions[old.queue].push_back(old);
+  std::vector<std::array<int, kRules>> rules{rules_};
+  if (stored_rules_ != rules_) rules.push_back(stored_rules_);
 
   for (size_t combination = 0; combination < combinations_max; ++combination) {
     size_t digits = combination;
@@ -131,6 +133,7 @@ bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
     };
     Model next(*catalog_);
     next.round_ = round_;
+    next.rules_ = next.stored_rules_ = choose(rules);
     for (int queue = 0; queue < kQueues; ++queue)
       next.queues_[queue].definition = choose(definitions[queue]);
     for (const auto& [lineage, list] : versions) {
@@ -147,6 +150,7 @@ bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
 void Model::restart() {
   for (int queue = 0; queue < kQueues; ++queue) {
     if (!durable(queue)) remove_queue(queue, 0);
+    adopt_rule(queue, 0);
     const RedrivePlan& plan = definition(queue).redrive;
     queues_[queue].redrive_left = plan.matched;
     queues_[queue].redrive_may_end = catalog_->steps[plan.step].has(Option::limit);

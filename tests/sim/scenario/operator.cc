@@ -2,6 +2,7 @@
 
 #include "sim/scenario/encoding.h"
 #include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/retry_rules.h"
 
 namespace tarry::scenario {
 namespace {
@@ -50,7 +51,14 @@ class Operation {
         return management_.delete_queue(login_, "/", companion, false, step_.has(Option::if_empty),
                                         counted);
       case Action::set_override:
-        return set_override();
+        return management_.put_retry_override(login_, "/", queue_, retry_settings(),
+                                              Plain{request_});
+      case Action::remove_override:
+        return management_.put_retry_override(login_, "/", queue_, std::nullopt, Plain{request_});
+      case Action::set_rule:
+        return set_rule();
+      case Action::remove_rule:
+        return management_.retry_rules()->remove("/", rule_name(step_.queue), Plain{request_});
       case Action::set_policy:
         return set_policy();
       case Action::redrive:
@@ -144,11 +152,17 @@ class Operation {
     retries_.act_on_waiting(login_, "/", queue_, order, answer(read));
   }
 
-  void set_override() {
-    const RetryOverride changes{value(Option::min), value(Option::multiplier),
-                                value(Option::max), value(Option::limit),
-                                std::nullopt,       value(Option::max_age)};
-    management_.put_retry_override(login_, "/", queue_, changes, Plain{request_});
+  RetryOverride retry_settings() const {
+    return {value(Option::min), value(Option::multiplier), value(Option::max), value(Option::limit),
+            std::nullopt,       value(Option::max_age)};
+  }
+
+  void set_rule() {
+    const std::string pattern =
+        value_name(Option::pattern, step_.get(Option::pattern, kEveryQueue));
+    management_.retry_rules()->put(
+        {"/", rule_name(step_.queue), pattern, step_.get(Option::priority, 0), retry_settings()},
+        Plain{request_});
   }
 
   void set_policy() {

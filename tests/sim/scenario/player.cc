@@ -255,7 +255,12 @@ class Player {
               static_cast<int>(n[Figure::dead_lettering]),
               static_cast<int>(n[Figure::consumers]),
               n[Figure::next_due_ms] == 0 ? 0 : scenario_time(n[Figure::next_due_ms]),
-              running_redrive(machine_->management(), queue) != 0};
+              running_redrive(machine_->management(), queue) != 0,
+              info->retry_enabled,
+              machine_->management().queue("/", "amq.retry-" + queue_name(queue)).has_value()};
+    for (int rule = 0; rule < kRules; ++rule) {
+      if (info->retry_rule == rule_name(rule)) gauges.rule = rule;
+    }
     // The API lists the waiting messages of an internal queue as ready.
     if (queue == kHolding) gauges.delayed += std::exchange(gauges.ready, 0);
     round().counters[queue] = counted_between(std::exchange(numbers_[info->id], n), n);

@@ -9,7 +9,8 @@ constexpr std::array kActionNames{
     "inspect", "consume", "cancel", "settle", "commit", "rollback", "recover", "close_channel",
     "disconnect", "cut",
     "list_waiting", "redeliver_waiting", "dead_letter_waiting", "drop_waiting", "purge_companion",
-    "remove_companion", "set_override", "set_policy", "redrive", "cancel_redrive",
+    "remove_companion", "set_override", "remove_override", "set_rule", "remove_rule", "set_policy",
+    "redrive", "cancel_redrive",
     "wait", "stop", "kill", "power_cut"};
 constexpr std::array kOptionNames{
     "transient", "exclusive", "auto_delete", "min", "multiplier", "max", "max_age", "type", "limit",
@@ -17,13 +18,22 @@ constexpr std::array kOptionNames{
     "priorities", "single_active",
     "exchange", "count", "priority", "padding", "own_count", "delay", "no_ack", "prefetch",
     "verdict", "pick", "multiple", "error", "uncommitted",
-    "if_unused", "if_empty", "target", "reason", "keep_budget", "paced", "dry_run", "ms",
-    "disk_calls", "when_due", "after_answer", "after_turns"};
+    "if_unused", "if_empty", "target", "reason", "keep_budget", "paced", "dry_run", "pattern",
+    "ms", "disk_calls", "when_due", "after_answer", "after_turns"};
 constexpr std::array kVerdictNames{
     "reject", "ack", "discard", "put_back", "nack", "retry", "permanent"};
 // clang-format on
 static_assert(kActionNames.size() == static_cast<size_t>(Action::power_cut) + 1);
 static_assert(kOptionNames.size() == kOptionCount);
+
+std::string pattern_matching(int queues) {
+  if (queues == kEveryQueue) return ".*";  // this also matches the internal queues
+  std::string pattern = "^q[x";
+  for (int queue = 0; queue < kQueues; ++queue) {
+    if ((queues >> queue & 1) != 0) pattern += static_cast<char>('0' + queue);
+  }
+  return pattern + "]$";
+}
 
 }  // namespace
 
@@ -31,6 +41,8 @@ std::string queue_name(int queue) {
   if (queue == kHolding) return "amq.delayed-" + exchange_name(kDelayedFanout);
   return {'q', static_cast<char>('0' + queue)};
 }
+
+std::string rule_name(int rule) { return {'r', static_cast<char>('0' + rule)}; }
 
 std::string exchange_name(int destination) {
   if (destination == kFanout) return "amq.fanout";
@@ -50,6 +62,8 @@ std::string value_name(Option option, int value) {
       return kReasonNames.at(value);
     case Option::verdict:
       return kVerdictNames.at(value);
+    case Option::pattern:
+      return pattern_matching(value);
     case Option::dead_letter:
     case Option::exchange:
     case Option::target:
@@ -65,7 +79,8 @@ std::string describe(const Step& step) {
     text = step.actor == kOperator ? "operator: " : "client " + std::to_string(step.actor) + ": ";
   text += action_name(step.action);
   const bool of_channel = step.action >= Action::cancel && step.action <= Action::cut;
-  if (step.action < Action::wait && !of_channel) text.append(" ").append(queue_name(step.queue));
+  if (step.action < Action::wait && !of_channel)
+    text.append(" ").append(step.changes_rule() ? rule_name(step.queue) : queue_name(step.queue));
   for (size_t i = 0; i < kOptionCount; ++i) {
     if (step.options[i] == kUnset) continue;
     text.append(" ").append(kOptionNames[i]).append("=");

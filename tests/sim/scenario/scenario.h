@@ -17,6 +17,10 @@ constexpr int kUnset = -1;
 constexpr int kQueues = 3, kHolding = kQueues;
 constexpr int kPriorities = 3;
 
+// A step that changes a retry rule has the rule's number in `queue`. Its option `pattern` has a bit
+// for each queue that the rule matches.
+constexpr int kRules = 3, kEveryQueue = (1 << kQueues) - 1;
+
 // A message is sent to a queue's number, through the default exchange, or to one of these.
 constexpr int kFanout = kQueues, kDelayedFanout = kQueues + 1, kMissingExchange = kQueues + 2;
 
@@ -31,20 +35,21 @@ enum class Action {
   inspect, consume, cancel, settle, commit, rollback, recover, close_channel, disconnect, cut,
   // Only the operator does these.
   list_waiting, redeliver_waiting, dead_letter_waiting, drop_waiting, purge_companion,
-  remove_companion, set_override, set_policy, redrive, cancel_redrive,
+  remove_companion, set_override, remove_override, set_rule, remove_rule, set_policy, redrive,
+  cancel_redrive,
   // These happen to the machine.
   wait, stop, kill, power_cut,
 };
 
 enum class Option {
-  // These describe queues. Messages, overrides, policies and redrives share some of them.
+  // These describe queues. Messages, overrides, rules, policies and redrives share some of them.
   transient, exclusive, auto_delete, min, multiplier, max, max_age, type, limit, ttl, expires,
   max_length, max_bytes, overflow, dead_letter, at_least_once, priorities, single_active,
   // These describe messages, consumers and settlements.
   exchange, count, priority, padding, own_count, delay, no_ack, prefetch, verdict, pick, multiple,
   error, uncommitted,
   // These describe the other actions.
-  if_unused, if_empty, target, reason, keep_budget, paced, dry_run, ms, disk_calls,
+  if_unused, if_empty, target, reason, keep_budget, paced, dry_run, pattern, ms, disk_calls,
   // A step begins when the broker is at rest, unless it has one of these.
   when_due, after_answer, after_turns,
 };
@@ -79,6 +84,7 @@ struct Step {
   Verdict verdict() const { return static_cast<Verdict>(get(Option::verdict, 0)); }
   bool durable() const { return !has(Option::transient) && !has(Option::exclusive); }
   bool overlaps() const { return has(Option::after_answer) || has(Option::after_turns); }
+  bool changes_rule() const { return action == Action::set_rule || action == Action::remove_rule; }
   bool crashes() const { return action == Action::kill || action == Action::power_cut; }
   friend auto operator<=>(const Step&, const Step&) = default;
 };
@@ -92,6 +98,7 @@ struct Scenario {
 };
 
 std::string queue_name(int queue);
+std::string rule_name(int rule);
 /// Returns "" for a queue's number.
 std::string exchange_name(int destination);
 const char* action_name(Action action);

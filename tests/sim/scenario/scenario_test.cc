@@ -26,7 +26,38 @@ TEST_P(Scenarios, AgreeWithTheModel) {
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Scenarios, testing::Range<uint64_t>(1, kSeeds, kSeedsPerTest));
 
-TEST(ScenarioGenerator, ReachesEveryActionOptionAndReason) {
+/// Counts the situations in which the retries of q0 were turned on or off.
+void count_switches(const History& history, std::map<std::string, int>& counts) {
+  Gauges before;
+  bool was_turned_off = false;
+  for (const Round& round : history.rounds) {
+    const Gauges& now = round.gauges[0];
+    for (const Request& request : round.requests) {
+      const Action action = request.step.action;
+      if (request.step.changes_rule() && round.crashes())
+        ++counts[request.answer ? "crash after the answer" : "crash before the answer"];
+      if (action == Action::declare && request.step.queue == 0 && !before.exists && now.exists)
+        counts["declared under a rule"] += now.rule != kUnset;
+      if (action == Action::commit && !now.retries)
+        counts["commit of a delay as retries go off"] += round.counters[0].scheduled > 0;
+    }
+    if (round.ending) continue;
+    const bool lives_on = before.exists && now.exists;
+    if (lives_on && before.retries && !now.retries) {
+      was_turned_off = true;
+      counts["off while messages wait"] += now.delayed > 0;
+    } else if (lives_on && !before.retries && now.retries) {
+      counts["on with unacknowledged messages"] += before.unacked > 0;
+      counts["on again"] += was_turned_off;
+    }
+    if (round.starts_broker && !now.retries)
+      counts["start while messages wait without retries"] += now.delayed > 0;
+    before = now;
+  }
+}
+
+TEST(ScenarioGenerator, ReachesEveryActionOptionReasonAndSwitchOfRetries) {
+  std::map<std::string, int> switches;
   std::set<Action> actions{Action::wait};
   std::set<size_t> options, reasons;
   const auto note = [&](const Step& step) {
@@ -36,7 +67,9 @@ TEST(ScenarioGenerator, ReachesEveryActionOptionAndReason) {
     }
   };
   for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
-    for (const Round& round : play(generate(seed)).rounds) {
+    const History history = play(generate(seed));
+    count_switches(history, switches);
+    for (const Round& round : history.rounds) {
       if (round.ending) note(*round.ending);
       for (const Request& request : round.requests) {
         if (request.answer.value_or("").starts_with("ok")) note(request.step);
@@ -49,6 +82,8 @@ TEST(ScenarioGenerator, ReachesEveryActionOptionAndReason) {
   EXPECT_EQ(actions.size(), static_cast<size_t>(Action::power_cut) + 1);
   EXPECT_EQ(options.size(), kOptionCount);
   EXPECT_EQ(reasons.size(), size_t{kReasons});
+  EXPECT_EQ(switches.size(), 8u);
+  for (const auto& [situation, count] : switches) EXPECT_GE(count, 3) << situation;
 }
 
 TEST(ScenarioPlayer, RepeatsASeedExactly) {

@@ -75,6 +75,7 @@ struct Definition {
 
 struct Queue {
   Definition definition;
+  int rule = 0;  // the step that set the retry rule that the queue uses
   int last_use = 0;
   int active_consumer = 0;
   int abandoned_by = kUnset;  // its last consumer or its owner has left

@@ -1,0 +1,112 @@
+// These are the rules for policies, overrides and retry rules (retry-rules 36 and 43 to 45).
+#include <algorithm>
+
+#include "sim/scenario/model.h"
+
+namespace tarry::scenario {
+namespace {
+
+constexpr int kDefaultLimit = 20;
+
+}  // namespace
+
+bool Model::retries_without_override(int queue) const {
+  return declared(queue)[Option::type] != kDisabled &&
+         (declared(queue).has(Option::min) || queues_[queue].rule != 0);
+}
+
+bool Model::retries(int queue) const {
+  return catalog_->steps[definition(queue).overriding].has(Option::min) ||
+         retries_without_override(queue);
+}
+
+int Model::setting(int queue, Option option) const {
+  const auto& steps = catalog_->steps;
+  const int from_policy = steps[definition(queue).policy].get(option, kNever);
+  const bool of_retries = option >= Option::min && option <= Option::limit;
+  if (!of_retries || !retries(queue)) {
+    const bool applies = !of_retries || option == Option::limit;
+    return applies ? std::min(declared(queue).get(option, kNever), from_policy) : kNever;
+  }
+  const int from_rule = steps[queues_[queue].rule].get(option, kNever);
+  const int own =
+      steps[definition(queue).overriding].get(option, declared(queue).get(option, from_rule));
+  const int value = std::min(own, from_policy);
+  return value == kNever && option == Option::limit ? kDefaultLimit : value;
+}
+
+bool Model::has_companion(int queue) const {
+  return queue != kHolding && ((retries(queue) && !queues_[queue].companion_removed) ||
+                               count(queue, Place::waiting) > 0);
+}
+
+/// Returns the step that set the rule, or 0. The rules are in the order of their names.
+int Model::winning_rule(int queue) const {
+  if (queue == kHolding || !exists(queue) || declared(queue)[Option::type] == kDisabled) return 0;
+  const auto& steps = catalog_->steps;
+  int best = 0;
+  for (int rule : rules_) {
+    if (rule == 0 || (steps[rule].get(Option::pattern, kEveryQueue) >> queue & 1) == 0) continue;
+    if (best == 0 || steps[rule].get(Option::priority, 0) > steps[best].get(Option::priority, 0))
+      best = rule;
+  }
+  return best;
+}
+
+bool Model::adopt_rule(int queue, int) {
+  queues_[queue].rule = winning_rule(queue);
+  return true;
+}
+
+/// The first phase changes the rule. The second one answers when each queue has adopted it.
+bool Model::change_rule(int number) {
+  const Step& step = request(number).step;
+  const bool removes = step.action == Action::remove_rule;
+  if (progress_[number].phase++ == 0) {
+    if (removes && rules_[step.queue] == 0) return answer(number, "404");
+    if (!removes && !step.has(Option::min)) return answer(number, "400");
+    rules_[step.queue] = removes ? 0 : catalog_->steps.add(step);
+    return true;
+  }
+  for (int queue = 0; queue < kQueues; ++queue) {
+    if (queues_[queue].rule != winning_rule(queue)) return false;
+  }
+  if (request(number).answer) stored_rules_ = rules_;
+  return answer(number, "ok");
+}
+
+bool Model::change_override(int number) {
+  const Step& step = request(number).step;
+  const bool removes = step.action == Action::remove_override;
+  if (!exists(step.queue)) return answer(number, "404");
+  if (!removes && !step.has(Option::min) && !retries_without_override(step.queue))
+    return answer(number, "400");
+  queues_[step.queue].definition.overriding = removes ? 0 : catalog_->steps.add(step);
+  promise(number, step.queue);
+  return answer(number, "ok");
+}
+
+bool Model::change_policy(int number) {
+  const Step& step = request(number).step;
+  int& policy = queues_[step.queue].definition.policy;
+  const bool removes =
+      !step.has(Option::ttl) && !step.has(Option::max_length) && !step.has(Option::limit);
+  if (removes && policy == 0) return answer(number, "404");
+  policy = removes ? 0 : catalog_->steps.add(step);
+  promised_ = request(number).answer.has_value();
+  return answer(number, "ok");
+}
+
+/// A queue that has begun to count stores the counters that it had only in memory. No answer waits
+/// for that, but a delivery that shows such a counter does.
+void Model::store_counters() {
+  for (Copy& copy : copies_) {
+    if (copy.counter == copy.stored_counter || copy.place != Place::ready || !alive(copy) ||
+        !counts(copy.queue))
+      continue;
+    allow_version(copy.lineage);
+    copy.stored_counter = copy.counter;
+  }
+}
+
+}  // namespace tarry::scenario
