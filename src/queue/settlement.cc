@@ -8,6 +8,21 @@
 namespace tarry {
 namespace {
 
+/// A retry stays parked on the disk while it is out. In a queue that does not count, no raised
+/// counter would replace that event at a requeue, and a restart would make it a due retry again.
+void store_requeued_retries(Lane& lane, const SettleRun& settled) {
+  if (!lane.may_be_return(settled.counter)) return;
+  for (uint32_t i = 0; i < settled.run.count; ++i) {
+    const Position position = nth_of(settled.run, i);
+    if (lane.returns_out.contains(position_key(position)))
+      lane.log->requeue({position, 1}, raised(settled.counter), true);
+  }
+}
+
+bool gives_back(Outcome outcome) {
+  return outcome != Outcome::ack && outcome != Outcome::auto_ack && outcome != Outcome::drop;
+}
+
 /// These messages will not be put back, so the lane can forget where they came from.
 void forget_former_places(Lane& lane, const SettleRun& settled) {
   if (lane.paced) [[unlikely]]
@@ -60,6 +75,7 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
   Lane& lane = count_settled(settled);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
+  if (gives_back(outcome) && !queue_.counts_deliveries()) store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);
   switch (outcome) {
     case Outcome::ack:
@@ -97,6 +113,8 @@ void Settlement::settle(OwnWord word) {
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
   Lane& lane = count_settled(settled);
+  if (!word.permanent && !word.delay_ms && !queue_.counts_deliveries())
+    store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);
   queue_.counts.add(Figure::rejected);
   if (word.permanent) {

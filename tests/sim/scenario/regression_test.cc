@@ -83,6 +83,15 @@ TEST_F(Regression, ARequeuedRetryIsNoLongerARetryAfterARestart) {
                     step(settle, 0, {{pick, 1}}), step(wait, 0, {{ms, 1000}}), step(stop)});
 }
 
+TEST_F(Regression, ARetryThatIsRequeuedWithRetriesOffIsNoLongerARetryAfterARestart) {
+  for (Verdict how : {Verdict::reject, Verdict::retry}) {
+    expect_agreement({step(declare), step(set_rule, 0, {{min, 1000}}),
+                      step(publish, 0, {{count, 2}}), step(get, 0, {{count, 2}}, kOperator),
+                      step(remove_rule), step(wait, 0, {{ms, 2000}}), step(get),
+                      step(settle, 0, {how}), step(stop)});
+  }
+}
+
 TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
   expect_agreement({step(declare, 0, {{min, 1000}}), step(publish, 0, {{count, 2}, {padding, 700}}),
                     step(consume), step(settle, 0, {{pick, 1}}), step(stop, 0, {{ms, 2000}}),
