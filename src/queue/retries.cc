@@ -80,10 +80,10 @@ void Retries::decide(Lane& lane, Rejection rejection) {
 }
 
 void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
-  if (!rejection.word)
-    return dead_letters_.kill(lane, {rejection.position, 1}, reason, rejection.counter);
-  dead_letters_.kill_and_log(lane, rejection.position, reason, rejection.counter,
-                             rejection.word->error);
+  // Retries may have been turned off since the rejection was accepted.
+  const uint32_t shown = queue_.counts_deliveries() ? rejection.counter : 0;
+  if (!rejection.word) return dead_letters_.kill(lane, {rejection.position, 1}, reason, shown);
+  dead_letters_.kill_and_log(lane, rejection.position, reason, shown, rejection.word->error);
   answers_.confirm_settlement(*rejection.word);
 }
 

@@ -92,6 +92,14 @@ TEST_F(Regression, ARetryThatIsRequeuedWithRetriesOffIsNoLongerARetryAfterAResta
   }
 }
 
+TEST_F(Regression, ADeadLetterShowsNoCountOnceRetriesAreOff) {
+  expect_agreement({step(declare, 0, {{ttl, 2500}, {dead_letter, 1}}), step(declare, 1),
+                    step(publish), step(consume, 0, {}, kTransactingClient), step(settle),
+                    step(wait, 0, {{ms, 3000}}), step(set_override, 0, {{min, 300}}),
+                    step(settle, 0, {Verdict::retry, {delay, 300}, uncommitted}),
+                    step(remove_override), step(commit, 0, {}, kTransactingClient)});
+}
+
 TEST_F(Regression, ARequeuedRetryGoesBehindOlderRequeuesFromBeforeARestart) {
   expect_agreement({step(declare, 0, {{min, 1000}}), step(publish, 0, {{count, 2}, {padding, 700}}),
                     step(consume), step(settle, 0, {{pick, 1}}), step(stop, 0, {{ms, 2000}}),
