@@ -26,14 +26,20 @@ void wait_turns(Shard& shard, int posts_left, const std::shared_ptr<ShardRound>&
   });
 }
 
-}  // namespace
-
-void after_what_was_sent(Core& core, std::function<void()> work) {
+void start_round(Core& core, int own_posts, std::function<void()> work) {
   const auto round = std::make_shared<ShardRound>();
   round->shards_left = core.shards.size();
   round->first = core.shards[0];
   round->work = std::move(work);
-  for (Shard* shard : core.shards) wait_turns(*shard, kOwnPosts, round);
+  for (Shard* shard : core.shards) wait_turns(*shard, own_posts, round);
+}
+
+}  // namespace
+
+void after_mail(Core& core, std::function<void()> work) { start_round(core, 0, std::move(work)); }
+
+void after_what_was_sent(Core& core, std::function<void()> work) {
+  start_round(core, kOwnPosts, std::move(work));
 }
 
 void after_effects(Core& core, std::function<void()> work) {

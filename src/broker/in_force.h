@@ -10,6 +10,10 @@
 
 namespace tarry {
 
+/// Runs `work` on the first shard, once every shard has reached the end of the mail that it has
+/// now.
+void after_mail(Core& core, std::function<void()> work);
+
 /// Runs `work` on the first shard, once every shard has handled the mail and the socket input that
 /// it had at the time of the call. Any thread may call it.
 void after_what_was_sent(Core& core, std::function<void()> work);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "broker/in_force.h"
 #include "broker/queue_retry.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
@@ -12,6 +13,8 @@ namespace {
 
 /// A slice tries about this many patterns, which is the number of its queues if there is one rule.
 constexpr size_t kMatchesInSlice = 256;
+/// A shard handles all its mail in one turn, so a slow one must not collect more slices than this.
+constexpr size_t kSlicesInMailMax = 2;
 
 }  // namespace
 
@@ -19,6 +22,19 @@ void RetryRuleSweeps::request(const std::shared_ptr<Vhost>& vhost, std::function
   const auto [it, is_new] = sweeps_.try_emplace(vhost.get());
   (is_new ? it->second.served : it->second.waiting).push_back(std::move(done));
   if (is_new) run_slice(vhost);
+}
+
+void RetryRuleSweeps::schedule_slice(const std::shared_ptr<Vhost>& vhost) {
+  if (slices_in_mail_ >= kSlicesInMailMax) return paused_.push_back(vhost);
+  core_.shards[0]->post([this, vhost] { run_slice(vhost); });
+}
+
+void RetryRuleSweeps::slice_taken() {
+  --slices_in_mail_;
+  if (paused_.empty()) return;
+  const std::shared_ptr<Vhost> vhost = std::move(paused_.front());
+  paused_.pop_front();
+  run_slice(vhost);
 }
 
 /// The sweep goes from the end of the index to its start. A deletion moves the last queue into the
@@ -39,8 +55,10 @@ void RetryRuleSweeps::run_slice(const std::shared_ptr<Vhost>& vhost) {
     }
   }
   for (auto& [handle, settings] : changed) handle->apply(std::move(settings));
+  ++slices_in_mail_;
+  after_mail(core_, [this] { slice_taken(); });
   if (sweep.left == 0) return finish(vhost);
-  core_.shards[0]->post([this, vhost] { run_slice(vhost); });
+  schedule_slice(vhost);
 }
 
 bool RetryRuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
@@ -69,7 +87,7 @@ void RetryRuleSweeps::finish(const std::shared_ptr<Vhost>& vhost) {
   }
   if (!ended.waiting.empty()) {
     sweeps_[vhost.get()].served = std::move(ended.waiting);
-    core_.shards[0]->post([this, vhost] { run_slice(vhost); });
+    schedule_slice(vhost);
   }
   for (const auto& done : ended.served) done();
 }

@@ -2,6 +2,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -35,6 +36,8 @@ class RetryRuleSweeps {
     std::map<std::string, Unprotected> unprotected;  // by the rule's name
   };
 
+  void schedule_slice(const std::shared_ptr<Vhost>& vhost);
+  void slice_taken();
   void run_slice(const std::shared_ptr<Vhost>& vhost);
   /// Returns true if the queue's settings have changed.
   static bool visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep);
@@ -42,6 +45,8 @@ class RetryRuleSweeps {
 
   Core& core_;
   std::map<const Vhost*, Sweep> sweeps_;
+  size_t slices_in_mail_ = 0;
+  std::deque<std::shared_ptr<Vhost>> paused_;  // Their sweeps wait until a slice has been taken.
 };
 
 }  // namespace tarry
