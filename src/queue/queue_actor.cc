@@ -1,6 +1,7 @@
 // The commands of a queue. queue_turn.cc has what follows from them.
 #include "queue/queue_actor.h"
 
+#include <tuple>
 #include <utility>
 
 #include "queue/errands/redriving.h"
@@ -20,6 +21,13 @@ Answer gone_answer(const QueueContext& queue) {
   Answer answer;
   answer.error = queue.gone_error();
   return answer;
+}
+
+/// Returns the settings that act on the messages at rest. The others matter only to later returns
+/// and deliveries, so their change needs no turn, which may have to read from the disk.
+auto settings_at_rest(const QueueSettings& s) {
+  return std::tie(s.message_ttl_ms, s.expires_ms, s.max_length, s.max_length_bytes, s.overflow,
+                  s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once);
 }
 
 Redriving* find_redrive(const Errands& errands, uint64_t id) {
@@ -121,11 +129,13 @@ void QueueActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t 
 
 void QueueActor::apply(QueueSettings settings) {
   if (queue_.gone() || settings.revision < queue_.settings().revision) return;
+  const bool needs_turn = settings_at_rest(settings) != settings_at_rest(queue_.settings());
   const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
   queue_.set_settings(std::move(settings));
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
+  if (!needs_turn) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
   if (queue_.ttl_ms() != ttl_before_ms) {
     expiry_.ttl_changed();
