@@ -186,6 +186,24 @@ class NestGolevelup(Framework):
     def body(self, name: str) -> str:
         return json.dumps({"pattern": "order", "data": name})
 
+    def own_checks(self) -> list[Check]:
+        return [("a request that fails is not requeued", self.failed_request)]
+
+    def request(self, queue: str) -> None:
+        """Sends a request whose handler throws, and checks that it runs once."""
+        self.rig.channel.queue_declare("replies")
+        body = json.dumps({"pattern": "quote", "data": "hopeless-request", "id": "1"})
+        self.rig.channel.basic_publish("", queue, body.encode(),
+                                       pika.BasicProperties(reply_to="replies", correlation_id="1"))
+        self.rig.calls("hopeless-request", 1)
+        self.rig.expect(queue, messages=0, messages_delayed=0)
+        check_schedule(self.rig.calls("hopeless-request"), 1)
+
+    def failed_request(self) -> None:
+        check(self.example("rpc") in self.source(), "the worker does not have the page's option for requests")
+        self.rig.expect("quotes", consumers=1)
+        self.request("quotes")
+
 
 class NestMicroservice(NestGolevelup):
     def source(self, service: str = "") -> str:
@@ -193,6 +211,12 @@ class NestMicroservice(NestGolevelup):
 
     def checks(self) -> list[Check]:
         return [*super().checks(), ("with the default of noAck, a rule retries nothing", self.defaults)]
+
+    def failed_request(self) -> None:
+        self.request(self.queue)
+        self.check_dead_letter("hopeless-request", "rejected")
+        _, reply = self.rig.take("replies")
+        check("err" in json.loads(reply), f"the reply is {reply!r}")
 
     def defaults(self) -> None:
         self.start_over()
@@ -208,35 +232,58 @@ class Celery(Framework):
     queue = "celery"
 
     def start(self, with_type: bool = False) -> None:
-        self.start_with(self.example("settings") + self.example("class") + (self.example("type") if with_type else ""))
+        setup = self.example("settings") + self.example("class") + "order_base = RequeueOnError\n"
+        self.start_with(setup + (self.example("type") if with_type else ""))
 
     def start_with(self, setup: str) -> None:
         self.rig.write("tasks.py", replaced(self.program("celery_tasks.py"), "# EXAMPLES", setup))
-        self.rig.start_worker([sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "1", "--without-mingle"])
+        self.rig.start_worker([sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", "3", "--without-mingle",
+                               "-Q", "celery,reminders"])
 
-    def send(self, name: str, eta: str | None = None) -> None:
+    def send(self, name: str, eta: str | None = None, task: str = "order", queue: str = "celery") -> None:
         """Publishes a task in Celery's message protocol 2."""
-        self.rig.channel.basic_publish("", self.queue, json.dumps([[name], {}, {}]).encode(), pika.BasicProperties(
+        self.publish(queue, json.dumps([[name], {}, {}]), task, eta)
+
+    def publish(self, queue: str, body: str, task: str, eta: str | None = None) -> None:
+        self.rig.channel.basic_publish("", queue, body.encode(), pika.BasicProperties(
             content_type="application/json", content_encoding="utf-8", delivery_mode=2,
-            headers={"task": "order", "id": str(uuid.uuid4()), "eta": eta}))
+            headers={"task": task, "id": str(uuid.uuid4()), "eta": eta}))
 
     def set_rule(self) -> None:
         super().set_rule()
         names = " ".join(self.rig.queues())
         check("celeryev." in names and ".celery.pidbox" in names, f"the worker has only the queues {names}")
 
+    def own_checks(self) -> list[Check]:
+        return [("a task whose process dies waits, other failures are dead letters, and nothing loops", self.settings)]
+
     def checks(self) -> list[Check]:
         return [*super().checks(),
-                ("with the settings alone, a task whose process dies waits, but an exception is final", self.settings),
                 ("with the defaults, a rule retries nothing, but it counts the returns of an ETA task", self.defaults)]
 
     def settings(self) -> None:
-        self.start_over()
-        self.start_with(self.example("settings"))
-        self.rig.expect(self.queue)
-        check_schedule(self.run_to_the_end("hopeless-without-class", 1), 1)
-        check_schedule(self.run_to_the_end("fatal", 2), 2)
-        check(self.scheduled() == 1, f"{self.scheduled()} retries were scheduled")
+        scheduled = self.scheduled()
+        self.rig.expect("reminders", consumers=1)
+        tasks = (  # the name of the message, its task and queue, and how often it runs
+            ("fatal", "plain", "celery", 2),
+            ("fatal-outside", "reminder", "reminders", 1),
+            ("hopeless-outside", "reminder", "reminders", 1),
+            ("hopeless-without-class", "plain", "celery", 1),
+            ("hopeless-autoretry", "autoretry", "celery", 3),
+            ("stuck-too-long", "limited", "celery", 1))
+        self.publish(self.queue, "not JSON", "order")
+        for name, task, queue, _ in tasks:
+            self.send(name, task=task, queue=queue)
+        for name, _, queue, runs in tasks:
+            self.rig.calls(name, runs)
+            self.rig.expect(queue, messages=0, messages_delayed=0)
+            check(len(self.rig.calls(name)) == runs, f"the calls for {name} are {self.rig.calls(name)}")
+        check_schedule(self.rig.calls("fatal"), 2)
+        check(self.scheduled() == scheduled + 1, f"{self.scheduled() - scheduled} retries were scheduled")
+        self.rig.expect("failed-messages", messages=3)
+        dead = {json.loads(self.rig.take("failed-messages")[1])[0][0] for _ in range(3)}
+        check(dead == {"hopeless-without-class", "hopeless-autoretry", "stuck-too-long"},
+              f"the dead letters are {dead}")
 
     def defaults(self) -> None:
         self.start_over()
@@ -256,9 +303,16 @@ class Symfony(Framework):
 
     def start(self, with_type: bool = False) -> None:
         settings = self.example("settings")
+        # The application has a second bus, for which it repeats the page's list of middleware.
+        settings += settings.partition("buses:\n")[2].replace("messenger.bus.default", "event.bus")
+        settings += " " * 8 + "default_bus: messenger.bus.default\n"
         if with_type:
             settings = replaced(settings, "async:\n", "async:\n" + textwrap.indent(self.example("type"), " " * 16))
         self.start_with(settings)
+
+    def start_unchanged(self) -> None:
+        transport = {"dsn": "%env(MESSENGER_TRANSPORT_DSN)%", "retry_strategy": {"max_retries": 1, "delay": 100}}
+        self.start_with(json.dumps({"framework": {"messenger": {"transports": {"async": transport}}}}))
 
     def start_with(self, settings: str) -> None:
         self.rig.write("messenger.yaml", settings)
@@ -267,13 +321,16 @@ class Symfony(Framework):
         self.rig.start_worker(["php", "console.php", "messenger:consume", "async", "--sleep=0.02"])
 
     def body(self, name: str) -> str:
-        """Returns an envelope without stamps, as Messenger's PhpSerializer encodes it."""
+        """Returns an envelope as Messenger's PhpSerializer encodes it. Only "flaky" is for the second bus."""
         def text(value: str) -> str:
             return f's:{len(value)}:"{value}";'
         envelope = "Symfony\\Component\\Messenger\\Envelope"
         stamps, message = (text(f"\0{envelope}\0{field}") for field in ("stamps", "message"))
         order = f'O:9:"App\\Order":1:{{{text("name")}{text(name)}}}'
-        serialized = f'O:{len(envelope)}:"{envelope}":2:{{{stamps}a:0:{{}}{message}{order}}}'
+        stamp = "Symfony\\Component\\Messenger\\Stamp\\BusNameStamp"
+        bus = text(f"\0{stamp}\0busName") + text("event.bus" if name == "flaky" else "messenger.bus.default")
+        stamps += f'a:1:{{{text(stamp)}a:1:{{i:0;O:{len(stamp)}:"{stamp}":1:{{{bus}}}}}}}'
+        serialized = f'O:{len(envelope)}:"{envelope}":2:{{{stamps}{message}{order}}}'
         return serialized.replace("\\", "\\\\").replace('"', '\\"').replace("\0", "\\0")
 
     def own_checks(self) -> list[Check]:
@@ -282,6 +339,20 @@ class Symfony(Framework):
     def checks(self) -> list[Check]:
         return [*super().checks(),
                 ("with the stock transport, a rule retries nothing and each failure is a dead letter", self.defaults)]
+
+    def set_rule(self) -> None:
+        """Follows the page's order: the old worker stops, the rule is set, and the changed worker starts."""
+        self.start_unchanged()
+        self.rig.expect(self.queue)
+        self.run_to_the_end("first", 1)
+        self.rig.kill_worker()
+        shell(self.rig.broker, self.example("rule"))
+        self.start()
+        check_coverage(self.rig, self.page, {self.queue})
+
+    def retries(self) -> None:
+        super().retries()
+        check(len(self.rig.calls("audit-flaky")) == 3, "the handler that succeeded did not run on each retry")
 
     def marked_exceptions(self) -> None:
         scheduled = self.scheduled()
@@ -292,8 +363,7 @@ class Symfony(Framework):
 
     def defaults(self) -> None:
         self.start_over()
-        transport = {"dsn": "%env(MESSENGER_TRANSPORT_DSN)%", "retry_strategy": {"max_retries": 1, "delay": 100}}
-        self.start_with(json.dumps({"framework": {"messenger": {"transports": {"async": transport}}}}))
+        self.start_unchanged()
         self.rig.expect(self.queue)
         self.run_to_the_end("hopeless-by-default", 2)
         check_coverage(self.rig, self.page, {self.queue})

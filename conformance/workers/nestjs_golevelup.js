@@ -1,7 +1,7 @@
 'use strict';
-// An ordinary service on @golevelup/nestjs-rabbitmq, with the default error behaviour.
+// An ordinary service on @golevelup/nestjs-rabbitmq, with the default error behaviour for subscribers.
 require('reflect-metadata');
-const {RabbitMQModule, RabbitSubscribe} = require('@golevelup/nestjs-rabbitmq');
+const {RabbitMQModule, RabbitRPC, RabbitSubscribe, defaultNackErrorHandler} = require('@golevelup/nestjs-rabbitmq');
 const {Injectable, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
 const {handle} = require('./shop');
@@ -11,6 +11,10 @@ class Orders {
     const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
     await handle(data, attempt);
   }
+
+  quote({data}) {
+    return handle(data, 1);
+  }
 }
 class AppModule {}
 
@@ -19,7 +23,13 @@ RabbitSubscribe({
   queue: 'orders',
   queueOptions: {durable: true},
 })(Orders.prototype, 'order', Object.getOwnPropertyDescriptor(Orders.prototype, 'order'));
+RabbitRPC({queue: 'quotes', routingKey: 'quotes'})(
+  Orders.prototype, 'quote', Object.getOwnPropertyDescriptor(Orders.prototype, 'quote'));
 Injectable()(Orders);
-Module({imports: [RabbitMQModule.forRoot({uri: process.env.AMQP_URL})], providers: [Orders]})(AppModule);
+const rabbit = RabbitMQModule.forRoot({
+  uri: process.env.AMQP_URL,
+  defaultRpcErrorHandler: defaultNackErrorHandler,
+});
+Module({imports: [rabbit], providers: [Orders]})(AppModule);
 
 NestFactory.createApplicationContext(AppModule);

@@ -4,7 +4,7 @@
 require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
-const {Ctx, EventPattern, Payload, Transport} = require('@nestjs/microservices');
+const {Ctx, EventPattern, MessagePattern, Payload, Transport} = require('@nestjs/microservices');
 const {tap} = require('rxjs');
 const {handle} = require('./shop');
 
@@ -14,6 +14,10 @@ class Orders {
     const attempt = (message.properties.headers?.['x-delivery-count'] ?? 0) + 1;
     await handle(name, attempt);
   }
+
+  quote(name) {
+    return handle(name, 1);
+  }
 }
 class AppModule {}
 
@@ -21,6 +25,7 @@ class AppModule {}
 Payload()(Orders.prototype, 'order', 0);
 Ctx()(Orders.prototype, 'order', 1);
 EventPattern('order')(Orders.prototype, 'order', Object.getOwnPropertyDescriptor(Orders.prototype, 'order'));
+MessagePattern('quote')(Orders.prototype, 'quote', Object.getOwnPropertyDescriptor(Orders.prototype, 'quote'));
 Controller()(Orders);
 Module({controllers: [Orders]})(AppModule);
 

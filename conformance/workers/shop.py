@@ -11,5 +11,5 @@ def handle(name: str, attempt: int) -> None:
         raise ConnectionError("the bank does not answer")
     if name.startswith("stuck") and attempt == 1:
         signal.pause()
-    if name == "fatal" and attempt == 1:
+    if name.startswith("fatal") and attempt == 1:
         os.kill(os.getpid(), signal.SIGKILL)

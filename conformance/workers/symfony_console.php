@@ -61,6 +61,15 @@ final class OrderHandler implements MessageHandlerInterface, EventSubscriberInte
     }
 }
 
+// A second handler for the same message, which always succeeds.
+final class OrderAuditor implements MessageHandlerInterface
+{
+    public function __invoke(Order $order): void
+    {
+        file_put_contents(getenv('LEDGER'), "audit-{$order->name} 1 0\n", \FILE_APPEND);
+    }
+}
+
 final class ShopKernel extends Kernel
 {
     use MicroKernelTrait;
@@ -80,6 +89,7 @@ final class ShopKernel extends Kernel
         $container->extension('framework', ['secret' => 'test']);
         $container->import(__DIR__.'/messenger.yaml');
         $services = $container->services()->defaults()->autoconfigure();
+        $services->set(OrderAuditor::class);
         $services->set(OrderHandler::class);
         $services->set(RequeueTransportFactory::class);
     }
