@@ -30,7 +30,8 @@ def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
     out, _ = rig.run(*SHOP, "--dry-run")
     contains(out, "retry 2: 0:20:00 later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
              "another rule wins (1):\n  shop.vip: vip\n", "skipped queues (1):\n  shop.unique: ", "deduplication",
-             "does not exist (1):\n  shop.lost: absent\n", "without a dead-letter exchange (1):\n  shop.bare\n",
+             "\n  shop.lost: its dead-letter exchange 'absent' does not exist\n",
+             "without a dead-letter exchange (1):\n  shop.bare\n",
              "would cover 3 queues and skip 1\n", "exchange: 1; their messages would be dropped", "nothing was changed")
     check(rig.json(*SHOP, "--dry-run")["queue_names_without_dead_letter_exchange"] == ["shop.bare"], "JSON")
     check(rig.json("list_retry_rules", "name") == [{"name": "vip"}], "the dry run set the rule")

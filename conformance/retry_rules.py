@@ -228,7 +228,11 @@ def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
     same(dry, w.rule("r?dry_run=true", r"q\.|qq", 200, min=100, limit=2))
     same(dry["queue_names"], ["q.bare", "q.by-policy", "q.nowhere", "q.safe", long[1:]])
     same(dry["queue_names_without_dead_letter_exchange"], ["q.bare"])
-    same(dry["missing_dead_letter_exchanges"], [{"queue": "q.nowhere", "exchange": "missing"}])
+    same({one["queue"]: one["reason"] for one in dry["unroutable_dead_letters"]},
+         {"q.by-policy": "its dead-letter exchange 'amq.direct' has no bindings",
+          "q.nowhere": "its dead-letter exchange 'missing' does not exist",
+          "q.safe": "its dead-letter queue 'dead' does not exist",
+          long[1:]: "its dead-letter queue 'dead' does not exist"})
     same(dry["overruled"], [{"queue": "q.taken", "rule": "first"}])
     same(dry["schedule"], [100, 200])
     same([one["queue"] for one in dry["skipped"]], ["q.dedup", "q.off", long])
@@ -238,6 +242,11 @@ def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
     same(w.retry("q.bare")["enabled"], False)
     made = w.rule("r", r"q\.|qq", min=100, limit=2)
     same((made["queues"], made["without_dead_letter_exchange"], made["skipped"]), (5, 1, dry["skipped"]))
+    w.declare("dead")
+    w.channel.queue_bind("dead", "amq.direct", "any")
+    narrower = w.rule("r", "safe|policy|qq", 200, min=100, dry_run=True)
+    same((narrower["queue_names_no_longer_covered"], narrower["unroutable_dead_letters"]),
+         (["q.bare", "q.nowhere"], []))
     w.rule("r", r"q\.|qq", 204, min=200)
     same([w.headers["Tarry-" + name] for name in ("Queues", "Without-Dead-Letter-Exchange", "Skipped")],
          ["5", "1", "3"])

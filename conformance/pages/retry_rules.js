@@ -39,14 +39,16 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   await top_dialog(page).getByText('The rule will cover 2 queues').waitFor();
   equal(await listed(page, 'Covered queues'), [`old.${MARKUP}`, 'old.lost'], 'covered queues');
   equal(await listed(page, 'Without a dead-letter exchange'), [`old.${MARKUP}`], 'queues that drop messages');
-  equal(await listed(page, 'With a missing dead-letter exchange'), [`old.lost needs exchange "${MARKUP}"`], 'missing exchanges');
-  expect(/^old\.unique .*deduplication/.test(await listed(page, 'Skipped queues')), 'the skipped queue is not named with its reason');
+  equal(await listed(page, 'Dead letters reach no queue'), [`old.lost: its dead-letter exchange '${MARKUP}' does not exist`], 'missing exchanges');
+  expect(/^old\.unique: .*deduplication/.test(await listed(page, 'Skipped queues')), 'the skipped queue is not named with its reason');
   await button(top_dialog(page), 'Back').click();
   equal(await stored(), undefined, 'the rule after a dry run');
   await page.waitForFunction(() => document.activeElement.textContent === 'Review …');
   await page.keyboard.press('Enter');
   await button(page, 'Save the rule').click();
   await button(page, `Change ${MARKUP}`).click();
+  equal(await form.getByLabel('Max delay').inputValue(), '5m', 'a stored duration');
+  equal(await page.locator('.message.done').count(), 0, 'old messages over the dialog');
   await form.getByLabel('Max redeliveries').fill('0');
   await button(form, 'Review').click();
   await top_dialog(page).getByText('It replaces the rule of the same name').waitFor();

@@ -1,6 +1,7 @@
 #include "broker/queue_retry.h"
 
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -21,6 +22,13 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   out.max_age_ms = retry.max_age_ms;
   out.limit = entry.declared.delivery_limit;
   return out;
+}
+
+const std::string* argument_or_policy(const std::optional<std::string>& declared,
+                                      const QueueEntry& entry, std::string_view policy_key) {
+  if (declared) return &*declared;
+  const FieldValue* of_policy = entry.definition.find(policy_key);
+  return of_policy ? of_policy->text() : nullptr;
 }
 
 }  // namespace
@@ -91,9 +99,23 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
 }
 
 const std::string* dead_letter_exchange_of(const QueueEntry& entry) {
-  if (entry.declared.dead_letter_exchange) return &*entry.declared.dead_letter_exchange;
-  const FieldValue* of_policy = entry.definition.find("dead-letter-exchange");
-  return of_policy ? of_policy->text() : nullptr;
+  return argument_or_policy(entry.declared.dead_letter_exchange, entry, "dead-letter-exchange");
+}
+
+std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {
+  const std::string* named_exchange = dead_letter_exchange_of(entry);
+  if (!named_exchange) return {};
+  const std::string name = without_line_ends(*named_exchange);
+  if (name.empty()) {
+    const std::string* key = argument_or_policy(entry.declared.dead_letter_routing_key, entry,
+                                                "dead-letter-routing-key");
+    if (!key || vhost.queues.contains(*key)) return {};
+    return "its dead-letter queue '" + *key + "' does not exist";
+  }
+  const Exchange* exchange = vhost.find_exchange(name);
+  if (exchange && (!exchange->empty() || exchange->alternate())) return {};
+  return "its dead-letter exchange '" + name +
+         (exchange ? "' has no bindings" : "' does not exist");
 }
 
 void log_if_rule_skips(const QueueEntry& entry) {

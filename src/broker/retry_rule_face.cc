@@ -10,7 +10,6 @@
 #include "broker/queue_retry.h"
 #include "broker/success.h"
 #include "broker/wording.h"
-#include "tarrymq/amqp/line_ends.h"
 
 namespace tarry {
 namespace {
@@ -19,24 +18,32 @@ namespace {
 struct RuleCandidate {
   std::string name;
   std::string_view obstacle;
-  bool has_exchange = false;
-  std::string missing_exchange{};  // The default exchange always exists, so "" means none.
+  std::string dead_letter_obstacle;
+  bool has_exchange = false, covered_now = false;
 };
 
-RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry) {
-  const std::string* exchange = dead_letter_exchange_of(entry);
-  RuleCandidate queue{entry.identity().name, retry_rule_obstacle(entry.identity(), entry),
-                      exchange != nullptr};
-  if (exchange && !vhost.find_exchange(without_line_ends(*exchange)))
-    queue.missing_exchange = without_line_ends(*exchange);
-  return queue;
+RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const std::string& rule) {
+  const QueueIdentity& identity = entry.identity();
+  const RetryRule* ruling = ruling_retry_rule(identity, entry);
+  return {identity.name, retry_rule_obstacle(identity, entry), dead_letter_obstacle(vhost, entry),
+          dead_letter_exchange_of(entry) != nullptr, ruling && ruling->info.name == rule};
 }
 
-void add_covered_queue(RuleCandidate queue, RetryRulePreview& out) {
-  if (!queue.has_exchange) out.without_dead_letter_exchange.push_back(queue.name);
-  if (!queue.missing_exchange.empty())
-    out.missing_exchanges.push_back({queue.name, std::move(queue.missing_exchange)});
-  out.queues.push_back(std::move(queue.name));
+void add_to_preview(const RetryRuleSet& rules, const SharedRetryRule& rule, RuleCandidate queue,
+                    RetryRulePreview& out) {
+  const bool matches = rule->pattern.matches(queue.name);
+  const SharedRetryRule winner = matches ? winning_retry_rule(rules, queue.name) : nullptr;
+  if (winner != rule) {
+    if (queue.covered_now) out.no_longer_covered.push_back(queue.name);
+    if (winner) out.overruled.push_back({std::move(queue.name), winner->info.name});
+  } else if (!queue.obstacle.empty()) {
+    out.state.skipped.push_back({std::move(queue.name), std::string(queue.obstacle)});
+  } else {
+    if (!queue.has_exchange) out.without_dead_letter_exchange.push_back(queue.name);
+    if (!queue.dead_letter_obstacle.empty())
+      out.unroutable.push_back({queue.name, std::move(queue.dead_letter_obstacle)});
+    out.queues.push_back(std::move(queue.name));
+  }
 }
 
 void add_rule_states(const Vhost& vhost, std::vector<RetryRuleState>& out) {
@@ -94,21 +101,13 @@ Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
     queues.reserve(vhost->queues.size());
     vhost->queue_index.walk({.name = true}, [&](const QueueIndex::Item& queue) {
       if (queue.identity->type != QueueType::holding)
-        queues.push_back(candidate_of(*vhost, *queue.entry));
+        queues.push_back(candidate_of(*vhost, *queue.entry, rule->info.name));
     });
   }
   rules.insert_or_assign(rule->info.name, rule);
-  std::erase_if(queues, [&](const auto& queue) { return !rule->pattern.matches(queue.name); });
   std::ranges::sort(queues, {}, &RuleCandidate::name);
   RetryRulePreview out{{rule->info}};
-  for (RuleCandidate& queue : queues) {
-    if (const auto winner = winning_retry_rule(rules, queue.name); winner && winner != rule)
-      out.overruled.push_back({std::move(queue.name), winner->info.name});
-    else if (!queue.obstacle.empty())
-      out.state.skipped.push_back({std::move(queue.name), std::string(queue.obstacle)});
-    else
-      add_covered_queue(std::move(queue), out);
-  }
+  for (RuleCandidate& queue : queues) add_to_preview(rules, rule, std::move(queue), out);
   out.state.queues = out.queues.size();
   out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
   return out;

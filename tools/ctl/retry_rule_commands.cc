@@ -53,8 +53,10 @@ void print_rule_dry_run(const Json& rule) {
   print_queue_section(rule, "queue_names", "covered queues");
   print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
   print_skipped_queues(rule);
-  print_queue_section(rule, "missing_dead_letter_exchanges",
-                      "covered queues whose dead-letter exchange does not exist", "exchange");
+  print_queue_section(rule, "queue_names_no_longer_covered",
+                      "queues that the rule would no longer cover");
+  print_queue_section(rule, "unroutable_dead_letters",
+                      "covered queues whose dead letters reach no queue", "reason");
   print_queue_section(rule, "queue_names_without_dead_letter_exchange",
                       "covered queues without a dead-letter exchange");
   print_rule_totals(rule, true);

@@ -36,7 +36,8 @@ struct RetryRuleState {
 struct RetryRulePreview {
   RetryRuleState state;
   std::vector<std::string> queues{}, without_dead_letter_exchange{};
-  std::vector<QueueNote> missing_exchanges{};  // The text names a dead-letter exchange.
+  std::vector<std::string> no_longer_covered{};  // The rule that is replaced covers these.
+  std::vector<QueueNote> unroutable{};  // Their dead letters reach no queue. The text says why.
   std::vector<QueueNote> overruled{};          // The text names the rule that wins.
 };
 

@@ -36,7 +36,8 @@ Json preview_json(const RetryRulePreview& preview) {
   out["dry_run"] = true;
   out["queue_names"] = preview.queues;
   out["queue_names_without_dead_letter_exchange"] = preview.without_dead_letter_exchange;
-  out["missing_dead_letter_exchanges"] = notes_json(preview.missing_exchanges, "exchange");
+  out["queue_names_no_longer_covered"] = preview.no_longer_covered;
+  out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
   const RetryOverride& settings = preview.state.rule.settings;
   put_schedule(out, with_override({}, settings), settings.limit.value_or(kDefaultDeliveryLimit));

@@ -8,6 +8,8 @@ let next_id = 1;
 
 /** Shows `view(close)` in a dialog; the promise is what close() got, undefined after Escape. */
 export function ask(title, view) {
+  // The news of an earlier action would cover the dialog's buttons.
+  messages.write(messages.read().filter((m) => m.kind !== 'done'));
   return new Promise((answer) => open.write([...open.read(), { id: next_id++, title, view, answer }]));
 }
 

@@ -102,5 +102,6 @@ export function RetryRules({ vhost, list }) {
   return html`
     <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
       row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
-      empty="There are no retry rules. A rule gives retries to all queues whose names match a pattern, without changes to the programs that declare them." />`;
+      empty="There are no retry rules. A rule gives retries to all queues whose names match a pattern, without changes to the programs that declare them." />
+    ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}`;
 }

@@ -24,7 +24,7 @@ function QueueNames({ title, note, entries, detail, warns = false }) {
       </header>
       ${note && html`<p>${note}</p>`}
       <ul class="plain-list">${matching.slice(0, most).map((entry) => html`
-        <li key=${name_of(entry)}><span class="mono">${name_of(entry)}</span>${detail && html` <span class="quiet">${detail(entry)}</span>`}</li>`)}</ul>
+        <li key=${name_of(entry)}><span class="mono">${name_of(entry)}</span>${detail && html`: <span class="quiet">${detail(entry)}</span>`}</li>`)}</ul>
       ${matching.length === 0 && html`<p class="quiet">No name contains this text.</p>`}
       ${hidden > 0 && html`<p class="quiet">and ${count(hidden)} more <button type="button" class="plain" onClick=${() => set_most(most + MORE_SHOWN)}>Show more</button></p>`}
     </section>`;
@@ -36,8 +36,10 @@ export const Skipped = ({ of }) => html`<${QueueNames} title="Skipped queues" en
 export const Coverage = ({ of }) => html`
   <${QueueNames} title="Without a dead-letter exchange" warns entries=${of.queue_names_without_dead_letter_exchange}
     note="These queues drop a message when it exceeds the limit. To keep such messages, set dead-letter-exchange in a policy." />
-  <${QueueNames} title="With a missing dead-letter exchange" warns entries=${of.missing_dead_letter_exchanges}
-    note="These queues name an exchange that does not exist. Declare it to keep their dead letters." detail=${(entry) => `needs exchange "${entry.exchange}"`} />
+  <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}
+    note="Declare and bind what is missing, so that these queues keep their dead letters." detail=${(entry) => entry.reason} />
+  <${QueueNames} title="No longer covered" warns entries=${of.queue_names_no_longer_covered}
+    note="These queues lose their retries, unless another rule, an argument or an override provides them." />
   <${Skipped} of=${of} />
-  <${QueueNames} title="Matching, but another rule wins" entries=${of.overruled} detail=${(entry) => `follows rule "${entry.rule}"`} />
+  <${QueueNames} title="Matching, but another rule wins" entries=${of.overruled} detail=${(entry) => `it follows rule "${entry.rule}"`} />
   <${QueueNames} title="Covered queues" entries=${of.queue_names} />`;

@@ -50,8 +50,15 @@ export function setting_text(key, value) {
   return RETRY_KEYS.some(([name, , , is_time]) => name === key && is_time) ? duration(value) : count(value);
 }
 
+/** Writes milliseconds in the largest unit that keeps them exact. */
+function exact_duration(ms) {
+  const unit = Object.entries({ h: 36e5, m: 6e4, s: 1e3 }).find(([, size]) => ms % size === 0);
+  return unit ? `${ms / unit[1]}${unit[0]}` : String(ms);
+}
+
 /** Returns the texts of a form for the settings that an object of the API has. */
-export const retry_texts = (values) => Object.fromEntries(RETRY_KEYS.map(([key]) => [key, String(values?.[key] ?? '')]).filter(([, text]) => text !== ''));
+export const retry_texts = (values) => Object.fromEntries(RETRY_KEYS.filter(([key]) => (values?.[key] ?? null) !== null)
+  .map(([key, , , is_time]) => [key, is_time ? exact_duration(values[key]) : String(values[key])]));
 
 /** Texts of a form to what the API takes. Throws an Error that names the field. */
 export function retry_values(texts) {
