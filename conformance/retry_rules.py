@@ -115,7 +115,7 @@ def rule43_a_rule_retries_present_and_later_queues_up_to_the_limit(w: World) -> 
     w.publish("work.old")
     same(w.rule("r", "^work", min=40, multiplier=2, limit=2),
          {"vhost": "/", "name": "r", "pattern": "^work", "priority": 0, "min": 40, "multiplier": 2, "limit": 2,
-          "queues": 1, "without_dead_letter_exchange": 0, "skipped": []})
+          "queues": 1, "without_dead_letter_exchange": 0, "with_unroutable_dead_letters": 0, "skipped": []})
     w.declare("work.new", TO_DEAD)
     w.publish("work.new")
     same(w.names(), {"dead", "work.old", "work.new", "amq.retry-work.old", "amq.retry-work.new"})
@@ -192,7 +192,9 @@ def rule43_an_invalid_rule_is_refused_with_the_cause(w: World) -> None:
 def rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions(w: World) -> None:
     w.declare("ruled")
     w.declare("overridden")
+    w.declare("dormant")
     w.rule("gone", "", min=1, priority=9)
+    w.override("dormant", limit=1)
     w.rule("r", "^ruled", min=HOUR_MS, multiplier=2, max=HOUR_MS * 2, limit=0, jitter=5, max_age=9, priority=-3)
     w.delete_rule("gone")
     w.override("ruled", limit=4)
@@ -207,11 +209,14 @@ def rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions(w: Worl
     same(w.call("GET", "retry-rules"), [])
     w.call("POST", "definitions", exported, 204)
     same([w.call("GET", "retry-rules"), w.retry("ruled"), w.retry("overridden")], before)
+    same((w.retry("dormant")["override"], w.retry("dormant")["enabled"]), ({"limit": 1}, False))
     skipped = w.call("POST", "definitions/%2F", {"retry_rules": [
         {"name": "text", "pattern": "x", "min": "5", "limit": None}, {"name": "no-min", "pattern": "x"},
         {"name": "zero", "pattern": "x", "min": 0}]})["skipped"]
     same(sorted(line.split("'")[1] for line in skipped), ["no-min", "zero"])
     same(w.call("GET", "definitions/%2F")["retry_rules"][1], {"name": "text", "pattern": "x", "priority": 0, "min": 5})
+    misspelt = {"retry_rules": [{"name": "age", "pattern": "x", "min": 5, "max-age": 9}]}
+    check("did you mean 'max_age'" in w.call("POST", "definitions/%2F", misspelt)["skipped"][0], "the hint")
 
 
 def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
@@ -242,6 +247,8 @@ def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
     same(w.retry("q.bare")["enabled"], False)
     made = w.rule("r", r"q\.|qq", min=100, limit=2)
     same((made["queues"], made["without_dead_letter_exchange"], made["skipped"]), (5, 1, dry["skipped"]))
+    same((made["with_unroutable_dead_letters"], dry["with_unroutable_dead_letters"]), (4, 4))
+    same(w.retry("q.safe")["dead_letter_problem"], "its dead-letter queue 'dead' does not exist")
     w.declare("dead")
     w.channel.queue_bind("dead", "amq.direct", "any")
     narrower = w.rule("r", "safe|policy|qq", 200, min=100, dry_run=True)
@@ -268,6 +275,7 @@ def rule44_an_override_turns_retries_on_and_off(w: World) -> None:
     same((shown["enabled"], shown["schedule"], shown["deliveries_max"], set(shown["effective"].values())),
          (False, [], None, {None}))
     check("min is missing" in w.override("q", 400, limit=3)["reason"], "the reason")
+    w.call("PUT", "queues/%2F/q/retry?dry_run=true", {"min": 1}, 400)
     w.override("q", min=HOUR_MS)
     w.override("q", 400)
     same((w.retry("q")["deliveries_max"], w.queue("amq.retry-q")["owner"]), (21, "q"))

@@ -63,7 +63,7 @@ std::string described_value(const json& value) {
 
 size_t common_start(std::string_view a, std::string_view b) {
   const auto same_letter = [](unsigned char x, unsigned char y) {
-    return std::tolower(x) == std::tolower(y);
+    return std::tolower(x) == std::tolower(y) || (std::ispunct(x) && std::ispunct(y));
   };
   return static_cast<size_t>(std::ranges::mismatch(a, b, same_letter).in1 - a.begin());
 }

@@ -28,12 +28,14 @@ Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vho
   return entry;
 }
 
-Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes) {
+/// An export may hold an override that has lost its rule, so an import accepts one without effect.
+Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes,
+                                       bool is_import) {
   const QueueIdentity& identity = entry.identity();
-  if (has_retries(identity, entry, changes)) return {};
   const std::string queue = queue_named(identity.name, identity.vhost);
   if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
     return bad_request(queue + " cannot have retries because " + std::string(obstacle));
+  if (is_import || has_retries(identity, entry, changes)) return {};
   return bad_request("min is missing: " + queue +
                      " gets no retries from its arguments or from a retry rule, so the override "
                      "must set the first delay in milliseconds");
@@ -70,7 +72,9 @@ Result<RetryInfo, PeerError> ManagementFace::queue_retry(std::string_view vhost_
   if (!vhost) return no_vhost(vhost_name);
   auto entry = find_retry_queue(*vhost, meant_queue(*vhost, queue));
   if (!entry) return entry.error();
-  return retry_info(core_.registry, **entry);
+  RetryInfo info = retry_info(core_.registry, **entry);
+  info.dead_letter_obstacle = dead_letter_obstacle(*vhost, **entry);
+  return info;
 }
 
 void change_retry_override(Core& core, const Login* login, const std::string& vhost_name,
@@ -90,8 +94,10 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
   }
   QueueEntry& entry = **found;
   if (changes) {
-    if (auto valid = check_override(entry, *changes); !valid) return refuse(valid.error());
-    if (!has_retries(entry.identity(), entry, entry.retry_override)) note_retries_turned_on(entry);
+    if (auto valid = check_override(entry, *changes, login == nullptr); !valid)
+      return refuse(valid.error());
+    if (changes->min_ms && !has_retries(entry.identity(), entry, entry.retry_override))
+      note_retries_turned_on(entry);
   }
   entry.retry_override = changes.value_or(RetryOverride());
   ++entry.revision;

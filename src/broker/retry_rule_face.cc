@@ -63,6 +63,7 @@ void add_rule_states(const Vhost& vhost, std::vector<RetryRuleState>& out) {
       return state.skipped.push_back({queue.identity->name, std::string(obstacle)});
     ++state.queues;
     if (!dead_letter_exchange_of(entry)) ++state.without_dead_letter_exchange;
+    if (!dead_letter_obstacle(vhost, entry).empty()) ++state.with_unroutable_dead_letters;
   });
 }
 
@@ -110,6 +111,7 @@ Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
   for (RuleCandidate& queue : queues) add_to_preview(rules, rule, std::move(queue), out);
   out.state.queues = out.queues.size();
   out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
+  out.state.with_unroutable_dead_letters = out.unroutable.size();
   return out;
 }
 

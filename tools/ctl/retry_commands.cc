@@ -44,16 +44,12 @@ std::string retry_state(const Json& retry) {
   return "off; turn them on with retry_set --min or with retry_rule_set";
 }
 
-/// Explains why the queue would drop a message at its limit, or returns "" if it has a dead-letter
-/// exchange.
-std::string dead_letter_gap(Session& session, const std::string& vhost, const Json& retry) {
+/// Explains why the queue would drop a message at its limit, or returns "" if it would not.
+std::string dead_letter_gap(const Json& retry) {
   if (!has_path(retry, "dead_letter_exchange")) return "";
-  const Json& exchange = retry.at("dead_letter_exchange");
-  if (exchange.is_null()) return "it has no dead-letter exchange";
-  const std::string name = exchange.get<std::string>();
-  if (name.empty()) return "";
-  if (session.client().try_call("GET", path("exchanges", vhost, name)).status != 404) return "";
-  return "its dead-letter exchange '" + cell(exchange) + "' does not exist";
+  if (retry.at("dead_letter_exchange").is_null()) return "it has no dead-letter exchange";
+  const Json problem = at_path(retry, "dead_letter_problem");
+  return problem.is_string() ? cell(problem) : "";
 }
 
 void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
@@ -71,7 +67,7 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
             << "sources: " << settings_text(at_path(retry, "sources")) << "\n";
   print_schedule(retry);
   if (!at_path(retry, "deliveries_max").is_null()) {
-    const std::string gap = dead_letter_gap(session, vhost, retry);
+    const std::string gap = dead_letter_gap(retry);
     if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
   show_so_far(session.client().get(path("queues", vhost, queue),
@@ -92,7 +88,7 @@ void set_override(Session& session, const std::string& vhost, const std::string&
   const Json retry = session.client().try_get(at);
   if (!has_retries(retry)) return;
   session.say("retries are now on for queue '" + queue + "'");
-  const std::string gap = dead_letter_gap(session, vhost, retry);
+  const std::string gap = dead_letter_gap(retry);
   if (gap.empty()) return;
   session.say("tarrymqctl: warning: the queue drops a message when delivery " +
               cell(at_path(retry, "deliveries_max")) + " fails, because " + gap);

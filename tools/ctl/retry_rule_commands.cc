@@ -46,10 +46,13 @@ void print_rule_totals(const Json& rule, bool dry_run) {
   if (dropping > 0)
     std::cout << "; their messages " << (dry_run ? "would be" : "are") << " dropped at the limit";
   std::cout << "\n";
+  if (const uint64_t unroutable = number_at(rule, "with_unroutable_dead_letters"); unroutable > 0)
+    std::cout << "covered queues whose dead letters reach no queue: " << unroutable << "\n";
 }
 
 void print_rule_dry_run(const Json& rule) {
   print_schedule(rule);
+  std::cout << "a queue's own arguments and its override take precedence over this schedule\n";
   print_queue_section(rule, "queue_names", "covered queues");
   print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
   print_skipped_queues(rule);
@@ -78,6 +81,8 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
             << "' in vhost '" << printable(vhost) << "'\n";
   print_skipped_queues(rule);
   print_rule_totals(rule, false);
+  if (number_at(rule, "queues") == 0)
+    std::cout << "--dry-run shows whether no queue matches yet or another rule wins\n";
 }
 
 void show_retry_rule(Session& session, const std::string& vhost, const std::string& name) {

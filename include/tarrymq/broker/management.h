@@ -135,6 +135,7 @@ struct RetryInfo {
   std::optional<uint64_t> effective_limit;  // policies included
   bool limit_from_policy = false;
   std::optional<std::string> dead_letter_exchange;
+  std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
 };
 struct ConsumerView {
   std::string vhost, queue;

@@ -54,7 +54,9 @@ Json retry_json(const RetryInfo& info) {
            {"effective",
             settings_json(effective, info.enabled && info.type == "disabled" ? "" : info.type)},
            {"sources", Json::object()},
-           {"dead_letter_exchange", or_null(info.dead_letter_exchange)}};
+           {"dead_letter_exchange", or_null(info.dead_letter_exchange)},
+           {"dead_letter_problem",
+            info.dead_letter_obstacle.empty() ? Json() : Json(info.dead_letter_obstacle)}};
   if (!info.rule.empty()) {
     out["rule"] = to_json(info.rule_settings);
     out["rule"]["name"] = info.rule;
@@ -81,7 +83,19 @@ Response get_retry(Context& context, const Request& request) {
   return Response::json(retry_json(*info));
 }
 
+/// Other parameters are ignored, but this one would make the caller believe that nothing changes.
+bool refused_as_dry_run(const Request& request, const Responder& responder) {
+  for (const auto& [key, value] : request.query) {
+    if (!key.starts_with("dry")) continue;
+    responder.send(Response::bad_request(
+        "an override has no dry run; GET /api/retry-preview shows a schedule"));
+    return true;
+  }
+  return false;
+}
+
 void put_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (refused_as_dry_run(*request, responder)) return;
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   auto changes = retry_override_from_json(*body);
@@ -91,6 +105,7 @@ void put_retry(Context& context, std::shared_ptr<Request> request, Responder res
 }
 
 void delete_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (refused_as_dry_run(*request, responder)) return;
   context.broker.put_retry_override(login_of(*request), request->capture(0), request->capture(1),
                                     std::nullopt, no_content(responder));
 }

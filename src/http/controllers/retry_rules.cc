@@ -9,9 +9,15 @@ namespace tarry::http {
 namespace {
 
 /// The keys of a body that are not settings. A rule that was read can be sent back as it is.
-constexpr const char* kOtherRuleKeys[] = {
-    "pattern", "priority", "dry_run", "vhost", "name", "queues", "without_dead_letter_exchange",
-    "skipped"};
+constexpr const char* kOtherRuleKeys[] = {"pattern",
+                                          "priority",
+                                          "dry_run",
+                                          "vhost",
+                                          "name",
+                                          "queues",
+                                          "without_dead_letter_exchange",
+                                          "with_unroutable_dead_letters",
+                                          "skipped"};
 
 Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
   Json out = Json::array();
@@ -27,6 +33,7 @@ Json rule_json(const RetryRuleState& state) {
   out["priority"] = state.rule.priority;
   out["queues"] = state.queues;
   out["without_dead_letter_exchange"] = state.without_dead_letter_exchange;
+  out["with_unroutable_dead_letters"] = state.with_unroutable_dead_letters;
   out["skipped"] = notes_json(state.skipped, "reason");
   return out;
 }
@@ -81,8 +88,11 @@ RetryOverride read_rule_settings(Json body, BodyReader& reader) {
   }
   for (const char* key : kOtherRuleKeys) body.erase(key);
   auto settings = retry_override_from_json(body);
-  if (!settings) reader.fail(settings.error());
-  return settings ? *settings : RetryOverride();
+  if (settings) return *settings;
+  const bool is_unknown = settings.error().starts_with("unknown key");
+  reader.fail(settings.error() +
+              (is_unknown ? "; a rule also takes pattern, priority and dry_run" : ""));
+  return {};
 }
 
 /// A misspelt dry run must not change anything, so every other parameter is refused.

@@ -204,9 +204,9 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
       names(import(other),
             "queue 'bad' in vhost '/': retry_override left out: limit: got string \"many\""));
   other["queues"][0]["name"] = "plain";
-  other["queues"][0]["arguments"] = json::object();
-  other["queues"][0]["retry_override"] = {{"limit", 3}};
-  EXPECT_TRUE(names(import(other), "min is missing: queue 'plain' in vhost '/' gets no retries"));
+  other["queues"][0]["arguments"] = {{"x-message-deduplication", true}};
+  other["queues"][0]["retry_override"] = {{"min", 3}};
+  EXPECT_TRUE(names(import(other), "queue 'plain' in vhost '/' cannot have retries"));
   EXPECT_TRUE(management().queue("/", "plain"));
 }
 

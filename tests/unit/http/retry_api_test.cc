@@ -27,6 +27,7 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
   EXPECT_EQ(reply.json(), Json::parse(R"({
     "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null},
     "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
+    "dead_letter_problem": null,
     "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
     "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null},
     "schedule": [500, 1000, 2000, 3000], "total_ms": 6500, "deliveries_max": 5})"));

@@ -21,9 +21,12 @@ function inherited(data) {
   return texts;
 }
 
-const NoDeadLetterExchange = () => html`
+function DropWarning({ data }) {
+  if (data.dead_letter_problem) return html`<p class="caution">Dead letters of this queue reach no queue, because ${data.dead_letter_problem}.</p>`;
+  return data.dead_letter_exchange === null && html`
   <p class="caution">This queue has no dead-letter exchange, so it drops a message that exceeds the limit. To keep such messages,
     set <span class="mono">dead-letter-exchange</span> in a policy.</p>`;
+}
 
 function Override({ close, here, data, policy_limit }) {
   const base = inherited(data);
@@ -34,7 +37,7 @@ function Override({ close, here, data, policy_limit }) {
       <p>${data.enabled ? 'These values apply to future rejections. Messages that are already waiting keep their due times.'
         : 'From now on, a rejected message will wait before it is delivered again. Clients keep declaring the queue as they do today.'}
         ${' '}An empty field keeps the value of the queue's arguments or its retry rule, which is shown as a placeholder.</p>
-      ${data.dead_letter_exchange === null && html`<${NoDeadLetterExchange} />`}
+      <${DropWarning} data=${data} />
       <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${base.min === undefined} />
       ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
       <${Preview} texts=${{ ...base, ...given }} policy_limit=${policy_limit} drops=${data.dead_letter_exchange === null} />
@@ -102,7 +105,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
       return html`
         <div class="columns">
           ${data.enabled ? html`
-            <${Panel} title="Schedule">${data.dead_letter_exchange === null && html`<${NoDeadLetterExchange} />`}
+            <${Panel} title="Schedule"><${DropWarning} data=${data} />
               <${Schedule} of=${data} drops=${data.dead_letter_exchange === null} /><//>` : html`
             <${Panel} title="Retries are off" tools=${!data.unavailable && html`<button class="primary" onClick=${() => change(data)}>Turn retries on …</button>`}>
               <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
