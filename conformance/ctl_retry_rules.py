@@ -135,6 +135,7 @@ def main() -> None:
         rig = Rig(broker)
         for name, arguments in QUEUES.items():
             rig.api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+        rig.api("POST", "bindings/%2F/e/amq.fanout/q/plain", {"routing_key": ""})
         report.run([(test.__name__.replace("_", " "), test) for test in (
             a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
             retry_shows_where_each_value_comes_from, an_override_turns_retries_on_and_off,
