@@ -28,7 +28,8 @@ TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
   EXPECT_EQ(complaint("max_age", word("string \"1h\"")),
             "max_age: got string \"1h\", expected an integer >= 1 (milliseconds)");
   EXPECT_EQ(complaint("type", int64_t{1}),
-            "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age");
+            "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age; only "
+            "the queue argument x-delayed-retry-type sets the type");
 }
 
 TEST(RetryOverride, Rule36_WhatIsNotChangedStaysAsDeclared) {

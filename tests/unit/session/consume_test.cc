@@ -209,7 +209,8 @@ TEST_F(Consume, Rule14_TheCounterIsSplicedIntoTheHeaders) {
   EXPECT_EQ(got[1].payload, p.build(1));
   on_shard([&] { queue().deliver(0, {"x"}, {0, true, p.build(1)}); });
   take();
-  EXPECT_EQ(got.at(1).payload, p.build(1)) << "the first delivery has none of ours";
+  p.headers->erase("x-delivery-count");
+  EXPECT_EQ(got.at(1).payload, p.build(1)) << "a first delivery has none, not even a stored one";
 }
 
 TEST_F(Consume, WhatComesBeforeACancelIsAnsweredIsDelivered) {
