@@ -66,6 +66,9 @@ class Journal {
   /// even if the records of those removals cannot be written. If that frees nothing, the next write
   /// goes to the reserve.
   void make_room();
+  /// Continues in the reserve, if copying so many bytes there frees an oldest file that is larger.
+  /// Returns true if there is room for them afterwards.
+  bool take_reserve_for_copies(uint64_t bytes);
   /// Sets a file aside for a full disk, once the journal is large enough for that to pay.
   void keep_reserve();
   /// Returns how many bytes can be appended without new blocks.
@@ -82,6 +85,7 @@ class Journal {
   [[nodiscard]] static FileError write_zeros(File& file, uint64_t from, uint64_t to);
   /// Returns true if it removed a file.
   bool drop_dead_files();
+  uint64_t reserve_bytes() const { return sizes_.file_bytes / 8; }
   std::string reserve_path() const { return directory_ + "/" + kJournalReserveName; }
   [[nodiscard]] FileError sync();
   [[nodiscard]] FileError sync_names();

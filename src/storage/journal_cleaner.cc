@@ -78,15 +78,17 @@ void JournalCleaner::warn(const std::string& what, const FileError& error) {
       error.message());
 }
 
-/// Cleaning needs space before it frees any, and must leave some for the acknowledgements.
-bool JournalCleaner::has_room_for(const std::vector<SegmentKey>& segments) const {
+/// Cleaning needs space before it frees any, and must leave some for the acknowledgements. If those
+/// fit into the last free blocks, no write fails, so the cleaner has to ask for the reserve itself.
+bool JournalCleaner::find_room_for(const std::vector<SegmentKey>& segments) {
   if (!scarce_) return true;
   uint64_t to_copy = 0, to_write = 0;
   for (const SegmentKey& key : segments) {
     if (const auto segment = journal_.index().summary(key))
       (segment->small ? to_copy : to_write) += segment->bytes;
   }
-  return to_write + to_copy - std::min(to_copy, journal_.room_bytes()) <= free_bytes_ / 2;
+  if (to_write + to_copy - std::min(to_copy, journal_.room_bytes()) <= free_bytes_ / 2) return true;
+  return to_write <= free_bytes_ / 2 && journal_.take_reserve_for_copies(to_copy);
 }
 
 bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_reuse) {
@@ -101,8 +103,8 @@ bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
   if (!oldest_file_is_due()) return false;
   if (to_move_.empty()) {
     to_move_ = index.segments_in_oldest_file();
-    lacks_room_ = !has_room_for(to_move_) || (journal_.writes_oldest_file() && !to_move_.empty() &&
-                                              free_bytes_ < kScarceJournalBytes);
+    lacks_room_ = !find_room_for(to_move_) || (journal_.writes_oldest_file() && !to_move_.empty() &&
+                                               free_bytes_ < kScarceJournalBytes);
     if (lacks_room_) to_move_.clear();
   }
   if (lacks_room_) return false;

@@ -42,7 +42,7 @@ class JournalCleaner {
   /// Returns by how many bytes the journal exceeds its limit.
   uint64_t excess_bytes() const;
   bool oldest_file_is_due() const;
-  bool has_room_for(const std::vector<SegmentKey>& segments) const;
+  bool find_room_for(const std::vector<SegmentKey>& segments);
   void move_segments(std::set<std::string>& unsynced_directories);
   void write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
                   std::set<std::string>& unsynced_directories);

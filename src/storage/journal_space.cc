@@ -78,13 +78,24 @@ void Journal::make_room() {
   has_reserve_ = false;
 }
 
+bool Journal::take_reserve_for_copies(uint64_t bytes) {
+  // The other half is left for acknowledgements.
+  if (!has_reserve_ || !pending_.empty() || bytes > reserve_bytes() / 2 ||
+      index_.files().front()->size_bytes < 2 * reserve_bytes())
+    return false;
+  if (active_ && end_file()) return false;
+  spare_paths_.push_back(reserve_path());
+  has_reserve_ = false;
+  return !begin_file() && room_bytes() >= bytes;
+}
+
 void Journal::keep_reserve() {
   if (has_reserve_ || !enabled_) return;
   uint64_t total = 0;
   for (const auto& file : index_.files()) total += file->size_bytes;
   if (total < sizes_.file_bytes / 2) return;
   const auto file = files_.open(reserve_path(), FileSystem::Open::create);
-  has_reserve_ = file && !write_zeros(**file, 0, sizes_.file_bytes / 8);
+  has_reserve_ = file && !write_zeros(**file, 0, reserve_bytes());
   if (file && !has_reserve_) (void)files_.unlink(reserve_path());  // the next call tries again
 }
 
