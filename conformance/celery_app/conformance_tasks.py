@@ -1,11 +1,15 @@
 """Tasks of celery_worker.py. What they did goes to the file $LEDGER, a line "NAME TIME" each time."""
 import os
 import signal
+import sys
 import time
 
 from celery import Celery
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
+
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "workers"))
+from pool_acceptance import MarkingRequest, wait_until_accepted  # noqa: E402
 
 app = Celery("conformance", broker=os.environ["AMQP_URL"], backend="rpc://")
 dead = Exchange("conformance.dead", "fanout", durable=True)
@@ -59,10 +63,11 @@ def noted(name):
     return name
 
 
-@app.task(bind=True)
+@app.task(bind=True, Request=MarkingRequest)
 def dies_first(self, name):
     note(name)
     if not self.request.delivery_info["redelivered"]:
+        wait_until_accepted(self)
         os.kill(os.getpid(), signal.SIGKILL)
     return "second life"
 
