@@ -173,6 +173,54 @@ TEST_F(JournalFaults, TheReserveFreesAFullDiskBehindAnIdleMessage) {
   check_after_power_cut();
 }
 
+/// No write fails here, so nothing but the cleaner can decide to use the reserve.
+TEST_F(JournalFaults, TheCleanerTakesTheReserveAndSurvivesACrashAtEveryCall) {
+  constexpr uint64_t kIdleBytes = 700;
+  // Two files are over this limit only when space is scarce, because their blank ends then count.
+  world.journal = {.write_bytes = 4000, .file_bytes = 16'000, .kept_bytes = 30'200};
+  world.segment_bytes = 50'000;
+  world.body_bytes = kIdleBytes;
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  const std::string oldest = files_ending_with(fs, ".jnl").at(0);
+  Barrier& barrier = *world.store().impl().barrier;
+  // A second queue fills the journal, until the last file has room for its purge but not for a copy
+  // of the idle message.
+  RecordParts busy;
+  busy.persistent = true;
+  for (int n = 0;
+       journal_of(world).files().size() < 2 || barrier.journal().room_bytes() > kIdleBytes; ++n) {
+    ASSERT_LT(n, 10'000);
+    ASSERT_TRUE(world.log(1).append(busy) && world.commit());
+    barrier.check_free_space();
+  }
+  ASSERT_TRUE(fs.exists(oldest) && fs.exists("/d/journal/reserve"));
+
+  std::vector<std::unique_ptr<FaultyFileSystem>> crashes;
+  fs.clone_before_each_call([&crashes](auto disk) { crashes.push_back(std::move(disk)); });
+  fs.set_free_bytes(0);
+  barrier.check_free_space();
+  world.log(1).purge();
+  for (int i = 0; i < 10; ++i) {
+    world.pass_time(250);
+    barrier.check_free_space();
+  }
+  fs.clone_before_each_call({});
+  EXPECT_FALSE(fs.exists(oldest));
+
+  crashes.push_back(fs.clone());
+  for (size_t call = 0; call < crashes.size() && !HasFailure(); ++call) {
+    for (const auto way : FaultyFileSystem::kAllWays) {
+      SCOPED_TRACE(testing::Message() << "call " << call << ", way " << static_cast<int>(way));
+      const auto disk = crashes[call]->clone();
+      disk->reboot(way, static_cast<uint32_t>(call));
+      Reopened after(*disk, world);
+      ASSERT_TRUE(after.start());
+      after.check();
+      EXPECT_EQ(after.store().impl().journal_damage + after.log().damaged_count(), 0U);
+    }
+  }
+}
+
 TEST_F(JournalFaults, CleaningLeavesTheLastRoomToAcknowledgements) {
   world.journal = {.write_bytes = 4000, .file_bytes = 16'000, .kept_bytes = 48'000};
   world.segment_bytes = 50'000;
