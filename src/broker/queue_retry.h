@@ -27,8 +27,7 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry);
 /// Returns the name that the arguments or the policies give, or null.
 const std::string* dead_letter_exchange_of(const QueueEntry& entry);
 /// Returns why no dead letter of the queue can reach a queue, although it names an exchange.
-/// Returns
-/// "" if some may.
+/// Returns "" if its dead letters may reach one.
 std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry);
 /// Logs a warning if the queue matches a rule that has to leave it alone (retry-rules 44).
 void log_if_rule_skips(const QueueEntry& entry);
