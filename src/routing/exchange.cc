@@ -91,7 +91,9 @@ std::optional<ExchangeType> exchange_type_of(std::string_view name) {
   return std::nullopt;
 }
 
-struct Exchange::Bound {
+namespace {
+
+struct Bound {
   uint64_t claimed_bytes = 0;
   MemoryClaim claim{process_memory.definitions};
   Destination to;
@@ -102,6 +104,17 @@ struct Exchange::Bound {
     while (at != end && !at->second.equivalent(arguments)) ++at;
     return at == end ? bindings.end() : at;
   }
+};
+
+}  // namespace
+
+struct Exchange::State {
+  explicit State(ExchangeType type) : index(make_index(type)) {}
+  std::shared_mutex mutex;
+  std::unordered_map<std::string, std::unique_ptr<Bound>> bound;
+  std::unique_ptr<BindingIndex> index;
+  std::optional<std::string> policy_alternate;
+  size_t binding_count = 0;
 };
 
 Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
@@ -115,7 +128,7 @@ Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
       deduplicator_(arguments_.deduplication
                         ? std::make_unique<Deduplicator>(*arguments_.deduplication)
                         : nullptr),
-      index_(make_index(arguments_.routes_as)) {}
+      state_(std::make_unique<State>(arguments_.routes_as)) {}
 Exchange::~Exchange() = default;
 
 Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec) {
@@ -128,70 +141,104 @@ Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec)
 
 Result<bool, PeerError> Exchange::bind(const Destination& destination, std::string_view key,
                                        const FieldTable& arguments) {
-  if (!index_) {
+  if (!state_->index) {
     return PeerError::access_refused("exchange '" + spec_.name + "' of type '" +
                                      std::string(exchange_type_name(spec_.type)) +
                                      "' does not accept bindings");
   }
-  std::unique_lock lock(mutex_);
-  if (auto error = index_->check(key, arguments)) return *std::move(error);
-  auto& bound = bound_[identity_of(destination)];
+  std::unique_lock lock(state_->mutex);
+  if (auto error = state_->index->check(key, arguments)) return *std::move(error);
+  auto& bound = state_->bound[identity_of(destination)];
   if (!bound) {
     bound = std::make_unique<Bound>();
     bound->to = destination;
   }
   if (bound->find(key, arguments) != bound->bindings.end()) return outcome(false);
   bound->bindings.emplace(std::string(key), arguments);
-  index_->add(&bound->to, key, arguments);
-  ++binding_count_;
+  state_->index->add(&bound->to, key, arguments);
+  ++state_->binding_count;
   bound->claim.set(bound->claimed_bytes += claim_of_binding(key, arguments));
   return outcome(true);
 }
 
 bool Exchange::has_binding(const Destination& destination, std::string_view key,
                            const FieldTable& arguments) const {
-  std::shared_lock lock(mutex_);
-  const auto found = bound_.find(identity_of(destination));
-  return found != bound_.end() &&
+  std::shared_lock lock(state_->mutex);
+  const auto found = state_->bound.find(identity_of(destination));
+  return found != state_->bound.end() &&
          found->second->find(key, arguments) != found->second->bindings.end();
 }
 
 bool Exchange::unbind(const Destination& destination, std::string_view key,
                       const FieldTable& arguments) {
-  std::unique_lock lock(mutex_);
-  const auto found = bound_.find(identity_of(destination));
-  if (found == bound_.end()) return false;
+  std::unique_lock lock(state_->mutex);
+  const auto found = state_->bound.find(identity_of(destination));
+  if (found == state_->bound.end()) return false;
   Bound& bound = *found->second;
   const auto binding = bound.find(key, arguments);
   if (binding == bound.bindings.end()) return false;
-  index_->remove(&bound.to, key, binding->second);
+  state_->index->remove(&bound.to, key, binding->second);
   bound.claim.set(bound.claimed_bytes -= claim_of_binding(key, binding->second));
   bound.bindings.erase(binding);
-  --binding_count_;
-  if (bound.bindings.empty()) bound_.erase(found);
+  --state_->binding_count;
+  if (bound.bindings.empty()) state_->bound.erase(found);
   return true;
 }
 
-std::vector<Binding> Exchange::unbind_all(const Destination& destination) {
-  std::vector<Binding> removed;
-  std::unique_lock lock(mutex_);
-  const auto found = bound_.find(identity_of(destination));
-  if (found == bound_.end()) return removed;
-  Bound& bound = *found->second;
-  for (const auto& [key, arguments] : bound.bindings) {
-    index_->remove(&bound.to, key, arguments);
-    removed.push_back({bound.to, key, arguments});
-  }
-  binding_count_ -= removed.size();
-  bound_.erase(found);
+std::vector<Binding> Exchange::unbind_all(const Destination& destination, size_t most) {
+  std::vector<Binding> removed = bindings_to(destination);
+  if (removed.size() > most) removed.resize(most);
+  for (const Binding& binding : removed) unbind(destination, binding.key, binding.arguments);
   return removed;
+}
+
+std::vector<Binding> Exchange::unbind_any(size_t most) {
+  std::vector<Binding> removed = bindings();
+  if (removed.size() > most) removed.resize(most);
+  for (const Binding& binding : removed)
+    unbind(binding.destination, binding.key, binding.arguments);
+  return removed;
+}
+
+std::optional<FieldTable> Exchange::bound_arguments(const Destination& destination,
+                                                    std::string_view key,
+                                                    const FieldTable& arguments) const {
+  for (const Binding& binding : bindings_to(destination, key)) {
+    if (binding.arguments.equivalent(arguments)) return binding.arguments;
+  }
+  return std::nullopt;
+}
+
+bool Exchange::has_bindings_to(const Destination& destination) const {
+  std::shared_lock lock(state_->mutex);
+  return state_->bound.contains(identity_of(destination));
+}
+
+bool Exchange::has_bindings_to(const Destination& destination, std::string_view key) const {
+  return !bindings_to(destination, key).empty();
+}
+
+std::vector<Binding> Exchange::bindings_to(const Destination& destination,
+                                           std::string_view key) const {
+  std::vector<Binding> out = bindings_to(destination);
+  std::erase_if(out, [&](const Binding& binding) { return binding.key != key; });
+  return out;
+}
+
+std::vector<Binding> Exchange::bindings(BindingCursor& cursor, size_t) const {
+  return std::exchange(cursor.done, true) ? std::vector<Binding>() : bindings();
+}
+
+std::vector<Binding> Exchange::bindings_to(const Destination& destination, BindingCursor& cursor,
+                                           size_t) const {
+  return std::exchange(cursor.done, true) ? std::vector<Binding>() : bindings_to(destination);
 }
 
 std::vector<Binding> Exchange::bindings() const {
   std::vector<Binding> out;
-  std::shared_lock lock(mutex_);
-  out.reserve(binding_count_);
-  for (const auto& [identity, bound] : bound_) {
+  std::shared_lock lock(state_->mutex);
+  out.reserve(state_->binding_count);
+  for (const auto& [identity, bound] : state_->bound) {
     for (const auto& [key, arguments] : bound->bindings) out.push_back({bound->to, key, arguments});
   }
   return out;
@@ -199,9 +246,9 @@ std::vector<Binding> Exchange::bindings() const {
 
 std::vector<Binding> Exchange::bindings_to(const Destination& destination) const {
   std::vector<Binding> out;
-  std::shared_lock lock(mutex_);
-  const auto found = bound_.find(identity_of(destination));
-  if (found == bound_.end()) return out;
+  std::shared_lock lock(state_->mutex);
+  const auto found = state_->bound.find(identity_of(destination));
+  if (found == state_->bound.end()) return out;
   for (const auto& [key, arguments] : found->second->bindings) {
     out.push_back({found->second->to, key, arguments});
   }
@@ -209,13 +256,13 @@ std::vector<Binding> Exchange::bindings_to(const Destination& destination) const
 }
 
 size_t Exchange::binding_count() const {
-  std::shared_lock lock(mutex_);
-  return binding_count_;
+  std::shared_lock lock(state_->mutex);
+  return state_->binding_count;
 }
 
 void Exchange::match(std::string_view routing_key, ByteSpan headers, RouteMatches& out,
                      const PropertiesView* properties) const {
-  if (!index_) return;
+  if (!state_->index) return;
   std::string hashed;
   if (arguments_.hash_on.what != HashOn::What::routing_key) [[unlikely]] {
     hashed = hashed_text(arguments_.hash_on, headers, properties);
@@ -224,8 +271,8 @@ void Exchange::match(std::string_view routing_key, ByteSpan headers, RouteMatche
   const size_t queues_before = out.queues.size();
   const size_t exchanges_before = out.exchanges.size();
   {
-    std::shared_lock lock(mutex_);
-    index_->match(routing_key, headers, out);
+    std::shared_lock lock(state_->mutex);
+    state_->index->match(routing_key, headers, out);
   }
   sort_unique_from(out.queues, queues_before);
   sort_unique_from(out.exchanges, exchanges_before);
@@ -235,8 +282,8 @@ std::optional<std::string> Exchange::alternate() const {
   for (const char* name : kAlternates) {
     if (const FieldValue* argument = spec_.arguments.find(name)) return *argument->text();
   }
-  std::shared_lock lock(mutex_);
-  return policy_alternate_;
+  std::shared_lock lock(state_->mutex);
+  return state_->policy_alternate;
 }
 
 bool Exchange::seen_before(ByteSpan headers, uint64_t now_ms, std::string& value) {
@@ -255,8 +302,8 @@ void Exchange::forget_seen(const std::string& value) {
 }
 
 void Exchange::set_policy_alternate(std::optional<std::string> name) {
-  std::unique_lock lock(mutex_);
-  policy_alternate_ = std::move(name);
+  std::unique_lock lock(state_->mutex);
+  state_->policy_alternate = std::move(name);
 }
 
 }  // namespace tarry

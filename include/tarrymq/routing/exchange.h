@@ -23,7 +23,7 @@
 
 namespace tarry {
 
-class BindingIndex;
+class RoutedMessage;
 
 enum class ExchangeType : uint8_t {
   direct,
@@ -65,6 +65,15 @@ struct Binding {
   Destination destination;
   std::string key;
   FieldTable arguments;
+};
+
+/// A place in a listing of bindings that is read in slices. A new cursor stands at the start. It
+/// holds no pointers, so it is safe to use on any exchange.
+struct BindingCursor {
+  bool done = false;  // The listing has ended.
+  // An exchange numbers its bindings from 1. The listing continues at `next` and stops before
+  // `end`, which the first call sets.
+  uint64_t next = 0, end = 0;
 };
 
 /// Where one exchange sends a message. Appended to; kept between calls by who asks, so that it does
@@ -133,14 +142,28 @@ class Exchange {
                                const FieldTable& arguments);
   bool has_binding(const Destination& destination, std::string_view key,
                    const FieldTable& arguments) const;
+  /// Returns the arguments as they were stored, if an equivalent binding exists.
+  std::optional<FieldTable> bound_arguments(const Destination& destination, std::string_view key,
+                                            const FieldTable& arguments) const;
+  bool has_bindings_to(const Destination& destination) const;
+  bool has_bindings_to(const Destination& destination, std::string_view key) const;
   /// True: there was one, it is gone.
   bool unbind(const Destination& destination, std::string_view key, const FieldTable& arguments);
-  /// All bindings to it, for a destination that is deleted. Costs O(those). Returns what was
-  /// removed.
-  std::vector<Binding> unbind_all(const Destination& destination);
+  /// Removes at most `most` bindings to the destination and returns them. Each costs O(log n).
+  std::vector<Binding> unbind_all(const Destination& destination, size_t most = SIZE_MAX);
+  /// Does the same for the bindings to any destination.
+  std::vector<Binding> unbind_any(size_t most);
 
   std::vector<Binding> bindings() const;  // in no order
   std::vector<Binding> bindings_to(const Destination& destination) const;
+  std::vector<Binding> bindings_to(const Destination& destination, std::string_view key) const;
+  /// These return the next bindings of a listing, at most `most`, and advance the cursor. A binding
+  /// that exists throughout the listing is returned exactly once. One that is added after the first
+  /// call is left out, so the listing always ends. Call them until the cursor is `done`: a slice
+  /// may be short, because it also ends when its bindings are large.
+  std::vector<Binding> bindings(BindingCursor& cursor, size_t most) const;
+  std::vector<Binding> bindings_to(const Destination& destination, BindingCursor& cursor,
+                                   size_t most) const;
   size_t binding_count() const;
   bool empty() const { return binding_count() == 0; }
 
@@ -150,6 +173,9 @@ class Exchange {
   /// No alternate exchange: that is route_walk.h's. Nothing waits here: see delays().
   void match(std::string_view routing_key, ByteSpan headers, RouteMatches& out,
              const PropertiesView* properties = nullptr) const;
+  /// Does the same for all keys of a message at once. A walk uses it to share work between the
+  /// exchanges that it visits.
+  void match(const RoutedMessage& message, RouteMatches& out) const;
   /// What match gives depends on more than the routing key (and the bindings).
   bool depends_on_headers() const { return arguments_.routes_as == ExchangeType::headers; }
   /// The answer for a routing key may be kept until bindings change.
@@ -173,7 +199,7 @@ class Exchange {
   void set_policy_alternate(std::optional<std::string> name);
 
  private:
-  struct Bound;  // a destination and its bindings
+  struct State;
   Exchange(ExchangeSpec spec, ExchangeArguments arguments);
 
   const ExchangeSpec spec_;
@@ -183,11 +209,7 @@ class Exchange {
   std::atomic<QueueId> holding_queue_{QueueId{}};
   std::mutex deduplicator_mutex_;
   const std::unique_ptr<Deduplicator> deduplicator_;  // guarded by its mutex
-  mutable std::shared_mutex mutex_;                   // guards what follows
-  std::unordered_map<std::string, std::unique_ptr<Bound>> bound_;
-  std::unique_ptr<BindingIndex> index_;
-  std::optional<std::string> policy_alternate_;
-  size_t binding_count_ = 0;
+  const std::unique_ptr<State> state_;                // the bindings and their lock
   MemoryClaim claim_{process_memory.definitions, kExchangeClaimBytes};
 };
 
