@@ -14,13 +14,9 @@ namespace tarry {
 
 namespace {
 
-/// At most `limit` (below 0: any number) of the open connections may fit `mine`.
-template <class Mine>
-bool over_limit(const ConnectionList& connections, int64_t limit, Mine mine) {
-  if (limit < 0) return false;
-  size_t count = 0;
-  for (const auto& connection : connections.all()) count += mine(connection->info) ? 1 : 0;
-  return count >= static_cast<size_t>(limit);
+/// A limit below 0 allows any number.
+bool is_reached(int64_t limit, size_t count) {
+  return limit >= 0 && count >= static_cast<size_t>(limit);
 }
 
 bool must_be_near(const Core& core, const std::string& user) {
@@ -35,15 +31,6 @@ const char* why_refused(const Core& core, const std::string& user, const LoginOr
   if (!from.loopback && must_be_near(core, user))
     return "the user may log in only from this machine (default_user_loopback_only)";
   return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
-}
-
-/// Of any user who has one; empty: nobody has.
-std::string some_slow_hash(const Core& core) {
-  std::shared_lock lock(core.registry.mutex);
-  for (const auto& [name, user] : core.registry.users) {
-    if (is_slow_algorithm(user.hashing_algorithm)) return user.password_hash;
-  }
-  return {};
 }
 
 /// A refusal takes as long for those who are checked quickly, or are not there at all, as for who
@@ -123,7 +110,7 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
   }
   if (core.slow_hashes.longest_ms() == 0) {
     // Nothing is known yet of how long the others take.
-    if (const std::string hash = some_slow_hash(core); !hash.empty())
+    if (const std::string hash = core.slow_hashes.example(); !hash.empty())
       return core.slow_hashes.check(hash, password,
                                     [answer = std::move(answer)](bool) { answer(std::nullopt); });
   }
@@ -184,14 +171,12 @@ Result<std::shared_ptr<VhostPort>, PeerError> Access::open_vhost(const Login& lo
     if (user != core_.registry.users.end())
       of_user = limit_in(user->second.limits, "max-connections");
   }
-  if (over_limit(core_.connections, of_vhost,
-                 [&](const ConnectionInfo& info) { return info.vhost == name; })) {
+  if (is_reached(of_vhost, core_.connections.count_of_vhost(name))) {
     return PeerError::connection(
         530, "access to vhost '" + std::string(name) + "' refused for user '" + login.user +
                  "': connection limit (" + std::to_string(of_vhost) + ") is reached");
   }
-  if (over_limit(core_.connections, of_user,
-                 [&](const ConnectionInfo& info) { return info.user == login.user; })) {
+  if (is_reached(of_user, core_.connections.count_of_user(login.user))) {
     return PeerError::connection(530, "connection refused for user '" + login.user +
                                           "': user connection limit (" + std::to_string(of_user) +
                                           ") is reached");

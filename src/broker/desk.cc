@@ -2,13 +2,14 @@
 
 #include <algorithm>
 #include <charconv>
+#include <set>
 
 #include "broker/core.h"
 #include "broker/walk.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
@@ -77,8 +78,11 @@ void ShardDesk::publish(PublishRequest request,
   Pending pending;
   pending.left = static_cast<uint32_t>(targets.size());
   pending.answer = std::move(answer);
+  const bool sliced = targets.size() > LetterFanOut::kCopiesAtOnce;
+  pending.sliced_bytes = sliced ? LetterFanOut::bytes_of(request) : 0;
   request.publish_number = add_pending(std::move(pending));
   request.from = me();
+  if (sliced) return fan_out_.add(request, targets);
   for (const auto& target : targets) target->publish(request);
 }
 
@@ -144,6 +148,7 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
   }
   walk_route(lookup, query, walked_);
   out.exchange_missing = walked_.exchange_missing;
+  std::set<QueueId> other_holders(letter.already_in.begin(), letter.already_in.end());
   for (QueueId id : walked_.queues) {
     auto it = vhost->by_id.find(id);
     if (it == vhost->by_id.end()) continue;
@@ -154,16 +159,12 @@ void ShardDesk::find_targets(const DeadLetter& letter, Targets& out) {
       continue;
     }
     out.all.push_back(it->second);
-    bool holds_it = std::find(letter.already_in.begin(), letter.already_in.end(), id) !=
-                    letter.already_in.end();
+    const bool holds_it = other_holders.erase(id) > 0;
     if (!holds_it) out.to_publish.push_back(it->second);
   }
   // Holders that are no longer routed to still keep the move open.
-  for (QueueId id : letter.already_in) {
-    auto it = vhost->by_id.find(id);
-    if (it == vhost->by_id.end()) continue;
-    if (std::find(out.all.begin(), out.all.end(), it->second) == out.all.end())
-      out.all.push_back(it->second);
+  for (QueueId id : other_holders) {
+    if (auto it = vhost->by_id.find(id); it != vhost->by_id.end()) out.all.push_back(it->second);
   }
 }
 
@@ -224,7 +225,15 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
   if (it == moves_.end()) return;
   Move move = std::move(it->second);
   moves_.erase(it);
-  for (const auto& target : move.targets) target->close_move(move.origin);
+  if (move.targets.size() <= LetterFanOut::kCopiesAtOnce) {
+    for (const auto& target : move.targets) target->close_move(move.origin);
+    return;
+  }
+  repeat_in_slices(home_.shard(), 1, [left = std::move(move)]() mutable {
+    left.targets.back()->close_move(left.origin);
+    left.targets.pop_back();
+    return !left.targets.empty();
+  });
 }
 
 void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }

@@ -44,7 +44,8 @@ void after_what_was_sent(Core& core, std::function<void()> work) {
 
 void after_effects(Core& core, std::function<void()> work) {
   after_what_was_sent(core, [&core, work = std::move(work)]() mutable {
-    after_what_was_sent(core, std::move(work));
+    core.connections.when_closes_are_done(
+        [&core, then = std::move(work)]() mutable { after_what_was_sent(core, std::move(then)); });
   });
 }
 

@@ -21,7 +21,7 @@ uint64_t LetterFanOut::bytes_of(const PublishRequest& request) {
 }
 
 bool LetterFanOut::must_slice(uint64_t bytes, size_t copies) const {
-  return !letters_.empty() ||
+  return !letters_.empty() || copies > kCopiesAtOnce ||
          (copies > 1 && (bytes * copies > kFanOutSliceBytes || home_.letters_held_up()));
 }
 
@@ -53,7 +53,7 @@ void LetterFanOut::confirmed(uint64_t bytes) {
 }
 
 void LetterFanOut::publish_slice() {
-  if (letters_.empty()) return;
+  if (letters_.empty() || resting_) return;
   if (home_.store().disk_is_behind() && !home_.store().store().refuses_appends()) {
     Shard& shard = home_.shard();
     if (!disk_timer_.scheduled())
@@ -62,7 +62,18 @@ void LetterFanOut::publish_slice() {
   }
   // A full target may dead-letter what it refuses, which calls add() from within publish().
   if (std::exchange(publishing_, true)) return;
-  while (!letters_.empty() && unconfirmed_bytes_ < kFanOutSliceBytes) {
+  for (size_t copies = 0; !letters_.empty() && unconfirmed_bytes_ < kFanOutSliceBytes; ++copies) {
+    if (copies == kCopiesAtOnce) {
+      resting_ = true;
+      home_.shard().spend(kSliceSteps);
+      home_.shard().post_slice([weak = std::weak_ptr(self_)] {
+        const auto self = weak.lock();
+        if (!self) return;
+        (*self)->resting_ = false;
+        (*self)->publish_slice();
+      });
+      break;
+    }
     Letter& letter = letters_.front();
     unconfirmed_bytes_ += bytes_of(letter.request);
     letter.targets.back()->publish(letter.request);

@@ -12,10 +12,13 @@
 namespace tarry {
 
 /// Publishes dead letters to their targets in slices, when all copies at once would take too much
-/// memory. Letters keep their order. Only its own shard may use it.
+/// memory or time. Letters keep their order. Only its own shard may use it.
 class LetterFanOut {
  public:
   explicit LetterFanOut(QueueShard& home);
+
+  /// More copies than this take too long for one turn.
+  static constexpr size_t kCopiesAtOnce = 1024;
 
   static uint64_t bytes_of(const PublishRequest& request);
   /// Returns true if the letter has to go through add(), and false if it can be published at once.
@@ -38,7 +41,9 @@ class LetterFanOut {
   std::deque<Letter> letters_;
   uint64_t unconfirmed_bytes_ = 0;
   bool publishing_ = false;
+  bool resting_ = false;  // the next slice waits in the shard's line
   Timer disk_timer_;
+  const std::shared_ptr<LetterFanOut*> self_ = std::make_shared<LetterFanOut*>(this);
 };
 
 }  // namespace tarry

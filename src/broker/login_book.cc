@@ -1,7 +1,5 @@
 #include "broker/login_book.h"
 
-#include <algorithm>
-
 namespace tarry {
 
 void LoginBook::note(const char* protocol, const LoginOrigin& from, const std::string& user,
@@ -13,8 +11,11 @@ void LoginBook::note(const char* protocol, const LoginOrigin& from, const std::s
   ++(succeeded ? sum.succeeded : sum.failed);
   const auto key = std::tuple(std::string(protocol), from.address, name);
   if (!sources_.contains(key) && sources_.size() >= kLoginSourcesMax) make_room();
-  Source& source = sources_[key];
+  const auto place = sources_.try_emplace(key).first;
+  Source& source = place->second;
+  by_last_attempt_.erase(source.last);
   source.last = ++count_;
+  by_last_attempt_.emplace(source.last, place);
   source.attempts.protocol = protocol;
   source.attempts.address = from.address;
   source.attempts.user = std::move(name);
@@ -22,8 +23,8 @@ void LoginBook::note(const char* protocol, const LoginOrigin& from, const std::s
 }
 
 void LoginBook::make_room() {
-  sources_.erase(
-      std::ranges::min_element(sources_, {}, [](const auto& entry) { return entry.second.last; }));
+  sources_.erase(by_last_attempt_.begin()->second);
+  by_last_attempt_.erase(by_last_attempt_.begin());
 }
 
 std::vector<LoginAttempts> LoginBook::by_protocol() const {
@@ -44,6 +45,7 @@ void LoginBook::forget() {
   std::lock_guard lock(mutex_);
   protocols_.clear();
   sources_.clear();
+  by_last_attempt_.clear();
 }
 
 }  // namespace tarry

@@ -28,12 +28,14 @@ class LoginBook {
     LoginAttempts attempts;
     uint64_t last = 0;  // the number of its last attempt
   };
+  using Sources = std::map<std::tuple<std::string, std::string, std::string>, Source>;
   void make_room();
 
   mutable std::mutex mutex_;  // guards what follows
   uint64_t count_ = 0;
   std::map<std::string, LoginAttempts> protocols_;
-  std::map<std::tuple<std::string, std::string, std::string>, Source> sources_;
+  Sources sources_;
+  std::map<uint64_t, Sources::iterator> by_last_attempt_;
 };
 
 }  // namespace tarry

@@ -28,10 +28,12 @@ bool LoginGuard::failed(const LoginOrigin& from, SteadyTime now) {
   return used_until + share > now.ns + kMinuteNs;
 }
 
-/// Those whose failures are all in the past, or else anybody: what is kept is bounded.
+/// Forgets the addresses whose failures are all in the past, and others if that is not enough. It
+/// frees many places, so that the next failures need no search.
 void LoginGuard::make_room(SteadyTime now) {
   std::erase_if(used_until_ns_, [&](const auto& entry) { return entry.second <= now.ns; });
-  while (used_until_ns_.size() >= kAddressesMax) used_until_ns_.erase(used_until_ns_.begin());
+  while (used_until_ns_.size() > kAddressesMax - kAddressesMax / 16)
+    used_until_ns_.erase(used_until_ns_.begin());
 }
 
 }  // namespace tarry

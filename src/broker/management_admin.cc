@@ -95,6 +95,7 @@ void ManagementFace::put_user(UserInfo info, std::optional<std::string> password
   }
   DefinitionBatch batch;
   batch.puts.emplace_back(definition::user_key(info.name), definition::user_value(info));
+  core_.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   bool is_new = core_.registry.users.insert_or_assign(info.name, info).second;
   core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
 }

@@ -153,6 +153,8 @@ Result<void, std::string> Recovery::make_names() {
   }
   for (const StoredDefinition& s : stored_[Kind::user])
     registry.users[s.parts[0]] = definition::user_from(s.parts[0], s.table);
+  for (const auto& [name, user] : registry.users)
+    core_.slow_hashes.note_user(user.hashing_algorithm, user.password_hash);
   for (const StoredDefinition& s : stored_[Kind::parameter]) {
     registry.parameters[{s.parts[0], s.parts[1], s.parts[2]}] =
         definition::parameter_from(s.parts, s.table);

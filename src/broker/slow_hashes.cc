@@ -42,6 +42,17 @@ std::string SlowHashes::fingerprint(std::string_view hash, std::string_view pass
   return {reinterpret_cast<const char*>(sum), size};
 }
 
+void SlowHashes::note_user(const std::string& algorithm, const std::string& hash) {
+  if (!is_slow_algorithm(algorithm) || hash.empty()) return;
+  std::lock_guard lock(mutex_);
+  example_ = hash;
+}
+
+std::string SlowHashes::example() {
+  std::lock_guard lock(mutex_);
+  return example_;
+}
+
 void SlowHashes::check(const std::string& hash, const std::string& password,
                        std::function<void(bool)> answer) {
   {

@@ -29,6 +29,10 @@ class SlowHashes {
              std::function<void(bool)> answer);
   /// What the slowest check so far took; 0: none was made yet.
   uint32_t longest_ms() const { return longest_ms_.load(std::memory_order_relaxed); }
+  /// Call it for each user that is stored. It remembers the hash if its algorithm is slow.
+  void note_user(const std::string& algorithm, const std::string& hash);
+  /// Returns a slow hash that a user has or had, or an empty text if there was none.
+  std::string example();
 
  private:
   struct Job {
@@ -46,6 +50,7 @@ class SlowHashes {
   std::condition_variable wake_;
   std::deque<Job> jobs_;
   std::map<std::string, std::string> right_;  // hash to fingerprint
+  std::string example_;
   bool stopping_ = false;
   std::thread thread_;
 };

@@ -215,12 +215,7 @@ Result<void, PeerError> VhostFace::may_open_channel(const Login& login) {
     if (user != core_.registry.users.end()) limit = limit_in(user->second.limits, "max-channels");
   }
   if (limit < 0) return {};
-  uint64_t count = 0;
-  for (const auto& connection : core_.connections.all()) {
-    if (connection->info.user == login.user)
-      count += connection->channel_count.load(std::memory_order_relaxed);
-  }
-  if (count < static_cast<uint64_t>(limit)) return {};
+  if (core_.connections.channel_count_of_user(login.user) < static_cast<size_t>(limit)) return {};
   return PeerError::connection(530, "number of channels opened for user '" + login.user +
                                         "' has reached the maximum allowed user limit of (" +
                                         std::to_string(limit) + ")");

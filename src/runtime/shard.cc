@@ -5,6 +5,7 @@
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
+#include <deque>
 #include <mutex>
 #include <utility>
 
@@ -21,6 +22,11 @@ thread_local Shard* current_shard = nullptr;
 // How many ready handlers run before the turn ends, and how often its stages are gone through.
 constexpr int kHandlersPerTurn = 64;
 constexpr int kStageRounds = 4;
+// Handlers that only put their work off are cheap. Without this allowance, a client whose socket
+// became ready behind those of a crowd would wait for many turns.
+constexpr int kPostponedPerTurn = 1024;
+// The timers of a crowd come due together, and each may send something.
+constexpr size_t kTimersPerTurn = 256;
 
 // A borrowed turn that takes longer than this would have been worth a second thread. The borrower
 // then wakes other shards for a multiple of that time.
@@ -50,7 +56,7 @@ struct Shard::Wakeup {
   explicit Wakeup(Shard& owner) : shard(owner), timer(*owner.io_, owner.clock_) {}
 
   bool has_work() const {
-    return !shard.local_mail_.empty() ||
+    return !shard.local_mail_.empty() || (!line.empty() && receipts_due == 0) ||
            std::ranges::any_of(shard.hooks_, [](const auto& stage) { return !stage.empty(); });
   }
   void run_local_mail();
@@ -69,6 +75,8 @@ struct Shard::Wakeup {
   using Keep = boost::asio::executor_work_guard<boost::asio::io_context::executor_type>;
   std::unique_ptr<Keep> keep;
   Ownership ownership;
+  std::deque<Task> line;    // from post_slice()
+  size_t receipts_due = 0;  // of shards that have mail from a turn with long work
   bool may_borrow = false;  // at the end of this turn
   SteadyTime borrow_again_at{INT64_MIN};
   std::mutex mutex;
@@ -158,6 +166,7 @@ Shard::~Shard() {
       if (hook) hook->scheduled_on_ = nullptr;
     }
   }
+  wakeup_->line.clear();
   local_mail_.clear();
   mail_.clear();
   outboxes_.clear();
@@ -239,6 +248,32 @@ bool Shard::take_mail() {
   return any;
 }
 
+void Shard::post_slice(Task task) { wakeup_->line.push_back(std::move(task)); }
+
+bool Shard::has_room() const {
+  return steps_ < kSliceSteps && wakeup_->line.empty() && wakeup_->receipts_due == 0;
+}
+
+bool Shard::run_slices() {
+  std::deque<Task>& line = wakeup_->line;
+  if (line.empty() || wakeup_->receipts_due > 0) return false;
+  for (const int64_t until = steps_ + kSliceSteps; steps_ < until && !line.empty(); ++steps_) {
+    Task task = std::move(line.front());
+    line.pop_front();
+    task();
+  }
+  return true;
+}
+
+/// A receipt leaves the other shard at the end of the turn that has run the mail before it.
+void Shard::ask_for_receipts() {
+  for (Outbox& box : outboxes_) {
+    if (box.tasks.empty()) continue;
+    ++wakeup_->receipts_due;
+    box.tasks.emplace_back([this] { post([this] { --wakeup_->receipts_due; }); });
+  }
+}
+
 bool Shard::end_turn() {
   bool any = false;
   for (int round = 0; round < kStageRounds; ++round) {
@@ -259,6 +294,8 @@ bool Shard::end_turn() {
     if (!again) break;
     any = true;
   }
+  if (std::exchange(steps_, 0) >= kSliceSteps / 2) ask_for_receipts();
+  ++turn_number_;
   flush_outboxes();
   return any;
 }
@@ -267,16 +304,17 @@ void Shard::at_turn_end(TurnStage stage, TurnHook& hook) {
   if (hook.scheduled_on_) return;
   hook.scheduled_on_ = this;
   hook.stage_ = stage;
-  hooks_[static_cast<size_t>(stage)].push_back(&hook);
+  std::vector<TurnHook*>& list = hooks_[static_cast<size_t>(stage)];
+  hook.place_ = static_cast<uint32_t>(list.size());
+  list.push_back(&hook);
 }
 
 void Shard::drop_hook(TurnHook& hook) {
-  for (auto* list : {&hooks_[static_cast<size_t>(hook.stage_)], &running_hooks_}) {
-    for (auto& entry : *list) {
-      if (entry == &hook) entry = nullptr;
-    }
+  std::vector<TurnHook*>& waiting = hooks_[static_cast<size_t>(hook.stage_)];
+  for (auto* list : {&waiting, &running_hooks_}) {
+    if (hook.place_ < list->size() && (*list)[hook.place_] == &hook) (*list)[hook.place_] = nullptr;
   }
-  std::erase(hooks_[static_cast<size_t>(hook.stage_)], nullptr);
+  while (!waiting.empty() && !waiting.back()) waiting.pop_back();
 }
 
 void Shard::refresh_now() {
@@ -289,12 +327,16 @@ bool Shard::turn(bool may_wait) {
   if (may_wait && !wakeup_->has_work()) wakeup_->wait();
   refresh_now();
   int handlers = 0;
-  while (handlers < kHandlersPerTurn && io_->poll_one() > 0) ++handlers;
+  postponed_ = 0;
+  while (handlers < kHandlersPerTurn + std::min(postponed_, kPostponedPerTurn) &&
+         io_->poll_one() > 0)
+    ++handlers;
   wakeup_->may_borrow = may_wait && handlers < kHandlersPerTurn;
   bool any = handlers > 0;
   any = take_mail() || any;
+  any = run_slices() || any;
   if (auto due = timers_.next_due(); due && *due <= steady_now_) {
-    timers_.advance(steady_now_);
+    timers_.advance(steady_now_, kTimersPerTurn);
     any = true;
   }
   any = end_turn() || any;

@@ -103,8 +103,11 @@ void TimerWheel::open_slot(uint32_t slot) {
   }
 }
 
-void TimerWheel::fire() {
+/// Returns false if timers are left.
+bool TimerWheel::fire(size_t& most) {
   while (Timer* timer = lists_[kFiring].first) {
+    if (most == 0) return false;
+    --most;
     unlink(*timer);
     // The callback may destroy its timer: it runs from here and goes back only if there still is
     // somebody.
@@ -116,31 +119,35 @@ void TimerWheel::fire() {
     timer->destroyed_ = nullptr;
     timer->on_due_ = std::move(on_due);
   }
+  return true;
 }
 
-void TimerWheel::advance(SteadyTime now) {
-  const uint64_t target = std::max(floor_tick(now), tick_);
-  TARRY_INVARIANT(lists_[kFiring].first == nullptr);
+void TimerWheel::advance(SteadyTime now, size_t most) {
+  const uint64_t target = std::max(floor_tick(now), passed_tick_);
+  TARRY_INVARIANT(!advancing_);
+  advancing_ = true;
   passed_tick_ = target;
   while (Timer* timer = lists_[kExpired].first) {
     unlink(*timer);
     append(*timer, kFiring);
   }
-  fire();
+  bool complete = fire(most);
   uint32_t slot;
   uint64_t tick;
-  while (next_slot(slot, tick) && tick <= target) {
+  while (complete && next_slot(slot, tick) && tick <= target) {
     tick_ = tick;
     open_slot(slot);
-    fire();
+    complete = fire(most);
   }
-  tick_ = target;
+  if (complete) tick_ = target;
+  advancing_ = false;
 }
 
 std::optional<SteadyTime> TimerWheel::next_due() const {
   uint32_t slot;
   uint64_t tick = tick_;
-  if (!lists_[kExpired].first && !next_slot(slot, tick)) return std::nullopt;
+  if (!lists_[kExpired].first && !lists_[kFiring].first && !next_slot(slot, tick))
+    return std::nullopt;
   if (tick > uint64_t{INT64_MAX} / kNsPerTick) return SteadyTime{INT64_MAX};
   return SteadyTime{static_cast<int64_t>(tick) * kNsPerTick};
 }

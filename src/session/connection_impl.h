@@ -58,6 +58,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   /// Closes the connection if an alarm has stopped it, because a new client needs its place.
   void give_up_place();
+  /// Takes the state of the alarms from the list.
+  void read_alarms();
+  /// Runs `then` when the long work that this connection has begun is done, perhaps at once.
+  void after_chores(const std::function<void()>& then) { then(); }
 
   // -- For channels
 

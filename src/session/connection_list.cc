@@ -1,10 +1,100 @@
 #include "tarrymq/session/connection_list.h"
 
+#include <unordered_map>
+#include <unordered_set>
+#include <utility>
+
 #include "session/connection_impl.h"
-#include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/connection.h"
 
 namespace tarry {
+namespace {
+
+using FiguresList = std::vector<std::shared_ptr<const ConnectionFigures>>;
+
+// Up to this many connections are closed or told of an alarm in one turn. More are a crowd.
+constexpr size_t kFewConnections = 128;
+constexpr size_t kChannelsPerLock = 2048;
+
+struct ListedConnection {
+  std::shared_ptr<ConnectionFigures> figures;
+  ConnectionHome* home = nullptr;
+  size_t in_all = 0, in_user = 0, in_vhost = 0, in_name = 0;  // its places in the groups
+};
+
+/// A set of connections that is quick to copy, because it has no gaps.
+class ConnectionGroup {
+ public:
+  using Place = size_t ListedConnection::*;
+
+  const FiguresList& figures() const { return figures_; }
+  void add(ListedConnection& member, Place place) {
+    member.*place = members_.size();
+    members_.push_back(&member);
+    figures_.push_back(member.figures);
+  }
+  void remove(const ListedConnection& member, Place place) {
+    const size_t at = member.*place;
+    members_.back()->*place = at;
+    members_[at] = members_.back();
+    members_.pop_back();
+    figures_[at].swap(figures_.back());
+    figures_.pop_back();
+  }
+
+ private:
+  std::vector<ListedConnection*> members_;
+  FiguresList figures_;
+};
+
+/// Groups connections by a text, such as the name of their user.
+class ConnectionIndex {
+ public:
+  explicit ConnectionIndex(ConnectionGroup::Place place) : place_(place) {}
+
+  const FiguresList& find(std::string_view key) const {
+    static const FiguresList none;
+    const auto found = groups_.find(key);
+    return found == groups_.end() ? none : found->second.figures();
+  }
+  void add(const std::string& key, ListedConnection& member) { groups_[key].add(member, place_); }
+  void remove(const std::string& key, const ListedConnection& member) {
+    const auto found = groups_.find(key);
+    found->second.remove(member, place_);
+    if (found->second.figures().empty()) groups_.erase(found);
+  }
+
+ private:
+  const ConnectionGroup::Place place_;
+  std::map<std::string, ConnectionGroup, std::less<>> groups_;
+};
+
+/// Runs `task` on the shard. For a member of a crowd it waits in the shard's line.
+template <class F>
+void post_to_connection(Shard& shard, bool in_crowd, F task) {
+  if (!in_crowd) return shard.post(std::move(task));
+  shard.post([&shard, task = std::move(task)]() mutable { shard.post_slice(std::move(task)); });
+}
+
+}  // namespace
+
+struct ConnectionList::State {
+  std::mutex mutex;  // guards all other members
+  std::unordered_map<ConnectionId, ListedConnection> entries;
+  ConnectionGroup all;
+  ConnectionIndex by_user{&ListedConnection::in_user}, by_vhost{&ListedConnection::in_vhost},
+      by_name{&ListedConnection::in_name};
+  std::vector<std::string> alarms;
+  ConnectionTotals past;  // of connections that are gone
+  std::unordered_set<uint64_t> reply_consumers;
+  size_t closes_under_way = 0;
+  std::vector<Task> after_closes;
+
+  /// The caller holds the mutex, so that the connection hears of changes in their order.
+  void tell_alarms(ConnectionId id, ConnectionHome& home) const;
+  void end_close();
+};
 
 const char* connection_state_name(ConnectionState state) {
   switch (state) {
@@ -21,17 +111,27 @@ const char* connection_state_name(ConnectionState state) {
 }
 
 std::vector<std::shared_ptr<const ChannelFigures>> ConnectionFigures::channels() const {
-  std::lock_guard lock(mutex_);
   std::vector<std::shared_ptr<const ChannelFigures>> out;
-  out.reserve(channels_.size());
-  for (const auto& [number, channel] : channels_) out.push_back(channel);
-  return out;
+  out.reserve(channel_count.load(std::memory_order_relaxed));
+  while (true) {
+    std::lock_guard lock(mutex_);
+    auto next = out.empty() ? channels_.begin() : channels_.upper_bound(out.back()->number);
+    for (size_t n = 0; n < kChannelsPerLock && next != channels_.end(); ++n, ++next)
+      out.push_back(next->second);
+    if (next == channels_.end()) return out;
+  }
+}
+
+std::shared_ptr<const CloseOrder> ConnectionFigures::close_order() const {
+  std::lock_guard lock(mutex_);
+  return close_order_;
 }
 
 void ConnectionFigures::add_channel(std::shared_ptr<const ChannelFigures> channel) {
   std::lock_guard lock(mutex_);
   const uint16_t number = channel->number;
-  channels_.insert_or_assign(number, std::move(channel));
+  const bool is_new = channels_.insert_or_assign(number, std::move(channel)).second;
+  if (is_new && channels_of_user_) ++*channels_of_user_;
   ++channels_opened_;
   channel_count.store(static_cast<uint32_t>(channels_.size()), std::memory_order_relaxed);
 }
@@ -47,26 +147,58 @@ void ConnectionFigures::remove_channel(uint16_t number) {
   past_returned_ += c.returned.load(std::memory_order_relaxed);
   past_unroutable_ += c.unroutable.load(std::memory_order_relaxed);
   channels_.erase(it);
+  if (channels_of_user_) --*channels_of_user_;
   channel_count.store(static_cast<uint32_t>(channels_.size()), std::memory_order_relaxed);
 }
 
-std::vector<std::shared_ptr<const ConnectionFigures>> ConnectionList::all() const {
-  std::lock_guard lock(mutex_);
-  std::vector<std::shared_ptr<const ConnectionFigures>> out;
-  out.reserve(entries_.size());
-  for (const auto& [id, entry] : entries_) out.push_back(entry.figures);
-  return out;
+ConnectionList::ConnectionList() : state_(std::make_shared<State>()) {}
+ConnectionList::~ConnectionList() = default;
+
+FiguresList ConnectionList::all() const {
+  std::lock_guard lock(state_->mutex);
+  return state_->all.figures();
+}
+
+FiguresList ConnectionList::of_user(std::string_view user) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->by_user.find(user);
+}
+
+FiguresList ConnectionList::of_vhost(std::string_view vhost) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->by_vhost.find(vhost);
+}
+
+FiguresList ConnectionList::named(std::string_view name) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->by_name.find(name);
 }
 
 std::shared_ptr<const ConnectionFigures> ConnectionList::find(ConnectionId id) const {
-  std::lock_guard lock(mutex_);
-  auto it = entries_.find(id);
-  return it == entries_.end() ? nullptr : it->second.figures;
+  std::lock_guard lock(state_->mutex);
+  auto it = state_->entries.find(id);
+  return it == state_->entries.end() ? nullptr : it->second.figures;
 }
 
 size_t ConnectionList::size() const {
-  std::lock_guard lock(mutex_);
-  return entries_.size();
+  std::lock_guard lock(state_->mutex);
+  return state_->entries.size();
+}
+
+size_t ConnectionList::count_of_user(std::string_view user) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->by_user.find(user).size();
+}
+
+size_t ConnectionList::count_of_vhost(std::string_view vhost) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->by_vhost.find(vhost).size();
+}
+
+size_t ConnectionList::channel_count_of_user(std::string_view user) const {
+  std::lock_guard lock(state_->mutex);
+  const FiguresList& connections = state_->by_user.find(user);
+  return connections.empty() ? 0 : connections.front()->channels_of_user_->load();
 }
 
 void ConnectionList::add_up(ConnectionTotals& sum, const ConnectionFigures& figures) {
@@ -92,87 +224,183 @@ void ConnectionList::add_up(ConnectionTotals& sum, const ConnectionFigures& figu
   }
 }
 
+/// A connection that leaves after the copy was taken is still counted once, by its own figures.
 ConnectionTotals ConnectionList::totals() const {
-  std::lock_guard lock(mutex_);
-  ConnectionTotals sum = past_;
-  for (const auto& [id, entry] : entries_) add_up(sum, *entry.figures);
+  std::unique_lock lock(state_->mutex);
+  ConnectionTotals sum = state_->past;
+  const FiguresList connections = state_->all.figures();
+  lock.unlock();
+  for (const auto& figures : connections) add_up(sum, *figures);
   return sum;
 }
 
-std::vector<std::string> ConnectionList::alarms() const {
-  std::lock_guard lock(mutex_);
-  return alarms_;
-}
+// -- Closing
 
 bool ConnectionList::close(ConnectionId id, uint16_t code, const std::string& text) {
-  ConnectionHome* home = nullptr;
-  {
-    std::lock_guard lock(mutex_);
-    auto it = entries_.find(id);
-    if (it == entries_.end()) return false;
-    home = it->second.home;
+  return close(id, std::make_shared<const CloseOrder>(CloseOrder{code, text}));
+}
+
+bool ConnectionList::close(ConnectionId id, const std::shared_ptr<const CloseOrder>& order) {
+  std::unique_lock lock(state_->mutex);
+  const auto found = state_->entries.find(id);
+  if (found == state_->entries.end()) return false;
+  const ListedConnection entry = found->second;
+  const bool in_crowd = ++state_->closes_under_way > kFewConnections;
+  lock.unlock();
+  if (in_crowd) {
+    std::lock_guard figures_lock(entry.figures->mutex_);
+    entry.figures->close_order_ = order;
+    entry.figures->close_ordered = true;
   }
-  // The connection may be gone when this arrives: it is looked up there.
-  home->shard().post([home, id, code, text] {
-    if (auto* connection = ConnectionImpl::find(*home, id)) connection->close(code, text);
+  // The connection may be gone when this arrives, so it is looked up there.
+  post_to_connection(entry.home->shard(), in_crowd, [state = state_, home = entry.home, id, order] {
+    ConnectionImpl* connection = ConnectionImpl::find(*home, id);
+    if (!connection) return state->end_close();
+    connection->close(order->code, order->text);
+    connection->after_chores([state] { state->end_close(); });
   });
   return true;
 }
 
-void ConnectionList::close_all(uint16_t code, const std::string& text) {
-  for (const auto& figures : all()) close(figures->info.id, code, text);
+void ConnectionList::close_each(const FiguresList& connections, CloseOrder order) {
+  const auto shared = std::make_shared<const CloseOrder>(std::move(order));
+  for (const auto& figures : connections) close(figures->info.id, shared);
 }
 
-void ConnectionList::tell_alarms(ConnectionId id, ConnectionHome& home) const {
-  std::string reason = alarms_.empty() ? std::string() : alarms_.front();
-  home.shard().post([&home, id, blocked = !alarms_.empty(), reason = std::move(reason)] {
+void ConnectionList::close_all(uint16_t code, const std::string& text) {
+  close_each(all(), {code, text});
+}
+
+void ConnectionList::close_of_user(std::string_view user, uint16_t code, const std::string& text) {
+  close_each(of_user(user), {code, text});
+}
+
+void ConnectionList::close_of_vhost(std::string_view vhost, uint16_t code,
+                                    const std::string& text) {
+  close_each(of_vhost(vhost), {code, text});
+}
+
+void ConnectionList::State::end_close() {
+  std::unique_lock lock(mutex);
+  if (--closes_under_way > 0) return;
+  std::vector<Task> waiting = std::exchange(after_closes, {});
+  lock.unlock();
+  for (Task& then : waiting) then();
+}
+
+void ConnectionList::when_closes_are_done(Task then) {
+  std::unique_lock lock(state_->mutex);
+  if (state_->closes_under_way > 0) return state_->after_closes.push_back(std::move(then));
+  lock.unlock();
+  then();
+}
+
+// -- Alarms
+
+std::vector<std::string> ConnectionList::alarms() const {
+  std::lock_guard lock(state_->mutex);
+  return state_->alarms;
+}
+
+void ConnectionList::State::tell_alarms(ConnectionId id, ConnectionHome& home) const {
+  std::string reason = alarms.empty() ? std::string() : alarms.front();
+  home.shard().post([&home, id, blocked = !alarms.empty(), reason = std::move(reason)] {
     if (auto* connection = ConnectionImpl::find(home, id)) connection->set_blocked(blocked, reason);
   });
 }
 
 void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
-  std::lock_guard lock(mutex_);
-  bool before = !alarms_.empty();
-  std::erase(alarms_, reason);
-  if (blocked) alarms_.push_back(reason);
-  if (before == !alarms_.empty()) return;
-  for (const auto& [id, entry] : entries_) tell_alarms(id, *entry.home);
+  std::unique_lock lock(state_->mutex);
+  std::vector<std::string>& reasons = state_->alarms;
+  const bool before = !reasons.empty();
+  std::erase(reasons, reason);
+  if (blocked) reasons.push_back(reason);
+  if (before == !reasons.empty()) return;
+  if (state_->entries.size() <= kFewConnections) {
+    for (const auto& [id, entry] : state_->entries) state_->tell_alarms(id, *entry.home);
+    return;
+  }
+  std::map<ConnectionHome*, std::vector<ConnectionId>> crowds;
+  for (const auto& [id, entry] : state_->entries) {
+    entry.figures->alarms_changed = true;
+    crowds[entry.home].push_back(id);
+  }
+  lock.unlock();
+  // Each connection reads the alarms when its turn comes, so these tasks need no order.
+  for (auto& crowd : crowds) {
+    ConnectionHome* home = crowd.first;
+    home->shard().post([home, ids = std::move(crowd.second)]() mutable {
+      constexpr int64_t kAlarmSteps = 3;
+      repeat_in_slices(home->shard(), kAlarmSteps, [home, left = std::move(ids)]() mutable {
+        if (auto* connection = ConnectionImpl::find(*home, left.back())) connection->read_alarms();
+        left.pop_back();
+        return !left.empty();
+      });
+    });
+  }
 }
+
+// -- For sessions
 
 void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home) {
-  std::lock_guard lock(mutex_);
-  ConnectionId id = figures->info.id;
-  entries_[id] = Entry{std::move(figures), &home};
-  if (!alarms_.empty()) tell_alarms(id, home);
-}
-
-ConnectionHome* ConnectionList::home_of(ConnectionId id) const {
-  std::lock_guard lock(mutex_);
-  auto it = entries_.find(id);
-  return it == entries_.end() ? nullptr : it->second.home;
-}
-
-void ConnectionList::add_reply_consumer(uint64_t secret) {
-  std::lock_guard lock(mutex_);
-  reply_consumers_.insert(secret);
-}
-
-void ConnectionList::remove_reply_consumer(uint64_t secret) {
-  std::lock_guard lock(mutex_);
-  reply_consumers_.erase(secret);
-}
-
-bool ConnectionList::has_reply_consumer(uint64_t secret) const {
-  std::lock_guard lock(mutex_);
-  return reply_consumers_.contains(secret);
+  std::lock_guard lock(state_->mutex);
+  const ConnectionInfo& info = figures->info;
+  const auto [place, is_new] = state_->entries.try_emplace(info.id);
+  if (!is_new) return;
+  const FiguresList& siblings = state_->by_user.find(info.user);
+  {
+    std::lock_guard figures_lock(figures->mutex_);
+    figures->channels_of_user_ = siblings.empty() ? std::make_shared<std::atomic<size_t>>(0)
+                                                  : siblings.front()->channels_of_user_;
+    *figures->channels_of_user_ += figures->channels_.size();
+  }
+  ListedConnection& entry = place->second;
+  entry.figures = std::move(figures);
+  entry.home = &home;
+  state_->all.add(entry, &ListedConnection::in_all);
+  state_->by_user.add(info.user, entry);
+  state_->by_vhost.add(info.vhost, entry);
+  state_->by_name.add(info.name, entry);
+  if (!state_->alarms.empty()) state_->tell_alarms(info.id, home);
 }
 
 void ConnectionList::remove(ConnectionId id) {
-  std::lock_guard lock(mutex_);
-  auto it = entries_.find(id);
-  if (it == entries_.end()) return;
-  add_up(past_, *it->second.figures);
-  entries_.erase(it);
+  std::lock_guard lock(state_->mutex);
+  const auto found = state_->entries.find(id);
+  if (found == state_->entries.end()) return;
+  const ListedConnection& entry = found->second;
+  ConnectionFigures& figures = *entry.figures;
+  add_up(state_->past, figures);
+  {
+    std::lock_guard figures_lock(figures.mutex_);
+    *std::exchange(figures.channels_of_user_, nullptr) -= figures.channels_.size();
+  }
+  state_->all.remove(entry, &ListedConnection::in_all);
+  state_->by_user.remove(figures.info.user, entry);
+  state_->by_vhost.remove(figures.info.vhost, entry);
+  state_->by_name.remove(figures.info.name, entry);
+  state_->entries.erase(found);
+}
+
+ConnectionHome* ConnectionList::home_of(ConnectionId id) const {
+  std::lock_guard lock(state_->mutex);
+  auto it = state_->entries.find(id);
+  return it == state_->entries.end() ? nullptr : it->second.home;
+}
+
+void ConnectionList::add_reply_consumer(uint64_t secret) {
+  std::lock_guard lock(state_->mutex);
+  state_->reply_consumers.insert(secret);
+}
+
+void ConnectionList::remove_reply_consumer(uint64_t secret) {
+  std::lock_guard lock(state_->mutex);
+  state_->reply_consumers.erase(secret);
+}
+
+bool ConnectionList::has_reply_consumer(uint64_t secret) const {
+  std::lock_guard lock(state_->mutex);
+  return state_->reply_consumers.contains(secret);
 }
 
 }  // namespace tarry

@@ -247,6 +247,12 @@ void ConnectionImpl::set_blocked(bool blocked, std::string reason) {
   update_reading();
 }
 
+void ConnectionImpl::read_alarms() {
+  figures_->alarms_changed = false;
+  const std::vector<std::string> alarms = list_->alarms();
+  set_blocked(!alarms.empty(), alarms.empty() ? std::string() : alarms.front());
+}
+
 void ConnectionImpl::tell_blocked() {
   if (std::exchange(told_blocked_, true)) return;
   figures_->state.store(ConnectionState::blocked, std::memory_order_relaxed);

@@ -35,7 +35,11 @@ class TurnHook {
   friend class Shard;
   class Shard* scheduled_on_ = nullptr;
   TurnStage stage_{};
+  uint32_t place_ = 0;  // in the list of its stage
 };
+
+/// Long work is measured in steps of about 4 microseconds. A slice of it has this many.
+inline constexpr int64_t kSliceSteps = 512;
 
 /// An event loop with a clock reading, a timer wheel and a mailbox. One thread at a time owns its
 /// state: the one in run(), or another shard's thread that borrows a turn while the first waits.
@@ -83,6 +87,20 @@ class Shard {
   /// rejection was sent.
   void refresh_now();
   void at_turn_end(TurnStage stage, TurnHook& hook);
+  /// Returns a number that differs from turn to turn.
+  uint64_t turn_number() const { return turn_number_; }
+
+  /// Appends a piece of long work to the shard's line. Each turn runs tasks from the line until
+  /// they have spent kSliceSteps. The line then waits until other shards have run the mail of that
+  /// turn, so slices do not pile up there. A task that is still in line at a stop does not run.
+  void post_slice(Task task);
+  /// Counts work that this turn has done.
+  void spend(int64_t steps) { steps_ += steps; }
+  /// Returns true if long work may start at once, and false if it should join the line.
+  bool has_room() const;
+  /// Says that a socket's handler has put its work off, so the turn may run one more handler.
+  void note_postponed() { ++postponed_; }
+
   /// For tests: one turn that does not wait. Returns true if anything was done.
   bool run_turn_for_test();
 
@@ -91,7 +109,9 @@ class Shard {
   struct Wakeup;
 
   bool take_mail();
+  bool run_slices();
   bool end_turn();
+  void ask_for_receipts();
   void flush_outboxes();
   void deliver(std::vector<Task>& batch);  // from any thread
   bool turn(bool may_wait);
@@ -114,6 +134,9 @@ class Shard {
   std::vector<Task> local_mail_;
   std::vector<Task> mail_;
   std::unique_ptr<Wakeup> wakeup_;
+  uint64_t turn_number_ = 1;
+  int64_t steps_ = 0;  // in this turn
+  int postponed_ = 0;  // in this turn
   bool stopping_ = false;
 };
 

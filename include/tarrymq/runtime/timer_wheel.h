@@ -1,5 +1,6 @@
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <optional>
@@ -52,8 +53,8 @@ class TimerWheel {
   /// Calls every timer due by `now`, in order of their ticks, and within a tick in the order they
   /// were scheduled in (those that went through a coarser slot first). Timers scheduled by a
   /// callback for an instant that has passed are called by the next advance, so this always ends.
-  /// Not from a callback.
-  void advance(SteadyTime now);
+  /// After `most` calls it leaves the others to the next advance. Not from a callback.
+  void advance(SteadyTime now, size_t most = SIZE_MAX);
   /// When to advance next: at or before the earliest timer, never later. None if the wheel is
   /// empty.
   std::optional<SteadyTime> next_due() const;
@@ -80,11 +81,12 @@ class TimerWheel {
   void unlink(Timer& timer);
   bool next_slot(uint32_t& slot, uint64_t& tick) const;
   void open_slot(uint32_t slot);
-  void fire();
+  bool fire(size_t& most);
 
   uint64_t tick_;  // every tick up to and including this one was fired
   uint64_t
       passed_tick_;  // what is due by then is past: tick_, and while advancing the tick advanced to
+  bool advancing_ = false;
   uint64_t occupied_[kLevels] = {};
   List lists_[kFiring + 1];
 };

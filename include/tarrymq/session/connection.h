@@ -57,10 +57,12 @@ class Connection {
   virtual size_t on_bytes(ByteSpan bytes) = 0;
   /// The socket took some of outbound().
   virtual void on_sent() = 0;
-  /// The port has lost its peer. If this returns false, a commit is still giving its publishes to
-  /// the queues: the port waits and asks again, so that the transaction is not applied in part.
+  /// The port has lost its peer. If this returns false, the connection still has work to do in
+  /// slices, such as a commit or giving much back to the queues. It calls OutboundPort::abort()
+  /// when the port should ask again.
   virtual bool ready_to_end() = 0;
   /// The peer closed, the socket failed, or close_after_flush finished. Nothing is sent any more.
+  /// Work that is left is done at once, except for a commit.
   virtual void on_closed() = 0;
   /// From the broker: connection.close with this code and text (320 at shutdown or by the
   /// administrator), then closed.

@@ -6,11 +6,11 @@
 #include <memory>
 #include <mutex>
 #include <string>
-#include <unordered_map>
-#include <unordered_set>
+#include <string_view>
 #include <vector>
 
 #include "tarrymq/queue/connection_home.h"
+#include "tarrymq/runtime/task.h"
 #include "tarrymq/session/message_sizes.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -40,6 +40,12 @@ struct ChannelFigures {
 enum class ConnectionState : uint8_t { running, blocked, closing, closed };
 const char* connection_state_name(ConnectionState state);
 
+/// Why the broker closes a connection.
+struct CloseOrder {
+  uint16_t code = 0;
+  std::string text;
+};
+
 /// One open connection as a listing shows it: `info` is constant, the rest is read by any thread.
 class ConnectionFigures {
  public:
@@ -56,9 +62,17 @@ class ConnectionFigures {
   void add_channel(std::shared_ptr<const ChannelFigures> channel);
   void remove_channel(uint16_t number);
 
+  /// The list reaches a crowd of connections in slices. It sets these at once, so that a connection
+  /// that has input or a delivery before then knows what is coming.
+  std::atomic<bool> close_ordered{false}, alarms_changed{false};
+  /// Returns the order, once `close_ordered` is set.
+  std::shared_ptr<const CloseOrder> close_order() const;
+
  private:
   friend class ConnectionList;
   mutable std::mutex mutex_;
+  std::shared_ptr<const CloseOrder> close_order_;
+  std::shared_ptr<std::atomic<size_t>> channels_of_user_;  // null while it is not listed
   std::map<uint16_t, std::shared_ptr<const ChannelFigures>>
       channels_;  // by number: 65,535 are closed one by one
   uint64_t channels_opened_ = 0;
@@ -79,17 +93,35 @@ struct ConnectionTotals {
 /// outlives them. Any thread may call everything here.
 class ConnectionList {
  public:
+  ConnectionList();
+  ~ConnectionList();
+  ConnectionList(const ConnectionList&) = delete;
+  ConnectionList& operator=(const ConnectionList&) = delete;
+
+  /// These four cost as much as their result, which is in no particular order.
   std::vector<std::shared_ptr<const ConnectionFigures>> all() const;
+  std::vector<std::shared_ptr<const ConnectionFigures>> of_user(std::string_view user) const;
+  std::vector<std::shared_ptr<const ConnectionFigures>> of_vhost(std::string_view vhost) const;
+  std::vector<std::shared_ptr<const ConnectionFigures>> named(std::string_view name) const;
   std::shared_ptr<const ConnectionFigures> find(ConnectionId id) const;
   size_t size() const;
+  size_t count_of_user(std::string_view user) const;
+  size_t count_of_vhost(std::string_view vhost) const;
+  size_t channel_count_of_user(std::string_view user) const;
   ConnectionTotals totals() const;
   std::vector<std::string> alarms() const;  // the reasons that are on, as given to set_blocked
 
   /// connection.close from the broker's side (320 by the administrator or at shutdown).
   /// Asynchronous: the connection leaves the list once it has ended. False if there is no such
-  /// connection.
+  /// connection. While hundreds of closes are under way, further ones are carried out in slices,
+  /// but those connections accept no more commands or deliveries from the call on.
   bool close(ConnectionId id, uint16_t code, const std::string& text);
   void close_all(uint16_t code, const std::string& text);
+  void close_of_user(std::string_view user, uint16_t code, const std::string& text);
+  void close_of_vhost(std::string_view vhost, uint16_t code, const std::string& text);
+  /// Runs `then`, at once or on some shard, when all connections that were told to close have sent
+  /// their deliveries back. It does not wait for those that are in the middle of a commit.
+  void when_closes_are_done(Task then);
   /// Alarms, told apart by their reason: Connection::set_blocked on every connection, those to come
   /// included, while any is on.
   void set_blocked(bool blocked, const std::string& reason);
@@ -98,6 +130,9 @@ class ConnectionList {
   std::atomic<uint32_t> commits{0};
 
   // -- For the session module
+  /// Hold this from the check of a limit until the connection or channel is added. Otherwise two
+  /// shards could both take the last place. Do not take it while holding another lock.
+  std::mutex admission;
   void add(std::shared_ptr<ConnectionFigures> figures, ConnectionHome& home);
   void remove(ConnectionId id);
   /// Who hears replies (direct reply-to), by the secret of the address. Any thread.
@@ -107,17 +142,13 @@ class ConnectionList {
   ConnectionHome* home_of(ConnectionId id) const;  // null: not there
 
  private:
-  void tell_alarms(ConnectionId id, ConnectionHome& home) const;  // under the lock
+  struct State;
   static void add_up(ConnectionTotals& sum, const ConnectionFigures& figures);
-  struct Entry {
-    std::shared_ptr<ConnectionFigures> figures;
-    ConnectionHome* home;
-  };
-  mutable std::mutex mutex_;
-  std::unordered_map<ConnectionId, Entry> entries_;
-  std::vector<std::string> alarms_;
-  ConnectionTotals past_;  // of connections that are gone
-  std::unordered_set<uint64_t> reply_consumers_;
+  bool close(ConnectionId id, const std::shared_ptr<const CloseOrder>& order);
+  void close_each(const std::vector<std::shared_ptr<const ConnectionFigures>>& connections,
+                  CloseOrder order);
+
+  const std::shared_ptr<State> state_;
 };
 
 }  // namespace tarry

@@ -81,6 +81,8 @@ class OutboundPort {
   /// Stop or go on reading (back-pressure, a command that waits for its answer). When reading
   /// resumes, bytes that were received and not consumed are offered to the session again.
   virtual void set_reading(bool on) = 0;
+  /// Offers those bytes now, and not at the turn's end. Only a task of the shard may call it.
+  virtual void offer_input() {}
   /// Send what is left, then close. The session is told by on_closed afterwards.
   virtual void close_after_flush() = 0;
   /// The same after a goodbye of the peer's own: it was answered, and closes first. Only when it
