@@ -2,8 +2,9 @@
 
 #include "broker/definition_codec.h"
 #include "broker/desk.h"
-#include "broker/holding.h"
 #include "broker/redrives.h"
+#include "broker/removal.h"
+#include "broker/rule_sweeps.h"
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
@@ -31,14 +32,12 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
       shards(std::move(all)),
       started_at(c.steady_now()),
       redrives(std::make_unique<Redrives>(*this)),
+      rule_sweeps(std::make_unique<RuleSweeps>(*this)),
       next_unreserved_id_(first_unreserved_id(c)) {
   for (Shard* shard : shards) {
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
   }
-  registry.on_holding_queue_removed = [this](std::shared_ptr<QueueHandle> queue) {
-    end_holding_queue(*this, std::move(queue));
-  };
 }
 
 Core::~Core() {
@@ -128,15 +127,16 @@ Task Core::back_here(Task then, std::vector<size_t> changed) {
 
 void Core::forget_queue(QueueHandle& queue) {
   std::unique_lock lock(registry.mutex);
-  auto vhost = registry.find_vhost(queue.identity.vhost);
-  auto entry = vhost ? vhost->find_queue(queue.identity.name) : nullptr;
-  if (!entry || entry->handle.get() != &queue) return;
-  DefinitionBatch batch;
-  registry.remove_queue(*vhost, entry, batch);
+  const auto vhost = registry.find_present_or_leaving_vhost(queue.identity.vhost);
+  if (!vhost) return;
+  const auto found = vhost->queues.find(queue.identity.name);
+  if (found == vhost->queues.end() || found->second->handle.get() != &queue) return;
+  // The caller may be the queue itself, which must not end within the call.
+  queue.shard().post([keep = found->second->handle] {});
   queues_deleted.fetch_add(1, std::memory_order_relaxed);
-  // Who tells us is the queue itself: it must not end within the call.
-  queue.shard().post([keep = entry->handle] {});
-  commit(lock, std::move(batch));
+  Removal removal(*this, vhost);
+  removal.remove_queue(*found->second);
+  removal.finish(lock);
 }
 
 void Core::queue_ended(QueueHandle& queue) {
@@ -198,10 +198,6 @@ std::optional<PeerError> Core::too_large(std::string_view header, std::string_vi
 
 std::shared_ptr<VhostFace> Core::face(const std::shared_ptr<Vhost>& vhost) {
   return std::make_shared<VhostFace>(*this, vhost);
-}
-
-void Core::bump_all_versions() {
-  for (auto& [name, vhost] : registry.vhosts) ++vhost->version;
 }
 
 }  // namespace tarry

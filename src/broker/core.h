@@ -14,6 +14,7 @@
 #include "broker/login_book.h"
 #include "broker/login_guard.h"
 #include "broker/registry.h"
+#include "broker/sliced_work.h"
 #include "broker/slow_hashes.h"
 #include "broker/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
@@ -28,6 +29,7 @@ namespace tarry {
 
 class Shard;
 class Redrives;
+class RuleSweeps;
 class ShardDesk;
 class Store;
 class VhostFace;
@@ -73,6 +75,8 @@ struct Core {
   std::vector<std::unique_ptr<ShardDesk>> desks;
   Registry registry;
   const std::unique_ptr<Redrives> redrives;
+  SlicedWork sliced{*this};
+  const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
   ConnectionList connections;
   SlowHashes slow_hashes;
@@ -113,8 +117,8 @@ struct Core {
   bool wait_for_writes(std::chrono::steady_clock::time_point deadline);
   bool stop_timed_out = false;  // if so, the destructor does not wait for the disk again
 
-  /// The queue is gone: its name, bindings and definition. May be called more than once, on any
-  /// shard.
+  /// Removes the queue's name and definition, and then its bindings (removal.h). It may be called
+  /// more than once, on any shard.
   void forget_queue(QueueHandle& queue);
   /// The queue's actor has ended. Every way of deleting a queue leads here once, on its shard.
   void queue_ended(QueueHandle& queue);
@@ -130,7 +134,6 @@ struct Core {
   std::optional<PeerError> too_large(std::string_view header, std::string_view body) const;
 
   std::shared_ptr<VhostFace> face(const std::shared_ptr<Vhost>& vhost);
-  void bump_all_versions();  // under the lock, after rights changed
 
  private:
   /// The way back from the store thread, which may find the disk well again only after this object

@@ -113,14 +113,14 @@ struct Lists {
       parameters.push_back(std::move(limits));
     }
     for (const auto& [name, policy] : vhost.policies)
-      policies.push_back(policy_entry(vhost, policy.info));
+      policies.push_back(policy_entry(vhost, policy->info));
     for (const auto& [name, policy] : vhost.operator_policies) {
       // Other brokers read the parameter. The section is for programs that expect it there.
       json parameter = entry(vhost.name, name);
       parameter["component"] = "operator_policy";
-      parameter["value"] = policy_value_json(policy.info);
+      parameter["value"] = policy_value_json(policy->info);
       parameters.push_back(std::move(parameter));
-      operator_policies.push_back(policy_entry(vhost, policy.info));
+      operator_policies.push_back(policy_entry(vhost, policy->info));
     }
     for (const auto& [name, rule] : vhost.retry_rules) {
       json out = entry(vhost.name, name);

@@ -1,5 +1,10 @@
 #include "broker/definitions_import.h"
 
+#include <functional>
+#include <map>
+#include <utility>
+#include <vector>
+
 #include "broker/declare.h"
 #include "broker/definitions.h"
 #include "broker/desk.h"
@@ -10,6 +15,7 @@
 #include "broker/meant_names.h"
 #include "broker/misspelt_arguments.h"
 #include "broker/retry_overrides.h"
+#include "broker/rule_changes.h"
 #include "broker/vhost_face.h"
 #include "tarrymq/runtime/shard.h"
 
@@ -39,75 +45,182 @@ VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
   return info;
 }
 
-/// One import. It runs on the first shard, and each of its steps ends when its change is durable.
+/// An import pauses while this many of its steps wait for the disk, so that their answers do not
+/// all arrive in one turn.
+constexpr size_t kOpenStepsMax = 256;
+
+template <class Rule>
+using PreparedRules = std::vector<Defined<Result<std::shared_ptr<const Rule>, PeerError>>>;
+
+template <class Rule, class Info, class Prepare>
+PreparedRules<Rule> prepare_rules(std::vector<Defined<Info>> rules, Prepare prepare) {
+  PreparedRules<Rule> prepared;
+  prepared.reserve(rules.size());
+  for (Defined<Info>& rule : rules)
+    prepared.push_back({std::move(rule.label), rule.vhost, prepare(std::move(rule.value))});
+  return prepared;
+}
+
+/// One import. It runs in slices on the first shard, with one step for each object.
 class Import : public std::enable_shared_from_this<Import> {
  public:
+  /// Compiles the rules on the calling thread.
   Import(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
          Answer<ImportReport> answer)
       : core_(core),
         management_(management),
         all_(std::move(definitions)),
         answer_(std::move(answer)),
-        report_{std::move(all_->notes)} {}
-
-  /// All steps start at once, because each takes effect in the registry before it waits for the
-  /// disk.
-  void start() {
+        report_{std::move(all_->notes)},
+        policies_(prepare_rules<Policy>(
+            std::move(all_->policies),
+            [&](PolicyInfo info) { return prepare_policy(core, std::move(info), false); })),
+        operator_policies_(prepare_rules<Policy>(
+            std::move(all_->operator_policies),
+            [&](PolicyInfo info) { return prepare_policy(core, std::move(info), true); })),
+        retry_rules_(prepare_rules<RetryRule>(
+            std::move(all_->retry_rules),
+            [&](RetryRuleInfo info) { return prepare_retry_rule(core, std::move(info)); })) {
     if (all_->source_vhost) compare_vhost(*all_->source_vhost);
-    for (const auto& vhost : all_->vhosts) {
-      management_.put_vhost(with_definition(current_vhost(vhost.vhost), vhost.value),
-                            step<bool>(vhost.label));
-    }
-    for (const auto& user : all_->users)
-      management_.put_user(user.value.info, user.value.password, step<bool>(user.label));
-    for (const auto& [key, limit] : all_->user_limits)
-      management_.put_user_limit(key.first, key.second, limit.value, step<void>(limit.label));
-    for (const auto& [key, limit] : all_->vhost_limits)
-      management_.put_vhost_limit(key.first, key.second, limit.value, step<void>(limit.label));
-    for (const auto& rights : all_->permissions)
-      management_.put_permission(rights.value, step<bool>(rights.label));
-    for (const auto& rights : all_->topic_permissions)
-      management_.put_topic_permission(rights.value, step<bool>(rights.label));
-    for (const auto& parameter : all_->global_parameters)
-      management_.put_parameter(parameter.value, step<bool>(parameter.label));
-    for (const auto& policy : all_->policies)
-      management_.put_policy(policy.value, false, step<bool>(policy.label));
-    for (const auto& policy : all_->operator_policies)
-      management_.put_policy(policy.value, true, step<bool>(policy.label));
-    for (const auto& rule : all_->retry_rules)
-      management_.retry_rules()->put(rule.value, step<bool>(rule.label));
-    for (auto& entry : all_->exchanges) exchange(entry);
-    for (auto& entry : all_->queues) queue(entry);
-    step_done();
+    plan_access();
+    plan_rules();
+    plan_topology();
+  }
+
+  void resume() {
+    core_.sliced.add([self = shared_from_this()](Slice& slice) { return self->run_slice(slice); });
   }
 
  private:
+  /// A stage starts the step for its next object. It returns false if it has none left.
+  struct Stage {
+    std::function<bool()> next;
+    size_t cost = 0;
+    bool after_open_steps = false;
+  };
+
+  /// Each object is destroyed after its step, because destroying all at once would take too long.
+  template <class T, class Start>
+  void add_stage(std::vector<T>& objects, size_t cost, Start start) {
+    stages_.push_back({[&objects, start, at = size_t{0}]() mutable {
+                         if (at == objects.size()) return false;
+                         T object = std::move(objects[at++]);
+                         start(object);
+                         return true;
+                       },
+                       cost});
+  }
+  template <class Key, class T, class Start>
+  void add_stage(std::map<Key, T>& objects, size_t cost, Start start) {
+    stages_.push_back({[&objects, start] {
+                         if (objects.empty()) return false;
+                         auto object = objects.extract(objects.begin());
+                         start(object.key(), object.mapped());
+                         return true;
+                       },
+                       cost});
+  }
+  /// The stages after this one need the objects of those before, which may have had to wait for a
+  /// reserved name or a queue id.
+  void add_wait() {
+    stages_.push_back({[] { return false; }, 0, true});
+  }
+
+  void plan_access() {
+    constexpr size_t kCost = Slice::kStepsOfQueue;
+    add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
+      management_.put_vhost(with_definition(current_vhost(vhost.vhost), vhost.value),
+                            step<bool>(vhost.label));
+    });
+    add_wait();
+    add_stage(all_->users, kCost, [this](const auto& user) {
+      management_.put_user(user.value.info, user.value.password, step<bool>(user.label));
+    });
+    add_stage(all_->user_limits, kCost, [this](const auto& key, const auto& limit) {
+      management_.put_user_limit(key.first, key.second, limit.value, step<void>(limit.label));
+    });
+    add_stage(all_->vhost_limits, kCost, [this](const auto& key, const auto& limit) {
+      management_.put_vhost_limit(key.first, key.second, limit.value, step<void>(limit.label));
+    });
+    add_stage(all_->permissions, kCost, [this](const auto& rights) {
+      management_.put_permission(rights.value, step<bool>(rights.label));
+    });
+    add_stage(all_->topic_permissions, kCost, [this](const auto& rights) {
+      management_.put_topic_permission(rights.value, step<bool>(rights.label));
+    });
+    add_stage(all_->global_parameters, kCost, [this](const auto& parameter) {
+      management_.put_parameter(parameter.value, step<bool>(parameter.label));
+    });
+  }
+
+  void plan_rules() {
+    const auto gather_into = [this](auto list) {
+      return [this, list](const auto& rule) {
+        if (!rule.value) return note(rule.label + kLeftOut + ": " + rule.value.error().text);
+        if (vhost_of(rule)) (rules_[rule.vhost].*list).push_back(*rule.value);
+      };
+    };
+    add_stage(policies_, 1, gather_into(&NewRules::policies));
+    add_stage(operator_policies_, 1, gather_into(&NewRules::operator_policies));
+    add_stage(retry_rules_, 1, gather_into(&NewRules::retry_rules));
+    add_stage(rules_, Slice::kStepsOfQueue,
+              [this](const std::string& vhost, const NewRules& rules) {
+                auto changed = store_rules(core_, vhost, rules);
+                if (!changed)
+                  return note("policies and retry rules left out: " + changed.error().text);
+                changed_rules_.push_back(std::move(*changed));
+              });
+  }
+
+  void plan_topology() {
+    add_stage(all_->exchanges, Slice::kStepsOfQueue / 2, [this](auto& entry) { exchange(entry); });
+    add_stage(all_->queues, Slice::kStepsOfQueue, [this](auto& entry) { queue(entry); });
+    add_wait();
+    add_stage(all_->bindings, 4, [this](auto& entry) { binding(entry); });
+    // A new limit can dead-letter messages at once, so the existing queues get it only when the
+    // exchanges and bindings for those letters are there.
+    add_stage(changed_rules_, Slice::kStepsOfQueue, [this](ChangedRules& changed) {
+      spread_rules(core_, std::move(changed), step<void>("policies and retry rules"));
+    });
+    add_wait();
+  }
+
+  /// Returns true if the import has ended, or has paused until its open steps have ended.
+  bool run_slice(Slice& slice) {
+    while (stage_ < stages_.size()) {
+      const Stage& stage = stages_[stage_];
+      paused_ = open_steps_ >= (stage.after_open_steps ? 1 : kOpenStepsMax);
+      if (paused_) return true;
+      if (!slice.has_room()) return false;
+      if (stage.next())
+        slice.spend(stage.cost);
+      else
+        ++stage_;
+    }
+    core_.when_durable([self = shared_from_this()] { self->answer_(std::move(self->report_)); });
+    return true;
+  }
+
   void note(std::string line) { report_.skipped.push_back(std::move(line)); }
 
   /// Returns the answer for one step. A failure goes into the report, and the import continues.
   template <class T>
-  Answer<T> step(std::string label, std::shared_ptr<VhostFace> keep_alive = nullptr,
-                 const char* on_failure = kLeftOut) {
+  Answer<T> step(std::string label, const char* on_failure = kLeftOut) {
     ++open_steps_;
-    return [self = shared_from_this(), label = std::move(label), on_failure,
-            keep_alive = std::move(keep_alive)](const Result<T, PeerError>& result) {
+    return [self = shared_from_this(), label = std::move(label),
+            on_failure](const Result<T, PeerError>& result) {
       if (!result) self->note(label + on_failure + ": " + result.error().text);
-      self->step_done();
+      if (--self->open_steps_ == 0 && std::exchange(self->paused_, false)) self->resume();
     };
   }
 
-  /// The bindings come last, because a queue may have to wait for its id.
-  void step_done() {
-    if (--open_steps_ > 0) return;
-    if (bindings_begun_) {
-      // An object that was skipped because it exists may still be on its way to the disk.
-      return core_.when_durable(
-          [self = shared_from_this()] { self->answer_(std::move(self->report_)); });
-    }
-    bindings_begun_ = true;
-    open_steps_ = 1;
-    for (auto& entry : all_->bindings) binding(entry);
-    step_done();
+  /// A declaration's step ends as soon as it is in effect. The import waits for the disk at its
+  /// end.
+  template <class T>
+  static VhostAnswer<T> when_in_effect(Answer<T> answer) {
+    return [answer = std::move(answer)](Result<T, PeerError> result, Stored) {
+      answer(std::move(result));
+    };
   }
 
   /// Returns the entry's vhost, or null after a line in the report.
@@ -153,9 +266,10 @@ class Import : public std::enable_shared_from_this<Import> {
     const bool exists = management_.exchange(entry.vhost, entry.value.name).has_value();
     if (exists && is_system_exchange(entry.value.name)) return;
     // A declaration of an existing exchange changes nothing, and its error names the difference.
-    const auto face = core_.face(vhost);
-    face->declare_exchange(actor(), std::move(entry.value),
-                           step<void>(entry.label, face, exists ? kKeepsItsSettings : kLeftOut));
+    VhostFace(core_, vhost)
+        .declare_exchange(
+            actor(), std::move(entry.value),
+            when_in_effect(step<void>(entry.label, exists ? kKeepsItsSettings : kLeftOut)));
   }
 
   void queue(Defined<QueueDefinition>& entry) {
@@ -174,15 +288,16 @@ class Import : public std::enable_shared_from_this<Import> {
       if (std::ranges::find(kWithoutEffect, argument) != std::end(kWithoutEffect))
         note(entry.label + ": argument " + argument + " is kept but has no effect on this broker");
     }
-    const auto face = core_.face(vhost);
+    QueueDeclare checked = std::move(declare);
     // The override's step begins before the queue's step ends, so the import cannot end between
     // them.
-    Answer<QueueDeclared> declared = [this, &entry, done = step<QueueDeclared>(entry.label, face)](
+    Answer<QueueDeclared> declared = [this, entry, done = step<QueueDeclared>(entry.label)](
                                          const Result<QueueDeclared, PeerError>& result) {
       if (result) finish_queue(entry, result->name);
       done(result);
     };
-    face->declare_queue_unchecked(actor(), std::move(declare), std::move(declared));
+    VhostFace(core_, vhost)
+        .declare_queue_unchecked(actor(), std::move(checked), when_in_effect(std::move(declared)));
   }
 
   /// An invalid argument that would have no effect is no reason to lose the queue. LavinMQ and
@@ -241,8 +356,8 @@ class Import : public std::enable_shared_from_this<Import> {
       return note(entry.label + " left out: its destination is an internal queue");
     const auto vhost = vhost_of(entry);
     if (!vhost) return;
-    const auto face = core_.face(vhost);
-    face->bind(actor(), std::move(entry.value), step<void>(std::move(entry.label), face));
+    VhostFace(core_, vhost)
+        .bind(actor(), std::move(entry.value), when_in_effect(step<void>(std::move(entry.label))));
   }
 
   Core& core_;
@@ -250,17 +365,22 @@ class Import : public std::enable_shared_from_this<Import> {
   const std::shared_ptr<Definitions> all_;
   Answer<ImportReport> answer_;
   ImportReport report_;
-  size_t open_steps_ = 1;  // start() itself
-  bool bindings_begun_ = false;
+  PreparedRules<Policy> policies_, operator_policies_;
+  PreparedRules<RetryRule> retry_rules_;
+  std::map<std::string, NewRules> rules_;  // by vhost
+  std::vector<ChangedRules> changed_rules_;
+  std::vector<Stage> stages_;
+  size_t stage_ = 0, open_steps_ = 0;
+  bool paused_ = false;
 };
 
 }  // namespace
 
 void apply_definitions(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
                        Answer<ImportReport> answer) {
-  auto import = std::make_shared<Import>(core, management, std::move(definitions),
-                                         once_in_force(core, std::move(answer)));
-  core.shards[0]->post([import] { import->start(); });
+  std::make_shared<Import>(core, management, std::move(definitions),
+                           once_in_force(core, std::move(answer)))
+      ->resume();
 }
 
 void ManagementFace::import_definitions(const std::string& vhost, std::string text,

@@ -9,8 +9,8 @@ namespace tarry {
 
 struct Definitions;
 
-/// Creates or updates the objects, and answers when they are stored and in force. Any thread may
-/// call it. The import uses up `definitions`.
+/// Creates or updates the objects, and answers when they are stored and in force. It compiles
+/// patterns on the calling thread, which should not be a shard. The import uses up `definitions`.
 void apply_definitions(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
                        Answer<ImportReport> answer);
 

@@ -26,7 +26,7 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
                             definition::queue_value(*entry));
   }
   exchange.set_holding_queue(id);
-  core.registry.add_queue(vhost, std::move(entry));
+  vhost.add_queue(std::move(entry));
 }
 
 void end_holding_queue(Core& core, std::shared_ptr<QueueHandle> queue) {

@@ -5,6 +5,7 @@
 #include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/passwords.h"
+#include "broker/rule_changes.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
@@ -109,22 +110,26 @@ void ManagementFace::delete_user(std::string name, Answer<void> answer) {
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::user_key(name));
-  for (auto& [vhost_name, vhost] : core_.registry.vhosts) {
-    if (vhost->rights.erase(name))
+  // Freeing compiled patterns is slow, so that happens after the lock is released.
+  std::vector<Rights> old_rights;
+  std::vector<TopicRights> old_topic_rights;
+  const auto vhosts = core_.registry.vhosts_of_user.extract(name);
+  for (const std::string& vhost_name : vhosts ? vhosts.mapped() : std::set<std::string>()) {
+    Vhost& vhost = *core_.registry.find_present_or_leaving_vhost(vhost_name);
+    ++vhost.version;
+    if (auto rights = vhost.rights.extract(name)) {
       batch.erases.push_back(definition::permission_key(vhost_name, name));
-    auto topics = vhost->topic_rights.find(name);
-    if (topics == vhost->topic_rights.end()) continue;
-    for (const auto& [exchange, rights] : topics->second) {
-      batch.erases.push_back(definition::topic_permission_key(vhost_name, name, exchange));
+      old_rights.push_back(std::move(rights.mapped()));
     }
-    vhost->topic_rights.erase(topics);
+    auto topics = vhost.topic_rights.extract(name);
+    if (!topics) continue;
+    for (auto& [exchange, rights] : topics.mapped()) {
+      batch.erases.push_back(definition::topic_permission_key(vhost_name, name, exchange));
+      old_topic_rights.push_back(std::move(rights));
+    }
   }
-  core_.bump_all_versions();
   core_.commit(lock, std::move(batch));
-  for (const auto& connection : core_.connections.all()) {
-    if (connection->info.user == name)
-      core_.connections.close(connection->info.id, 320, "user '" + name + "' was deleted");
-  }
+  core_.connections.close_of_user(name, 320, "user '" + name + "' was deleted");
   core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
 }
 
@@ -163,7 +168,7 @@ void ManagementFace::put_permission(PermissionInfo info, Answer<bool> answer) {
   batch.puts.emplace_back(definition::permission_key(info.vhost, info.user),
                           definition::permission_value(info));
   bool is_new = vhost->rights.insert_or_assign(info.user, std::move(rights)).second;
-  ++vhost->version;
+  core_.registry.rights_changed(*vhost, info.user);
   core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
 }
 
@@ -180,7 +185,7 @@ void ManagementFace::delete_permission(std::string user, std::string vhost_name,
   }
   DefinitionBatch batch;
   batch.erases.push_back(definition::permission_key(vhost_name, user));
-  ++vhost->version;
+  core_.registry.rights_changed(*vhost, user);
   core_.commit(lock, std::move(batch), [answer] { answer({}); });
 }
 
@@ -195,6 +200,11 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
                               info.default_queue_type + "'"));
   }
   std::unique_lock lock(core_.registry.mutex);
+  if (core_.registry.reserved_vhost_names.contains(name)) {
+    return core_.registry.reserved_vhost_names.wait_for(name, [this, info, answer] {
+      on_first_shard([this, info, answer] { put_vhost(info, answer); });
+    });
+  }
   auto vhost = core_.registry.find_vhost(name);
   bool is_new = !vhost;
   if (is_new && !definitions_may_grow()) {
@@ -209,63 +219,6 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
   core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
 }
 
-void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
-  on_first_shard([this, name, answer = once_in_force(core_, std::move(answer))] {
-    std::unique_lock lock(core_.registry.mutex);
-    auto vhost = core_.registry.find_vhost(name);
-    if (!vhost) {
-      lock.unlock();
-      return answer_already_deleted(core_, definition::vhost_key(name), answer, no_vhost(name));
-    }
-    if (vhost->about.protected_from_deletion) {
-      lock.unlock();
-      return answer(PeerError::soft(412, "vhost '" + name + "' is protected from deletion"));
-    }
-    vhost->deleted = true;
-    DefinitionBatch batch;
-    std::vector<std::shared_ptr<QueueEntry>> entries;
-    for (const auto& [queue, entry] : vhost->queues) entries.push_back(entry);
-    for (const auto& entry : entries) core_.registry.remove_queue(*vhost, entry, batch);
-    while (!vhost->exchanges.empty()) {
-      core_.registry.remove_exchange(*vhost, std::string(vhost->exchanges.begin()->first), batch);
-    }
-    for (const auto& [user, rights] : vhost->rights)
-      batch.erases.push_back(definition::permission_key(name, user));
-    for (const auto& [policy, info] : vhost->policies)
-      batch.erases.push_back(definition::policy_key(name, policy, false));
-    for (const auto& [policy, info] : vhost->operator_policies) {
-      batch.erases.push_back(definition::policy_key(name, policy, true));
-    }
-    for (const auto& [rule, info] : vhost->retry_rules)
-      batch.erases.push_back(definition::retry_rule_key(name, rule));
-    for (const auto& [user, exchanges] : vhost->topic_rights) {
-      for (const auto& [exchange, rights] : exchanges) {
-        batch.erases.push_back(definition::topic_permission_key(name, user, exchange));
-      }
-    }
-    std::erase_if(core_.registry.parameters, [&](const auto& entry) {
-      const auto& [component, in_vhost, parameter] = entry.first;
-      if (component.empty() || in_vhost != name) return false;
-      batch.erases.push_back(definition::parameter_key(component, in_vhost, parameter));
-      return true;
-    });
-    batch.erases.push_back(definition::vhost_key(name));
-    core_.registry.past.add(vhost->past);
-    core_.registry.vhosts.erase(name);
-    // Its connections would find nothing any more.
-    for (const auto& connection : core_.connections.all()) {
-      if (connection->info.vhost == name)
-        core_.connections.close(connection->info.id, 320, "vhost '" + name + "' is deleted");
-    }
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
-    ShardDesk& desk = *core_.desks[0];
-    for (const auto& entry : entries) {
-      auto handle = entry->handle;
-      handle->remove(false, false, desk.me(), desk.expect([handle](const QueueReply&) {}));
-    }
-  });
-}
-
 // -- Policies
 
 std::vector<PolicyInfo> ManagementFace::policies(const Scope& scope, bool operator_policies) {
@@ -274,52 +227,23 @@ std::vector<PolicyInfo> ManagementFace::policies(const Scope& scope, bool operat
   for (const auto& vhost : in_scope(scope)) {
     for (const auto& [name, policy] :
          operator_policies ? vhost->operator_policies : vhost->policies) {
-      out.push_back(policy.info);
+      out.push_back(policy->info);
     }
   }
   return out;
 }
 
 void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bool> answer) {
-  auto policy = check_policy(std::move(info), operator_policy);
+  const auto policy = prepare_policy(core_, std::move(info), operator_policy);
   if (!policy) return answer(policy.error());
-  if (too_slow_on_names(core_.registry, policy->info.vhost, policy->pattern))
-    return answer(bad_request("pattern: " + PatternScan::too_slow(policy->info.pattern)));
-  std::unique_lock lock(core_.registry.mutex);
-  std::string vhost_name = policy->info.vhost, name = policy->info.name;
-  auto vhost = core_.registry.find_vhost(vhost_name);
-  if (!vhost) {
-    lock.unlock();
-    return answer(no_vhost(vhost_name));
-  }
-  DefinitionBatch batch;
-  batch.puts.emplace_back(definition::policy_key(vhost_name, name, operator_policy),
-                          definition::policy_value(policy->info));
-  auto& set = operator_policy ? vhost->operator_policies : vhost->policies;
-  bool is_new = set.insert_or_assign(name, std::move(*policy)).second;
-  auto changed = core_.registry.refresh_policies(*vhost);
-  core_.commit(lock, std::move(batch));
-  for (auto& [handle, settings] : changed) handle->apply(std::move(settings));
-  core_.when_durable(
-      [done = once_in_force(core_, std::move(answer)), is_new] { done(success(is_new)); });
+  NewRules rules;
+  (operator_policy ? rules.operator_policies : rules.policies).push_back(*policy);
+  put_rules(core_, (*policy)->info.vhost, rules, std::move(answer));
 }
 
-void ManagementFace::delete_policy(std::string vhost_name, std::string name, bool operator_policy,
+void ManagementFace::delete_policy(std::string vhost, std::string name, bool operator_policy,
                                    Answer<void> answer) {
-  std::unique_lock lock(core_.registry.mutex);
-  auto vhost = core_.registry.find_vhost(vhost_name);
-  if (!vhost || (operator_policy ? vhost->operator_policies : vhost->policies).erase(name) == 0) {
-    lock.unlock();
-    return answer_already_deleted(
-        core_, definition::policy_key(vhost_name, name, operator_policy), answer,
-        PeerError::not_found("no policy '" + name + "' in vhost '" + vhost_name + "'"));
-  }
-  DefinitionBatch batch;
-  batch.erases.push_back(definition::policy_key(vhost_name, name, operator_policy));
-  auto changed = core_.registry.refresh_policies(*vhost);
-  core_.commit(lock, std::move(batch));
-  for (auto& [handle, settings] : changed) handle->apply(std::move(settings));
-  core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
+  delete_policy_rule(core_, vhost, name, operator_policy, std::move(answer));
 }
 
 std::vector<ParameterInfo> ManagementFace::parameters() {

@@ -113,7 +113,7 @@ void ManagementFace::put_topic_permission(TopicPermissionInfo info, Answer<bool>
                           definition::topic_permission_value(info));
   const bool is_new =
       vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(*rights)).second;
-  ++vhost->version;
+  core_.registry.rights_changed(*vhost, info.user);
   core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
 }
 
@@ -138,7 +138,7 @@ void ManagementFace::delete_topic_permission(std::string user, std::string vhost
     return answer(PeerError::not_found(
         "user '" + user + "' has no such topic permissions in vhost '" + vhost_name + "'"));
   }
-  ++vhost->version;
+  core_.registry.rights_changed(*vhost, user);
   core_.commit(lock, std::move(batch), [answer] { answer({}); });
 }
 

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "broker/backtracking_regex.h"
+#include "broker/pattern_literals.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/utf8.h"
@@ -58,7 +59,7 @@ std::chrono::nanoseconds cpu_time_of_thread() {
 struct Pattern::Compiled {
   std::unique_ptr<const RE2> linear;
   std::optional<BacktrackingRegex> backtracking;
-  std::string quoted;
+  std::string quoted, prefix;
   mutable std::atomic<uint64_t> times_out_of_steps{0};
 };
 
@@ -77,6 +78,7 @@ Result<Pattern, std::string> Pattern::compile(const std::string& text, Case lett
     if (!regex) return "invalid regular expression " + compiled->quoted + ": " + regex.error();
     compiled->backtracking = std::move(*regex);
   }
+  if (!ignore_case) compiled->prefix = literal_prefix(text);
   pattern.compiled_ = std::move(compiled);
   return pattern;
 }
@@ -108,6 +110,26 @@ bool Pattern::matches(std::string_view name) const {
 }
 
 bool Pattern::backtracks() const { return compiled_ && compiled_->backtracking; }
+
+std::string_view Pattern::prefix() const {
+  return compiled_ ? compiled_->prefix : std::string_view();
+}
+
+std::vector<Pattern::Clue> Pattern::clues() const {
+  if (!compiled_) return {};
+  std::vector<Clue> found;
+  if (compiled_->linear) found = required_literals(*compiled_->linear);
+  if (!prefix().empty()) found.push_back({as_in_clues(prefix())});
+  return found;
+}
+
+std::string Pattern::as_in_clues(std::string_view name) {
+  std::string lower(name);
+  for (char& c : lower) {
+    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
+  }
+  return lower;
+}
 
 bool PatternScan::matches(std::string_view name) {
   if (!gave_up_ && pattern_.backtracks() && names_++ % kNamesBetweenClockReads == 0) {

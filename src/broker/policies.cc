@@ -134,7 +134,7 @@ Overflow overflow_of(const std::string& word) {
 
 }  // namespace
 
-Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
+Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   bool known = false;
@@ -154,7 +154,7 @@ Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy) {
     if (auto complaint = complaint_about(key, value, operator_policy))
       return bad_request(*complaint);
   }
-  return Policy{std::move(info), std::move(*pattern)};
+  return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});
 }
 
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
@@ -180,12 +180,10 @@ std::vector<std::string> policy_keys_without_effect(const FieldTable& definition
 }
 
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target) {
-  const Policy* best = nullptr;
-  for (const auto& [key, policy] : policies) {
-    if (best && policy.info.priority <= best->info.priority) continue;
-    if (applies(policy.info.apply_to, target) && policy.pattern.matches(name)) best = &policy;
-  }
-  return best;
+  const auto fits = [target](const Policy& policy) {
+    return applies(policy.info.apply_to, target);
+  };
+  return policies.winner(name, fits).get();
 }
 
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy) {

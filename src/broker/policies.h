@@ -1,25 +1,28 @@
 #pragma once
 
-#include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "broker/rule_set.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/broker/pattern.h"
 #include "tarrymq/queue/queue_settings.h"
 
 namespace tarry {
 
+/// A checked policy. It never changes.
 struct Policy {
   PolicyInfo info;
   Pattern pattern;
+  std::vector<Pattern::Clue> clues;
 };
-/// By name, of one vhost.
-using PolicySet = std::map<std::string, Policy, std::less<>>;
+using SharedPolicy = std::shared_ptr<const Policy>;
+using PolicySet = RuleSet<Policy>;
 
 /// Checks pattern, apply-to and every key (retry-rules 7). Errors: 400 with the reason to show.
-Result<Policy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
+Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
 
 struct RemovedKey {
   std::string key, reason;

@@ -13,6 +13,7 @@
 #include "broker/misspelt_arguments.h"
 #include "broker/passwords.h"
 #include "broker/redrives.h"
+#include "broker/removal.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
@@ -63,9 +64,11 @@ class Recovery {
       if (auto read = sort_in(key, value); !read) return read;
     }
     if (auto made = make_names(); !made) return made;
+    find_rest_of_deleted_vhosts();
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
     clear_directories(directories);
+    remove_unused_exchanges();
     return {};
   }
 
@@ -79,11 +82,13 @@ class Recovery {
   Result<void, std::string> make_names();
   Result<void, std::string> make_retry_rules();
   Result<void, std::string> make_queue(const StoredDefinition& stored);
+  void find_rest_of_deleted_vhosts();
   void bring_queues_back();
   /// The three steps of it: on that shard, then once, then on that shard.
   void open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins);
   void make_queues_known(const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins);
   void make_bindings();
+  void remove_unused_exchanges();
   /// On that shard.
   void finish_moves_from(size_t shard) const;
   void clear_directories(const std::vector<QueueId>& directories);
@@ -93,6 +98,9 @@ class Recovery {
   std::map<Kind, std::vector<StoredDefinition>> stored_;
   std::vector<Returning> returning_;
   std::set<uint64_t> tombstones_;
+  /// The vhosts and names of the exchanges that had bindings to deleted destinations.
+  std::set<std::pair<std::string, std::string>> unbound_;
+  DefinitionBatch cleanup_;  // It finishes the deletions that a crash or stop has interrupted.
   std::map<Origin, std::vector<QueueId>> holders_;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> handles_;
 };
@@ -126,6 +134,7 @@ void Recovery::begin_anew() {
     batch.puts.emplace_back(definition::permission_key("/", user.name),
                             definition::permission_value(all));
     vhost->rights.emplace(user.name, std::move(rights));
+    registry.rights_changed(*vhost, user.name);
     registry.users.emplace(user.name, std::move(user));
   }
   core_.definitions.write_and_wait(std::move(batch));
@@ -169,6 +178,7 @@ Result<void, std::string> Recovery::make_names() {
     if (!configure || !write || !read)
       return "the permissions of user '" + info.user + "' are not valid regular expressions";
     vhost->rights[info.user] = Rights{info, *configure, *write, *read};
+    registry.rights_changed(*vhost, info.user);
   }
   for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
@@ -177,6 +187,7 @@ Result<void, std::string> Recovery::make_names() {
     if (!rights)
       return "the topic permissions of user '" + s.parts[1] + "': " + rights.error().text;
     vhost->topic_rights[s.parts[1]].insert_or_assign(s.parts[2], std::move(*rights));
+    registry.rights_changed(*vhost, s.parts[1]);
   }
   for (bool operators : {false, true}) {
     for (const StoredDefinition& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
@@ -186,14 +197,14 @@ Result<void, std::string> Recovery::make_names() {
           check_policy(definition::policy_from(s.parts[0], s.parts[1], s.table), operators);
       if (!policy)
         return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
-      if (policy->info.pattern.empty()) {
+      if ((*policy)->info.pattern.empty()) {
         // Early releases applied it to nothing, so this line explains what an upgrade changed.
         log_for("broker")->warn(
             "{} '{}' in vhost '{}' has an empty pattern and applies to every name; write .* if "
             "that is intended",
             operators ? "operator policy" : "policy", s.parts[1], s.parts[0]);
       }
-      (operators ? vhost->operator_policies : vhost->policies)[s.parts[1]] = std::move(*policy);
+      (operators ? vhost->operator_policies : vhost->policies).put(*policy);
     }
   }
   if (auto made = make_retry_rules(); !made) return made;
@@ -206,7 +217,7 @@ Result<void, std::string> Recovery::make_names() {
     auto exchange =
         Exchange::create({d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)});
     if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
-    vhost->exchanges[s.parts[1]] = std::move(*exchange);
+    vhost->add_exchange(std::move(*exchange));
   }
   for (const StoredDefinition& s : stored_[Kind::redrive]) {
     if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;
@@ -224,7 +235,7 @@ Result<void, std::string> Recovery::make_retry_rules() {
     if (!vhost) continue;
     auto rule = check_retry_rule(definition::retry_rule_from(s.parts[0], s.parts[1], s.table));
     if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
-    vhost->retry_rules[s.parts[1]] = std::move(*rule);
+    vhost->retry_rules.put(*rule);
   }
   return {};
 }
@@ -247,10 +258,28 @@ Result<void, std::string> Recovery::make_queue(const StoredDefinition& s) {
   r.entry->arguments = std::move(stored.declare.arguments);
   r.entry->declared = r.checked.settings;
   r.entry->retry_override = stored.retry_override;
-  core_.registry.refresh_policy(*r.vhost, r.checked.identity, *r.entry);
+  Registry::refresh_policy(*r.vhost, r.checked.identity, *r.entry);
   Registry::refresh_retry_rule(*r.vhost, r.checked.identity, *r.entry);
   returning_.push_back(std::move(r));
   return {};
+}
+
+/// The definition of a vhost is the first that its deletion erases (vhost_deletion.cc).
+void Recovery::find_rest_of_deleted_vhosts() {
+  for (const auto& [kind, definitions] : stored_) {
+    if (kind == Kind::user || kind == Kind::redrive) continue;
+    for (const StoredDefinition& s : definitions) {
+      const bool is_parameter = kind == Kind::parameter;
+      if (is_parameter && s.parts[0].empty()) continue;  // It is global.
+      if (core_.registry.vhosts.contains(s.parts[is_parameter ? 1 : 0])) continue;
+      cleanup_.erases.push_back(s.key);
+      if (is_parameter) core_.registry.parameters.erase({s.parts[0], s.parts[1], s.parts[2]});
+      if (kind != Kind::queue) continue;
+      const QueueId id = definition::queue_from(s.parts[1], s.table).id;
+      cleanup_.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
+      tombstones_.insert(id.value);
+    }
+  }
 }
 
 void Recovery::bring_queues_back() {
@@ -298,12 +327,13 @@ void Recovery::make_queues_known(
   refusal_ = decide();
   if (!refusal_.empty()) return;
   std::unique_lock lock(core_.registry.mutex);
-  for (Returning& r : returning_) core_.registry.add_queue(*r.vhost, r.entry);
+  for (Returning& r : returning_) r.vhost->add_queue(r.entry);
   make_bindings();
+  if (!cleanup_.empty()) core_.definitions.write(std::move(cleanup_), [] {});
   for (auto& [name, vhost] : core_.registry.vhosts) {
     link_holding_queues(*vhost);
     // make_queue() has applied the policies to the queues.
-    for (auto& named : vhost->exchanges) core_.registry.refresh_policy(*vhost, *named.second);
+    for (auto& named : vhost->exchanges) Registry::refresh_policy(*vhost, *named.second);
   }
   for (const auto& found : origins) {
     for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
@@ -319,14 +349,33 @@ void Recovery::make_bindings() {
     DefinitionBatch nothing_new;
     BindingSpec spec = definition::binding_from(s.table);
     auto bound = core_.registry.bind(*vhost, spec, nothing_new);
-    if (!bound) {
+    if (!bound && bound.error().code == 404) {
+      // One of its ends was deleted, and the removal of the bindings was interrupted (removal.h).
+      cleanup_.erases.push_back(s.key);
+      unbound_.emplace(vhost->name, spec.source);
+    } else if (!bound) {
       log_for("broker")->error("binding from '{}' to '{}' in vhost '{}' left out: {}", spec.source,
                                spec.destination, s.parts[0], bound.error().text);
     } else if (!*bound) {
       // Commit b09eec7 stored equivalent bindings twice if they held a NaN. An unbind erases only
       // the record that was loaded, so this one would bring the binding back.
-      core_.definitions.write({{}, {s.key}}, [] {});
+      cleanup_.erases.push_back(s.key);
     }
+  }
+}
+
+void Recovery::remove_unused_exchanges() {
+  for (const auto& [vhost_name, name] : unbound_) {
+    Removal::Lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(vhost_name);
+    const Exchange* exchange = vhost->find_exchange(name);
+    if (exchange == nullptr) continue;
+    Removal removal(core_, vhost);
+    removal.remove_if_unused(*exchange);
+    Slice whole;
+    whole.grant_at_least(SIZE_MAX);
+    removal.proceed(whole);
+    removal.commit(lock);
   }
 }
 

@@ -16,6 +16,7 @@
 
 #include "broker/policies.h"
 #include "broker/queue_index.h"
+#include "broker/reservations.h"
 #include "broker/retry_rule.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/queue/queue_handle.h"
@@ -29,7 +30,8 @@ namespace tarry {
 /// Look-up by string_view in maps with string keys.
 struct NameHash {
   using is_transparent = void;
-  size_t operator()(std::string_view s) const noexcept { return std::hash<std::string_view>{}(s); }
+  // Without noexcept the map stores each hash, and so it grows without reading the names.
+  size_t operator()(std::string_view s) const { return std::hash<std::string_view>{}(s); }
 };
 template <class T>
 using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
@@ -39,6 +41,7 @@ struct QueueEntry {
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool overflow_declared = false;
   uint32_t position = 0;         // in Vhost::queue_index
+  uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared
   QueueSettings declared;        // by the arguments alone
   RetryOverride retry_override;  // retry-rules 36
@@ -70,21 +73,30 @@ struct TopicRights {
   Pattern write, read;
 };
 
+/// The exclusive queues of one connection.
+struct ExclusiveQueues {
+  std::vector<QueueEntry*> queues;
+  bool abandoned = false;  // The connection has ended, and the queues await their removal.
+};
+
 struct Vhost {
   explicit Vhost(std::string n) : name(std::move(n)) {}
   const std::string name;
   VhostInfo about;  // what is set by hand; the numbers in it are not kept up
-  bool deleted = false;
+  bool deleted = false;  // Its content may still await removal, but no lookup finds it.
   QueueNumbers past;  // counters of queues that are gone
   const std::shared_ptr<ExchangeFigures> default_exchange = std::make_shared<ExchangeFigures>();
   ByName<std::unique_ptr<Exchange>> exchanges;  // without the default one
+  std::map<std::string_view, Exchange*> exchanges_by_name;
   /// For each exchange that is the destination of bindings, the exchanges that they come from.
   ByName<std::set<std::string>> exchange_sources;
   ByName<std::shared_ptr<QueueEntry>> queues;
+  std::map<std::string_view, QueueEntry*> queues_by_name;
   QueueIndex queue_index;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> by_id;
-  std::unordered_map<ConnectionId, std::vector<std::shared_ptr<QueueHandle>>>
-      exclusive;                                      // by owner
+  std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
+  size_t holding_queues = 0, abandoned_queues = 0;
+  Reservations reserved_queue_names, reserved_exchange_names;
   std::map<std::string, Rights, std::less<>> rights;  // by user
   std::map<std::string, std::map<std::string, TopicRights, std::less<>>, std::less<>>
       topic_rights;  // by user, exchange
@@ -93,9 +105,22 @@ struct Vhost {
   std::atomic<uint64_t> version{1};
 
   Exchange* find_exchange(std::string_view name_) const;
+  /// Does not find abandoned queues.
   std::shared_ptr<QueueEntry> find_queue(std::string_view name_) const;
+  /// Returns true for an exclusive queue whose connection has ended.
+  bool is_abandoned(const QueueEntry& entry) const;
   /// Below 0: none.
   int64_t limit(std::string_view what) const;
+
+  void add_queue(std::shared_ptr<QueueEntry> entry);
+  void add_exchange(std::unique_ptr<Exchange> exchange);
+  void abandon_queues_of(ConnectionId owner);
+  /// These two leave the bindings and the stored definition to the caller (removal.h). The first
+  /// may destroy `entry`, and the second returns null if there is no such exchange.
+  void drop_queue(const QueueEntry& entry);
+  std::unique_ptr<Exchange> take_exchange(std::string_view name_);
+  /// Notes that the exchange `source` no longer has bindings to `destination`.
+  void forget_source(const Destination& destination, const std::string& source);
 };
 /// 400: no regular expression. The error names which.
 Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info);
@@ -114,54 +139,40 @@ class Registry {
  public:
   mutable std::shared_mutex mutex;
   std::map<std::string, std::shared_ptr<Vhost>, std::less<>> vhosts;
+  /// Deleted vhosts whose content is still being removed. Their names are reserved.
+  std::map<std::string, std::shared_ptr<Vhost>, std::less<>> leaving_vhosts;
+  Reservations reserved_vhost_names;
   std::map<std::string, UserInfo, std::less<>> users;
+  /// For each user, the vhosts in which it has permissions or topic permissions. Leaving vhosts may
+  /// be among them.
+  ByName<std::set<std::string>> vhosts_of_user;
   std::map<ParameterKey, ParameterInfo> parameters;
   QueueNumbers past;  // counters of vhosts that are gone
 
   std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
+  std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;
 
   /// With its pre-declared exchanges, which are in no definition.
   std::shared_ptr<Vhost> add_vhost(const std::string& name);
-  void add_queue(Vhost& vhost, std::shared_ptr<QueueEntry> entry);
-  void remove_queue(Vhost& vhost, const std::shared_ptr<QueueEntry>& entry, DefinitionBatch& batch);
-  /// Bindings from and to it go too, and auto-delete exchanges that lose their last binding by
-  /// that.
-  void remove_exchange(Vhost& vhost, std::string_view name, DefinitionBatch& batch);
-  /// Told of each holding queue that goes with its exchange (holding.h). Set before anything is
-  /// removed.
-  std::function<void(std::shared_ptr<QueueHandle>)> on_holding_queue_removed;
+  /// Call this after every change of the user's permissions or topic permissions in the vhost.
+  void rights_changed(Vhost& vhost, const std::string& user);
   Result<bool, PeerError> bind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch);
-  /// True if there was one.
+  /// Returns true if there was one. The caller removes an auto-delete exchange that is left empty.
   bool unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch);
 
   /// Computes what policies say about the queue; true if that changed since. The settings are then
   /// to be applied.
-  bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry) const;
-  void refresh_policy(const Vhost& vhost, Exchange& exchange) const;
+  static bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
+  static void refresh_policy(const Vhost& vhost, Exchange& exchange);
   /// The same for the retry rules.
   static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                  QueueEntry& entry);
-  /// All of a vhost. Returns the queues that are to be told, once the lock is no longer held: a
-  /// queue that gets tighter limits may dead-letter at once, which looks into the registry.
-  std::vector<std::pair<std::shared_ptr<QueueHandle>, QueueSettings>> refresh_policies(
-      Vhost& vhost);
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;
 
  private:
-  /// These two return the auto-delete exchanges that lost their last binding. The caller removes
-  /// them.
-  std::vector<std::string> unbind_destination(Vhost& vhost, const Destination& destination,
-                                              bool stored, const std::vector<std::string>& sources,
-                                              DefinitionBatch& batch);
-  std::vector<std::string> remove_one_exchange(Vhost& vhost, std::string_view name,
-                                               DefinitionBatch& batch);
   std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
                                             bool& stored) const;
 };
-
-/// Policies and retry rules are matched under the registry's exclusive lock. This tries a pattern
-/// that may be slow on a copy of the vhost's names first. It takes the lock itself.
-bool too_slow_on_names(const Registry& registry, std::string_view vhost, const Pattern& pattern);
 
 /// Names that a client may not declare: `amq.`.
 bool is_reserved_name(std::string_view name);

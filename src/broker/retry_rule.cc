@@ -13,16 +13,7 @@ Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
     return bad_request("min is missing: it sets the first delay in milliseconds");
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
-  return std::make_shared<const RetryRule>(RetryRule{std::move(info), std::move(*pattern)});
-}
-
-SharedRetryRule winning_retry_rule(const RetryRuleSet& rules, std::string_view queue) {
-  const SharedRetryRule* best = nullptr;
-  for (const auto& [name, rule] : rules) {
-    if (best && rule->info.priority <= (*best)->info.priority) continue;
-    if (rule->pattern.matches(queue)) best = &rule;
-  }
-  return best ? *best : nullptr;
+  return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});
 }
 
 }  // namespace tarry

@@ -4,11 +4,8 @@
 #include <unordered_map>
 #include <utility>
 
-#include "broker/definition_codec.h"
-#include "broker/definition_memory.h"
-#include "broker/in_force.h"
 #include "broker/queue_retry.h"
-#include "broker/success.h"
+#include "broker/rule_changes.h"
 #include "broker/wording.h"
 
 namespace tarry {
@@ -32,7 +29,7 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const st
 void add_to_preview(const RetryRuleSet& rules, const SharedRetryRule& rule, RuleCandidate queue,
                     RetryRulePreview& out) {
   const bool matches = rule->pattern.matches(queue.name);
-  const SharedRetryRule winner = matches ? winning_retry_rule(rules, queue.name) : nullptr;
+  const SharedRetryRule winner = matches ? rules.winner(queue.name) : nullptr;
   if (winner != rule) {
     if (queue.covered_now) out.no_longer_covered.push_back(queue.name);
     if (winner) out.overruled.push_back({std::move(queue.name), winner->info.name});
@@ -98,14 +95,14 @@ Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(rule->info.vhost);
     if (!vhost) return no_vhost(rule->info.vhost);
-    rules = vhost->retry_rules;
+    for (const auto& [name, other] : vhost->retry_rules) rules.put(other);
     queues.reserve(vhost->queues.size());
     vhost->queue_index.walk({.name = true}, [&](const QueueIndex::Item& queue) {
       if (queue.identity->type != QueueType::holding)
         queues.push_back(candidate_of(*vhost, *queue.entry, rule->info.name));
     });
   }
-  rules.insert_or_assign(rule->info.name, rule);
+  rules.put(rule);
   std::ranges::sort(queues, {}, &RuleCandidate::name);
   RetryRulePreview out{{rule->info}};
   for (RuleCandidate& queue : queues) add_to_preview(rules, rule, std::move(queue), out);
@@ -116,44 +113,13 @@ Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
 }
 
 void RetryRuleFace::put(RetryRuleInfo info, Answer<bool> answer) {
-  const auto checked = check(std::move(info));
-  if (!checked) return answer(checked.error());
-  const RetryRuleInfo& rule = (*checked)->info;
-  std::unique_lock lock(core_.registry.mutex);
-  auto vhost = core_.registry.find_vhost(rule.vhost);
-  const bool is_new = vhost && !vhost->retry_rules.contains(rule.name);
-  if (!vhost || (is_new && !definitions_may_grow())) {
-    lock.unlock();
-    return answer(vhost ? no_memory_for(named("retry rule", rule.name, rule.vhost))
-                        : no_vhost(rule.vhost));
-  }
-  vhost->retry_rules.insert_or_assign(rule.name, *checked);
-  DefinitionBatch batch;
-  batch.puts.emplace_back(definition::retry_rule_key(rule.vhost, rule.name),
-                          definition::retry_rule_value(rule));
-  core_.commit(lock, std::move(batch));
-  spread(std::move(vhost),
-         [done = once_in_force(core_, std::move(answer)), is_new] { done(success(is_new)); });
+  const auto rule = prepare_retry_rule(core_, std::move(info));
+  if (!rule) return answer(rule.error());
+  put_rules(core_, (*rule)->info.vhost, {{}, {}, {*rule}}, std::move(answer));
 }
 
-void RetryRuleFace::remove(std::string vhost_name, std::string name, Answer<void> answer) {
-  const std::string key = definition::retry_rule_key(vhost_name, name);
-  std::unique_lock lock(core_.registry.mutex);
-  auto vhost = core_.registry.find_vhost(vhost_name);
-  if (!vhost || vhost->retry_rules.erase(name) == 0) {
-    lock.unlock();
-    return answer_already_deleted(
-        core_, key, answer, PeerError::not_found("no " + named("retry rule", name, vhost_name)));
-  }
-  core_.commit(lock, {{}, {key}});
-  spread(std::move(vhost), [done = once_in_force(core_, std::move(answer))] { done({}); });
-}
-
-/// Rejections that clients have sent before the change are handled first, with the old settings.
-void RetryRuleFace::spread(std::shared_ptr<Vhost> vhost, std::function<void()> then) {
-  after_what_was_sent(core_, [this, vhost = std::move(vhost), then = std::move(then)] {
-    sweeps_.request(vhost, [this, then] { core_.when_durable(then); });
-  });
+void RetryRuleFace::remove(std::string vhost, std::string name, Answer<void> answer) {
+  delete_retry_rule(core_, vhost, name, std::move(answer));
 }
 
 }  // namespace tarry

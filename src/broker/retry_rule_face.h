@@ -1,12 +1,10 @@
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "broker/core.h"
-#include "broker/retry_rule_sweeps.h"
 #include "tarrymq/broker/retry_rules.h"
 
 namespace tarry {
@@ -14,7 +12,7 @@ namespace tarry {
 /// RetryRuleOperations on the registry.
 class RetryRuleFace final : public RetryRuleOperations {
  public:
-  explicit RetryRuleFace(Core& core) : core_(core), sweeps_(core) {}
+  explicit RetryRuleFace(Core& core) : core_(core) {}
 
   std::vector<RetryRuleState> list(const std::string& vhost) override;
   Result<RetryRulePreview, PeerError> preview(RetryRuleInfo info) override;
@@ -23,11 +21,8 @@ class RetryRuleFace final : public RetryRuleOperations {
 
  private:
   Result<SharedRetryRule, PeerError> check(RetryRuleInfo info) const;
-  /// Calls `then` when the queues have been sent their settings and the rules are durable.
-  void spread(std::shared_ptr<Vhost> vhost, std::function<void()> then);
 
   Core& core_;
-  RetryRuleSweeps sweeps_;
 };
 
 }  // namespace tarry

@@ -115,6 +115,13 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
                                             "' contains reserved prefix 'amq.*'"));
   }
   if (vhost_->deleted) return refuse(PeerError::not_found("no vhost '" + name() + "'"));
+  if (vhost_->reserved_exchange_names.contains(declare.name)) {
+    return vhost_->reserved_exchange_names.wait_for(
+        declare.name,
+        back_on_this_shard([self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
+          self->declare_exchange(kept.actor(), declare, answer);
+        }));
+  }
   for (const char* argument : {"alternate-exchange", "x-alternate-exchange"}) {
     const FieldValue* other = declare.arguments.find(argument);
     if (!other || !other->text()) continue;
@@ -143,9 +150,8 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
                             definition::exchange_value((*exchange)->spec()));
   }
   if ((*exchange)->delays()) add_holding_queue(core_, *vhost_, **exchange, *holding, batch);
-  core_.registry.refresh_policy(*vhost_, **exchange);
-  vhost_->exchanges[declare.name] = std::move(*exchange);
-  ++vhost_->version;
+  Registry::refresh_policy(*vhost_, **exchange);
+  vhost_->add_exchange(std::move(*exchange));
   if (!declare.durable) {
     lock.unlock();
     return answer({});
@@ -180,13 +186,23 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
     return refuse(
         PeerError::precondition_failed(exchange_named(exchange_name, name()) + " in use"));
   }
-  DefinitionBatch batch;
-  core_.registry.remove_exchange(*vhost_, exchange_name, batch);
-  if (batch.empty()) {
-    lock.unlock();
-    return tell(answer, {}, earlier);
+  Removal removal(core_, vhost_);
+  removal.remove_exchange(exchange_name);
+  finish_exchange_removal(lock, removal, exchange_name, earlier, answer);
+}
+
+void VhostFace::finish_exchange_removal(Lock& lock, Removal& removal, const std::string& exchange,
+                                        Stored earlier, const VhostAnswer<void>& answer) {
+  if (removal.proceed(core_.sliced.slice_of_turn())) {
+    const Stored stored = removal.batch().empty() ? earlier : Stored::not_yet;
+    removal.commit(lock);
+    return tell(answer, {}, stored);
   }
-  core_.commit(lock, std::move(batch));
+  removal.finish(lock);
+  lock.lock();
+  if (vhost_->reserved_exchange_names.contains(exchange))
+    return tell_when_released(lock, vhost_->reserved_exchange_names, exchange, answer, {});
+  lock.unlock();
   tell(answer, {}, Stored::not_yet);
 }
 
@@ -295,11 +311,11 @@ void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> a
       return tell(answer, {}, binding_stored(core_, name(), spec, {}));
     return answer(allowed.error());
   }
-  DefinitionBatch batch;
-  core_.registry.unbind(*vhost_, spec, batch);
-  const Stored stored = binding_stored(core_, name(), spec, batch);
-  core_.commit(lock, std::move(batch));
-  tell(answer, {}, stored);
+  Removal removal(core_, vhost_);
+  if (core_.registry.unbind(*vhost_, spec, removal.batch()))
+    removal.remove_if_unused(*vhost_->find_exchange(spec.source));
+  const Stored earlier = binding_stored(core_, name(), spec, removal.batch());
+  finish_exchange_removal(lock, removal, spec.source, earlier, answer);
 }
 
 Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view exchange,
@@ -340,7 +356,11 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   }
   for (QueueId id : walked.queues) {
     auto it = vhost_->by_id.find(id);
-    if (it != vhost_->by_id.end()) targets.push_back(it->second);
+    if (it == vhost_->by_id.end()) continue;
+    const QueueIdentity& queue = it->second->identity;
+    if (queue.exclusive && vhost_->abandoned_queues > 0 && !vhost_->find_queue(queue.name))
+      continue;
+    targets.push_back(it->second);
   }
   Routed routed{walked.cacheable && more_keys.empty(), std::move(figures), walked.held, false,
                 walked.deduplicates};

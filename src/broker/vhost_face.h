@@ -9,6 +9,7 @@
 
 #include "broker/core.h"
 #include "broker/registry.h"
+#include "broker/removal.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -60,6 +61,21 @@ class VhostFace final : public VhostPort {
     if (stored == Stored::yes || !answer.waits_for_disk()) return answer(std::move(result), stored);
     core_.when_durable([answer, result = std::move(result)] { answer(result); });
   }
+  /// Answers with `result` once the name is no longer reserved. It unlocks `lock`.
+  template <class T>
+  void tell_when_released(Lock& lock, Reservations& names, std::string_view reserved,
+                          const VhostAnswer<T>& answer,
+                          std::type_identity_t<Result<T, PeerError>> result) {
+    names.wait_for(reserved, back_on_this_shard([self = core_.face(vhost_), answer, result] {
+                     // The lock is free again only when the last change has been handed over.
+                     Lock(self->core_.registry.mutex).unlock();
+                     self->tell(answer, result, Stored::not_yet);
+                   }));
+    lock.unlock();
+  }
+  /// Finishes the removal of an exchange, and answers when its bindings are gone too.
+  void finish_exchange_removal(Lock& lock, Removal& removal, const std::string& exchange,
+                               Stored earlier, const VhostAnswer<void>& answer);
   Result<void, PeerError> check(const Actor& actor, Right right, std::string_view kind,
                                 std::string_view queue) const {
     return Core::check_right(*vhost_, actor.login, right, kind, queue);
@@ -86,6 +102,9 @@ class VhostFace final : public VhostPort {
   void redeclare_queue(const Actor& actor, QueueDeclare declare, std::shared_ptr<QueueEntry> entry,
                        VhostAnswer<QueueDeclared> answer);
   void create_queue(const Actor& actor, QueueDeclare declare, VhostAnswer<QueueDeclared> answer);
+  void answer_deleted(const std::string& queue, uint64_t messages,
+                      const std::optional<std::vector<std::string>>& keys,
+                      const VhostAnswer<uint64_t>& answer);
   /// The counts of a queue that was there; if it ended meanwhile, `again` runs instead.
   void answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
                      VhostAnswer<QueueDeclared> answer, std::function<void()> again);

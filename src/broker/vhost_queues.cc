@@ -4,6 +4,7 @@
 #include "broker/definition_codec.h"
 #include "broker/definition_memory.h"
 #include "broker/desk.h"
+#include "broker/exclusive_queues.h"
 #include "broker/foreign_arguments.h"
 #include "broker/holding.h"
 #include "broker/kept_actor.h"
@@ -48,7 +49,7 @@ Result<std::shared_ptr<QueueEntry>, PeerError> VhostFace::usable_queue(
   if (is_internal_queue_name(queue)) return internal_queue(queue, name());
   if (auto right_there = check(actor, right, "queue", queue); !right_there)
     return right_there.error();
-  auto entry = vhost_->deleted ? nullptr : vhost_->find_queue(queue);
+  auto entry = vhost_->find_queue(queue);
   if (!entry) return no_queue(queue, name());
   if (locked_for(*entry, actor)) return locked_queue(queue, name());
   return entry;
@@ -129,7 +130,7 @@ void VhostFace::declare_passive(const Actor& actor, const std::string& queue,
   std::optional<PeerError> error;
   {
     std::shared_lock lock(core_.registry.mutex);
-    entry = vhost_->deleted ? nullptr : vhost_->find_queue(queue);
+    entry = vhost_->find_queue(queue);
     if (!entry)
       error = no_queue(queue, name());
     else if (locked_for(*entry, actor))
@@ -219,13 +220,13 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
     return answer(foreign.error());
+  const auto again = [&]() -> Task {
+    return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
+      self->declare_queue_unchecked(kept.actor(), declare, answer);
+    };
+  };
   const auto id = core_.next_queue_id(checked->identity.durable);
-  if (!id) {
-    return core_.when_queue_id(
-        [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
-          self->declare_queue_unchecked(kept.actor(), declare, answer);
-        });
-  }
+  if (!id) return core_.when_queue_id(again());
   Lock lock(core_.registry.mutex);
   if (auto right = check_dead_letter_rights(actor, declare); !right) {
     lock.unlock();
@@ -242,11 +243,15 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     redeclare_queue(actor, std::move(declare), std::move(other), std::move(answer));
     return;
   }
+  if (const auto abandoned = vhost_->queues.find(declare.name); abandoned != vhost_->queues.end()) {
+    remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);
+    return declare_queue_unchecked(actor, std::move(declare), std::move(answer));
+  }
+  if (vhost_->reserved_queue_names.contains(declare.name))
+    return vhost_->reserved_queue_names.wait_for(declare.name, back_on_this_shard(again()));
   const int64_t limit = vhost_->limit("max-queues");
-  auto counts = [](const auto& queue) {
-    return queue.second->identity().type != QueueType::holding;
-  };
-  if (limit >= 0 && std::ranges::count_if(vhost_->queues, counts) >= limit) {
+  const size_t counted = vhost_->queues.size() - vhost_->holding_queues - vhost_->abandoned_queues;
+  if (limit >= 0 && counted >= static_cast<uint64_t>(limit)) {
     lock.unlock();
     answer(PeerError::precondition_failed("cannot declare " + queue_named(declare.name, name()) +
                                           ": queue limit in vhost '" + name() + "' (" +
@@ -264,11 +269,11 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   entry->declared = checked->settings;
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
-  core_.registry.refresh_policy(*vhost_, checked->identity, *entry);
+  Registry::refresh_policy(*vhost_, checked->identity, *entry);
   Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
   entry->handle =
       home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
-  core_.registry.add_queue(*vhost_, entry);
+  vhost_->add_queue(entry);
   log_if_rule_skips(*entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   DefinitionBatch batch;
@@ -291,16 +296,20 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   auto entry = usable_queue(actor, Right::configure, queue);
   // The answer waits for changes to these definitions. They include an earlier deletion of this
   // name, and the auto-delete exchanges that even a transient queue can take with it.
-  std::vector<std::string> keys{definition::queue_key(name(), queue)};
-  if (entry) {
+  // With many exchanges it waits for all changes instead.
+  constexpr size_t kSourcesCheckedMax = 32;
+  std::optional<std::vector<std::string>> keys;
+  if (!entry || (*entry)->sources.size() <= kSourcesCheckedMax)
+    keys.emplace().push_back(definition::queue_key(name(), queue));
+  if (entry && keys) {
     for (const std::string& source : (*entry)->sources)
-      keys.push_back(definition::exchange_key(name(), source));
+      keys->push_back(definition::exchange_key(name(), source));
   }
   lock.unlock();
   if (!entry) {
     // Deleting what is not there is no error (docs/protocol-decisions.md).
     if (entry.error().code == 404)
-      tell(answer, success(uint64_t{0}), core_.stored(keys.front()));
+      answer_deleted(queue, 0, keys, answer);
     else
       answer(entry.error());
     return;
@@ -315,12 +324,23 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
       return;
     }
     self->core_.forget_queue(*handle);
-    const uint64_t taken = reply.error ? 0 : reply.message_count;
-    const bool unstored = std::ranges::any_of(
-        keys, [&](const std::string& key) { return self->core_.stored(key) == Stored::not_yet; });
-    self->tell(answer, success(taken), unstored ? Stored::not_yet : Stored::yes);
+    self->answer_deleted(handle->identity.name, reply.error ? 0 : reply.message_count, keys,
+                         answer);
   });
   handle->remove(if_unused, if_empty, desk->me(), token);
+}
+
+void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
+                               const std::optional<std::vector<std::string>>& keys,
+                               const VhostAnswer<uint64_t>& answer) {
+  Lock lock(core_.registry.mutex);
+  if (vhost_->reserved_queue_names.contains(queue))
+    return tell_when_released(lock, vhost_->reserved_queue_names, queue, answer, success(messages));
+  lock.unlock();
+  const bool unstored = !keys || std::ranges::any_of(*keys, [&](const std::string& key) {
+    return core_.stored(key) == Stored::not_yet;
+  });
+  tell(answer, success(messages), unstored ? Stored::not_yet : Stored::yes);
 }
 
 void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) {
@@ -341,34 +361,9 @@ void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<u
 }
 
 void VhostFace::connection_closed(ConnectionId connection) {
-  if (connection == ConnectionId{}) return;
   // Without a shard the process is ending, and nothing of an exclusive queue outlives it.
-  ShardDesk* desk = core_.desk();
-  if (!desk) return;
-  std::vector<std::shared_ptr<QueueHandle>> owned;
-  {
-    Lock lock(core_.registry.mutex);
-    auto it = vhost_->exclusive.find(connection);
-    if (it == vhost_->exclusive.end()) return;
-    owned = it->second;
-    // Their names are free from here on: a client that comes back at once may declare them again.
-    DefinitionBatch batch;
-    for (const auto& handle : owned) {
-      auto entry = vhost_->find_queue(handle->identity.name);
-      if (!entry || entry->handle != handle) continue;
-      core_.registry.remove_queue(*vhost_, entry, batch);
-      vhost_->by_id[handle->id] = handle;  // The router needs it for the last dead letters.
-      core_.queues_deleted.fetch_add(1, std::memory_order_relaxed);
-    }
-    core_.commit(lock, std::move(batch));
-  }
-  for (const auto& handle : owned) {
-    const uint64_t token = desk->expect([core = &core_, vhost = vhost_, handle](const QueueReply&) {
-      const Lock lock(core->registry.mutex);
-      vhost->by_id.erase(handle->id);
-    });
-    handle->remove(false, false, desk->me(), token);
-  }
+  if (connection != ConnectionId{} && core_.desk())
+    abandon_exclusive_queues(core_, vhost_, connection);
 }
 
 }  // namespace tarry

@@ -20,7 +20,7 @@ class VhostWalk final : public RouteLookup {
   QueueId find_queue(std::string_view name) override {
     if (is_internal_queue_name(name)) return {};
     auto it = vhost_.queues.find(name);
-    if (it != vhost_.queues.end()) return it->second->handle->id;
+    if (it != vhost_.queues.end()) return vhost_.deleted ? QueueId{} : it->second->handle->id;
     return has_line_end(name) ? find_queue(without_line_ends(name)) : QueueId{};
   }
 

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "tarrymq/runtime/result.h"
 
@@ -34,6 +35,14 @@ class Pattern {
   bool matches(std::string_view name) const;
   /// Returns true if a match may take more than linear time.
   bool backtracks() const;
+
+  /// Returns a text with which every matching name begins. It may be empty.
+  std::string_view prefix() const;
+  /// Every matching name contains at least one text of a clue, once as_in_clues() has lowered it.
+  using Clue = std::vector<std::string>;
+  /// There may be none. This costs as much as compiling the pattern.
+  std::vector<Clue> clues() const;
+  static std::string as_in_clues(std::string_view name);
 
  private:
   struct Compiled;

@@ -58,7 +58,7 @@ TEST(Policies, BadThingsAre400AndNameTheKey) {
 
 TEST(Policies, HighestPriorityThatMatchesRules) {
   PolicySet set;
-  auto add = [&](PolicyInfo p) { set[p.name] = *check_policy(p, false); };
+  auto add = [&](PolicyInfo p) { set.put(*check_policy(p, false)); };
   add(info("low", "^a", 1, number("max-length", 1)));
   add(info("high", "^ab", 5, number("max-length", 2), "queues"));
   add(info("exchanges", "", 9, {{{"alternate-exchange", FieldValue::text("x")}}}, "exchanges"));
@@ -128,8 +128,8 @@ TEST(Policies, Rule7_DefaultLimitCountsOnlyIfNeitherArgumentNorPolicySaysOne) {
 
 TEST(Policies, AnEmptyPatternRulesEveryName) {
   for (const bool operators : {false, true}) {
-    const PolicySet set{
-        {"all", *check_policy(info("all", "", 0, number("max-length", 2)), operators)}};
+    PolicySet set;
+    set.put(*check_policy(info("all", "", 0, number("max-length", 2)), operators));
     EXPECT_NE(ruling_policy(set, "any", PolicyTarget::classic_queue), nullptr);
     EXPECT_NE(ruling_policy(set, "amq.gen-1", PolicyTarget::quorum_queue), nullptr);
   }

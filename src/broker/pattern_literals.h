@@ -1,0 +1,24 @@
+#pragma once
+
+// Finds the literal texts that a regular expression requires of a name.
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tarrymq/broker/pattern.h"
+
+namespace re2 {
+class RE2;
+}
+
+namespace tarry {
+
+/// Returns a text with which every match of this case-sensitive expression begins the name. It is
+/// empty if there is none, and also if the expression is too unusual to be sure.
+std::string literal_prefix(std::string_view expression);
+
+/// Returns the clues that RE2's own analysis finds.
+std::vector<Pattern::Clue> required_literals(const re2::RE2& expression);
+
+}  // namespace tarry
