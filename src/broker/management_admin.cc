@@ -133,7 +133,7 @@ void ManagementFace::delete_user(std::string name, Answer<void> answer) {
   core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
 }
 
-std::vector<PermissionInfo> ManagementFace::permissions() {
+std::vector<PermissionInfo> ManagementFace::permissions(const Scope&) {
   std::shared_lock lock(core_.registry.mutex);
   std::vector<PermissionInfo> out;
   for (const auto& [name, vhost] : core_.registry.vhosts) {

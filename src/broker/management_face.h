@@ -36,10 +36,10 @@ class ManagementFace final : public Management {
   void delete_user(std::string name, Answer<void> answer) override;
   void put_user_limit(std::string user, std::string limit, std::optional<int64_t> value,
                       Answer<void> answer) override;
-  std::vector<PermissionInfo> permissions() override;
+  std::vector<PermissionInfo> permissions(const Scope& scope) override;
   void put_permission(PermissionInfo info, Answer<bool> answer) override;
   void delete_permission(std::string user, std::string vhost, Answer<void> answer) override;
-  std::vector<TopicPermissionInfo> topic_permissions() override;
+  std::vector<TopicPermissionInfo> topic_permissions(const Scope& scope) override;
   void put_topic_permission(TopicPermissionInfo info, Answer<bool> answer) override;
   void delete_topic_permission(std::string user, std::string vhost, std::string exchange,
                                Answer<void> answer) override;
@@ -47,9 +47,10 @@ class ManagementFace final : public Management {
   WallTime now() override;
   TimeOfDay time_of_day() override;
   OverviewInfo overview(const Scope& scope) override;
-  std::vector<VhostInfo> vhosts() override;
+  std::vector<VhostInfo> vhosts(const Scope& scope) override;
   OverviewInfo overview_without_totals() override;
-  std::vector<VhostInfo> vhosts_without_totals() override;
+  std::vector<VhostInfo> vhosts_without_totals(const Scope& scope) override;
+  OverviewInfo node_overview() override;
   std::vector<ExchangeInfo> exchanges(const Scope& scope) override;
   std::optional<ExchangeInfo> exchange(std::string_view vhost, std::string_view name) override;
   std::vector<QueueInfo> queues(const Scope& scope) override;
@@ -61,6 +62,9 @@ class ManagementFace final : public Management {
   void consumers(const Scope& scope,
                  std::function<void(std::vector<ConsumerView>)> answer) override;
   std::shared_ptr<const ConnectionFigures> connection(ConnectionId id) override;
+  std::shared_ptr<const ConnectionFigures> connection_named(std::string_view name) override;
+  void channel_consumers(ConnectionId connection, uint16_t channel,
+                         std::function<void(std::vector<ConsumerView>)> answer) override;
   void look_at_queue(std::string vhost, std::string queue,
                      std::function<void(QueueLook)> answer) override;
   bool close_connection(std::string_view name, std::string reason) override;
@@ -96,10 +100,14 @@ class ManagementFace final : public Management {
                           std::optional<RetryOverride> changes, Answer<void> answer) override;
 
   std::vector<PolicyInfo> policies(const Scope& scope, bool operator_policies) override;
+  std::optional<PolicyInfo> policy(std::string_view vhost, std::string_view name,
+                                   bool operator_policy) override;
   void put_policy(PolicyInfo policy, bool operator_policy, Answer<bool> answer) override;
   void delete_policy(std::string vhost, std::string name, bool operator_policy,
                      Answer<void> answer) override;
   std::vector<ParameterInfo> parameters() override;
+  std::optional<ParameterInfo> parameter(const std::string& component, const std::string& vhost,
+                                         const std::string& name) override;
   void put_parameter(ParameterInfo parameter, Answer<bool> answer) override;
   void delete_parameter(std::string component, std::string vhost, std::string name,
                         Answer<void> answer) override;

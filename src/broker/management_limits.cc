@@ -84,7 +84,7 @@ void ManagementFace::put_vhost_limit(std::string name, std::string limit,
   core_.commit(lock, std::move(batch), [answer] { answer({}); });
 }
 
-std::vector<TopicPermissionInfo> ManagementFace::topic_permissions() {
+std::vector<TopicPermissionInfo> ManagementFace::topic_permissions(const Scope&) {
   std::shared_lock lock(core_.registry.mutex);
   std::vector<TopicPermissionInfo> out;
   for (const auto& [name, vhost] : core_.registry.vhosts) {

@@ -296,8 +296,10 @@ OverviewInfo ManagementFace::make_overview(const Scope& scope, bool with_totals)
   return info;
 }
 
-std::vector<VhostInfo> ManagementFace::vhosts() { return make_vhosts(true); }
-std::vector<VhostInfo> ManagementFace::vhosts_without_totals() { return make_vhosts(false); }
+std::vector<VhostInfo> ManagementFace::vhosts(const Scope&) { return make_vhosts(true); }
+std::vector<VhostInfo> ManagementFace::vhosts_without_totals(const Scope&) {
+  return make_vhosts(false);
+}
 
 std::vector<VhostInfo> ManagementFace::make_vhosts(bool with_totals) {
   std::shared_lock lock(core_.registry.mutex);
@@ -462,6 +464,42 @@ void ManagementFace::consumers(const Scope& scope,
       gathering->done(handle->identity, std::move(consumers));
     });
   }
+}
+
+OverviewInfo ManagementFace::node_overview() { return overview_without_totals(); }
+
+std::shared_ptr<const ConnectionFigures> ManagementFace::connection_named(std::string_view name) {
+  for (const auto& connection : core_.connections.all()) {
+    if (connection->info.name == name) return connection;
+  }
+  return nullptr;
+}
+
+void ManagementFace::channel_consumers(ConnectionId connection, uint16_t channel,
+                                       std::function<void(std::vector<ConsumerView>)> answer) {
+  consumers({}, [=](std::vector<ConsumerView> views) {
+    std::erase_if(views, [&](const ConsumerView& view) {
+      return view.consumer.connection != connection || view.consumer.channel != channel;
+    });
+    answer(std::move(views));
+  });
+}
+
+std::optional<PolicyInfo> ManagementFace::policy(std::string_view vhost, std::string_view name,
+                                                 bool operator_policy) {
+  for (PolicyInfo& info : policies({std::string(vhost)}, operator_policy)) {
+    if (info.name == name) return std::move(info);
+  }
+  return std::nullopt;
+}
+
+std::optional<ParameterInfo> ManagementFace::parameter(const std::string& component,
+                                                       const std::string& vhost,
+                                                       const std::string& name) {
+  std::shared_lock lock(core_.registry.mutex);
+  const auto found = core_.registry.parameters.find({component, vhost, name});
+  if (found == core_.registry.parameters.end()) return std::nullopt;
+  return found->second;
 }
 
 void ManagementFace::look_at_queue(std::string vhost, std::string queue,

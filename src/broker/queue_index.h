@@ -3,6 +3,9 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <mutex>
+#include <unordered_set>
+#include <vector>
 
 #include "tarrymq/queue/queue_handle.h"
 
@@ -27,6 +30,32 @@ class QueueIndex {
     bool name = false, figures = false;
   };
 
+  /// Visits the queues that exist when it is made, in no particular order. The registry's lock must
+  /// be held for each call but the destructor, and may be released between calls. Each queue is
+  /// either returned once or, if it is removed first, counted in missed().
+  class Walk {
+   public:
+    Walk(const QueueIndex& index, Reads reads);
+    ~Walk();
+    Walk(const Walk&) = delete;
+    Walk& operator=(const Walk&) = delete;
+
+    /// Returns null at the end. The item is valid until the lock is released.
+    const Item* next();
+    /// Returns the counters of the queues that were removed before their turn.
+    const QueueNumbers& missed() const { return missed_; }
+
+   private:
+    friend class QueueIndex;
+    void before_removal(size_t position);
+
+    const QueueIndex& index_;
+    const Reads reads_;
+    size_t left_;  // The walk goes downwards, and the positions below this are still to come.
+    std::unordered_set<QueueId> skipped_;  // They were moved below `left_`, but are not owed.
+    QueueNumbers missed_;
+  };
+
   size_t size() const { return items_.size(); }
   const Item& at(size_t position) const { return items_[position]; }
 
@@ -38,12 +67,7 @@ class QueueIndex {
 
   /// Moves the last queue to `position`, and returns its entry. That is the removed entry if it was
   /// the last.
-  QueueEntry& remove(uint32_t position) {
-    QueueEntry& moved = *items_.back().entry;
-    items_[position] = items_.back();
-    items_.pop_back();
-    return moved;
-  }
+  QueueEntry& remove(uint32_t position);
 
   /// Calls `visit` with each Item, in no particular order.
   template <class Visit>
@@ -73,6 +97,8 @@ class QueueIndex {
   }
 
   std::deque<Item> items_;
+  mutable std::mutex walks_mutex_;  // Walks begin under a shared lock, and may end under none.
+  mutable std::vector<Walk*> walks_;
 };
 
 }  // namespace tarry

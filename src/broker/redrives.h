@@ -5,7 +5,9 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
+#include <unordered_map>
 #include <vector>
 
 #include "tarrymq/broker/retry_operations.h"
@@ -60,6 +62,8 @@ class Redrives {
   mutable std::mutex mutex_;
   std::map<uint64_t, Entry> entries_;  // guarded, by id
   uint64_t last_id_ = 0;               // guarded
+  std::unordered_map<QueueId, uint64_t> running_;  // guarded; the redrive of each queue
+  std::set<uint64_t> ended_;                       // guarded
   // The redrives that are cancelled or over but not yet stored as such, and who waits for that.
   std::map<uint64_t, std::vector<Task>> ending_;  // guarded
 };

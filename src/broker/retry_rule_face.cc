@@ -78,6 +78,14 @@ std::vector<RetryRuleState> RetryRuleFace::list(const std::string& vhost_name) {
   return out;
 }
 
+std::optional<RetryRuleState> RetryRuleFace::find(const std::string& vhost,
+                                                  const std::string& name) {
+  for (RetryRuleState& state : list(vhost)) {
+    if (state.rule.name == name) return std::move(state);
+  }
+  return std::nullopt;
+}
+
 Result<SharedRetryRule, PeerError> RetryRuleFace::check(RetryRuleInfo info) const {
   auto rule = check_retry_rule(std::move(info));
   if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))

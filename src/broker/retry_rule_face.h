@@ -15,6 +15,7 @@ class RetryRuleFace final : public RetryRuleOperations {
   explicit RetryRuleFace(Core& core) : core_(core) {}
 
   std::vector<RetryRuleState> list(const std::string& vhost) override;
+  std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) override;
   Result<RetryRulePreview, PeerError> preview(RetryRuleInfo info) override;
   void put(RetryRuleInfo info, Answer<bool> answer) override;
   void remove(std::string vhost, std::string name, Answer<void> answer) override;

@@ -46,6 +46,7 @@ class Channel {
   }
   const std::shared_ptr<ChannelFigures>& figures() const { return figures_; }
   size_t consumer_count() const { return consumers_.size(); }
+  const std::unordered_map<std::string, Consumer*>& consumers() const { return consumers_; }
 
   // -- Frames (publish.cc, content.cc)
 

@@ -110,6 +110,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void end_wait();
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
+  const Channel* find_channel(uint16_t number) { return channels_.find(number); }
 
   // -- A commit that gives its publishes to the queues in slices (transaction.cc)
 

@@ -127,6 +127,12 @@ std::shared_ptr<const CloseOrder> ConnectionFigures::close_order() const {
   return close_order_;
 }
 
+std::shared_ptr<const ChannelFigures> ConnectionFigures::channel(uint16_t number) const {
+  std::lock_guard lock(mutex_);
+  const auto found = channels_.find(number);
+  return found == channels_.end() ? nullptr : found->second;
+}
+
 void ConnectionFigures::add_channel(std::shared_ptr<const ChannelFigures> channel) {
   std::lock_guard lock(mutex_);
   const uint16_t number = channel->number;
@@ -260,6 +266,22 @@ bool ConnectionList::close(ConnectionId id, const std::shared_ptr<const CloseOrd
     connection->after_chores([state] { state->end_close(); });
   });
   return true;
+}
+
+void ConnectionList::consumed_queues(
+    ConnectionId id, uint16_t channel,
+    std::function<void(std::vector<std::shared_ptr<QueueHandle>>)> done) const {
+  ConnectionHome* home = home_of(id);
+  if (home == nullptr) return done({});
+  home->shard().post([home, id, channel, done = std::move(done)] {
+    std::vector<std::shared_ptr<QueueHandle>> queues;
+    auto* connection = ConnectionImpl::find(*home, id);
+    if (const Channel* found = connection ? connection->find_channel(channel) : nullptr) {
+      for (const auto& [tag, consumer] : found->consumers())
+        queues.push_back(consumer->queue.handle);
+    }
+    done(std::move(queues));
+  });
 }
 
 void ConnectionList::close_each(const FiguresList& connections, CloseOrder order) {

@@ -123,6 +123,7 @@ struct QueueSummary {
 struct BindingEnds {
   std::optional<std::string> source{}, destination{};
   bool destination_is_queue = true;
+  std::optional<std::string> routing_key{};  // It counts only together with a destination.
 };
 /// A queue's retry settings, and the three sources that they are merged from (retry-rules 43).
 struct RetryInfo {
@@ -203,8 +204,12 @@ struct ImportReport {
 };
 class RetryOperations;
 class RetryRuleOperations;
-struct Scope {  // what a listing covers; "" is everything
+/// Says what a listing covers. The vhost "" stands for all vhosts.
+struct Scope {
   std::string vhost;
+  /// Narrows permissions and connections to this user's own, and consumers to the vhosts that the
+  /// user is connected to. Other listings cover only the vhosts where the user has permissions.
+  std::optional<std::string> user{};
 };
 
 /// The broker's face to the HTTP API. Any thread, and nothing blocks. What is listed about names,
@@ -213,6 +218,9 @@ struct Scope {  // what a listing covers; "" is everything
 /// 404, 405, 406) or, where only HTTP knows the case, 400 or 409; `text` is the reason to show.
 /// http turns 406 into 400. Operations on queues, exchanges and messages check the login's
 /// permissions as AMQP does; the rest checks nothing: who may call it is http's to decide by tags.
+///
+/// Listings read the broker in slices, so they do not show a single instant. An object that exists
+/// throughout the call appears exactly once. They may take long, so a shard should not call them.
 class Management {
  public:
   virtual ~Management() = default;
@@ -246,11 +254,11 @@ class Management {
   /// user.
   virtual void put_user_limit(std::string user, std::string limit, std::optional<int64_t> value,
                               Answer<void> answer) = 0;
-  virtual std::vector<PermissionInfo> permissions() = 0;
+  virtual std::vector<PermissionInfo> permissions(const Scope& scope = {}) = 0;
   /// 400: bad regular expression, no such user or vhost.
   virtual void put_permission(PermissionInfo info, Answer<bool> answer) = 0;
   virtual void delete_permission(std::string user, std::string vhost, Answer<void> answer) = 0;
-  virtual std::vector<TopicPermissionInfo> topic_permissions() = 0;
+  virtual std::vector<TopicPermissionInfo> topic_permissions(const Scope& scope = {}) = 0;
   virtual void put_topic_permission(TopicPermissionInfo info,
                                     Answer<bool> answer) = 0;  // 400 as put_permission
   /// `exchange` "": all that the user has in the vhost.
@@ -261,18 +269,22 @@ class Management {
   virtual WallTime now() = 0;  // broker time
   /// Every instant of broker time that a client reads or sends must be converted with this.
   virtual TimeOfDay time_of_day() = 0;
+  /// The counters of connections and channels are zero if the scope is narrowed.
   virtual OverviewInfo overview(const Scope& scope) = 0;
-  virtual std::vector<VhostInfo> vhosts() = 0;
+  virtual std::vector<VhostInfo> vhosts(const Scope& scope = {}) = 0;
   /// These two visit no queue, so they leave `totals` and `consumers` at zero.
   virtual OverviewInfo overview_without_totals() = 0;
-  virtual std::vector<VhostInfo> vhosts_without_totals() = 0;
+  virtual std::vector<VhostInfo> vhosts_without_totals(const Scope& scope = {}) = 0;
+  /// Takes constant time. It has the node's names, times, alarms, listeners and facts, and the
+  /// number of connections. It leaves the other figures at zero.
+  virtual OverviewInfo node_overview() = 0;
   virtual std::vector<ExchangeInfo> exchanges(const Scope& scope) = 0;
   virtual std::optional<ExchangeInfo> exchange(std::string_view vhost, std::string_view name) = 0;
   virtual std::vector<QueueInfo> queues(const Scope& scope) = 0;  // companions included
   virtual std::optional<QueueInfo> queue(std::string_view vhost,
                                          std::string_view name) = 0;  // companions too
-  /// Visits what queues() would return, without its copies. `visit` runs under a lock that
-  /// declarations wait for, so it must be quick and must not call back.
+  /// Visits what queues() would return, without holding all of it in memory. `visit` runs on the
+  /// caller's thread and under no lock.
   virtual void each_queue(const Scope& scope,
                           const std::function<void(const QueueSummary&)>& visit) = 0;
   /// Includes the implicit binding of each queue to the default exchange, but for internal ones.
@@ -280,8 +292,11 @@ class Management {
   /// With their channels (ConnectionFigures::channels).
   virtual std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope& scope) = 0;
   virtual std::shared_ptr<const ConnectionFigures> connection(ConnectionId id) = 0;  // or null
+  virtual std::shared_ptr<const ConnectionFigures> connection_named(std::string_view name) = 0;
   virtual void consumers(const Scope& scope,
                          std::function<void(std::vector<ConsumerView>)> answer) = 0;
+  virtual void channel_consumers(ConnectionId connection, uint16_t channel,
+                                 std::function<void(std::vector<ConsumerView>)> answer) = 0;
   virtual void look_at_queue(std::string vhost, std::string queue,
                              std::function<void(QueueLook)> answer) = 0;
   /// 320 to the client, `reason` as text. False: no such connection.
@@ -342,12 +357,17 @@ class Management {
 
   // -- Policies and parameters
   virtual std::vector<PolicyInfo> policies(const Scope& scope, bool operator_policies) = 0;
+  virtual std::optional<PolicyInfo> policy(std::string_view vhost, std::string_view name,
+                                           bool operator_policy) = 0;
   /// 400: bad pattern, unknown or bad key; delayed-retry-* keys with a reason that points at the
   /// retry override (retry-rules 7). 404: no such vhost.
   virtual void put_policy(PolicyInfo policy, bool operator_policy, Answer<bool> answer) = 0;
   virtual void delete_policy(std::string vhost, std::string name, bool operator_policy,
                              Answer<void> answer) = 0;
   virtual std::vector<ParameterInfo> parameters() = 0;
+  virtual std::optional<ParameterInfo> parameter(const std::string& component,
+                                                 const std::string& vhost,
+                                                 const std::string& name) = 0;
   /// Kept, shown and exported; what no part of this broker reads has no effect. 404: no such vhost.
   virtual void put_parameter(ParameterInfo parameter, Answer<bool> answer) = 0;
   virtual void delete_parameter(std::string component, std::string vhost, std::string name,

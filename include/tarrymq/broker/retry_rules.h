@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -48,9 +49,10 @@ class RetryRuleOperations {
  public:
   virtual ~RetryRuleOperations() = default;
 
-  /// The vhost "" stands for all vhosts. This and preview() visit every queue, so a shard should
-  /// not call them.
+  /// The vhost "" stands for all vhosts. This visits every queue, and find() and preview() visit
+  /// those whose names begin as the pattern requires. A shard should not call them.
   virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
+  virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
   virtual Result<RetryRulePreview, PeerError> preview(RetryRuleInfo rule) = 0;
   /// Queues that are declared after the call see the change. The answer comes when it is durable
   /// and has reached all other queues. It is true if the rule is new.

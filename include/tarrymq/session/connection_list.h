@@ -59,6 +59,7 @@ class ConnectionFigures {
   MessageSizeCounter published_sizes;
 
   std::vector<std::shared_ptr<const ChannelFigures>> channels() const;
+  std::shared_ptr<const ChannelFigures> channel(uint16_t number) const;  // null if it is not open
   void add_channel(std::shared_ptr<const ChannelFigures> channel);
   void remove_channel(uint16_t number);
 
@@ -110,6 +111,10 @@ class ConnectionList {
   size_t channel_count_of_user(std::string_view user) const;
   ConnectionTotals totals() const;
   std::vector<std::string> alarms() const;  // the reasons that are on, as given to set_blocked
+
+  /// Calls `done`, on any thread, with the queue of each consumer of a channel.
+  void consumed_queues(ConnectionId id, uint16_t channel,
+                       std::function<void(std::vector<std::shared_ptr<QueueHandle>>)> done) const;
 
   /// connection.close from the broker's side (320 by the administrator or at shutdown).
   /// Asynchronous: the connection leaves the list once it has ended. False if there is no such

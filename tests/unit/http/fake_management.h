@@ -99,14 +99,18 @@ class FakeManagement : public Management {
     put_limits.push_back({name, limit, value});
     give(answer);
   }
-  std::vector<PermissionInfo> permissions() override { return permission_list; }
+  std::vector<PermissionInfo> permissions(const Scope& scope) override {
+    return rights_in(permission_list, scope);
+  }
   void put_permission(PermissionInfo info, Answer<bool> answer) override {
     put_permissions.push_back(std::move(info));
     give(answer, true);
   }
   void delete_permission(std::string, std::string, Answer<void> answer) override { give(answer); }
 
-  std::vector<TopicPermissionInfo> topic_permissions() override { return topic_permission_list; }
+  std::vector<TopicPermissionInfo> topic_permissions(const Scope& scope) override {
+    return rights_in(topic_permission_list, scope);
+  }
   void put_topic_permission(TopicPermissionInfo info, Answer<bool> answer) override {
     topic_permission_list.push_back(std::move(info));
     give(answer, true);
@@ -120,15 +124,23 @@ class FakeManagement : public Management {
   WallTime now() override { return WallTime::from_ms(overview_info.now_ms); }
   TimeOfDay time_of_day() override { return {}; }
   OverviewInfo overview(const Scope&) override { return overview_info; }
-  std::vector<VhostInfo> vhosts() override { return vhost_list; }
+  std::vector<VhostInfo> vhosts(const Scope& scope) override {
+    std::vector<VhostInfo> out = vhost_list;
+    std::erase_if(out, [&](const VhostInfo& vhost) {
+      return (!scope.vhost.empty() && scope.vhost != vhost.name) ||
+             (scope.user && !may_access(*scope.user, vhost.name));
+    });
+    return out;
+  }
+  OverviewInfo node_overview() override { return overview_without_totals(); }
   OverviewInfo overview_without_totals() override {
     OverviewInfo info = overview_info;
     info.totals = {};
     info.consumers = 0;
     return info;
   }
-  std::vector<VhostInfo> vhosts_without_totals() override {
-    std::vector<VhostInfo> out = vhost_list;
+  std::vector<VhostInfo> vhosts_without_totals(const Scope& scope) override {
+    std::vector<VhostInfo> out = vhosts(scope);
     for (VhostInfo& vhost : out) vhost.totals = {};
     return out;
   }
@@ -175,13 +187,31 @@ class FakeManagement : public Management {
     std::vector<BindingInfo> out = binding_list;
     std::erase_if(out, [&](const BindingInfo& b) {
       if (ends.source && *ends.source != b.source) return true;
+      if (ends.routing_key && *ends.routing_key != b.routing_key) return true;
       return ends.destination && (*ends.destination != b.destination ||
                                   ends.destination_is_queue != b.destination_is_queue);
     });
     return out;
   }
-  std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope&) override {
-    return connection_list;
+  std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope& scope) override {
+    auto out = connection_list;
+    std::erase_if(out,
+                  [&](const auto& one) { return scope.user && *scope.user != one->info.user; });
+    return out;
+  }
+  std::shared_ptr<const ConnectionFigures> connection_named(std::string_view name) override {
+    for (const auto& one : connection_list) {
+      if (one->info.name == name) return one;
+    }
+    return nullptr;
+  }
+  void channel_consumers(ConnectionId id, uint16_t channel,
+                         std::function<void(std::vector<ConsumerView>)> answer) override {
+    std::vector<ConsumerView> out = consumer_list;
+    std::erase_if(out, [&](const ConsumerView& view) {
+      return view.consumer.connection != id || view.consumer.channel != channel;
+    });
+    answer(std::move(out));
   }
   void consumers(const Scope&, std::function<void(std::vector<ConsumerView>)> answer) override {
     answer(consumer_list);
@@ -270,12 +300,25 @@ class FakeManagement : public Management {
   }
 
   std::vector<PolicyInfo> policies(const Scope&, bool) override { return policy_list; }
+  std::optional<PolicyInfo> policy(std::string_view, std::string_view name, bool) override {
+    for (const auto& p : policy_list) {
+      if (p.name == name) return p;
+    }
+    return std::nullopt;
+  }
   void put_policy(PolicyInfo policy, bool, Answer<bool> answer) override {
     put_policy_info = std::move(policy);
     give(answer, true);
   }
   void delete_policy(std::string, std::string, bool, Answer<void> answer) override { give(answer); }
   std::vector<ParameterInfo> parameters() override { return parameter_list; }
+  std::optional<ParameterInfo> parameter(const std::string& component, const std::string& vhost,
+                                         const std::string& name) override {
+    for (const auto& p : parameter_list) {
+      if (p.component == component && p.vhost == vhost && p.name == name) return p;
+    }
+    return std::nullopt;
+  }
   void put_parameter(ParameterInfo parameter, Answer<bool> answer) override {
     parameter_list.push_back(std::move(parameter));
     give(answer, true);
@@ -295,6 +338,14 @@ class FakeManagement : public Management {
   }
 
  private:
+  template <class Rights>
+  static std::vector<Rights> rights_in(std::vector<Rights> all, const Scope& scope) {
+    std::erase_if(all, [&](const Rights& one) {
+      return (!scope.vhost.empty() && scope.vhost != one.vhost) ||
+             (scope.user && *scope.user != one.user);
+    });
+    return all;
+  }
   template <class T>
   void give(const Answer<T>& answer, T value) {
     if (auto error = std::exchange(next_error, std::nullopt)) return answer(*error);
