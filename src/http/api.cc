@@ -158,11 +158,41 @@ void ManagementApi::admit(Request& head, Admitted done) {
       });
 }
 
-void ManagementApi::sample() { sample_everything(context_, stats_now()); }
+void ManagementApi::sample() {
+  constexpr int64_t kPauseFactor = 100;
+  const SteadyTime began = stats_now();
+  sample_everything(context_, began);
+  next_sample_ns_ = began.ns + kPauseFactor * (stats_now().ns - began.ns);
+}
+
+void ManagementApi::sample_in_background() {
+  if (stats_now().ns < next_sample_ns_) return;
+  next_sample_ns_ = INT64_MAX;  // Rounds must not overlap.
+  listing_workers_.post([this] {
+    try {
+      sample();
+    } catch (const std::exception&) {
+      next_sample_ns_ = 0;
+      throw;
+    }
+  });
+}
+
+void ManagementApi::stop_workers() {
+  listing_workers_.stop();
+  bulk_worker_.stop();
+}
 
 void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
-  const auto match = router_.match(request->method, request->segments);
-  match.route->handler(std::move(request), std::move(responder));
+  constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
+  const Route* route = router_.match(request->method, request->segments).route;
+  const Work work = request->body.size() > kQuickBodyBytesMax ? Work::bulk : route->work;
+  if (work == Work::quick) return route->handler(std::move(request), std::move(responder));
+  WorkerPool& pool = work == Work::bulk ? bulk_worker_ : listing_workers_;
+  pool.post([route, request = std::move(request),
+             responder = pool.adopt(std::move(responder))]() mutable {
+    route->handler(std::move(request), std::move(responder));
+  });
 }
 
 }  // namespace tarry::http

@@ -1,17 +1,19 @@
 #pragma once
 
+#include <atomic>
 #include <string>
 #include <string_view>
 
 #include "http/history.h"
 #include "http/message.h"
 #include "http/router.h"
+#include "http/worker_pool.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/broker/process_operations.h"
 
 namespace tarry::http {
 
-/// What every controller has at hand. Server's thread.
+/// What every controller has at hand. The server's thread and the workers share it.
 struct Context {
   Management& broker;
   HistoryBook history;
@@ -25,13 +27,20 @@ class ManagementApi final : public Api {
   explicit ManagementApi(Management& broker, ProcessOperations* process = nullptr);
   void admit(Request& head, Admitted done) override;
   void serve(std::shared_ptr<Request> request, Responder responder) override;
-  /// Server's thread, every few seconds: a round of the history.
+  /// Records a round of the history.
   void sample();
+  /// Has a worker call sample(), unless sampling would then take more than a hundredth of the time.
+  void sample_in_background();
+  /// Waits for the work that is running, and drops the rest.
+  void stop_workers();
   const std::vector<Route>& routes() const { return router_.routes(); }
 
  private:
   Context context_;
   Router router_;
+  std::atomic<int64_t> next_sample_ns_{0};
+  WorkerPool listing_workers_{2},
+      bulk_worker_{1};  // They use the members above, so they end first.
 };
 
 // One controller a resource; each adds its routes. `context` outlives the router.

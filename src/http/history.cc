@@ -71,7 +71,7 @@ HistoryBook::~HistoryBook() = default;
 
 HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) const {
   if (!slot || slot->last.size() != values.size()) {
-    slot = std::make_unique<HistoryThing>();
+    slot = std::make_shared<HistoryThing>();
     slot->first_ms = at_ms;
     slot->last.assign(values.begin(), values.end());
     slot->seen_in_round = round_number_ + 1;  // the next round may forget it
@@ -80,6 +80,7 @@ HistoryThing& HistoryBook::thing_in(Slot& slot, Values values, int64_t at_ms) co
 }
 
 void HistoryBook::begin_round(SteadyTime now) {
+  const std::lock_guard lock(mutex_);
   // The nearest whole round: a timer that is a little late moves no sample.
   began_ms_ = now.ns / 1'000'000;
   round_ms_ = std::max((began_ms_ + kRoundMs / 2) / kRoundMs * kRoundMs, round_ms_);
@@ -87,10 +88,12 @@ void HistoryBook::begin_round(SteadyTime now) {
 }
 
 void HistoryBook::record(const std::string& name, Values values, Keep keep) {
+  const std::lock_guard lock(mutex_);
   record_in(things_[name], values, keep);
 }
 
 void HistoryBook::record(uint64_t queue, Values values, Keep keep) {
+  const std::lock_guard lock(mutex_);
   record_in(queues_[queue], values, keep);
 }
 
@@ -118,6 +121,7 @@ void HistoryBook::record_in(Slot& slot, Values values, Keep keep) {
 }
 
 void HistoryBook::end_round() {
+  const std::lock_guard lock(mutex_);
   if (rounds_.empty() || rounds_.back().label_ms != round_ms_)
     rounds_.push_back({round_ms_, began_ms_});
   rounds_.back().began_ms = began_ms_;
@@ -171,10 +175,12 @@ HistoryBook::Round HistoryBook::base_for(const HistoryThing& thing, int64_t now_
 }
 
 HistoryBook::View HistoryBook::look(const std::string& name, Values values, SteadyTime now) {
+  const std::lock_guard lock(mutex_);
   return look_at(things_[name], values, now);
 }
 
 HistoryBook::View HistoryBook::look(uint64_t queue, Values values, SteadyTime now) {
+  const std::lock_guard lock(mutex_);
   return look_at(queues_[queue], values, now);
 }
 
@@ -183,7 +189,7 @@ HistoryBook::View HistoryBook::look_at(Slot& slot, Values values, SteadyTime now
   const HistoryThing& thing = thing_in(slot, values, now_ms);
   View view;
   view.book_ = this;
-  view.thing_ = &thing;
+  view.thing_ = slot;
   view.now_values_.assign(values.begin(), values.end());
   view.now_ms_ = now_ms;
   view.base_ = base_for(thing, now_ms);
@@ -191,13 +197,25 @@ HistoryBook::View HistoryBook::look_at(Slot& slot, Values values, SteadyTime now
 }
 
 double HistoryBook::rate(uint64_t queue, size_t i, int64_t value, SteadyTime now) const {
+  const std::lock_guard lock(mutex_);
   const auto found = queues_.find(queue);
   if (found == queues_.end()) return 0;
   const int64_t now_ms = now.ns / 1'000'000;
   return rate_since(base_for(*found->second, now_ms), *found->second, i, value, now_ms);
 }
 
+size_t HistoryBook::size() const {
+  const std::lock_guard lock(mutex_);
+  return things_.size() + queues_.size();
+}
+
+size_t HistoryBook::kept_changes() const {
+  const std::lock_guard lock(mutex_);
+  return changes_;
+}
+
 double HistoryBook::View::rate(size_t i) const {
+  const std::lock_guard lock(book_->mutex_);
   return rate_since(base_, *thing_, i, now_values_[i], now_ms_);
 }
 
@@ -205,6 +223,7 @@ std::vector<HistoryBook::Sample> HistoryBook::View::samples(size_t i, HistoryRan
   std::vector<Sample> out;
   if (!range.wanted()) return out;
   static const HistorySeries kNone;
+  const std::lock_guard lock(book_->mutex_);
   const HistorySeries& series = thing_->series.empty() ? kNone : thing_->series[i];
   const int64_t newest = book_->rounds_.empty() ? now_ms_ : book_->rounds_.back().label_ms;
   for (int64_t back = 0; back <= int64_t{range.age_s} * 1000;

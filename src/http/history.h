@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <mutex>
 #include <span>
 #include <string>
 #include <unordered_map>
@@ -30,7 +31,8 @@ enum class Keep : uint8_t {
 
 /// The past of counters and gauges: what a round of sampling (every few seconds) found, and what
 /// came of it. Only changes are kept, so that ten thousand idle queues cost little. Times are whole
-/// rounds, so that samples line up. Server's thread.
+/// rounds, so that samples line up. Any thread may use it, but only one at a time may record a
+/// round.
 class HistoryBook {
  public:
   static constexpr int64_t kRoundMs = 5'000;
@@ -45,7 +47,7 @@ class HistoryBook {
   };
 
   /// One thing at one look: rates from the last round that is at least a second old to the values
-  /// given, and samples. Valid until the next call of the book; the values given are kept.
+  /// given, and samples. It keeps the values given, and must not outlive the book.
   class View {
    public:
     /// Per second; 0 for a thing that is new. Negative for a gauge that shrinks.
@@ -57,7 +59,7 @@ class HistoryBook {
    private:
     friend class HistoryBook;
     const HistoryBook* book_ = nullptr;
-    const HistoryThing* thing_ = nullptr;
+    std::shared_ptr<const HistoryThing> thing_;
     std::vector<int64_t> now_values_;
     int64_t now_ms_ = 0;
     Round base_;
@@ -78,11 +80,11 @@ class HistoryBook {
   View look(uint64_t queue, Values values, SteadyTime now);
   /// Returns View::rate for one value of a queue, without making a view.
   double rate(uint64_t queue, size_t i, int64_t value, SteadyTime now) const;
-  size_t size() const { return things_.size() + queues_.size(); }
-  size_t kept_changes() const { return changes_; }
+  size_t size() const;
+  size_t kept_changes() const;
 
  private:
-  using Slot = std::unique_ptr<HistoryThing>;
+  using Slot = std::shared_ptr<HistoryThing>;
 
   HistoryThing& thing_in(Slot& slot, Values values, int64_t at_ms) const;
   void record_in(Slot& slot, Values values, Keep keep);
@@ -91,6 +93,7 @@ class HistoryBook {
   void thin(HistoryThing& thing, bool full, int64_t fine_ms);
   Round base_for(const HistoryThing& thing, int64_t now_ms) const;
 
+  mutable std::mutex mutex_;  // guards what follows, and the things
   std::unordered_map<std::string, Slot> things_;
   std::unordered_map<uint64_t, Slot> queues_;
   std::deque<Round> rounds_;             // the last two

@@ -99,9 +99,7 @@ struct HttpConnection::Reply final : Responder::Sink {
       to->respond(std::move(r));
     });
   }
-  void run_on_server(std::function<void()> work) override {
-    connection->core_->post(std::move(work));
-  }
+  void run_later(std::function<void()> work) override { connection->core_->post(std::move(work)); }
   std::shared_ptr<HttpConnection> connection;
 };
 

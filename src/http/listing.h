@@ -86,12 +86,23 @@ struct Listing {
   Omitted omitted;
 };
 
+/// Makes a Listing that owns `rows`. `name` takes a row, and may be a pointer to a member. `render`
+/// takes a row and the Fields.
+template <class Row, class Name, class Render>
+Listing listing_of(std::vector<Row> rows, Name name, Render render) {
+  const auto kept = std::make_shared<const std::vector<Row>>(std::move(rows));
+  return {kept->size(),
+          [kept, name](size_t i) -> std::string_view { return std::invoke(name, (*kept)[i]); },
+          [kept, render](size_t i, const Fields& fields) { return render((*kept)[i], fields); },
+          {}};
+}
+
 /// The whole answer: filters by name, sorts, cuts the page, renders what is on it.
 /// For example 250 things, page=3: {"items": 50, "item_count": 50, "page_count": 3,
 /// "filtered_count": 250, ...}.
 Response list_response(const Request& request, const Listing& listing);
-/// The same for what may be long: worked on and written in slices of some milliseconds, so that the
-/// server's thread answers others in between.
+/// The same for what may be long: worked on and written in slices of some milliseconds, so that
+/// other requests are served in between.
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing);
 /// The same over objects that are there already. `name_key`: what the name filter looks at.
 Response list_response(const Request& request, const std::vector<Json>& objects,

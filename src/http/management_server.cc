@@ -35,6 +35,7 @@ class MetricsApi final : public http::Api {
 struct ManagementServer::Impl {
   std::unique_ptr<http::Api> api;
   std::unique_ptr<http::Transport> transport;  // calls the api: ends before it
+  http::ManagementApi* with_workers = nullptr;  // `api`, unless it serves only metrics
 };
 
 ManagementServer::ManagementServer(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
@@ -48,10 +49,12 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
     HttpSettings settings, Management& management) {
   auto api = std::make_unique<http::ManagementApi>(management, settings.process);
+  api->sample();
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
-  (*transport)->every(settings.sample_interval_ms, [api = api.get()] { api->sample(); });
-  auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport)});
+  http::ManagementApi* const whole = api.get();
+  (*transport)->every(settings.sample_interval_ms, [whole] { whole->sample_in_background(); });
+  auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport), whole});
   return std::unique_ptr<ManagementServer>(new ManagementServer(std::move(impl)));
 }
 
@@ -66,6 +69,10 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start_m
 
 uint16_t ManagementServer::port() const { return impl_->transport->port(); }
 uint16_t ManagementServer::tls_port() const { return impl_->transport->tls_port(); }
-void ManagementServer::stop() { impl_->transport->stop(); }
+
+void ManagementServer::stop() {
+  impl_->transport->stop();
+  if (impl_->with_workers != nullptr) impl_->with_workers->stop_workers();
+}
 
 }  // namespace tarry

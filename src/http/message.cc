@@ -34,11 +34,11 @@ Response Response::error(int status, std::string_view error, std::string_view re
 
 void Responder::send_later(std::function<Response()> make) const {
   if (!state_->sink) return;
-  state_->sink->run_on_server([state = state_, make = std::move(make)] { state->send(make()); });
+  state_->sink->run_later([state = state_, make = std::move(make)] { state->send(make()); });
 }
 
 void Responder::go_on_later(std::function<void()> work) const {
-  if (state_->sink) state_->sink->run_on_server(std::move(work));
+  if (state_->sink) state_->sink->run_later(std::move(work));
 }
 
 }  // namespace tarry::http

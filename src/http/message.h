@@ -94,17 +94,19 @@ class Responder {
  public:
   struct Sink {
     virtual ~Sink() = default;
-    virtual void deliver(Response response) = 0;                 // any thread
-    virtual void run_on_server(std::function<void()> work) = 0;  // any thread
+    // Any thread may call these.
+    virtual void deliver(Response response) = 0;
+    virtual void run_later(std::function<void()> work) = 0;
   };
   explicit Responder(std::shared_ptr<Sink> sink)
       : state_(std::make_shared<State>(std::move(sink))) {}
 
   void send(Response response) const { state_->send(std::move(response)); }
-  /// Runs `make` on the server's thread and sends what it returns: for answers that are costly to
-  /// write.
+  /// Runs `make` like go_on_later(), and sends what it returns. It is for answers that are too
+  /// costly to write on a shard.
   void send_later(std::function<Response()> make) const;
-  /// Runs `work` on the server's thread, behind what others have asked for by now.
+  /// Runs `work` where the request is served, on the server's thread or on a worker, after the work
+  /// that is already waiting there.
   void go_on_later(std::function<void()> work) const;
 
  private:

@@ -60,13 +60,23 @@ std::string_view method_name(Method method) {
 
 void Router::add(Method method, std::string_view pattern, Access access, Handler handler,
                  Body body) {
+  add(method, pattern, access, Work::quick, std::move(handler), body);
+}
+
+void Router::add(Method method, std::string_view pattern, Access access, Work work, Handler handler,
+                 Body body) {
   routes_.push_back({method, split_pattern(pattern), access, std::move(handler),
-                     std::string(pattern), vhost_capture_of(pattern), body});
+                     std::string(pattern), vhost_capture_of(pattern), body, work});
 }
 
 void Router::add_direct(Method method, std::string_view pattern, Access access,
                         DirectHandler handler) {
-  add(method, pattern, access,
+  add_direct(method, pattern, access, Work::quick, std::move(handler));
+}
+
+void Router::add_direct(Method method, std::string_view pattern, Access access, Work work,
+                        DirectHandler handler) {
+  add(method, pattern, access, work,
       [handler = std::move(handler)](std::shared_ptr<Request> request, Responder responder) {
         responder.send(handler(*request));
       });

@@ -29,6 +29,13 @@ using DirectHandler = std::function<Response(const Request&)>;
 /// its size.
 enum class Body : uint8_t { small, large };
 
+/// Says which threads serve a route.
+enum class Work : uint8_t {
+  quick,    // The server's thread serves requests whose cost does not grow with the broker.
+  listing,  // The listing workers serve requests that may visit or return many objects.
+  bulk,     // One worker serves the requests that need much memory, one after the other.
+};
+
 struct Route {
   Method method;
   std::vector<std::string> pattern;  // "{}" matches any one segment
@@ -37,6 +44,7 @@ struct Route {
   std::string text;  // the pattern as it was given: "/api/queues/{vhost}/{name}"
   std::optional<size_t> vhost_capture{};  // which capture is {vhost}
   Body body = Body::small;
+  Work work = Work::quick;
 };
 
 /// A table of routes; the first that fits wins, literal segments before "{}" by the order of add().
@@ -46,7 +54,11 @@ class Router {
   /// say.
   void add(Method method, std::string_view pattern, Access access, Handler handler,
            Body body = Body::small);
+  void add(Method method, std::string_view pattern, Access access, Work work, Handler handler,
+           Body body = Body::small);
   void add_direct(Method method, std::string_view pattern, Access access, DirectHandler handler);
+  void add_direct(Method method, std::string_view pattern, Access access, Work work,
+                  DirectHandler handler);
 
   struct Match {
     const Route* route = nullptr;  // null: no such path, or no such method there

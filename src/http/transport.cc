@@ -80,7 +80,7 @@ struct Transport::Impl {
   void accept(Listener& listener);
   bool make_room();
   void stop_on_thread();
-  void run_and_wait(std::chrono::milliseconds interval, const std::function<void()>& work);
+  void wait_for_tick(std::chrono::milliseconds interval, const std::function<void()>& work);
   void wait_for_connections(std::chrono::steady_clock::time_point deadline);
 
   std::shared_ptr<Core> core;
@@ -151,15 +151,14 @@ bool Transport::Impl::make_room() {
   return any;
 }
 
-void Transport::Impl::run_and_wait(std::chrono::milliseconds interval,
-                                   const std::function<void()>& work) {
-  const auto began = std::chrono::steady_clock::now();
-  work();
-  const auto took = std::chrono::steady_clock::now() - began;
-  next_tick = std::max(next_tick + interval, began + 100 * took);
+void Transport::Impl::wait_for_tick(std::chrono::milliseconds interval,
+                                    const std::function<void()>& work) {
+  next_tick = std::max(next_tick + interval, std::chrono::steady_clock::now());
   tick.expires_at(next_tick);
   tick.async_wait([this, interval, work](error_code ec) {
-    if (!ec && !core->stopping) run_and_wait(interval, work);
+    if (ec || core->stopping) return;
+    wait_for_tick(interval, work);
+    work();
   });
 }
 
@@ -215,7 +214,7 @@ Transport::~Transport() { stop(); }
 void Transport::every(uint32_t ms, std::function<void()> work) {
   impl_->core->post([impl = impl_.get(), ms, work = std::move(work)] {
     impl->next_tick = std::chrono::steady_clock::now();
-    impl->run_and_wait(std::chrono::milliseconds(ms), work);
+    impl->wait_for_tick(std::chrono::milliseconds(ms), work);
   });
 }
 

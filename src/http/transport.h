@@ -19,8 +19,7 @@ class Transport {
   uint16_t port() const;
   uint16_t tls_port() const;
   void stop();
-  /// Runs `work` on the server's thread: at once, then every `ms`, or less often if it takes more
-  /// than a hundredth of the time. Until stop().
+  /// Runs `work` on the server's thread every `ms`, until stop().
   void every(uint32_t ms, std::function<void()> work);
 
  private:

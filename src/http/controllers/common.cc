@@ -68,9 +68,15 @@ void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
 
 Login login_of(const Request& request) { return {request.caller.user}; }
 
+std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost) {
+  if (vhost.empty()) return std::nullopt;  // As a scope, it would mean all vhosts.
+  std::vector<VhostInfo> found = context.broker.vhosts_without_totals({vhost});
+  if (found.empty() || found.front().name != vhost) return std::nullopt;
+  return std::move(found.front());
+}
+
 bool vhost_exists(Context& context, const std::string& vhost) {
-  return context.broker.exchange(vhost, "amq.direct")
-      .has_value();  // each vhost has it, and nobody can delete it
+  return !vhost.empty() && context.broker.exchange(vhost, "").has_value();
 }
 
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
@@ -106,6 +112,21 @@ bool VhostFilter::operator()(const std::string& vhost) {
     last_answer_ = context_.broker.may_access(caller_.user, vhost);
   }
   return *last_answer_;
+}
+
+Scope VhostFilter::scope(std::string vhost) const {
+  return {std::move(vhost), sees_all_ ? std::nullopt : std::optional(caller_.user)};
+}
+
+void add_list(Router& router, Context& context, std::string_view pattern, Access access,
+              MakeListing make) {
+  router.add(
+      Method::get, pattern, access, Work::listing,
+      [&context, make = std::move(make)](std::shared_ptr<Request> request, Responder responder) {
+        auto listing = make(context, *request);
+        if (!listing) return responder.send(listing.error());
+        send_list(std::move(request), std::move(responder), std::move(*listing));
+      });
 }
 
 Response error_response(const PeerError& error) {

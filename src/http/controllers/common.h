@@ -34,6 +34,7 @@ Login login_of(const Request& request);
 /// vhost) must hold (403).
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all);
+std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost);  // without totals
 bool vhost_exists(Context& context, const std::string& vhost);
 Response vhost_forbidden(const Caller& caller, const std::string& vhost);
 /// The vhost to which a list is narrowed, by the path's only capture or else by the X-Vhost header.
@@ -51,6 +52,8 @@ class VhostFilter {
   static VhostFilter for_totals(Context& context, const Caller& caller);
   bool sees_all() const { return sees_all_; }
   bool operator()(const std::string& vhost);
+  /// Returns the scope for a list of `vhost`, or of all vhosts that the caller may see if it is "".
+  Scope scope(std::string vhost) const;
 
  private:
   Context& context_;
@@ -109,6 +112,12 @@ Response with_range(const Request& request, Make make) {
   if (!range) return Response::bad_request(range.error());
   return make(*range);
 }
+/// Gathers what a list shows, or returns the response that refuses it.
+using MakeListing = std::function<Result<Listing, Response>(Context&, const Request&)>;
+/// Adds a GET route whose list the listing workers gather, and then write in slices.
+void add_list(Router& router, Context& context, std::string_view pattern, Access access,
+              MakeListing make);
+
 /// Handlers that need the context, as the router takes them.
 inline Handler bound(Context& context,
                      void (*handler)(Context&, std::shared_ptr<Request>, Responder)) {

@@ -15,7 +15,7 @@ struct HeldSink : http::Responder::Sink {
   HeldSink(std::vector<std::function<void()>>& l, std::optional<http::Response>& a)
       : later(l), answer(a) {}
   void deliver(http::Response response) override { answer = std::move(response); }
-  void run_on_server(std::function<void()> work) override { later.push_back(std::move(work)); }
+  void run_later(std::function<void()> work) override { later.push_back(std::move(work)); }
 };
 
 }  // namespace tarry::http_test

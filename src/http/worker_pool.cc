@@ -1,0 +1,99 @@
+#include "http/worker_pool.h"
+
+#include <condition_variable>
+#include <deque>
+#include <exception>
+#include <mutex>
+#include <utility>
+
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::http {
+
+/// Work is destroyed outside the lock, because a responder that it holds may post more.
+class WorkerPool::Backlog {
+ public:
+  void add(std::function<void()> work) {
+    std::unique_lock lock(mutex_);
+    if (closed_) return;
+    waiting_.push_back(std::move(work));
+    lock.unlock();
+    changed_.notify_one();
+  }
+
+  void close() {
+    std::deque<std::function<void()>> dropped;
+    const std::lock_guard lock(mutex_);
+    closed_ = true;
+    dropped.swap(waiting_);
+    changed_.notify_all();
+  }
+
+  /// An exception releases the request's responder, which answers 500.
+  void run_until_closed() {
+    while (const std::function<void()> work = take()) {
+      try {
+        work();
+      } catch (const std::exception& error) {
+        log_for("http")->error("a request failed with an exception: {}", error.what());
+      }
+    }
+  }
+
+ private:
+  std::function<void()> take() {
+    std::unique_lock lock(mutex_);
+    changed_.wait(lock, [this] { return closed_ || !waiting_.empty(); });
+    if (closed_) return nullptr;
+    std::function<void()> work = std::move(waiting_.front());
+    waiting_.pop_front();
+    return work;
+  }
+
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  std::deque<std::function<void()>> waiting_;
+  bool closed_ = false;
+};
+
+class WorkerPool::PoolSink final : public Responder::Sink {
+ public:
+  PoolSink(Responder responder, std::shared_ptr<Backlog> backlog)
+      : responder_(std::move(responder)), backlog_(std::move(backlog)) {}
+  void deliver(Response response) override { responder_.send(std::move(response)); }
+  void run_later(std::function<void()> work) override {
+    // The work may answer at once on a worker, and that destroys this sink.
+    const std::shared_ptr<Backlog> backlog = backlog_;
+    backlog->add(std::move(work));
+  }
+
+ private:
+  const Responder responder_;
+  const std::shared_ptr<Backlog> backlog_;
+};
+
+WorkerPool::WorkerPool(size_t threads) : backlog_(std::make_shared<Backlog>()) {
+  try {
+    for (size_t i = 0; i < threads; ++i)
+      threads_.emplace_back([backlog = backlog_] { backlog->run_until_closed(); });
+  } catch (const std::exception&) {
+    stop();  // The system has refused a thread, and no destructor will join the others.
+    throw;
+  }
+}
+
+WorkerPool::~WorkerPool() { stop(); }
+
+void WorkerPool::post(std::function<void()> work) { backlog_->add(std::move(work)); }
+
+Responder WorkerPool::adopt(Responder responder) {
+  return Responder(std::make_shared<PoolSink>(std::move(responder), backlog_));
+}
+
+void WorkerPool::stop() {
+  backlog_->close();
+  for (std::thread& thread : threads_) thread.join();
+  threads_.clear();
+}
+
+}  // namespace tarry::http
