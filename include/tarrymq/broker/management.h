@@ -123,7 +123,9 @@ struct QueueSummary {
 struct BindingEnds {
   std::optional<std::string> source{}, destination{};
   bool destination_is_queue = true;
-  std::optional<std::string> routing_key{};  // It counts only together with a destination.
+  // These two narrow the bindings to a destination. The hash is what follows the "~" in a
+  // properties_key, or "" for no arguments. It needs a routing key.
+  std::optional<std::string> routing_key{}, arguments_hash{};
 };
 /// A queue's retry settings, and the three sources that they are merged from (retry-rules 43).
 struct RetryInfo {
