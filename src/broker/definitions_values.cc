@@ -107,7 +107,7 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
     if (name.size() > 255) return "the name '" + name + "' is longer than 255 bytes";
     auto converted = value_from_json(value);
     if (!converted) return name + ": " + converted.error();
-    out.set(name, std::move(*converted));
+    out.entries.emplace_back(name, std::move(*converted));  // An object's names are distinct.
   }
   return out;
 }
