@@ -82,6 +82,9 @@ void apply_memory_budget(const MemoryBudget& budget) {
   const auto kept = static_cast<int>(std::clamp(limit / 128 / budget.workers, kMiB, 32 * kMiB));
   ::mallopt(M_MMAP_THRESHOLD, kept);
   ::mallopt(M_TRIM_THRESHOLD, 2 * kept);
+  // By default glibc collects small freed blocks and merges them all in some later call, which
+  // stops a thread for tens of milliseconds after 100,000 bindings were removed.
+  ::mallopt(M_MXFAST, 0);
 #endif
 }
 
