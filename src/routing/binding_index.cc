@@ -1,6 +1,10 @@
 #include "routing/binding_index.h"
 
-#include "tarrymq/runtime/invariant.h"
+#include <algorithm>
+#include <string>
+
+#include "routing/destination_set.h"
+#include "routing/steady_map.h"
 
 namespace tarry {
 
@@ -8,73 +12,51 @@ std::optional<PeerError> BindingIndex::check(std::string_view, const FieldTable&
   return std::nullopt;
 }
 
-size_t DestinationSet::place_of(const Destination* to) const {
-  if (places_) {
-    const auto found = places_->find(to);
-    return found == places_->end() ? slots_.size() : found->second;
-  }
-  size_t place = 0;
-  while (place < slots_.size() && slots_[place].to != to) ++place;
-  return place;
-}
-
-void DestinationSet::add(const Destination* to) {
-  const size_t place = place_of(to);
-  if (place < slots_.size()) {
-    ++slots_[place].bindings;
-    return;
-  }
-  slots_.push_back({to, 1});
-  if (places_) {
-    places_->emplace(to, place);
-  } else if (slots_.size() > kMapAbove) {
-    places_ = std::make_unique<Places>();
-    for (size_t i = 0; i < slots_.size(); ++i) places_->emplace(slots_[i].to, i);
-  }
-}
-
-void DestinationSet::remove(const Destination* to) {
-  const size_t place = place_of(to);
-  TARRY_INVARIANT(place < slots_.size());
-  if (--slots_[place].bindings != 0) return;
-  if (places_) {
-    places_->erase(to);
-    if (place + 1 != slots_.size()) (*places_)[slots_.back().to] = place;
-  }
-  slots_[place] = slots_.back();
-  slots_.pop_back();
-  if (slots_.empty()) places_.reset();
-}
+uint64_t BindingIndex::extra_claim_bytes(const BindingView&) const { return 0; }
 
 namespace {
 
 class DirectIndex : public BindingIndex {
  public:
-  void add(const Destination* to, std::string_view key, const FieldTable&) override {
-    by_key_[std::string(key)].add(to);
+  Place add(const BindingView& binding) override {
+    Keys::Entry& entry = by_key_.find_or_add(binding.key);
+    entry.value.add(binding.to);
+    return &entry;
   }
-  void remove(const Destination* to, std::string_view key, const FieldTable&) override {
-    const auto found = by_key_.find(key);
-    TARRY_INVARIANT(found != by_key_.end());
-    found->second.remove(to);
-    if (found->second.empty()) by_key_.erase(found);
+
+  void remove(const BindingView& binding, Place place) override {
+    auto& entry = *static_cast<Keys::Entry*>(place);
+    entry.value.remove(binding.to);
+    if (entry.value.empty()) by_key_.erase(entry);
   }
-  void match(std::string_view routing_key, ByteSpan, RouteMatches& out) const override {
-    const auto found = by_key_.find(routing_key);
-    if (found != by_key_.end()) found->second.append_to(out);
+
+  void match(const RoutedMessage& message, RouteMatches& out) const override {
+    const auto keys = message.keys();
+    if (keys.size() > 8 * by_key_.size()) [[unlikely]] {
+      // A message with many CC keys may pass many small exchanges.
+      by_key_.for_each([&](const Keys::Entry& entry) {
+        if (std::binary_search(keys.begin(), keys.end(), entry.key)) entry.value.append_to(out);
+      });
+      return;
+    }
+    for (const std::string_view key : keys) {
+      if (const auto* entry = by_key_.find(key)) entry->value.append_to(out);
+    }
   }
 
  private:
-  TextMap<DestinationSet> by_key_;
+  using Keys = SteadyMap<std::string, DestinationSet>;
+  Keys by_key_;
 };
 
 class FanoutIndex : public BindingIndex {
  public:
-  void add(const Destination* to, std::string_view, const FieldTable&) override { all_.add(to); }
-  void remove(const Destination* to, std::string_view, const FieldTable&) override {
-    all_.remove(to);
+  Place add(const BindingView& binding) override {
+    all_.add(binding.to);
+    return nullptr;
   }
-  void match(std::string_view, ByteSpan, RouteMatches& out) const override { all_.append_to(out); }
+  void remove(const BindingView& binding, Place) override { all_.remove(binding.to); }
+  void match(const RoutedMessage&, RouteMatches& out) const override { all_.append_to(out); }
 
  private:
   DestinationSet all_;

@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <array>
 #include <mutex>
+#include <shared_mutex>
 #include <utility>
 
 #include "routing/binding_index.h"
-#include "routing/hash_index.h"
+#include "routing/binding_store.h"
+#include "routing/routed_message.h"
 #include "tarrymq/amqp/table_memory.h"
 
 namespace tarry {
@@ -30,8 +32,8 @@ constexpr std::array<std::pair<ExchangeType, std::string_view>, 10> kTypes{{
 }};
 
 /// Null for a type that has no bindings.
-std::unique_ptr<BindingIndex> make_index(ExchangeType type) {
-  switch (type) {
+std::unique_ptr<BindingIndex> make_index(const ExchangeArguments& arguments) {
+  switch (arguments.routes_as) {
     case ExchangeType::direct:
       return make_direct_index();
     case ExchangeType::fanout:
@@ -41,7 +43,7 @@ std::unique_ptr<BindingIndex> make_index(ExchangeType type) {
     case ExchangeType::headers:
       return make_headers_index();
     case ExchangeType::consistent_hash:
-      return make_consistent_hash_index();
+      return make_consistent_hash_index(arguments.hash_on);
     case ExchangeType::random:
       return make_random_index(false);
     case ExchangeType::local_random:
@@ -55,10 +57,8 @@ std::unique_ptr<BindingIndex> make_index(ExchangeType type) {
   return nullptr;
 }
 
-std::string identity_of(const Destination& destination) {
-  return destination.is_queue() ? "q" + std::to_string(destination.queue.value)
-                                : "e" + destination.name;
-}
+/// A slice of a listing ends when its bindings claim this much, which bounds the time to copy them.
+constexpr uint64_t kListingSliceClaimBytes = 16 << 20;
 
 /// A bool alone doesn't say whether it is the value.
 Result<bool, PeerError> outcome(bool is_new) { return {boost::system::in_place_value, is_new}; }
@@ -67,12 +67,8 @@ template <class Value>
 void sort_unique_from(std::vector<Value>& values, size_t first) {
   if (values.size() - first < 2) return;
   const auto begin = values.begin() + static_cast<ptrdiff_t>(first);
-  std::sort(begin, values.end());
+  if (!std::is_sorted(begin, values.end())) std::sort(begin, values.end());
   values.erase(std::unique(begin, values.end()), values.end());
-}
-
-uint64_t claim_of_binding(std::string_view key, const FieldTable& arguments) {
-  return kBindingClaimBytes + 8 * key.size() + claim_of_arguments(arguments);
 }
 
 }  // namespace
@@ -91,30 +87,11 @@ std::optional<ExchangeType> exchange_type_of(std::string_view name) {
   return std::nullopt;
 }
 
-namespace {
-
-struct Bound {
-  uint64_t claimed_bytes = 0;
-  MemoryClaim claim{process_memory.definitions};
-  Destination to;
-  std::unordered_multimap<std::string, FieldTable> bindings;  // by binding key
-
-  auto find(std::string_view key, const FieldTable& arguments) {
-    auto [at, end] = bindings.equal_range(std::string(key));
-    while (at != end && !at->second.equivalent(arguments)) ++at;
-    return at == end ? bindings.end() : at;
-  }
-};
-
-}  // namespace
-
 struct Exchange::State {
-  explicit State(ExchangeType type) : index(make_index(type)) {}
-  std::shared_mutex mutex;
-  std::unordered_map<std::string, std::unique_ptr<Bound>> bound;
-  std::unique_ptr<BindingIndex> index;
+  explicit State(const ExchangeArguments& arguments) : store(make_index(arguments)) {}
+  std::shared_mutex mutex;  // guards what follows
+  BindingStore store;
   std::optional<std::string> policy_alternate;
-  size_t binding_count = 0;
 };
 
 Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
@@ -128,7 +105,7 @@ Exchange::Exchange(ExchangeSpec spec, ExchangeArguments arguments)
       deduplicator_(arguments_.deduplication
                         ? std::make_unique<Deduplicator>(*arguments_.deduplication)
                         : nullptr),
-      state_(std::make_unique<State>(arguments_.routes_as)) {}
+      state_(std::make_unique<State>(arguments_)) {}
 Exchange::~Exchange() = default;
 
 Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec) {
@@ -141,138 +118,108 @@ Result<std::unique_ptr<Exchange>, PeerError> Exchange::create(ExchangeSpec spec)
 
 Result<bool, PeerError> Exchange::bind(const Destination& destination, std::string_view key,
                                        const FieldTable& arguments) {
-  if (!state_->index) {
+  const BindingIndex* index = state_->store.index();
+  if (index == nullptr) {
     return PeerError::access_refused("exchange '" + spec_.name + "' of type '" +
                                      std::string(exchange_type_name(spec_.type)) +
                                      "' does not accept bindings");
   }
+  if (auto error = index->check(key, arguments)) return *std::move(error);
+  BindingIdentity identity(key, arguments);
   std::unique_lock lock(state_->mutex);
-  if (auto error = state_->index->check(key, arguments)) return *std::move(error);
-  auto& bound = state_->bound[identity_of(destination)];
-  if (!bound) {
-    bound = std::make_unique<Bound>();
-    bound->to = destination;
-  }
-  if (bound->find(key, arguments) != bound->bindings.end()) return outcome(false);
-  bound->bindings.emplace(std::string(key), arguments);
-  state_->index->add(&bound->to, key, arguments);
-  ++state_->binding_count;
-  bound->claim.set(bound->claimed_bytes += claim_of_binding(key, arguments));
-  return outcome(true);
+  return outcome(state_->store.add(destination, std::move(identity), arguments));
 }
 
 bool Exchange::has_binding(const Destination& destination, std::string_view key,
                            const FieldTable& arguments) const {
+  const BindingIdentity identity(key, arguments);
   std::shared_lock lock(state_->mutex);
-  const auto found = state_->bound.find(identity_of(destination));
-  return found != state_->bound.end() &&
-         found->second->find(key, arguments) != found->second->bindings.end();
-}
-
-bool Exchange::unbind(const Destination& destination, std::string_view key,
-                      const FieldTable& arguments) {
-  std::unique_lock lock(state_->mutex);
-  const auto found = state_->bound.find(identity_of(destination));
-  if (found == state_->bound.end()) return false;
-  Bound& bound = *found->second;
-  const auto binding = bound.find(key, arguments);
-  if (binding == bound.bindings.end()) return false;
-  state_->index->remove(&bound.to, key, binding->second);
-  bound.claim.set(bound.claimed_bytes -= claim_of_binding(key, binding->second));
-  bound.bindings.erase(binding);
-  --state_->binding_count;
-  if (bound.bindings.empty()) state_->bound.erase(found);
-  return true;
-}
-
-std::vector<Binding> Exchange::unbind_all(const Destination& destination, size_t most) {
-  std::vector<Binding> removed = bindings_to(destination);
-  if (removed.size() > most) removed.resize(most);
-  for (const Binding& binding : removed) unbind(destination, binding.key, binding.arguments);
-  return removed;
-}
-
-std::vector<Binding> Exchange::unbind_any(size_t most) {
-  std::vector<Binding> removed = bindings();
-  if (removed.size() > most) removed.resize(most);
-  for (const Binding& binding : removed)
-    unbind(binding.destination, binding.key, binding.arguments);
-  return removed;
+  return state_->store.find(destination, identity) != nullptr;
 }
 
 std::optional<FieldTable> Exchange::bound_arguments(const Destination& destination,
                                                     std::string_view key,
                                                     const FieldTable& arguments) const {
-  for (const Binding& binding : bindings_to(destination, key)) {
-    if (binding.arguments.equivalent(arguments)) return binding.arguments;
-  }
-  return std::nullopt;
+  const BindingIdentity identity(key, arguments);
+  std::shared_lock lock(state_->mutex);
+  const FieldTable* stored = state_->store.find(destination, identity);
+  return stored ? std::optional(*stored) : std::nullopt;
 }
 
 bool Exchange::has_bindings_to(const Destination& destination) const {
   std::shared_lock lock(state_->mutex);
-  return state_->bound.contains(identity_of(destination));
+  return state_->store.contains(destination);
 }
 
 bool Exchange::has_bindings_to(const Destination& destination, std::string_view key) const {
-  return !bindings_to(destination, key).empty();
+  std::shared_lock lock(state_->mutex);
+  return state_->store.contains(destination, key);
+}
+
+bool Exchange::unbind(const Destination& destination, std::string_view key,
+                      const FieldTable& arguments) {
+  const BindingIdentity identity(key, arguments);
+  std::unique_lock lock(state_->mutex);
+  return state_->store.remove(destination, identity);
+}
+
+std::vector<Binding> Exchange::unbind_all(const Destination& destination, size_t most) {
+  std::unique_lock lock(state_->mutex);
+  return state_->store.remove_some(&destination, most);
+}
+
+std::vector<Binding> Exchange::unbind_any(size_t most) {
+  std::unique_lock lock(state_->mutex);
+  return state_->store.remove_some(nullptr, most);
+}
+
+std::vector<Binding> Exchange::bindings() const {
+  BindingCursor cursor;
+  std::shared_lock lock(state_->mutex);
+  return state_->store.list(nullptr, cursor, SIZE_MAX, UINT64_MAX);
+}
+
+std::vector<Binding> Exchange::bindings_to(const Destination& destination) const {
+  BindingCursor cursor;
+  std::shared_lock lock(state_->mutex);
+  return state_->store.list(&destination, cursor, SIZE_MAX, UINT64_MAX);
 }
 
 std::vector<Binding> Exchange::bindings_to(const Destination& destination,
                                            std::string_view key) const {
-  std::vector<Binding> out = bindings_to(destination);
-  std::erase_if(out, [&](const Binding& binding) { return binding.key != key; });
-  return out;
+  std::shared_lock lock(state_->mutex);
+  return state_->store.list(destination, key);
 }
 
-std::vector<Binding> Exchange::bindings(BindingCursor& cursor, size_t) const {
-  return std::exchange(cursor.done, true) ? std::vector<Binding>() : bindings();
+std::vector<Binding> Exchange::bindings(BindingCursor& cursor, size_t most) const {
+  std::shared_lock lock(state_->mutex);
+  return state_->store.list(nullptr, cursor, most, kListingSliceClaimBytes);
 }
 
 std::vector<Binding> Exchange::bindings_to(const Destination& destination, BindingCursor& cursor,
-                                           size_t) const {
-  return std::exchange(cursor.done, true) ? std::vector<Binding>() : bindings_to(destination);
-}
-
-std::vector<Binding> Exchange::bindings() const {
-  std::vector<Binding> out;
+                                           size_t most) const {
   std::shared_lock lock(state_->mutex);
-  out.reserve(state_->binding_count);
-  for (const auto& [identity, bound] : state_->bound) {
-    for (const auto& [key, arguments] : bound->bindings) out.push_back({bound->to, key, arguments});
-  }
-  return out;
-}
-
-std::vector<Binding> Exchange::bindings_to(const Destination& destination) const {
-  std::vector<Binding> out;
-  std::shared_lock lock(state_->mutex);
-  const auto found = state_->bound.find(identity_of(destination));
-  if (found == state_->bound.end()) return out;
-  for (const auto& [key, arguments] : found->second->bindings) {
-    out.push_back({found->second->to, key, arguments});
-  }
-  return out;
+  return state_->store.list(&destination, cursor, most, kListingSliceClaimBytes);
 }
 
 size_t Exchange::binding_count() const {
   std::shared_lock lock(state_->mutex);
-  return state_->binding_count;
+  return state_->store.size();
 }
 
 void Exchange::match(std::string_view routing_key, ByteSpan headers, RouteMatches& out,
                      const PropertiesView* properties) const {
-  if (!state_->index) return;
-  std::string hashed;
-  if (arguments_.hash_on.what != HashOn::What::routing_key) [[unlikely]] {
-    hashed = hashed_text(arguments_.hash_on, headers, properties);
-    routing_key = hashed;
-  }
+  match(RoutedMessage({&routing_key, 1}, headers, properties), out);
+}
+
+void Exchange::match(const RoutedMessage& message, RouteMatches& out) const {
+  const BindingIndex* index = state_->store.index();
+  if (index == nullptr) return;
   const size_t queues_before = out.queues.size();
   const size_t exchanges_before = out.exchanges.size();
   {
     std::shared_lock lock(state_->mutex);
-    state_->index->match(routing_key, headers, out);
+    index->match(message, out);
   }
   sort_unique_from(out.queues, queues_before);
   sort_unique_from(out.exchanges, exchanges_before);

@@ -1,10 +1,12 @@
 #include <algorithm>
 #include <string>
-#include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "routing/binding_index.h"
-#include "tarrymq/amqp/table_view.h"
+#include "routing/destination_set.h"
+#include "routing/header_conditions.h"
+#include "routing/steady_map.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -26,75 +28,43 @@ std::optional<Mode> mode_of(std::string_view text) {
   return std::nullopt;
 }
 
-struct Criterion {
-  std::string name;
-  FieldValue value;
-};
-
-/// A binding as it is asked of each message. all without criteria matches everything, any without
-/// criteria nothing (RabbitMQ).
-struct HeadersBinding {
-  FieldTable arguments;
-  bool any = false;
-  std::vector<Criterion> criteria;
-};
-
-HeadersBinding make_binding(const FieldTable& arguments) {
-  HeadersBinding out;
-  out.arguments = arguments;
-  Mode mode;
-  if (const FieldValue* match = arguments.find(kMatch)) mode = mode_of(*match->text()).value();
-  out.any = mode.any;
-  for (const auto& [name, value] : arguments.entries) {
-    if (name == kMatch || (!mode.with_x && name.starts_with("x-"))) continue;
-    out.criteria.push_back({name, value});
-  }
-  return out;
+Mode mode_of(const FieldTable& arguments) {
+  const FieldValue* match = arguments.find(kMatch);
+  return match ? mode_of(*match->text()).value() : Mode();
 }
 
-/// The headers of one message by name; of several with one name the first counts.
-class MessageHeaders {
- public:
-  void load(ByteSpan table) {
-    fields_.clear();
-    TableReader reader(table);
-    FieldView field;
-    while (reader.next(field)) fields_.push_back(field);
-    if (fields_.size() > kScanUpTo) std::ranges::stable_sort(fields_, {}, &FieldView::name);
-  }
-  const FieldView* find(std::string_view name) const {
-    const auto found = fields_.size() > kScanUpTo
-                           ? std::ranges::lower_bound(fields_, name, {}, &FieldView::name)
-                           : std::ranges::find(fields_, name, &FieldView::name);
-    return found != fields_.end() && found->name == name ? &*found : nullptr;
-  }
+bool is_condition(std::string_view name, Mode mode) {
+  return name != kMatch && (mode.with_x || !name.starts_with("x-"));
+}
 
- private:
-  static constexpr size_t kScanUpTo = 8;
-  std::vector<FieldView> fields_;
+using Condition = HeaderConditions::Condition;
+
+struct ConditionNode;
+
+/// Leads from a node of the trie to the child for one condition.
+struct ConditionEdge {
+  const ConditionNode* parent;
+  const Condition* condition;
+  bool operator==(const ConditionEdge&) const = default;
+  friend size_t hash_of(const ConditionEdge& edge) {
+    return tarry::hash_of(edge.parent) + edge.condition->hash;
+  }
 };
 
-bool satisfies(const MessageHeaders& headers, const Criterion& criterion) {
-  const FieldView* field = headers.find(criterion.name);
-  if (field == nullptr) return false;
-  if (criterion.value.type == 'V') return true;  // is there at all
-  if (const auto* bytes = std::get_if<std::string>(&criterion.value.value)) {
-    // Clients differ in whether they send a string as a text or as a byte array.
-    return (field->type == 'S' || field->type == 'x') && as_text(field->value) == *bytes;
-  }
-  if (criterion.value.type == 'T' && field->type != 'T') {  // RabbitMQ reads it as an integer.
-    const int64_t seconds = std::get<int64_t>(criterion.value.value);
-    return seconds >= 0 && field_integer(*field) == seconds;
-  }
-  return field_value(*field).equivalent(criterion.value);
-}
+struct ConditionNode {
+  ConditionNode* parent = nullptr;
+  Condition* condition = nullptr;
+  ConditionNode *first_child = nullptr, *previous = nullptr, *next = nullptr;
+  size_t children = 0;
+  DestinationSet ends_here;
+};
 
-bool matches(const MessageHeaders& headers, const HeadersBinding& binding) {
-  auto holds = [&](const Criterion& criterion) { return satisfies(headers, criterion); };
-  return binding.any ? std::ranges::any_of(binding.criteria, holds)
-                     : std::ranges::all_of(binding.criteria, holds);
-}
-
+/// A trie over conditions. An `all` binding is one path through its conditions, and an `any`
+/// binding is a path of length one for each. So without conditions, `all` matches every message and
+/// `any` none, as in RabbitMQ.
+///
+/// A match follows only the edges whose conditions the message meets. A path starts with its rarest
+/// conditions, so that a message leaves the paths of most other bindings at once.
 class HeadersIndex : public BindingIndex {
  public:
   std::optional<PeerError> check(std::string_view, const FieldTable& arguments) const override {
@@ -112,32 +82,121 @@ class HeadersIndex : public BindingIndex {
     return std::nullopt;
   }
 
-  void add(const Destination* to, std::string_view, const FieldTable& arguments) override {
-    by_destination_[to].push_back(make_binding(arguments));
+  uint64_t extra_claim_bytes(const BindingView& binding) const override {
+    const size_t count = binding.arguments.entries.size();
+    return count > kUsualArguments ? (count - kUsualArguments) * kArgumentClaimBytes : 0;
   }
 
-  void remove(const Destination* to, std::string_view, const FieldTable& arguments) override {
-    const auto found = by_destination_.find(to);
-    TARRY_INVARIANT(found != by_destination_.end());
-    auto& bindings = found->second;
-    const auto at = std::ranges::find_if(
-        bindings, [&](const HeadersBinding& b) { return b.arguments.equivalent(arguments); });
-    TARRY_INVARIANT(at != bindings.end());
-    bindings.erase(at);
-    if (bindings.empty()) by_destination_.erase(found);
+  Place add(const BindingView& binding) override {
+    const Mode mode = mode_of(binding.arguments);
+    std::vector<Condition*> conditions;
+    for (const auto& [name, value] : binding.arguments.entries) {
+      if (is_condition(name, mode)) conditions.push_back(&conditions_.acquire(name, value));
+    }
+    if (mode.any) {
+      for (Condition* condition : conditions) child(root_, *condition).ends_here.add(binding.to);
+      return nullptr;
+    }
+    std::sort(conditions.begin(), conditions.end(), HeaderConditions::rarer);
+    ConditionNode* at = &root_;
+    for (Condition* condition : conditions) at = &child(*at, *condition);
+    at->ends_here.add(binding.to);
+    return at;
   }
 
-  void match(std::string_view, ByteSpan headers, RouteMatches& out) const override {
-    thread_local MessageHeaders scratch;
-    scratch.load(headers);
-    for (const auto& [to, bindings] : by_destination_) {
-      auto holds = [&](const HeadersBinding& binding) { return matches(scratch, binding); };
-      if (std::ranges::any_of(bindings, holds)) append_destination(*to, out);
+  void remove(const BindingView& binding, Place place) override {
+    if (place != nullptr) return remove_path(*static_cast<ConditionNode*>(place), binding.to);
+    const Mode mode = mode_of(binding.arguments);
+    for (const auto& [name, value] : binding.arguments.entries) {
+      if (!is_condition(name, mode)) continue;
+      auto* edge = nodes_.find(ConditionEdge{&root_, &conditions_.get(name, value)});
+      TARRY_INVARIANT(edge != nullptr);
+      remove_path(edge->value, binding.to);
+    }
+  }
+
+  void match(const RoutedMessage& message, RouteMatches& out) const override {
+    root_.ends_here.append_to(out);
+    if (root_.children == 0) return;
+    thread_local Search of_thread;
+    auto& [met, waiting] = of_thread;
+    met.clear();
+    conditions_.append_met(message.headers(), met);
+    if (met.empty()) return;
+    if (met.size() > kScanUpTo) std::sort(met.begin(), met.end(), std::less<>());
+    waiting.clear();
+    visit_children(root_, of_thread, out);
+    while (!waiting.empty()) {
+      const ConditionNode* node = waiting.back();
+      waiting.pop_back();
+      visit_children(*node, of_thread, out);
     }
   }
 
  private:
-  std::unordered_map<const Destination*, std::vector<HeadersBinding>> by_destination_;
+  static constexpr size_t kUsualArguments = 4, kArgumentClaimBytes = 256;
+  static constexpr size_t kScanUpTo = 16;
+
+  /// The state of a match. Each thread keeps one, so that a match does not allocate.
+  struct Search {
+    std::vector<const Condition*> met;  // sorted if there are more than kScanUpTo
+    std::vector<const ConditionNode*> waiting;
+
+    bool meets(const Condition* condition) const {
+      return met.size() > kScanUpTo
+                 ? std::binary_search(met.begin(), met.end(), condition, std::less<>())
+                 : std::find(met.begin(), met.end(), condition) != met.end();
+    }
+  };
+
+  /// Goes through the node's children or through the met conditions, whichever is cheaper.
+  void visit_children(const ConditionNode& node, Search& search, RouteMatches& out) const {
+    const auto reach = [&](const ConditionNode& reached) {
+      reached.ends_here.append_to(out);
+      if (reached.children != 0) search.waiting.push_back(&reached);
+    };
+    if (node.children <= search.met.size()) {
+      for (const ConditionNode* at = node.first_child; at != nullptr; at = at->next) {
+        if (search.meets(at->condition)) reach(*at);
+      }
+      return;
+    }
+    for (const Condition* condition : search.met) {
+      if (const auto* edge = nodes_.find(ConditionEdge{&node, condition})) reach(edge->value);
+    }
+  }
+
+  /// Returns the child for a condition, which is created if it is missing.
+  ConditionNode& child(ConditionNode& parent, Condition& condition) {
+    ConditionNode& node = nodes_.find_or_add(ConditionEdge{&parent, &condition}).value;
+    if (node.parent != nullptr) return node;
+    node.parent = &parent;
+    node.condition = &condition;
+    node.next = std::exchange(parent.first_child, &node);
+    if (node.next != nullptr) node.next->previous = &node;
+    ++parent.children;
+    return node;
+  }
+
+  void remove_path(ConditionNode& end, const Destination* to) {
+    end.ends_here.remove(to);
+    for (ConditionNode* at = &end; at != &root_;) {
+      ConditionNode* parent = at->parent;
+      Condition* condition = at->condition;
+      if (at->children == 0 && at->ends_here.empty()) {
+        (at->previous ? at->previous->next : parent->first_child) = at->next;
+        if (at->next != nullptr) at->next->previous = at->previous;
+        --parent->children;
+        nodes_.erase(*nodes_.find(ConditionEdge{parent, condition}));
+      }
+      conditions_.release(*condition);
+      at = parent;
+    }
+  }
+
+  HeaderConditions conditions_;
+  ConditionNode root_;
+  SteadyMap<ConditionEdge, ConditionNode> nodes_;
 };
 
 }  // namespace

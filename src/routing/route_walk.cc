@@ -4,6 +4,7 @@
 #include <string>
 #include <unordered_set>
 
+#include "routing/routed_message.h"
 #include "tarrymq/amqp/delay.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/table_view.h"
@@ -15,32 +16,49 @@ namespace {
 /// One walk. The memory is a thread's and kept, so that the ordinary publish (one exchange, queues)
 /// allocates nothing.
 struct Walk {
+  static constexpr size_t kKeptBuckets = 256;
+
   RouteMatches matches;                  // of the exchange being visited
   std::vector<std::string> waiting;      // to be visited
   std::unordered_set<std::string> seen;  // ever put in `waiting`, and the first one
+  std::vector<std::string_view> keys;
+  std::optional<Delay> delay;  // of the message, once an exchange has asked for it
 
   void clear() {
     waiting.clear();
-    if (!seen.empty()) seen.clear();
+    delay.reset();
+    if (seen.empty()) return;
+    // Clearing a set costs as much as it has buckets, so one large walk must not leave them behind.
+    if (seen.bucket_count() > kKeptBuckets) seen = std::unordered_set<std::string>();
+    seen.clear();
+  }
+  /// Returns the query's keys, sorted and distinct.
+  std::span<const std::string_view> keys_of(const RouteQuery& query) {
+    if (query.more_keys.empty()) return {&query.routing_key, 1};
+    keys.assign(query.more_keys.begin(), query.more_keys.end());
+    keys.push_back(query.routing_key);
+    std::sort(keys.begin(), keys.end());
+    keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+    return keys;
   }
   void go_to(std::string name) {
     if (seen.insert(name).second) waiting.push_back(std::move(name));
   }
 };
 
-void visit_default(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) {
-  auto by_name = [&](std::string_view name) {
-    if (const QueueId queue = lookup.find_queue(name); queue != QueueId{})
+void visit_default(RouteLookup& lookup, const RoutedMessage& message, RouteResult& out) {
+  for (const std::string_view name : message.keys()) {
+    if (const QueueId queue = lookup.find_queue(name); queue != QueueId{}) {
       out.queues.push_back(queue);
-  };
-  by_name(query.routing_key);
-  for (const std::string_view key : query.more_keys) by_name(key);
+    }
+  }
 }
 
 /// True: it went to the holding queue.
-bool waits_first(const Exchange& exchange, const RouteQuery& query, RouteResult& out) {
+bool waits_first(const Exchange& exchange, const RouteQuery& query, Walk& walk, RouteResult& out) {
   if (query.ignore_delay || !query.properties || !query.properties->has_delay) return false;
-  const Delay delay = delay_of(*query.properties);
+  if (!walk.delay) walk.delay = delay_of(*query.properties);
+  const Delay delay = *walk.delay;
   if (!delay.is_number) out.bad_delay = true;
   const QueueId queue = exchange.holding_queue();
   if (delay.ms == 0 || queue == QueueId{}) return false;
@@ -49,15 +67,13 @@ bool waits_first(const Exchange& exchange, const RouteQuery& query, RouteResult&
   return true;
 }
 
-void visit(const Exchange& exchange, const RouteQuery& query, Walk& walk, RouteResult& out) {
+void visit(const Exchange& exchange, const RouteQuery& query, const RoutedMessage& message,
+           Walk& walk, RouteResult& out) {
   if (!exchange.cacheable()) out.cacheable = false;
-  if (exchange.delays() && waits_first(exchange, query, out)) return;
+  if (exchange.delays() && waits_first(exchange, query, walk, out)) return;
   RouteMatches& matches = walk.matches;
   matches.clear();
-  exchange.match(query.routing_key, query.headers, matches, query.properties);
-  for (const std::string_view key : query.more_keys) {
-    exchange.match(key, query.headers, matches, query.properties);
-  }
+  exchange.match(message, matches);
   out.queues.insert(out.queues.end(), matches.queues.begin(), matches.queues.end());
   if (matches.exchanges.empty() && !matches.queues.empty()) return;
   if (walk.seen.empty()) walk.seen.insert(exchange.name());
@@ -75,8 +91,9 @@ void walk_route(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) 
   out.queues.clear();
   out.exchange_missing = out.held = out.bad_delay = out.deduplicates = false;
   out.cacheable = query.more_keys.empty();
+  const RoutedMessage message(walk.keys_of(query), query.headers, query.properties);
   if (query.exchange.empty()) {
-    visit_default(lookup, query, out);
+    visit_default(lookup, message, out);
   } else {
     const Exchange* first = lookup.find_exchange(query.exchange);
     if (first == nullptr) {
@@ -84,18 +101,19 @@ void walk_route(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) 
       return;
     }
     out.deduplicates = first->deduplicates();
-    visit(*first, query, walk, out);
+    visit(*first, query, message, walk, out);
   }
   while (!walk.waiting.empty()) {
     const std::string name = std::move(walk.waiting.back());
     walk.waiting.pop_back();
     if (name.empty()) {
-      visit_default(lookup, query, out);
+      visit_default(lookup, message, out);
     } else if (const Exchange* exchange = lookup.find_exchange(name)) {
-      visit(*exchange, query, walk, out);
+      visit(*exchange, query, message, walk, out);
     }
   }
-  std::sort(out.queues.begin(), out.queues.end());
+  if (!std::is_sorted(out.queues.begin(), out.queues.end()))
+    std::sort(out.queues.begin(), out.queues.end());
   out.queues.erase(std::unique(out.queues.begin(), out.queues.end()), out.queues.end());
 }
 

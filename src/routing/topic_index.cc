@@ -1,8 +1,12 @@
+#include <algorithm>
 #include <memory>
 #include <string>
+#include <unordered_set>
 #include <vector>
 
 #include "routing/binding_index.h"
+#include "routing/destination_set.h"
+#include "routing/steady_map.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -28,152 +32,184 @@ class Words {
   bool done_;
 };
 
-/// Patterns as a trie over words: one child by word, one for `*`, one for `#`. A node is there as
-/// long as a pattern ends in it or below it.
-///
-/// Matching walks the key word by word with the set of nodes that can be reached. A `#` node, once
-/// reached, stays in the set (it may take any further word), and each node has one parent, so a
-/// node can come into the set twice only by its own `#`: a mark per `#` node keeps that out. So a
-/// match costs at most words x nodes reached, whatever the patterns
-/// ("#.a.#.a.#.a" against "a.a.a.a" has no blow-up).
-struct Node {
-  Node* parent = nullptr;
-  std::string_view word;  // in the parent's map; not set for `*` and `#`
-  std::unique_ptr<TextMap<std::unique_ptr<Node>>> by_word;
-  std::unique_ptr<Node> star, hash;
+struct TopicNode {
+  TopicNode *star = nullptr, *hash = nullptr;  // the children for `*` and `#`
+  uint32_t word_children = 0;
+  bool below_hash = false;  // One of the node's ancestors is a `#`.
   DestinationSet ends_here;
-  uint32_t mark = 0;  // of a `#` node: its number, from 1
 
-  bool unused() const { return ends_here.empty() && !by_word && !star && !hash; }
+  bool unused() const { return ends_here.empty() && word_children == 0 && !star && !hash; }
 };
 
-/// What a match needs besides the trie; one a thread, so that matching neither allocates nor writes
-/// into shared nodes.
-struct Scratch {
-  std::vector<const Node*> now, then, hashes;
-  std::vector<uint64_t> marked_in;  // by mark: the last match that reached this `#` node
-  uint64_t match = 0;
+/// Looks up the child of a node for one word.
+struct TopicProbe {
+  const TopicNode* parent;
+  std::string_view word;
+  size_t word_hash;
+  friend size_t hash_of(const TopicProbe& probe) {
+    return tarry::hash_of(probe.parent) + probe.word_hash;
+  }
 };
 
-class TopicIndex : public BindingIndex {
+struct TopicEdge {
+  explicit TopicEdge(const TopicProbe& probe) : parent(probe.parent), word(probe.word) {}
+  bool operator==(const TopicProbe& probe) const {
+    return parent == probe.parent && word == probe.word;
+  }
+  const TopicNode* parent;
+  std::string word;
+};
+
+/// The nodes that a match has seen. A few are kept without allocating.
+class SeenNodes {
  public:
-  void add(const Destination* to, std::string_view key, const FieldTable&) override {
-    Node* at = &root_;
-    Words words(key);
-    std::string_view word;
-    while (words.next(word)) at = child_to_be(*at, word);
-    at->ends_here.add(to);
-  }
-
-  void remove(const Destination* to, std::string_view key, const FieldTable&) override {
-    Node* at = &root_;
-    Words words(key);
-    std::string_view word;
-    while (words.next(word)) {
-      at = child(*at, word);
-      TARRY_INVARIANT(at != nullptr);
+  /// Returns false if the node was there already.
+  bool insert(const TopicNode* node) {
+    if (std::find(few_.begin(), few_.end(), node) != few_.end()) return false;
+    if (few_.size() < kFew) {
+      few_.push_back(node);
+      return true;
     }
-    at->ends_here.remove(to);
-    while (at != &root_ && at->unused()) {
-      Node* parent = at->parent;
-      drop(*parent, at);
-      at = parent;
-    }
+    if (!others_) others_ = std::make_unique<std::unordered_set<const TopicNode*>>();
+    return others_->insert(node).second;
   }
-
-  void match(std::string_view routing_key, ByteSpan, RouteMatches& out) const override {
-    thread_local Scratch scratch;
-    Scratch& s = scratch;
-    ++s.match;
-    if (s.marked_in.size() <= marks_) s.marked_in.resize(marks_ + 1, 0);
-    s.now.clear();
-    s.hashes.clear();
-    s.now.push_back(&root_);
-    reach_hash(s, root_);
-    Words words(routing_key);
-    std::string_view word;
-    while (words.next(word)) step(s, word);
-    for (const Node* node : s.now) node->ends_here.append_to(out);
-    for (const Node* node : s.hashes) node->ends_here.append_to(out);
+  void clear() {
+    few_.clear();
+    others_.reset();
   }
 
  private:
-  static Node* child(Node& at, std::string_view word) {
-    if (word == "*") return at.star.get();
-    if (word == "#") return at.hash.get();
-    if (!at.by_word) return nullptr;
-    const auto found = at.by_word->find(word);
-    return found == at.by_word->end() ? nullptr : found->second.get();
+  static constexpr size_t kFew = 32;
+  std::vector<const TopicNode*> few_;
+  std::unique_ptr<std::unordered_set<const TopicNode*>> others_;
+};
+
+/// The state of a match. Each thread keeps one, so that a match neither allocates nor writes to
+/// shared nodes.
+struct TopicSearch {
+  std::vector<const TopicNode*> now, then, hashes;
+  SeenNodes seen_hashes;  // for one key
+  SeenNodes appended;     // for all keys of the message
+};
+
+/// A trie over the words of the patterns. A node exists while a pattern ends in it or below it.
+///
+/// A match reads the key word by word and tracks the set of nodes that it has reached. A `#` node
+/// stays in that set, because it may take any further word. Each node has one parent, so only a `#`
+/// below another `#` could enter the set twice, and the match checks for that. It therefore costs
+/// at most words x nodes reached, even for "#.a.#.a.#.a" against "a.a.a.a".
+class TopicIndex : public BindingIndex {
+ public:
+  uint64_t extra_claim_bytes(const BindingView& binding) const override {
+    const auto words = static_cast<size_t>(std::ranges::count(binding.key, '.')) + 1;
+    return words > kUsualWords ? (words - kUsualWords) * kWordClaimBytes : 0;
   }
 
-  Node* child_to_be(Node& at, std::string_view word) {
-    if (Node* there = child(at, word)) return there;
-    auto made = std::make_unique<Node>();
-    Node* node = made.get();
-    node->parent = &at;
-    if (word == "*") {
-      at.star = std::move(made);
-    } else if (word == "#") {
-      node->mark = take_mark();
-      at.hash = std::move(made);
-    } else {
-      if (!at.by_word) at.by_word = std::make_unique<TextMap<std::unique_ptr<Node>>>();
-      node->word = at.by_word->emplace(word, std::move(made)).first->first;
-    }
-    return node;
-  }
-
-  void drop(Node& parent, Node* node) {
-    if (node == parent.star.get()) {
-      parent.star.reset();
-    } else if (node == parent.hash.get()) {
-      free_marks_.push_back(node->mark);
-      parent.hash.reset();
-    } else {
-      parent.by_word->erase(parent.by_word->find(node->word));
-      if (parent.by_word->empty()) parent.by_word.reset();
-    }
-  }
-
-  uint32_t take_mark() {
-    if (free_marks_.empty()) return ++marks_;
-    const uint32_t mark = free_marks_.back();
-    free_marks_.pop_back();
-    return mark;
-  }
-
-  /// `#` takes no word at all, so to reach a node is to reach its `#`, and that one's `#` ("#.#").
-  static void reach_hash(Scratch& s, const Node& from) {
-    for (const Node* node = from.hash.get(); node != nullptr; node = node->hash.get()) {
-      if (s.marked_in[node->mark] == s.match) return;
-      s.marked_in[node->mark] = s.match;
-      s.hashes.push_back(node);
-    }
-  }
-
-  static void step(Scratch& s, std::string_view word) {
-    s.then.clear();
-    const size_t hashes_before =
-        s.hashes.size();  // those reached in this step have not seen the word
-    auto follow = [&](const Node& from) {
-      auto reach = [&](const Node* node) {
-        s.then.push_back(node);
-        reach_hash(s, *node);
-      };
-      if (from.by_word) {
-        const auto found = from.by_word->find(word);
-        if (found != from.by_word->end()) reach(found->second.get());
+  Place add(const BindingView& binding) override {
+    TopicNode* at = &root_;
+    bool below_hash = false;
+    Words words(binding.key);
+    for (std::string_view word; words.next(word);) {
+      const size_t nodes_before = nodes_.size();
+      TopicNode& node = nodes_.find_or_add(TopicProbe{at, word, tarry::hash_of(word)}).value;
+      node.below_hash = below_hash;
+      if (word == "*") {
+        at->star = &node;
+      } else if (word == "#") {
+        at->hash = &node;
+        below_hash = true;
+      } else if (nodes_.size() != nodes_before) {
+        ++at->word_children;
       }
-      if (from.star) reach(from.star.get());
-    };
-    for (const Node* node : s.now) follow(*node);
-    for (size_t i = 0; i < hashes_before; ++i) follow(*s.hashes[i]);
-    s.now.swap(s.then);
+      at = &node;
+    }
+    at->ends_here.add(binding.to);
+    return nullptr;
   }
 
-  Node root_;
-  uint32_t marks_ = 0;  // the highest given
-  std::vector<uint32_t> free_marks_;
+  void remove(const BindingView& binding, Place) override {
+    std::vector<Nodes::Entry*> path;
+    const auto last = [&]() -> TopicNode& { return path.empty() ? root_ : path.back()->value; };
+    Words words(binding.key);
+    for (std::string_view word; words.next(word);) {
+      path.push_back(nodes_.find(TopicProbe{&last(), word, tarry::hash_of(word)}));
+      TARRY_INVARIANT(path.back() != nullptr);
+    }
+    last().ends_here.remove(binding.to);
+    while (!path.empty() && last().unused()) {
+      Nodes::Entry& entry = *path.back();
+      path.pop_back();
+      TopicNode& parent = last();
+      if (parent.star == &entry.value) {
+        parent.star = nullptr;
+      } else if (parent.hash == &entry.value) {
+        parent.hash = nullptr;
+      } else {
+        --parent.word_children;
+      }
+      nodes_.erase(entry);
+    }
+  }
+
+  void match(const RoutedMessage& message, RouteMatches& out) const override {
+    thread_local TopicSearch of_thread;
+    TopicSearch& search = of_thread;
+    const bool one_key = message.keys().size() == 1;
+    const auto append = [&](const TopicNode* node) {
+      if (node->ends_here.empty()) return;
+      if (one_key || search.appended.insert(node)) node->ends_here.append_to(out);
+    };
+    search.appended.clear();
+    for (const std::string_view key : message.keys()) {
+      search.now.clear();
+      search.hashes.clear();
+      search.seen_hashes.clear();
+      search.now.push_back(&root_);
+      reach_hash(search, root_);
+      Words words(key);
+      for (std::string_view word; words.next(word);) step(search, word);
+      for (const TopicNode* node : search.now) append(node);
+      for (const TopicNode* node : search.hashes) append(node);
+    }
+  }
+
+ private:
+  static constexpr size_t kUsualWords = 8, kWordClaimBytes = 160;
+  using Nodes = SteadyMap<TopicEdge, TopicNode>;
+
+  /// A `#` may take no word at all, so reaching a node also reaches its `#`, and that one's `#`.
+  static void reach_hash(TopicSearch& search, const TopicNode& from) {
+    for (const TopicNode* node = from.hash; node != nullptr; node = node->hash) {
+      if (node->below_hash && !search.seen_hashes.insert(node)) return;
+      search.hashes.push_back(node);
+    }
+  }
+
+  void step(TopicSearch& search, std::string_view word) const {
+    search.then.clear();
+    // The `#` nodes that this step reaches do not see its word.
+    const size_t hashes_before = search.hashes.size();
+    // In a message's key, `*` and `#` are words like any other, which only wildcards can match.
+    const bool spelled_out = word != "*" && word != "#";
+    size_t word_hash = 0;
+    const auto reach = [&](const TopicNode* node) {
+      search.then.push_back(node);
+      reach_hash(search, *node);
+    };
+    const auto follow = [&](const TopicNode& from) {
+      if (from.word_children != 0 && spelled_out) {
+        if (word_hash == 0) word_hash = tarry::hash_of(word);
+        if (const auto* edge = nodes_.find(TopicProbe{&from, word, word_hash})) reach(&edge->value);
+      }
+      if (from.star != nullptr) reach(from.star);
+    };
+    for (const TopicNode* node : search.now) follow(*node);
+    for (size_t i = 0; i < hashes_before; ++i) follow(*search.hashes[i]);
+    search.now.swap(search.then);
+  }
+
+  TopicNode root_;
+  Nodes nodes_;  // all others
 };
 
 }  // namespace

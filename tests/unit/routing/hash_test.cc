@@ -85,6 +85,39 @@ TEST(ModulusHash, OneDestinationAKeyAndAlwaysTheSame) {
   for (int i = 0; i < 100; ++i) EXPECT_NE(matched(*x, std::to_string(i))[0], 3u);
 }
 
+// The digests come from a released version. If one changes, an upgrade moves keys to other queues.
+TEST(HashExchanges, SendEachKeyWhereEarlierReleasesDid) {
+  struct Case {
+    const char* type;
+    uint64_t queues, weight_unit, digest;
+  };
+  const std::vector<Case> cases = {
+      {"x-consistent-hash", 5, 1, 9624506718185654091U},
+      {"x-consistent-hash", 200, 1, 17336755361282203556U},
+      {"x-consistent-hash", 300, 100000000, 702363399660321600U},
+      {"x-consistent-hash", 5000, 1, 13857409683606045714U},
+      {"x-modulus-hash", 5, 1, 17416562469036834440U},
+      {"x-modulus-hash", 200, 1, 15935201670231048850U},
+      {"x-modulus-hash", 300, 100000000, 5356458877462424557U},
+      {"x-modulus-hash", 5000, 1, 14586459917913123370U},
+  };
+  for (const Case& c : cases) {
+    auto x = make_exchange(c.type);
+    for (uint64_t id = 1; id <= c.queues; ++id) {
+      ASSERT_TRUE(x->bind(queue(id), std::to_string((1 + id % 7) * c.weight_unit), {}));
+    }
+    for (uint64_t id = 3; id <= c.queues; id += 10) ASSERT_TRUE(x->bind(queue(id), "20", {}));
+    ASSERT_TRUE(x->bind(Destination::to_exchange("q2"), "3", {}));
+    x->unbind_all(queue(4));
+    uint64_t digest = 0;
+    for (size_t i = 0; i < 500; ++i) {
+      const auto ids = matched(*x, i == 0 ? "" : std::string(i % 50, '\xe9') + std::to_string(i));
+      digest = digest * 31 + (ids.empty() ? 0 : ids[0]);
+    }
+    EXPECT_EQ(digest, c.digest) << c.type << " with " << c.queues << " queues";
+  }
+}
+
 TEST(LocalRandom, BindingKeysAreEmpty) {
   auto x = make_exchange("x-local-random");
   EXPECT_FALSE(x->bind(queue(1), "k", {}));

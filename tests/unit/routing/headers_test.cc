@@ -104,7 +104,7 @@ TEST(Headers, ByteArraysMatchTextsWithTheSameBytes) {
 
 TEST(Headers, TheFirstHeaderOfANameCounts) {
   Entries many;
-  for (int i = 0; i < 20; ++i) many.push_back({"h" + std::to_string(i), number(i)});
+  for (int i = 0; i < 40; ++i) many.push_back({"h" + std::to_string(i), number(i)});
   for (const Entries& filler : {Entries{}, many}) {  // few are scanned, many searched
     Entries message = {{"a", number(1)}, {"a", number(2)}};
     message.insert(message.end(), filler.begin(), filler.end());

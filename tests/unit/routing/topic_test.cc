@@ -120,6 +120,17 @@ TEST(Topic, ManyHashesDoNotBlowUp) {
   EXPECT_EQ(matched(*exchange, key + "a"), std::vector<uint64_t>{2});
 }
 
+TEST(Topic, WildcardsInAMessagesKeyDoNotBlowUp) {
+  auto exchange = make_exchange("topic");
+  std::string stars = "*";
+  for (int i = 0; i < 100; ++i) stars += ".*";
+  ASSERT_TRUE(*exchange->bind(queue(1), stars, {}));
+  for (size_t size = 0; size < stars.size(); size += 2) {
+    ASSERT_TRUE(*exchange->bind(queue(2), stars.substr(0, size) + "a", {}));
+  }
+  EXPECT_EQ(matched(*exchange, stars), std::vector<uint64_t>{1});
+}
+
 TEST(Topic, AMatchAmong100000BindingsLooksAtFewOfThem) {
   auto exchange = make_exchange("topic");
   for (uint64_t i = 1; i <= 100'000; ++i) {
