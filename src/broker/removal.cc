@@ -1,6 +1,5 @@
 #include "broker/removal.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "broker/definition_codec.h"
@@ -11,7 +10,15 @@ namespace tarry {
 namespace {
 
 /// The slice looks at the clock after this many bindings.
-constexpr size_t kBindingsAtOnce = 128;
+constexpr size_t kBindingsAtOnce = 16;
+
+/// The words of a topic key and the arguments of a headers binding each have a place in an index.
+size_t steps_to_remove(const std::vector<Binding>& bindings) {
+  size_t steps = 1;
+  for (const Binding& binding : bindings)
+    steps += 2 + binding.key.size() / 8 + binding.arguments.entries.size();
+  return steps;
+}
 
 Reservations& reservations_for(Vhost& vhost, const Destination& name) {
   return name.is_queue() ? vhost.reserved_queue_names : vhost.reserved_exchange_names;
@@ -89,10 +96,9 @@ void Removal::unbind_from_a_source(Leftover& removed, Slice& slice) {
     return slice.spend(1);
   }
   Exchange& exchange = *source->second;
-  const size_t most = std::min(slice.left(), kBindingsAtOnce);
-  const std::vector<Binding> bindings = exchange.unbind_all(removed.destination, most);
-  if (bindings.size() < most) removed.sources.erase(removed.sources.begin());
-  slice.spend(bindings.size() + 1);
+  const std::vector<Binding> bindings = exchange.unbind_all(removed.destination, kBindingsAtOnce);
+  if (bindings.size() < kBindingsAtOnce) removed.sources.erase(removed.sources.begin());
+  slice.spend(steps_to_remove(bindings));
   if (bindings.empty()) return;
   if (removed.stored && exchange.spec().durable) {
     for (const Binding& binding : bindings) {
@@ -105,7 +111,7 @@ void Removal::unbind_from_a_source(Leftover& removed, Slice& slice) {
 }
 
 void Removal::unbind_destinations(Exchange& removed, Slice& slice) {
-  const std::vector<Binding> bindings = removed.unbind_any(std::min(slice.left(), kBindingsAtOnce));
+  const std::vector<Binding> bindings = removed.unbind_any(kBindingsAtOnce);
   for (const Binding& binding : bindings) {
     const Destination& to = binding.destination;
     vhost_->forget_source(to, removed.name());
@@ -117,7 +123,7 @@ void Removal::unbind_destinations(Exchange& removed, Slice& slice) {
                                                       binding.arguments));
     }
   }
-  slice.spend(bindings.size());
+  slice.spend(steps_to_remove(bindings));
 }
 
 /// Whoever waits for a name needs the lock, and so acts after the commit.

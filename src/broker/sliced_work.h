@@ -13,8 +13,8 @@ namespace tarry {
 
 struct Core;
 
-/// The work that one turn of a shard may do for long jobs, counted in steps. A step is about a
-/// microsecond, such as the removal of one binding.
+/// The work that one turn of a shard may do for long jobs, counted in steps. A step takes about a
+/// microsecond.
 class Slice {
  public:
   static constexpr size_t kSteps = 2048;

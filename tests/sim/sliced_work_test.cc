@@ -17,7 +17,7 @@ class SlicedChange : public testing::Test {
   using Json = nlohmann::json;
   static constexpr Machine::Shards kBothShards{2, false};
   /// Each of these needs several slices.
-  static constexpr size_t kBindings = 5000, kQueues = 400;
+  static constexpr size_t kBindings = 3000, kQueues = 400;
 
   void SetUp() override {
     (void)set_log_level("off");
@@ -194,11 +194,11 @@ TEST_F(SlicedChange, ANewObjectKeepsABindingThatTheDeletedOneHadToo) {
       api().delete_queue(guest_, "/", "q", false, false, succeeds());
     else
       api().delete_exchange(guest_, "/", "x", false, succeeds());
-    const auto vhost = machine_->broker().access().open_vhost(guest_, "/").value();
+    const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
     const Actor actor{&guest_, ConnectionId{7}, {}};
     const auto bind_again = [&](const auto& declared, Stored) {
       ASSERT_TRUE(declared);
-      for (const char* key : {"0", "2500", "4999"})
+      for (const char* key : {"0", "1500", "2999"})
         vhost->bind(actor, {"x", "q", key, true, {}}, succeeds());
     };
     interrupt([&] { return !api().queue("/", "q") || !api().exchange("/", "x"); },
@@ -230,7 +230,7 @@ TEST_F(SlicedChange, ANewVhostKeepsWhatTheDeletedOneHadToo) {
 
 TEST_F(SlicedChange, TheQueuesOfAnEndedConnectionAreGoneAtOnce) {
   api().put_vhost_limit("/", "max-queues", kQueues, succeeds());
-  const auto vhost = machine_->broker().access().open_vhost(guest_, "/").value();
+  const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
   const auto declare = [&](uint64_t connection, const std::string& name) {
     const Actor actor{&guest_, ConnectionId{connection}, {}};
     vhost->declare_queue(actor, {name, false, false, true, false, {}}, succeeds());

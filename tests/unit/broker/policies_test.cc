@@ -72,11 +72,11 @@ TEST(Policies, HighestPriorityThatMatchesRules) {
 }
 
 TEST(Policies, OperatorNumbersWinWhereLower) {
-  Policy mine = *check_policy(
+  Policy mine = **check_policy(
       info("p", ".*", 0,
            {{{"max-length", FieldValue::int32(10)}, {"expires", FieldValue::int32(5)}}}),
       false);
-  Policy theirs = *check_policy(
+  Policy theirs = **check_policy(
       info("o", ".*", 0,
            {{{"max-length", FieldValue::int32(3)}, {"expires", FieldValue::int32(9)}}}),
       true);
@@ -87,9 +87,9 @@ TEST(Policies, OperatorNumbersWinWhereLower) {
 
 TEST(Policies, ADeliveryLimitOfMinusOneLeavesTheOtherPolicysLimit) {
   for (const auto& [own, operators] : {std::pair{3, -1}, std::pair{-1, 3}}) {
-    const Policy mine = *check_policy(info("p", "", 0, number("delivery-limit", own)), false);
+    const Policy mine = **check_policy(info("p", "", 0, number("delivery-limit", own)), false);
     const Policy theirs =
-        *check_policy(info("o", "", 0, number("delivery-limit", operators)), true);
+        **check_policy(info("o", "", 0, number("delivery-limit", operators)), true);
     EXPECT_EQ(merge_definitions(&mine, &theirs).find("delivery-limit")->integer(), 3);
   }
 }
