@@ -17,6 +17,7 @@ import scale_connections  # noqa: E402
 import scale_management  # noqa: E402
 import scale_policies  # noqa: E402
 import scale_queues  # noqa: E402
+import scale_storage  # noqa: E402
 from broker_cases import check, run_cases  # noqa: E402
 from process import Broker  # noqa: E402
 from scale_trial import Case, Step, Trial  # noqa: E402
@@ -27,7 +28,7 @@ NOISE_S = 0.01   # It is added to the smaller cost, so that a tiny denominator c
 WAIT_MAX_S = 0.05
 
 CASES = scale_queues.CASES + scale_bindings.CASES + scale_policies.CASES + scale_connections.CASES \
-    + scale_management.CASES
+    + scale_management.CASES + scale_storage.CASES
 
 
 def measure(case: Case, options: argparse.Namespace, broker: Broker, size: int) -> dict[str, Step]:
@@ -43,10 +44,10 @@ def judge(label: str, size: int, small: list[Step], large: list[Step], full_size
     """Prints the figures of one step and returns its faults."""
     # Other programs can only add to a cost, so one disturbed trial must not decide the result.
     small_s, large_s = max(step.cpu_s for step in small), min(step.cpu_s for step in large)
-    turn_s, wait_s = min(step.turn_s for step in large), min(step.wait_s for step in large)
+    turn_s, (wait_s, waiter) = min(step.turn_s for step in large), min(step.wait for step in large)
     ratio = large_s / (small_s + NOISE_S)
     print(f"  {label:<34} {size // GROWTH:>6}: {small_s * 1000:5.0f} ms  {size:>6}: {large_s * 1000:6.0f} ms  "
-          f"ratio {ratio:5.1f}  turn {turn_s * 1000:4.0f} ms  neighbour {wait_s * 1000:4.0f} ms", flush=True)
+          f"ratio {ratio:5.1f}  turn {turn_s * 1000:4.0f} ms  neighbour {wait_s * 1000:4.0f} ms {waiter}", flush=True)
     faults = []
     if ratio > RATIO_MAX:
         faults.append(f"{label} cost {ratio:.1f} times as much")

@@ -36,7 +36,9 @@ def bind_route_unbind(trial: Trial, client: Amqp, kind: str, label: str, targets
     with trial.step(f"{label}: bind"):
         client.call_all(bind(queue, "x", *binding(kind, n)) for n, queue in enumerate(targets))
     copies = len(queues) if kind == "fanout" else 1
-    numbers = range(0, size, 10 if copies == 1 else size)
+    # These two exchanges visit every queue for each message, so the number of messages must not grow too.
+    visits_all = len(queues) > 1 and kind in ("fanout", "x-consistent-hash")
+    numbers = range(0, size, size if visits_all else 10)
     with trial.step(f"{label}: route"):
         client.publish_all("x", (message(kind, n) for n in numbers))
     client.expect_messages(queues, len(numbers) * copies)

@@ -7,7 +7,7 @@ import multiprocessing
 import threading
 import time
 from multiprocessing.connection import Connection
-from typing import Callable
+from typing import Callable, NamedTuple
 
 from broker_cases import check, connect
 from neighbours import INTERVAL_S, time_confirm
@@ -20,11 +20,16 @@ PROBE_INTERVAL_S = 0.01
 PINGS_TO_FIND_WORKER = 40
 
 
-def time_declaration(wire: Wire) -> float:
+class Wait(NamedTuple):
+    seconds: float
+    waiter: str
+
+
+def time_declaration(wire: Wire, queue: str, durable: bool) -> float:
     start = time.monotonic()
-    wire.declare(1, "neighbour-transient", durable=False)
+    wire.declare(1, queue, durable=durable)
     declared = time.monotonic()
-    wire.call(1, 50, 40, b"\0\0" + short("neighbour-transient") + b"\0", (50, 41))
+    wire.call(1, 50, 40, b"\0\0" + short(queue) + b"\0", (50, 41))
     return max(declared - start, time.monotonic() - declared)
 
 
@@ -87,12 +92,16 @@ def serve(broker: Broker, workers: int, parent: Connection) -> None:
         wire.confirm(1)
         time_confirm(wire, queue)
     turns = [Watcher(functools.partial(time_turn, pid, *probe), PROBE_INTERVAL_S) for probe in probes]
-    waits = [Watcher(functools.partial(time_confirm, wire, queue), INTERVAL_S) for queue, wire in publishers.items()]
-    waits.append(Watcher(functools.partial(time_declaration, connect(broker)), INTERVAL_S))
+    waits = {Watcher(functools.partial(time_confirm, wire, queue), INTERVAL_S): "(confirm)"
+             for queue, wire in publishers.items()}
+    for kind in ("transient", "durable"):
+        declare = functools.partial(time_declaration, connect(broker), f"neighbour-{kind}", kind == "durable")
+        waits[Watcher(declare, INTERVAL_S)] = f"({kind} queue)"
     while True:
         start = parent.recv()
-        worst = [max(watcher.worst_since(start) for watcher in group) for group in (turns, waits)]
-        parent.send((*worst, [repr(watcher.failure) for watcher in turns + waits if watcher.failure]))
+        parent.send((max(watcher.worst_since(start) for watcher in turns),
+                     max(Wait(watcher.worst_since(start), name) for watcher, name in waits.items()),
+                     [repr(watcher.failure) for watcher in [*turns, *waits] if watcher.failure]))
 
 
 class Neighbours:
@@ -106,13 +115,13 @@ class Neighbours:
         other_end.close()
         self.worst_since(0)
 
-    def worst_since(self, start: float) -> tuple[float, float]:
+    def worst_since(self, start: float) -> tuple[float, Wait]:
         """Returns the longest turn and the longest wait that ended after this reading of the monotonic clock."""
         self.pipe.send(start)
         check(self.pipe.poll(STALL_S), "a neighbour gets no answer")
-        turn_s, wait_s, failures = self.pipe.recv()
+        turn_s, wait, failures = self.pipe.recv()
         check(not failures, f"a neighbour failed: {failures}")
-        return turn_s, wait_s
+        return turn_s, wait
 
     def close(self) -> None:
         self.process.kill()

@@ -10,14 +10,14 @@ from broker_cases import Skip, check
 from process import Broker
 from scale_clients import STALL_S, Amqp, Http
 from scale_cpu import process_cpu_s, wait_until_idle
-from scale_neighbours import Neighbours
+from scale_neighbours import Neighbours, Wait
 
 
 @dataclasses.dataclass
 class Step:
     cpu_s: float   # the CPU time of all the broker's threads
     turn_s: float = 0   # the most CPU time that a worker used while a request waited for it
-    wait_s: float = 0   # the longest that a neighbour waited
+    wait: Wait = Wait(0, "")   # the longest of all neighbours
 
 
 class Trial:
