@@ -12,6 +12,8 @@ namespace {
 constexpr uint64_t kKeptBytesMax = 1u << 20;
 constexpr size_t kOtherWindowsKept = 8;
 constexpr size_t kErrorTextsKept = 16;
+constexpr size_t kLargeRemovalsPerTick = 16;
+constexpr uint32_t kLargeSegmentBytes = 1u << 20;
 
 }  // namespace
 
@@ -142,6 +144,31 @@ void LogState::remove_files(Segment& segment) {
   shard_.add_call(std::move(call), options.durable);
 }
 
+/// Confirms wait while the barrier removes files, so the segments of a long queue go a few at a
+/// time after a purge. Their ack logs say meanwhile that the records are gone.
+void LogState::defer_removals() {
+  if (shard_.store().disk_alarm()) return;
+  size_t removals = 0;
+  for (auto& segment : segments) {
+    // Only a dirty segment is sure to hand its events over.
+    if (!segment->done_with() || !segment->has_files || segment->end < kLargeSegmentBytes ||
+        (writes_events() && !segment->dirty))
+      continue;
+    segment->removal_deferred = ++removals > kLargeRemovalsPerTick;
+  }
+}
+
+/// Lets the next sweep remove some of the deferred segments. Returns true if others remain.
+bool LogState::release_removals() {
+  size_t left = shard_.store().disk_alarm() ? segments.size() : kLargeRemovalsPerTick;
+  for (auto& segment : segments) {
+    if (!segment->removal_deferred) continue;
+    if (left-- == 0) return true;
+    segment->removal_deferred = false;
+  }
+  return false;
+}
+
 /// A dead chunk whose turn to be handed over it is needs no place any longer. False: earlier ones
 /// come first.
 bool LogState::note_dead(Segment& segment, Chunk& chunk) {
@@ -235,6 +262,7 @@ bool LogState::lazy_tick() {
   activity_at_tick_ = activity_;
   ticked_ = true;
   bool more = !idle || (bodies_ && bodies_->releasing());
+  more |= release_removals();
   for (auto& segment : segments) {
     if (writes_events() && segment->has_files && segment->marked < delivered_in(*segment) &&
         segment->gone_prefix < delivered_in(*segment)) {

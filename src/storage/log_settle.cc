@@ -231,6 +231,7 @@ void LogState::purge() {
   }
   peeked_bytes_ = 0;
   fresh_count_ = fresh_bytes_ = 0;
+  defer_removals();
   shard_.list_sweep(*this);
   shard_.list_lazy(*this);
 }

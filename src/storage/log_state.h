@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "storage/log_bodies.h"
+#include "storage/log_list.h"
 #include "storage/segment.h"
 #include "storage/shard_store.h"
 #include "tarrymq/storage/message_log.h"
@@ -104,7 +105,7 @@ class LogState {
 
   const MessageLog::Options options;
   uint64_t unhanded_bytes = 0;
-  bool listed_dirty = false, listed_spillable = false, listed_sweep = false, listed_lazy = false;
+  LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy;
   bool urgent = false;  // what is unhanded goes at this turn's end
   bool destroyed = false;
   bool waits_for_long_read = false;
@@ -214,6 +215,8 @@ class LogState {
   bool note_dead(Segment& segment, Chunk& chunk);
   bool sweep_segment(Segment& segment, uint64_t& kept);
   void remove_files(Segment& segment);
+  void defer_removals();
+  bool release_removals();
   void free_chunk(Segment& segment, size_t index);
   bool chunk_dead(const Segment& segment, const Chunk& chunk) const;
 

@@ -24,7 +24,6 @@ void LogState::destroy() {
   if (bodies_) bodies_->release_all();
   release_all_chunks();
   shard_.forget(*this);
-  listed_dirty = listed_lazy = listed_sweep = listed_spillable = false;
   dirty_segments_.clear();
   segments.clear();
   open_moves_.clear();

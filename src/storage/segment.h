@@ -91,6 +91,7 @@ struct Segment {
   /// Where records are not whole, by offset, and where the next whole one is. Asked for only by who
   /// comes by there.
   std::unique_ptr<std::map<uint32_t, LookUps::Place>> gaps;
+  bool removal_deferred = false;  // it was purged, and waits for its turn to be removed
   bool dirty = false;  // in the log's list of segments to hand over
 
   // States of records. gone: below the watermark, or in the set.
@@ -132,7 +133,9 @@ struct Segment {
   }
   bool all_gone() const { return gone_count == count; }
   /// Its files may go: nobody asks for anything in it any more.
-  bool done_with() const { return sealed && all_gone() && open_moves == 0 && !parked; }
+  bool done_with() const {
+    return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
+  }
   /// Marks as gone; returns how many were not yet.
   uint32_t mark_gone(OrdinalRun run);
   /// The gone ordinals in [from, to) as runs, without those in unhanded_origins.

@@ -12,6 +12,8 @@ namespace {
 
 constexpr int64_t kHandOverMs = 20;
 constexpr int64_t kLazyMs = 200;
+constexpr size_t kTicksPerTurn = 512;
+constexpr size_t kSpillsAtOnce = 128;
 constexpr uint64_t kRestingBytesMin = 32u << 10;
 
 }  // namespace
@@ -20,6 +22,10 @@ ShardStore::ShardStore(Store& store, Shard& shard)
     : store_(store),
       shard_(shard),
       alive_(std::make_shared<ShardStore*>(this)),
+      dirty_(&LogState::listed_dirty),
+      spillable_(&LogState::listed_spillable),
+      sweep_(&LogState::listed_sweep),
+      lazy_(&LogState::listed_lazy),
       age_timer_([this] { on_age_timer(); }),
       lazy_timer_([this] { on_lazy_timer(); }) {
   link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
@@ -56,36 +62,24 @@ void ShardStore::when_durable(Task task) {
 
 void ShardStore::list_dirty(LogState& log, bool owes) {
   owes_ |= owes;
-  if (!log.listed_dirty) {
-    log.listed_dirty = true;
-    dirty_.push_back(&log);
-    wake();
-  } else if (log.urgent) {
-    wake();
-  }
+  if (dirty_.add(log) || log.urgent) wake();
 }
 
 void ShardStore::list_spillable(LogState& log) {
-  if (log.listed_spillable) return;
-  log.listed_spillable = true;
-  spillable_.push_back(&log);
-  list_lazy(log);
+  if (spillable_.add(log)) list_lazy(log);
 }
 
 void ShardStore::list_sweep(LogState& log) {
-  if (log.listed_sweep) return;
-  log.listed_sweep = true;
-  sweep_.push_back(&log);
-  wake();
+  if (sweep_.add(log)) wake();
 }
 
 void ShardStore::list_lazy(LogState& log) {
-  if (log.listed_lazy) return;
-  log.listed_lazy = true;
-  lazy_.push_back(&log);
-  if (!lazy_timer_.scheduled()) {
+  if (lazy_.add(log)) arm_lazy_timer();
+}
+
+void ShardStore::arm_lazy_timer() {
+  if (!lazy_timer_.scheduled())
     shard_.timers().schedule(lazy_timer_, shard_.steady_now().plus_ms(kLazyMs));
-  }
 }
 
 void ShardStore::list_resting(LogState& log) {
@@ -99,10 +93,7 @@ void ShardStore::wake_resting() {
 void ShardStore::forget(LogState& log) {
   resting_.erase(&log);
   long_reads_.forget(log);
-  if (log.listed_dirty) std::erase(dirty_, &log);
-  if (log.listed_spillable) std::erase(spillable_, &log);
-  if (log.listed_sweep) std::erase(sweep_, &log);
-  if (log.listed_lazy) std::erase(lazy_, &log);
+  for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
 }
 
 void ShardStore::add_call(BarrierCall call, bool durable) {
@@ -132,7 +123,7 @@ void ShardStore::free_chunk_data(Chunk& chunk) {
 void ShardStore::drop_chunk(Chunk* chunk) {
   if (chunk->barrier_refs > 0) {
     chunk->segment = nullptr;
-    orphans_.push_back(chunk);
+    orphans_.insert(chunk);
     return;
   }
   free_chunk_data(*chunk);
@@ -191,12 +182,7 @@ void ShardStore::submit(bool sync) {
   submission->epoch = epoch_;
   submission->sync = sync;
   submission->durable = calls_durable_ || owes_ || sync;
-  std::vector<LogState*> logs;
-  logs.swap(dirty_);
-  for (LogState* log : logs) {
-    log->listed_dirty = false;
-    submission->durable |= log->hand_over(*submission);
-  }
+  for (LogState* log : dirty_.take()) submission->durable |= log->hand_over(*submission);
   std::move(calls_.begin(), calls_.end(), std::back_inserter(submission->calls));
   calls_.clear();
   calls_durable_ = false;
@@ -241,7 +227,7 @@ void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
         published = std::max(published, call.final_end);
         list_sweep(*chunk->segment->log);
       } else if (chunk->barrier_refs == 0) {
-        std::erase(orphans_, chunk);
+        orphans_.erase(chunk);
         drop_chunk(chunk);
       }
     }
@@ -261,20 +247,12 @@ void ShardStore::run_waiters() {
 }
 
 void ShardStore::sweep_logs() {
-  std::vector<LogState*> logs;
-  logs.swap(sweep_);
-  for (LogState* log : logs) {
-    log->listed_sweep = false;
-    log->sweep();
-  }
+  for (LogState* log : sweep_.take()) log->sweep();
 }
 
 /// Writes out what may stay in memory only while there is plenty of it.
 void ShardStore::relieve_memory() {
-  std::vector<LogState*> logs;
-  logs.swap(spillable_);
-  for (LogState* log : logs) {
-    log->listed_spillable = false;
+  for (LogState* log : spillable_.take(kSpillsAtOnce)) {
     submit_some(*log);
     list_sweep(*log);
   }
@@ -285,10 +263,11 @@ void ShardStore::on_turn_end() {
   // First, since the removal of a segment stands for the events about it that are not written any
   // more.
   sweep_logs();
-  for (LogState* log : std::vector<LogState*>(dirty_)) {
+  for (LogState* log : std::vector<LogState*>(dirty_.waiting())) {
     if (log->urgent) submit_some(*log);
   }
-  if (!spillable_.empty() && memory_short()) relieve_memory();
+  // The sweeps that follow each slice bring this function back for the next one.
+  if (spillable_.in_pass() || (!spillable_.empty() && memory_short())) relieve_memory();
   age_due_ |= memory_short();  // disk_is_behind() counts only what was handed over
   bool waited_for = !waiters_.empty() && !sync_outstanding_;
   if (waited_for || (age_due_ && (!dirty_.empty() || !calls_.empty()))) submit(waited_for);
@@ -308,10 +287,7 @@ void ShardStore::on_age_timer() {
 }
 
 void ShardStore::on_lazy_timer() {
-  std::vector<LogState*> logs;
-  logs.swap(lazy_);
-  for (LogState* log : logs) {
-    log->listed_lazy = false;
+  for (LogState* log : lazy_.take(kTicksPerTurn)) {
     const bool alarm = store_.disk_alarm();  // if so, the tick gives back all that it can
     if (log->lazy_tick()) {
       list_lazy(*log);
@@ -319,7 +295,13 @@ void ShardStore::on_lazy_timer() {
       list_resting(*log);
     }
   }
-  if (lazy_.empty()) pool_.trim();
+  if (lazy_.empty()) {
+    pool_.trim();
+  } else if (lazy_.in_pass()) {
+    shard_.timers().schedule(lazy_timer_, shard_.steady_now());
+  } else {
+    arm_lazy_timer();
+  }
 }
 
 StoreShard::StoreShard(Store& store, Shard& shard)

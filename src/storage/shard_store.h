@@ -9,6 +9,7 @@
 
 #include "storage/barrier.h"
 #include "storage/chunk.h"
+#include "storage/log_list.h"
 #include "storage/long_reads.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
@@ -79,6 +80,7 @@ class ShardStore : public TurnHook {
   void on_age_timer();
   void on_lazy_timer();
   void arm_timers();
+  void arm_lazy_timer();
   void wake_resting();
 
   Store& store_;
@@ -87,7 +89,7 @@ class ShardStore : public TurnHook {
   std::shared_ptr<ShardStore*> alive_;  // null pointee: destroyed
   ChunkPool pool_;
   LongReads long_reads_{shard_};
-  std::vector<Chunk*> orphans_;
+  std::unordered_set<Chunk*> orphans_;
   struct HandedEvents {
     const SegmentFiles* files;
     uint32_t offset;
@@ -95,7 +97,7 @@ class ShardStore : public TurnHook {
   };
   std::deque<HandedEvents> handed_events_;  // they come back in this order
 
-  std::vector<LogState*> dirty_, spillable_, sweep_, lazy_;
+  LogList dirty_, spillable_, sweep_, lazy_;
   std::unordered_set<LogState*> resting_;
   std::vector<BarrierCall> calls_;  // removals and the like
   bool calls_durable_ = false;
