@@ -1,19 +1,20 @@
 // Copies a running store (FORMAT.md "Backup") in four steps.
 //
-// Step 1 occupies the store thread, so that no definition is written, no directory is removed and
-// no space is reclaimed.
+// Step 1 occupies the removal thread and the store thread, so that no directory is removed, no
+// definition is written and no space is reclaimed.
 //
 // Step 2 runs between two rounds of the barrier, when the files are what a crash would leave. It
 // hard-links each file of the logs and the journal into a staging directory, notes its size, and
 // makes a RocksDB checkpoint of the definitions there.
 //
-// Step 3 lets both threads continue. The noted bytes do not change: files only grow, the links keep
-// unlinked files alive, no holes are punched, and no file enters the pool to be overwritten.
+// Step 3 lets these threads continue. The noted bytes do not change: files only grow, the links
+// keep unlinked files alive, no holes are punched, and no file enters the pool to be overwritten.
 // Only gaps may be filled from the journal, and the copy of the journal overrules those bytes.
 //
 // Step 4 copies the noted bytes to the target, syncs them and reads them back.
 #include "tarrymq/storage/backup.h"
 
+#include <functional>
 #include <future>
 #include <vector>
 
@@ -80,9 +81,15 @@ class Backup {
   // -- Steps 1 to 3
 
   std::string stage() {
-    std::promise<std::string> staged;
-    auto answer = staged.get_future();
-    impl_.store_thread.run([this, &staged] { staged.set_value(stage_on_store_thread()); });
+    return run_on(impl_.removal_thread, [this] {
+      return run_on(impl_.store_thread, [this] { return stage_on_store_thread(); });
+    });
+  }
+
+  static std::string run_on(StoreThread& thread, const std::function<std::string()>& work) {
+    std::promise<std::string> done;
+    auto answer = done.get_future();
+    thread.run([&work, &done] { done.set_value(work()); });
     return answer.get();
   }
 

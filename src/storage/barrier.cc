@@ -447,6 +447,7 @@ bool Barrier::run_round(bool lazily_too) {
       item.task();
     }
   }
+  drop_given_up(links);
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
   write_links(links, may_retry);
   const bool cleans = cleaning_due();

@@ -156,8 +156,8 @@ class Barrier {
   void check_free_space();
   /// Looks at the free space, repeats repairs, and gives space back during an alarm.
   void each_second();
-  /// Of what lies below `directory`, which is about to be removed, nothing more is written.
-  void give_up(const std::string& directory);
+  /// Writes nothing more for a queue whose directory is about to be removed. Call it from a task.
+  void give_up(QueueId id) { given_up_.insert(id.value); }
 
  private:
   static constexpr uint64_t kBytesPerSpaceCheck = uint64_t{1} << 20;
@@ -172,6 +172,7 @@ class Barrier {
   bool wait_for_work();
   void apply(BarrierLink& link, Submission& submission);
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
+  void drop_given_up(const std::vector<BarrierLink*>& links);
   void prepare_retry(BarrierLink& link);
   [[nodiscard]] FileError unlink(LogStream& stream);
   void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
@@ -211,6 +212,7 @@ class Barrier {
   BarrierLink journal_link_;
   /// Removed segments whose `.gone` mark stays until the journal has forgotten them.
   std::vector<std::shared_ptr<SegmentFiles>> forgetting_;
+  std::set<uint64_t> given_up_;  // the queues that this round's tasks have given up
 
   std::mutex mutex_;  // guards this group
   std::condition_variable wake_, round_over_;

@@ -54,29 +54,29 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   } else {
     link.removed.push_back(files);
   }
-  link.directories.insert(files->directory());
+  // A start removes all transient files, so their names matter only if the file is used again.
+  if (files->durable || files->in_pool) link.directories.insert(files->directory());
   mark_unsynced(link);
 }
 
-/// Confirms wait for the round, so it leaves a mass removal, such as a purge, to another thread.
+/// Confirms wait for the round, so it leaves large files and mass removals to another thread.
 FileError Barrier::unlink(LogStream& stream) {
   constexpr uint32_t kUnlinksPerRound = 2;
-  return stream.unlink_all(++unlinks_in_round_ > kUnlinksPerRound ? options_.pool.get() : nullptr);
+  constexpr uint64_t kUnlinkedBytesMax = uint64_t{1} << 20;
+  const bool is_slow = stream.end() > kUnlinkedBytesMax || ++unlinks_in_round_ > kUnlinksPerRound;
+  return stream.unlink_all(is_slow ? options_.pool.get() : nullptr);
 }
 
-void Barrier::give_up(const std::string& directory) {
-  std::vector<BarrierLink*> links;
-  {
-    std::lock_guard lock(mutex_);
-    links = links_;
-  }
+void Barrier::drop_given_up(const std::vector<BarrierLink*>& links) {
+  if (given_up_.empty()) return;
   for (BarrierLink* link : links) {
     for (auto* list : {&link->unwritten, &link->unsynced}) {
       for (auto& files : *list) {
-        if (files->directory().starts_with(directory + "/")) files->drop();
+        if (given_up_.contains(files->key().queue_id)) files->drop();
       }
     }
   }
+  given_up_.clear();
 }
 
 /// Requires that the link's directories are synced.

@@ -90,7 +90,7 @@ void BodyStore::remove_unused() {
     if (doubted_ && BodyReference{*id}.persistent())
       ++kept;
     else
-      options_.on_writer([this, id] { unlink(*id, true); });
+      options_.on_remover([this, id] { unlink(*id, true); });
   }
   if (kept > 0) {
     log_for("storage")->warn(
@@ -114,7 +114,7 @@ void BodyStore::forget(const StoredBody& body) {
   if (known == by_id_.end() || !known->second.expired()) return;  // open() has replaced it
   by_id_.erase(known);
   if (closed_ || (body.recovered() && !references_known_)) return;
-  options_.on_writer([this, id] { unlink(id, true); });
+  options_.on_remover([this, id] { unlink(id, true); });
 }
 
 void BodyStore::unlink(uint64_t id, bool first_attempt) {
@@ -132,7 +132,7 @@ void BodyStore::unlink(uint64_t id, bool first_attempt) {
 void BodyStore::retry_unlinks() {
   std::lock_guard lock(mutex_);
   for (const uint64_t id : std::exchange(failed_unlinks_, {}))
-    options_.on_writer([this, id] { unlink(id, false); });
+    options_.on_remover([this, id] { unlink(id, false); });
 }
 
 void BodyStore::close() {

@@ -23,7 +23,8 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
     std::string data_dir;
     bool syncs = true;
     uint64_t disk_free_min_bytes = 0;
-    std::function<void(Task)> on_writer, on_reader;  // run blocking work on other threads, in order
+    /// Each runs blocking work on another thread, in order.
+    std::function<void(Task)> on_writer, on_reader, on_remover;
     std::function<void()> on_space_changed;          // asks for a new look at the free space
     std::function<bool()> disk_alarm;
   };

@@ -40,11 +40,16 @@ void DirectoryRemover::retry() {
   failed_.clear();
 }
 
+/// Works in slices, so that a stop or a backup need not wait for all removals, and so that the
+/// barrier gets their journal records a few at a time.
 void DirectoryRemover::run() {
+  constexpr size_t kRemovalsPerSlice = 128;
   std::vector<Removal> batch;
   {
     std::lock_guard lock(mutex_);
-    batch.swap(due_);
+    for (; !due_.empty() && batch.size() < kRemovalsPerSlice; due_.pop_front())
+      batch.push_back(std::move(due_.front()));
+    if (!due_.empty()) aside_([this] { run(); });
   }
   std::map<std::string, std::vector<Removal>> unsynced;  // by parent, so that they share one sync
   for (Removal& removal : batch) {

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <mutex>
 #include <string>
@@ -38,7 +39,8 @@ class DirectoryRemover {
   FileSystem& files_;
   const std::function<void(Task)> aside_;
   std::mutex mutex_;  // guards the rest
-  std::vector<Removal> due_, failed_;
+  std::deque<Removal> due_;
+  std::vector<Removal> failed_;
 };
 
 }  // namespace tarry

@@ -56,7 +56,7 @@ bool SegmentPool::discard(const std::string& path) {
   return true;
 }
 
-/// Each task unlinks one file, so that reads on the same thread do not wait for all of them.
+/// Each task unlinks one file, so that other work on the same thread does not wait for all of them.
 void SegmentPool::unlink_next_discarded() {
   std::unique_lock lock(mutex_);
   unlinking_ = !discarded_.empty();
@@ -131,8 +131,10 @@ void SegmentPool::forget_end(const std::string& path) {
 }
 
 void SegmentPool::forget_below(const std::string& directory) {
+  const std::string prefix = directory + "/";
   std::lock_guard lock(mutex_);
-  std::erase_if(ends_, [&](const auto& e) { return e.first.starts_with(directory + "/"); });
+  for (auto end = ends_.lower_bound(prefix); end != ends_.end() && end->first.starts_with(prefix);)
+    end = ends_.erase(end);
 }
 
 std::optional<uint64_t> SegmentPool::end_of(const std::string& path) {

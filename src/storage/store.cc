@@ -101,9 +101,10 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
       manual(is_manual),
       store_thread(is_manual),
       body_thread(is_manual),
-      remover(f, [this](Task task) { store_thread.run(std::move(task)); }) {
+      removal_thread(is_manual),
+      remover(f, std::bind_front(&Impl::on_removal_thread, this)) {
   pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpare, segment_bytes_max,
-                                       [this](Task task) { store_thread.run(std::move(task)); });
+                                       std::bind_front(&Impl::on_removal_thread, this));
   bodies = std::make_shared<BodyStore>(
       files,
       BodyStore::Options{
@@ -112,6 +113,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
           .disk_free_min_bytes = options.disk_free_min_bytes,
           .on_writer = std::bind_front(&StoreThread::run, manual ? &store_thread : &body_thread),
           .on_reader = std::bind_front(&StoreThread::run, &store_thread),
+          .on_remover = std::bind_front(&Impl::on_removal_thread, this),
           .on_space_changed = [this] { barrier->check_free_space_soon(); },
           .disk_alarm = [this] { return barrier->disk_alarm(); },
       });
@@ -299,6 +301,7 @@ Store::~Store() {
   bool clean = impl_->barrier->finish() && impl_->writing;
   impl_->bodies->close();
   impl_->body_thread.stop();
+  impl_->removal_thread.stop();
   impl_->store_thread.stop();
   impl_->pool->set_off(true);
   // The inventory says where each file ends; else a start looks for it.
@@ -376,8 +379,7 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
   (void)impl_->barrier->run([impl = impl_.get(), id, path = queue_directory(id),
                              transient = transient_directory(id),
                              removed = std::move(removed)]() mutable {
-    impl->barrier->give_up(path);
-    impl->barrier->give_up(transient);
+    impl->barrier->give_up(id);
     impl->pool->forget_below(path);
     impl->pool->forget_below(transient);
     impl->remover.remove(transient, {});

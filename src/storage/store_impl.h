@@ -21,8 +21,7 @@
 
 namespace tarry {
 
-/// One thread that may block: RocksDB, cold reads, removal of directories. Tasks run in the order
-/// of the calls.
+/// A thread that may block. Its tasks run in the order of the calls.
 class StoreThread {
  public:
   explicit StoreThread(bool manual);
@@ -54,6 +53,9 @@ struct Store::Impl {
   }
   /// Makes the repairs, or keeps them for begin_writing(). Any thread.
   void repair(Repairs wanted);
+  void on_removal_thread(Task task) {
+    (manual ? store_thread : removal_thread).run(std::move(task));
+  }
 
   StoreOptions options;
   FileSystem& files;
@@ -64,6 +66,9 @@ struct Store::Impl {
   /// Writes body files, so that their syncs hold up neither reads nor confirms. A manual store uses
   /// store_thread instead.
   StoreThread body_thread;
+  /// Unlinks files and removes directories. That can take seconds, and no client waits for it. A
+  /// manual store uses store_thread instead.
+  StoreThread removal_thread;
   std::shared_ptr<BodyStore> bodies;
   DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are

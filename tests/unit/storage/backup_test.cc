@@ -150,9 +150,7 @@ TEST_F(BackupTest, OfAFileThatIsWrittenOverHasWhatWasWrittenAlone) {
   append("later");  // so that the last of them is closed
   make_durable();
   make_durable();
-  std::promise<void> prepared;
-  store_->on_store_thread([&prepared] { prepared.set_value(); });
-  prepared.get_future().wait();
+  store_->impl().removal_thread.wait();  // it prepares the files for their next use
   for (int i = 0; i < 10; ++i) {
     append(former);
     if (i % 4 == 3) make_durable();
