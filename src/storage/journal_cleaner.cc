@@ -14,6 +14,7 @@ constexpr uint32_t kCopyRecordBytes = uint32_t{256} << 10;
 // A step copies or writes this much. Both limits grow while the journal is far over its size.
 constexpr uint64_t kStepCopiedBytes = uint64_t{128} << 10;
 constexpr size_t kStepWrittenSegments = 1;
+constexpr size_t kStepExaminedSegments = 2048;
 constexpr size_t kSegmentsSyncedSinglyMax = 4;
 constexpr std::chrono::milliseconds kCleanerPause{100};
 constexpr std::chrono::seconds kCleanerWarningPause{10};
@@ -102,7 +103,10 @@ bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
   }
   if (!oldest_file_is_due()) return false;
   if (to_move_.empty()) {
-    to_move_ = index.segments_in_oldest_file();
+    // Whether there is room depends on all of the file's segments.
+    const bool all = scarce_ || journal_.writes_oldest_file();
+    to_move_ = index.segments_in_oldest_file(all ? SIZE_MAX : kStepExaminedSegments);
+    if (to_move_.empty() && !index.oldest_file_is_dead()) return true;
     lacks_room_ = !find_room_for(to_move_) || (journal_.writes_oldest_file() && !to_move_.empty() &&
                                                free_bytes_ < kScarceJournalBytes);
     if (lacks_room_) to_move_.clear();

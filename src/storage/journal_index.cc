@@ -1,6 +1,7 @@
 #include "storage/journal_index.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "storage/segment_files.h"
 #include "tarrymq/runtime/invariant.h"
@@ -87,17 +88,29 @@ std::vector<SegmentKey> JournalIndex::segments() const {
   return keys;
 }
 
-std::vector<SegmentKey> JournalIndex::segments_in_oldest_file() const {
+std::vector<SegmentKey> JournalIndex::segments_in_oldest_file(size_t count) {
   const uint32_t oldest = files_.front()->name().sequence;
   const auto uses_it = [oldest](const Stream& stream) {
     return std::ranges::any_of(
         stream.extents, [oldest](const Extent& extent) { return extent.place.file == oldest; });
   };
-  std::vector<SegmentKey> keys;
   const std::lock_guard lock(mutex_);
-  for (const auto& [key, entry] : entries_) {
-    if (std::ranges::any_of(entry.streams, uses_it)) keys.push_back(key);
-  }
+  std::vector<SegmentKey>& written = written_segments_.front();
+  const auto first = written.end() - static_cast<ptrdiff_t>(std::min(count, written.size()));
+  std::vector<SegmentKey> keys(first, written.end());
+  written.erase(first, written.end());
+  // A segment is listed twice if the index forgot it between two writes.
+  std::sort(keys.begin(), keys.end());
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  std::erase_if(keys, [&](const SegmentKey& key) {
+    const auto entry = entries_.find(key);
+    if (entry == entries_.end()) return true;
+    if (std::ranges::any_of(entry->second.streams, uses_it)) return false;
+    // The file may still be written, and the segment's next write has to list it again.
+    if (entry->second.last_file == oldest) entry->second.last_file.reset();
+    return true;
+  });
+  written.insert(written.end(), keys.begin(), keys.end());
   return keys;
 }
 
@@ -131,11 +144,13 @@ void JournalIndex::add_file(std::shared_ptr<JournalFile> file) {
   const std::lock_guard lock(mutex_);
   if (files_.empty() && end_ == JournalPosition{}) begin_ = end_ = {file->name().sequence, 0};
   files_.push_back(std::move(file));
+  written_segments_.emplace_back();
 }
 
 void JournalIndex::drop_last_file() {
   const std::lock_guard lock(mutex_);
   files_.pop_back();
+  written_segments_.pop_back();
 }
 
 void JournalIndex::drop_oldest_file() {
@@ -143,6 +158,7 @@ void JournalIndex::drop_oldest_file() {
   const std::lock_guard lock(mutex_);
   closing = std::move(files_.front());
   files_.pop_front();
+  written_segments_.pop_front();
   if (closing->end > 0) begin_ = {closing->name().sequence, closing->end};
 }
 
@@ -226,6 +242,8 @@ void JournalIndex::write(const JournalRecord& record, JournalPosition position, 
   if (entry.incarnation != record.incarnation) clear(entry);
   entry.incarnation = record.incarnation;
   entry.has_file |= record.has_file;
+  if (std::exchange(entry.last_file, position.file) != position.file)
+    written_segments_.back().push_back(record.segment);
   Stream& stream = entry.stream(record.ack_log);
   const Extent extent{
       record.offset, record.payload_bytes, {position.file, position.offset + kJournalHeadBytes}};

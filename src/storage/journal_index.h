@@ -79,8 +79,11 @@ class JournalIndex {
   /// Says that the last file's records end at `offset`.
   void set_end(uint32_t offset);
 
-  /// Lists the segments that have bytes in the oldest file.
-  std::vector<SegmentKey> segments_in_oldest_file() const;
+  /// Looks at up to `count` of the segments that were written to the oldest file. Returns those
+  /// that still have bytes there, and does not look at the others again.
+  std::vector<SegmentKey> segments_in_oldest_file(size_t count = SIZE_MAX);
+  /// Reports whether segments_in_oldest_file() has found that no segment needs that file.
+  bool oldest_file_is_dead() const { return written_segments_.front().empty(); }
   /// Returns how much room the segments need that stay in the journal.
   uint64_t resident_bytes() const { return resident_bytes_; }
   /// Counts a segment as one that stays although it is not small.
@@ -100,6 +103,7 @@ class JournalIndex {
     uint64_t incarnation = 0;
     std::array<Stream, 2> streams;  // records, then acks
     uint64_t bytes = 0;             // of the extents, with a head for each
+    std::optional<uint32_t> last_file;  // the last one whose written segments include this one
     bool has_file = false, kept = false, damaged = false;
     std::weak_ptr<SegmentFiles> owner;
 
@@ -125,6 +129,7 @@ class JournalIndex {
   mutable std::condition_variable committed_;
   Entries entries_;
   std::deque<std::shared_ptr<JournalFile>> files_;  // by ascending sequence number
+  std::deque<std::vector<SegmentKey>> written_segments_;  // for each of these files
   JournalPosition begin_, end_;
   uint64_t resident_bytes_ = 0;
 };
