@@ -22,6 +22,17 @@ namespace tarry {
 namespace {
 
 constexpr int kAttemptsAtTheEnd = 3;
+// A group takes no further batch above this size. The barrier copies each group into the journal,
+// and reads wait for the same thread.
+constexpr size_t kGroupBytesMax = size_t{256} << 10;
+
+size_t group_bytes_of(const DefinitionBatch& batch) {
+  constexpr size_t kBytesPerBatch = 32;  // stands for the cost of its callback
+  size_t bytes = kBytesPerBatch;
+  for (const auto& [key, value] : batch.puts) bytes += key.size() + value.size();
+  for (const auto& key : batch.erases) bytes += key.size();
+  return bytes;
+}
 
 std::string stored_key(std::string_view key) {
   std::string result(1, definition_keys::kPrefix);
@@ -56,7 +67,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
 
   std::string begin_writing();
   void enqueue(PendingWrite pending);
-  /// On the store thread: writes what is pending as one group.
+  /// On the store thread: writes the oldest of what is pending as one group.
   void run_group();
   void close();
   std::vector<std::pair<std::string, std::string>> read_all();
@@ -168,7 +179,12 @@ bool DefinitionState::write_group() {
   {
     std::lock_guard lock(mutex_);
     if (writable_ && ids_wanted_) ids_until = ids_until_ + queue_id_block;
-    while (!pending_.empty() && (writable_ || pending_.front().batch.empty())) {
+    // After a failure, all must learn of a full disk. At the end, there is no next group.
+    const size_t bytes_max = failures_ > 0 || closed_ ? SIZE_MAX : kGroupBytesMax;
+    size_t bytes = 0;
+    while (!pending_.empty() && bytes < bytes_max &&
+           (writable_ || pending_.front().batch.empty())) {
+      bytes += group_bytes_of(pending_.front().batch);
       writing_.push_back(std::move(pending_.front()));
       pending_.pop_front();
     }
