@@ -66,7 +66,7 @@ def listings(trial: Trial, size: int) -> None:
 
 
 CASES = [
-    Case("vhosts", vhosts, 400, 5000),
+    Case("vhosts", vhosts, 800, 5000),
     Case("users", users, 200, 20_000),
     Case("listings", listings, 1000, 100_000),
 ]
