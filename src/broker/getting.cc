@@ -6,6 +6,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
@@ -59,6 +60,19 @@ class Getting : public std::enable_shared_from_this<Getting> {
 
  private:
   static constexpr uint64_t kMessageOverheadBytes = 512;  // of its JSON object
+  static constexpr uint64_t kBytesPerSlice = 128 << 10;   // including that overhead
+  static constexpr size_t kMessagesPerSettle = 32;
+  static constexpr int64_t kStepsOfSettle = 64;
+
+  Shard& shard() const { return desk_.home().shard(); }
+
+  /// A queue on this shard answers in the same turn, so without a pause that turn would last until
+  /// the last message.
+  void next_or_pause() {
+    if (bytes_ < pause_at_bytes_) return next();
+    pause_at_bytes_ = bytes_ + kBytesPerSlice;
+    shard().post_slice([self = shared_from_this()] { self->next(); });
+  }
 
   void take(const QueueReply& reply) {
     if (reply.error || !reply.got) {
@@ -81,7 +95,7 @@ class Getting : public std::enable_shared_from_this<Getting> {
     }
     if (!body.in_file()) {
       message.body = as_text(body.bytes().first(shown));
-      return next();
+      return next_or_pause();
     }
     body.file().read(*Shard::current(), 0, shown, [self = shared_from_this()](BodyFile::Read read) {
       if (!read.failure.empty()) return self->leave_last(PeerError::soft(506, read.failure));
@@ -99,23 +113,37 @@ class Getting : public std::enable_shared_from_this<Getting> {
   }
 
   void finish(const std::optional<PeerError>& error) {
-    // Last first: each is put back to the place before those that came after it.
-    for (auto run = runs_.rbegin(); run != runs_.rend(); ++run) {
-      if (order_.mode == GetMode::ack_requeue_true)
+    repeat_in_slices(shard(), kStepsOfSettle, [self = shared_from_this(), error] {
+      if (self->settle_some()) return true;
+      if (error && self->messages_.empty())
+        self->answer_(*error);
+      else
+        self->answer_(std::move(self->messages_));
+      return false;
+    });
+  }
+
+  /// Returns true if some messages are still unsettled.
+  bool settle_some() {
+    if (order_.mode == GetMode::ack_requeue_true) {
+      // Each is put back before those that came after it. A pause would let a consumer take them
+      // out of order.
+      for (auto run = runs_.rbegin(); run != runs_.rend(); ++run)
         queue_->settle(outcome_of(order_.mode), {&*run, 1});
+      return false;
     }
-    if (order_.mode != GetMode::ack_requeue_true && !runs_.empty())
-      queue_->settle(outcome_of(order_.mode), runs_);
-    if (error && messages_.empty())
-      answer_(*error);
-    else
-      answer_(std::move(messages_));
+    const size_t count = std::min(kMessagesPerSettle, runs_.size() - settled_);
+    if (count > 0)
+      queue_->settle(outcome_of(order_.mode), std::span(runs_).subspan(settled_, count));
+    settled_ += count;
+    return settled_ < runs_.size();
   }
 
   ShardDesk& desk_;
   const std::shared_ptr<QueueHandle> queue_;
   const GetOrder order_;
-  uint64_t bytes_ = 0;
+  uint64_t bytes_ = 0, pause_at_bytes_ = kBytesPerSlice;
+  size_t settled_ = 0;
   Answer<std::vector<GotMessage>> answer_;
   std::vector<GotMessage> messages_;
   std::vector<SettleRun> runs_;
