@@ -137,6 +137,10 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   info.failed = stored_number(table, "failed");
   std::lock_guard lock(mutex_);
   last_id_ = std::max(last_id_, info.id);
+  if (info.state == kRunning)
+    running_[entry.queue] = info.id;
+  else
+    ended_.insert(info.id);
   entries_[info.id] = std::move(entry);
   return {};
 }
@@ -182,12 +186,12 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   uint64_t other_id = 0;
   {
     std::lock_guard lock(mutex_);
-    for (const auto& [id, other] : entries_) {
-      if (other.info.state == kRunning && other.queue == queue->id) other_id = id;
-    }
-    if (other_id == 0) {
+    const auto [running, is_new] = running_.try_emplace(queue->id, last_id_ + 1);
+    if (is_new) {
       entry.info.id = ++last_id_;
       entries_[entry.info.id] = entry;
+    } else {
+      other_id = running->second;
     }
   }
   if (other_id != 0) {
@@ -275,6 +279,10 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
     Entry& entry = entries_.at(id);
     entry.info = shown(entry);
     entry.info.state = state;
+    if (const auto running = running_.find(entry.queue);
+        running != running_.end() && running->second == id)
+      running_.erase(running);
+    ended_.insert(id);
     ending_.try_emplace(id);
     entry.info.reason = std::move(reason);
     entry.info.finished_ms = core_.clock.system_now().floor_ms();
@@ -299,16 +307,10 @@ void Redrives::forget_old() {
   DefinitionBatch batch;
   {
     std::lock_guard lock(mutex_);
-    size_t ended = 0;
-    for (const auto& [id, entry] : entries_) ended += entry.info.state != kRunning ? 1 : 0;
-    for (auto it = entries_.begin(); it != entries_.end() && ended > kEndedMax;) {
-      if (it->second.info.state == kRunning) {
-        ++it;
-        continue;
-      }
-      batch.erases.push_back(definition::redrive_key(it->first));
-      it = entries_.erase(it);
-      --ended;
+    while (ended_.size() > kEndedMax) {
+      const uint64_t oldest = ended_.extract(ended_.begin()).value();
+      batch.erases.push_back(definition::redrive_key(oldest));
+      entries_.erase(oldest);
     }
   }
   if (batch.empty()) return;
