@@ -1,8 +1,10 @@
 #include <algorithm>
-#include <initializer_list>
+#include <compare>
 #include <nlohmann/json.hpp>
+#include <tuple>
 
 #include "broker/management_face.h"
+#include "broker/registry_reader.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/retry_override_json.h"
 #include "tarrymq/retry/retry_arguments.h"
@@ -28,13 +30,13 @@ json permission_json(const PermissionInfo& p) {
           {"read", p.read}};
 }
 
-json vhost_json(const std::string& name, const VhostInfo& about) {
+json vhost_json(const VhostInfo& about) {
   json metadata = {{"description", about.description}, {"tags", about.tags}};
   if (!about.default_queue_type.empty()) metadata["default_queue_type"] = about.default_queue_type;
   if (about.protected_from_deletion) metadata["protected_from_deletion"] = true;
   // RabbitMQ reads the metadata. The same fields beside it are for programs that expect them there.
   json out = metadata;
-  out["name"] = name;
+  out["name"] = about.name;
   out["metadata"] = std::move(metadata);
   return out;
 }
@@ -54,177 +56,226 @@ bool is_exported(const QueueEntry& queue) {
   return identity.durable || !is_reserved_name(identity.name);
 }
 
+struct ExportedQueue {
+  std::string name;
+  bool durable, auto_delete;
+  FieldTable arguments;
+  RetryOverride retry_override;
+};
+
 /// A classic queue that is older than its vhost's default type needs x-queue-type, because an
 /// import would otherwise give it the default.
-json queue_arguments_json(const Vhost& vhost, const QueueEntry& queue) {
+json queue_arguments_json(const VhostInfo& vhost, const ExportedQueue& queue) {
   json arguments = to_json(queue.arguments);
-  if (declarable_queue_type(vhost.about.default_queue_type) == QueueType::quorum)
+  if (declarable_queue_type(vhost.default_queue_type) == QueueType::quorum)
     arguments.emplace("x-queue-type", "classic");
   return arguments;
 }
 
-/// In the order of these keys, so that two exports of the same things are the same text.
-void sort_by(json& list, std::initializer_list<const char*> keys) {
-  std::sort(list.begin(), list.end(), [keys](const json& a, const json& b) {
-    for (const char* key : keys) {
-      if (!a.contains(key) || a[key] == b[key]) continue;
-      return a[key] < b[key];
-    }
-    return false;
-  });
+template <class Named>
+bool has_name(const std::vector<Named>& sorted, const std::string& name) {
+  return std::ranges::binary_search(sorted, name, {}, &Named::name);
 }
 
-/// The lists of one vhost, gathered over all that are asked for.
-struct Lists {
-  json permissions = json::array(), topic_permissions = json::array(), policies = json::array(),
-       operator_policies = json::array(), exchanges = json::array(), queues = json::array(),
-       bindings = json::array(), parameters = json::array(), retry_rules = json::array();
-  bool with_vhost = true;  // an export of one vhost does not name it in its entries
-
-  json entry(const std::string& vhost, const std::string& name) const {
-    json out = {{"name", name}};
-    if (with_vhost) out["vhost"] = vhost;
-    return out;
+/// Builds the sections of an export from listings, which are in the order of their names. Two
+/// exports of the same things are therefore the same text.
+///
+/// The broker may change between two listings. So that the file can always be imported, an entry is
+/// left out if it refers to something that the export does not have.
+class Export {
+ public:
+  /// An export of one vhost does not name it in its entries.
+  Export(const Core& core, Management& broker, bool with_vhost)
+      : core_(core), broker_(broker), with_vhost_(with_vhost) {
+    for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
+                                "exchanges", "queues", "bindings"})
+      out_[section] = json::array();
   }
 
-  json policy_entry(const Vhost& vhost, const PolicyInfo& policy) const {
-    json out = entry(vhost.name, policy.name);
-    out.update(policy_value_json(policy));
-    return out;
+  json of_broker() && {
+    for (const char* section :
+         {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
+      out_[section] = json::array();
+    const std::vector<UserInfo> users = broker_.users();
+    for (const UserInfo& user : users) out_["users"].push_back(user_json(user));
+    const std::vector<VhostInfo> vhosts = broker_.vhosts_without_totals();
+    for (const VhostInfo& vhost : vhosts) {
+      out_["vhosts"].push_back(vhost_json(vhost));
+      add_permissions(vhost.name, users);
+      add_content(vhost);
+    }
+    for (const ParameterInfo& parameter : broker_.parameters()) {
+      if (parameter.component.empty() || has_name(vhosts, parameter.vhost))
+        add_parameter(parameter);
+    }
+    return std::move(out_);
   }
 
-  void add(const Vhost& vhost) {
-    for (const auto& [user, rights] : vhost.rights)
-      permissions.push_back(permission_json(rights.info));
-    for (const auto& [user, of_exchanges] : vhost.topic_rights) {
-      for (const auto& [exchange, rights] : of_exchanges) {
-        const TopicPermissionInfo& p = rights.info;
-        topic_permissions.push_back({{"user", p.user},
-                                     {"vhost", p.vhost},
-                                     {"exchange", p.exchange},
-                                     {"write", p.write},
-                                     {"read", p.read}});
-      }
+  json of_vhost(const VhostInfo& vhost) && {
+    add_content(vhost);
+    for (const ParameterInfo& parameter : broker_.parameters()) {
+      if (!parameter.component.empty() && parameter.vhost == vhost.name) add_parameter(parameter);
     }
-    if (!vhost.about.limits.empty()) {  // where RabbitMQ keeps them
-      json limits = entry(vhost.name, "limits");
-      limits["component"] = "vhost-limits";
-      limits["value"] = vhost.about.limits;
-      parameters.push_back(std::move(limits));
+    out_["description"] = vhost.description;
+    out_["metadata"] = vhost_json(vhost)["metadata"];
+    return std::move(out_);
+  }
+
+ private:
+  json& add_entry(const char* section, const std::string& vhost, const std::string& name) {
+    json& entry = out_[section].emplace_back(json::object());
+    entry["name"] = name;
+    if (with_vhost_) entry["vhost"] = vhost;
+    return entry;
+  }
+
+  void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
+    for (const PermissionInfo& p : broker_.permissions({vhost})) {
+      if (has_name(users, p.user)) out_["permissions"].push_back(permission_json(p));
     }
-    for (const auto& [name, policy] : vhost.policies)
-      policies.push_back(policy_entry(vhost, policy->info));
-    for (const auto& [name, policy] : vhost.operator_policies) {
+    for (const TopicPermissionInfo& p : broker_.topic_permissions({vhost})) {
+      if (!has_name(users, p.user)) continue;
+      out_["topic_permissions"].push_back({{"user", p.user},
+                                           {"vhost", p.vhost},
+                                           {"exchange", p.exchange},
+                                           {"write", p.write},
+                                           {"read", p.read}});
+    }
+  }
+
+  void add_parameter(const ParameterInfo& parameter) {
+    json value = json::parse(parameter.value_json, nullptr, false);
+    if (parameter.component.empty())
+      out_["global_parameters"].push_back({{"name", parameter.name}, {"value", std::move(value)}});
+    else
+      add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value));
+  }
+
+  void add_parameter(const std::string& component, const std::string& vhost,
+                     const std::string& name, json value) {
+    json& entry = add_entry("parameters", vhost, name);
+    entry["component"] = component;
+    entry["value"] = std::move(value);
+  }
+
+  void add_content(const VhostInfo& vhost) {
+    // RabbitMQ keeps the limits in a parameter.
+    if (!vhost.limits.empty()) add_parameter("vhost-limits", vhost.name, "limits", vhost.limits);
+    add_policies(vhost.name);
+    add_retry_rules(vhost.name);
+    const std::vector<ExchangeInfo> exchanges = broker_.exchanges({vhost.name});
+    for (const ExchangeInfo& exchange : exchanges) add_exchange(exchange);
+    const std::vector<ExportedQueue> queues = exported_queues(vhost.name);
+    for (const ExportedQueue& queue : queues) add_queue(vhost, queue);
+    std::vector<BindingInfo> bindings = broker_.bindings({vhost.name});
+    std::erase_if(bindings, [&](const BindingInfo& binding) {
+      return binding.source.empty() || !has_name(exchanges, binding.source) ||
+             !(binding.destination_is_queue ? has_name(queues, binding.destination)
+                                            : has_name(exchanges, binding.destination));
+    });
+    add_bindings(bindings);
+  }
+
+  void add_policies(const std::string& vhost) {
+    for (const PolicyInfo& policy : broker_.policies({vhost}, false))
+      add_entry("policies", vhost, policy.name).update(policy_value_json(policy));
+    for (const PolicyInfo& policy : broker_.policies({vhost}, true)) {
       // Other brokers read the parameter. The section is for programs that expect it there.
-      json parameter = entry(vhost.name, name);
-      parameter["component"] = "operator_policy";
-      parameter["value"] = policy_value_json(policy->info);
-      parameters.push_back(std::move(parameter));
-      operator_policies.push_back(policy_entry(vhost, policy->info));
-    }
-    for (const auto& [name, rule] : vhost.retry_rules) {
-      json out = entry(vhost.name, name);
-      out["pattern"] = rule->info.pattern;
-      out["priority"] = rule->info.priority;
-      out.update(to_json(rule->info.settings));
-      retry_rules.push_back(std::move(out));
-    }
-    for (const auto& [name, exchange] : vhost.exchanges) add(vhost, *exchange);
-    for (const auto& [name, queue] : vhost.queues) {
-      if (!is_exported(*queue)) continue;
-      json out = entry(vhost.name, name);
-      out["durable"] = queue->durable;
-      out["auto_delete"] = queue->identity().auto_delete;
-      out["arguments"] = queue_arguments_json(vhost, *queue);
-      if (!queue->retry_override.empty()) out["retry_override"] = to_json(queue->retry_override);
-      queues.push_back(std::move(out));
+      add_parameter("operator_policy", vhost, policy.name, policy_value_json(policy));
+      add_entry("operator_policies", vhost, policy.name).update(policy_value_json(policy));
     }
   }
 
-  void add(const Vhost& vhost, const Exchange& exchange) {
-    const ExchangeSpec& spec = exchange.spec();
-    if (!is_system_exchange(spec.name)) {
-      json out = entry(vhost.name, spec.name);
-      out["type"] = exchange_type_name(spec.type);
-      out["durable"] = spec.durable;
-      out["auto_delete"] = spec.auto_delete;
-      out["internal"] = spec.internal;
-      out["arguments"] = to_json(spec.arguments);
-      exchanges.push_back(std::move(out));
-    }
-    for (const Binding& binding : exchange.bindings()) {
-      if (!destination_is_exported(vhost, binding.destination)) continue;
-      json out = {{"source", spec.name},
-                  {"destination", binding.destination.name},
-                  {"destination_type", binding.destination.is_queue() ? "queue" : "exchange"},
-                  {"routing_key", binding.key},
-                  {"arguments", to_json(binding.arguments)}};
-      if (with_vhost) out["vhost"] = vhost.name;
-      bindings.push_back(std::move(out));
+  void add_retry_rules(const std::string& vhost_name) {
+    const auto read = [&](RegistryReader& reader, std::vector<SharedRetryRule>& out) {
+      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+        reader.each(vhost.retry_rules, [&](const auto& named) { out.push_back(named.second); });
+      });
+    };
+    for (const SharedRetryRule& rule : gather<SharedRetryRule>(core_, read)) {
+      json& entry = add_entry("retry_rules", vhost_name, rule->info.name);
+      entry["pattern"] = rule->info.pattern;
+      entry["priority"] = rule->info.priority;
+      entry.update(to_json(rule->info.settings));
     }
   }
 
-  static bool destination_is_exported(const Vhost& vhost, const Destination& to) {
-    if (!to.is_queue()) return true;
-    const auto queue = vhost.find_queue(to.name);
-    return queue && is_exported(*queue);
+  void add_exchange(const ExchangeInfo& exchange) {
+    if (is_system_exchange(exchange.name)) return;
+    json& entry = add_entry("exchanges", exchange.vhost, exchange.name);
+    entry["type"] = exchange.type;
+    entry["durable"] = exchange.durable;
+    entry["auto_delete"] = exchange.auto_delete;
+    entry["internal"] = exchange.internal;
+    entry["arguments"] = to_json(exchange.arguments);
   }
+
+  std::vector<ExportedQueue> exported_queues(const std::string& vhost_name) const {
+    const auto read = [&](RegistryReader& reader, std::vector<ExportedQueue>& out) {
+      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+        reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
+          if (!is_exported(queue)) return;
+          out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
+                         queue.arguments, queue.retry_override});
+        });
+      });
+    };
+    return gather<ExportedQueue>(core_, read);
+  }
+
+  void add_queue(const VhostInfo& vhost, const ExportedQueue& queue) {
+    json& entry = add_entry("queues", vhost.name, queue.name);
+    entry["durable"] = queue.durable;
+    entry["auto_delete"] = queue.auto_delete;
+    entry["arguments"] = queue_arguments_json(vhost, queue);
+    if (!queue.retry_override.empty()) entry["retry_override"] = to_json(queue.retry_override);
+  }
+
+  void add_bindings(const std::vector<BindingInfo>& bindings) {
+    using Row = std::pair<const BindingInfo*, json>;  // with its arguments
+    std::vector<Row> rows;
+    rows.reserve(bindings.size());
+    for (const BindingInfo& binding : bindings)
+      rows.emplace_back(&binding, to_json(binding.arguments));
+    const auto ends = [](const Row& row) {
+      const BindingInfo& b = *row.first;
+      return std::tie(b.source, b.destination_is_queue, b.destination, b.routing_key);
+    };
+    std::sort(rows.begin(), rows.end(), [&](const Row& a, const Row& b) {
+      const auto order = ends(a) <=> ends(b);
+      return std::is_eq(order) ? a.second < b.second : std::is_lt(order);
+    });
+    for (auto& [binding, arguments] : rows) {
+      json& entry = out_["bindings"].emplace_back(json::object());
+      entry["source"] = binding->source;
+      entry["destination"] = binding->destination;
+      entry["destination_type"] = binding->destination_is_queue ? "queue" : "exchange";
+      entry["routing_key"] = binding->routing_key;
+      entry["arguments"] = std::move(arguments);
+      if (with_vhost_) entry["vhost"] = binding->vhost;
+    }
+  }
+
+  const Core& core_;
+  Management& broker_;
+  const bool with_vhost_;
+  json out_ = {{"product_name", "TarryMQ"},
+               {"product_version", TARRYMQ_VERSION},
+               {"rabbit_version", "4.0.0"},
+               {"rabbitmq_version", "4.0.0"}};
 };
 
 }  // namespace
 
 Result<std::string, PeerError> ManagementFace::export_definitions(const std::string& vhost_name) {
-  json out = {{"product_name", "TarryMQ"},
-              {"product_version", TARRYMQ_VERSION},
-              {"rabbit_version", "4.0.0"},
-              {"rabbitmq_version", "4.0.0"}};
-  Lists lists;
-  lists.with_vhost = vhost_name.empty();
-  std::shared_lock lock(core_.registry.mutex);
+  json out;
   if (vhost_name.empty()) {
-    out["users"] = json::array();
-    for (const auto& [name, user] : core_.registry.users) out["users"].push_back(user_json(user));
-    out["vhosts"] = json::array();
-    json globals = json::array();
-    for (const auto& [name, vhost] : core_.registry.vhosts) {
-      out["vhosts"].push_back(vhost_json(name, vhost->about));
-      lists.add(*vhost);
-    }
-    for (const auto& [key, p] : core_.registry.parameters) {
-      json value = json::parse(p.value_json, nullptr, false);
-      if (p.component.empty())
-        globals.push_back({{"name", p.name}, {"value", value}});
-      else
-        lists.parameters.push_back(
-            {{"component", p.component}, {"vhost", p.vhost}, {"name", p.name}, {"value", value}});
-    }
-    out["permissions"] = std::move(lists.permissions);
-    out["topic_permissions"] = std::move(lists.topic_permissions);
-    out["global_parameters"] = std::move(globals);
+    out = Export(core_, *this, true).of_broker();
   } else {
-    auto vhost = core_.registry.find_vhost(vhost_name);
-    if (!vhost) return PeerError::not_found("no vhost '" + vhost_name + "'");
-    lists.add(*vhost);
-    for (const auto& [key, p] : core_.registry.parameters) {
-      if (p.component.empty() || p.vhost != vhost_name) continue;
-      lists.parameters.push_back({{"component", p.component},
-                                  {"name", p.name},
-                                  {"value", json::parse(p.value_json, nullptr, false)}});
-    }
-    out["description"] = vhost->about.description;
-    out["metadata"] = vhost_json(vhost_name, vhost->about)["metadata"];
+    const std::vector<VhostInfo> found = vhosts_without_totals({vhost_name});
+    if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
+    out = Export(core_, *this, false).of_vhost(found.front());
   }
-  sort_by(lists.exchanges, {"vhost", "name"});
-  sort_by(lists.queues, {"vhost", "name"});
-  sort_by(lists.bindings,
-          {"vhost", "source", "destination_type", "destination", "routing_key", "arguments"});
-  out["parameters"] = std::move(lists.parameters);
-  out["policies"] = std::move(lists.policies);
-  out["operator_policies"] = std::move(lists.operator_policies);
-  out["retry_rules"] = std::move(lists.retry_rules);
-  out["exchanges"] = std::move(lists.exchanges);
-  out["queues"] = std::move(lists.queues);
-  out["bindings"] = std::move(lists.bindings);
   return out.dump(2, ' ', false, json::error_handler_t::replace);
 }
 

@@ -59,20 +59,6 @@ Result<void, PeerError> ManagementFace::may_write_to(const Login& login, std::st
   return Core::check_right(*found, &login, Right::write, "exchange", without_line_ends(exchange));
 }
 
-std::vector<UserInfo> ManagementFace::users() {
-  std::shared_lock lock(core_.registry.mutex);
-  std::vector<UserInfo> out;
-  for (const auto& [name, info] : core_.registry.users) out.push_back(info);
-  return out;
-}
-
-std::optional<UserInfo> ManagementFace::user(std::string_view name) {
-  std::shared_lock lock(core_.registry.mutex);
-  auto it = core_.registry.users.find(name);
-  if (it == core_.registry.users.end()) return std::nullopt;
-  return it->second;
-}
-
 void ManagementFace::put_user(UserInfo info, std::optional<std::string> password,
                               Answer<bool> answer) {
   if (info.name.empty()) return answer(bad_request("the user name must not be empty"));
@@ -131,15 +117,6 @@ void ManagementFace::delete_user(std::string name, Answer<void> answer) {
   core_.commit(lock, std::move(batch));
   core_.connections.close_of_user(name, 320, "user '" + name + "' was deleted");
   core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
-}
-
-std::vector<PermissionInfo> ManagementFace::permissions(const Scope&) {
-  std::shared_lock lock(core_.registry.mutex);
-  std::vector<PermissionInfo> out;
-  for (const auto& [name, vhost] : core_.registry.vhosts) {
-    for (const auto& [user, rights] : vhost->rights) out.push_back(rights.info);
-  }
-  return out;
 }
 
 void ManagementFace::put_permission(PermissionInfo info, Answer<bool> answer) {
@@ -221,18 +198,6 @@ void ManagementFace::put_vhost(VhostInfo info, Answer<bool> answer) {
 
 // -- Policies
 
-std::vector<PolicyInfo> ManagementFace::policies(const Scope& scope, bool operator_policies) {
-  std::shared_lock lock(core_.registry.mutex);
-  std::vector<PolicyInfo> out;
-  for (const auto& vhost : in_scope(scope)) {
-    for (const auto& [name, policy] :
-         operator_policies ? vhost->operator_policies : vhost->policies) {
-      out.push_back(policy->info);
-    }
-  }
-  return out;
-}
-
 void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bool> answer) {
   const auto policy = prepare_policy(core_, std::move(info), operator_policy);
   if (!policy) return answer(policy.error());
@@ -244,13 +209,6 @@ void ManagementFace::put_policy(PolicyInfo info, bool operator_policy, Answer<bo
 void ManagementFace::delete_policy(std::string vhost, std::string name, bool operator_policy,
                                    Answer<void> answer) {
   delete_policy_rule(core_, vhost, name, operator_policy, std::move(answer));
-}
-
-std::vector<ParameterInfo> ManagementFace::parameters() {
-  std::shared_lock lock(core_.registry.mutex);
-  std::vector<ParameterInfo> out;
-  for (const auto& [key, parameter] : core_.registry.parameters) out.push_back(parameter);
-  return out;
 }
 
 }  // namespace tarry

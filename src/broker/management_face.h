@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "broker/binding_finder.h"
 #include "broker/core.h"
 #include "broker/retry_face.h"
 #include "broker/retry_rule_face.h"
@@ -123,9 +124,6 @@ class ManagementFace final : public Management {
   void in_vhost(const Login& login, const std::string& vhost, Answer<T> answer,
                 std::function<void(VhostFace& face, const Actor& actor, Answer<T> answer)> work);
   void on_first_shard(std::function<void()> work);
-  std::vector<std::shared_ptr<Vhost>> in_scope(const Scope& scope) const;  // under the lock
-  OverviewInfo make_overview(const Scope& scope, bool with_totals);
-  std::vector<VhostInfo> make_vhosts(bool with_totals);
   void hide_companion(const std::string& vhost, const std::string& name);
   void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
                       Answer<uint64_t> answer);
@@ -134,12 +132,7 @@ class ManagementFace final : public Management {
   TimeOfDayMeter time_of_day_;
   RetryFace retry_face_;
   RetryRuleFace retry_rule_face_;
+  BindingFinder binding_finder_{core_};
 };
-
-/// Names a binding among those of its pair, as RabbitMQ does: the percent-encoded routing key, and
-/// a hash of the arguments if there are any. With neither, the name is "~".
-std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments);
-BindingInfo binding_info(const std::string& vhost, const std::string& source,
-                         const Binding& binding);
 
 }  // namespace tarry

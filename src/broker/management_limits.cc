@@ -84,17 +84,6 @@ void ManagementFace::put_vhost_limit(std::string name, std::string limit,
   core_.commit(lock, std::move(batch), [answer] { answer({}); });
 }
 
-std::vector<TopicPermissionInfo> ManagementFace::topic_permissions(const Scope&) {
-  std::shared_lock lock(core_.registry.mutex);
-  std::vector<TopicPermissionInfo> out;
-  for (const auto& [name, vhost] : core_.registry.vhosts) {
-    for (const auto& [user, exchanges] : vhost->topic_rights) {
-      for (const auto& [exchange, rights] : exchanges) out.push_back(rights.info);
-    }
-  }
-  return out;
-}
-
 void ManagementFace::put_topic_permission(TopicPermissionInfo info, Answer<bool> answer) {
   if (info.exchange.size() > kNameBytesMax)
     return answer(name_too_long("exchange name", info.exchange));

@@ -79,25 +79,33 @@ void when_settled(Core& core, QueueHandle& queue, Task then) {
   call_if_disk_refuses(core, once);
 }
 
-/// The properties_key that `spec` has once it is bound. If an equivalent binding exists, it keeps
-/// its arguments, which may have another order or other integer types, and so it keeps its key.
-std::string key_when_bound(Registry& registry, const std::string& vhost_name,
-                           const BindingSpec& spec) {
-  std::shared_lock lock(registry.mutex);
-  const auto vhost = spec.arguments.empty() ? nullptr : registry.find_vhost(vhost_name);
+/// The arguments that `spec` has once it is bound. If an equivalent binding exists, it keeps its
+/// arguments, which may have another order or other integer types.
+FieldTable arguments_when_bound(const Registry& registry, const std::string& vhost_name,
+                                const BindingSpec& spec) {
+  if (spec.arguments.empty()) return {};
+  const std::shared_lock lock(registry.mutex);
+  const auto vhost = registry.find_vhost(vhost_name);
   const Exchange* source = vhost ? vhost->find_exchange(spec.source) : nullptr;
-  if (source != nullptr) {
-    const auto queue = spec.destination_is_queue ? vhost->find_queue(spec.destination) : nullptr;
-    const Destination to = queue ? Destination::to_queue(queue->handle->id, spec.destination)
-                                 : Destination::to_exchange(spec.destination);
-    if (source->has_binding(to, spec.routing_key, spec.arguments)) {
-      for (const Binding& known : source->bindings_to(to)) {
-        if (known.key == spec.routing_key && known.arguments.equivalent(spec.arguments))
-          return properties_key_of(known.key, known.arguments);
-      }
-    }
-  }
-  return properties_key_of(spec.routing_key, spec.arguments);
+  const auto to = source != nullptr
+                      ? destination_in(*vhost, spec.destination, spec.destination_is_queue)
+                      : std::nullopt;
+  if (!to) return spec.arguments;
+  return source->bound_arguments(*to, spec.routing_key, spec.arguments).value_or(spec.arguments);
+}
+
+/// Returns true if the ends of `spec` have a binding with its routing key and any arguments.
+bool has_binding_with_key(const Registry& registry, const std::string& vhost_name,
+                          const BindingSpec& spec) {
+  const std::shared_lock lock(registry.mutex);
+  const auto vhost = registry.find_vhost(vhost_name);
+  const auto to =
+      vhost ? destination_in(*vhost, spec.destination, spec.destination_is_queue) : std::nullopt;
+  if (!to) return false;
+  if (spec.source.empty())
+    return to->is_queue() && spec.routing_key == to->name && !is_holding_name(to->name);
+  const Exchange* source = vhost->find_exchange(spec.source);
+  return source != nullptr && source->has_bindings_to(*to, spec.routing_key);
 }
 
 /// An answer that only says whether it went well, as one that says that the thing is (not) new.
@@ -246,7 +254,8 @@ void ManagementFace::bind(const Login& login, std::string vhost, BindingSpec bin
   if (binding.destination_is_queue && is_internal_queue_name(binding.destination)) {
     return answer(bad_request(internal_queue(binding.destination, vhost).text));
   }
-  std::string key = key_when_bound(core_.registry, vhost, binding);
+  std::string key =
+      properties_key_of(binding.routing_key, arguments_when_bound(core_.registry, vhost, binding));
   Answer<void> bound = [answer, key](Result<void, PeerError> result) {
     if (result)
       answer(key);
@@ -261,11 +270,8 @@ void ManagementFace::bind(const Login& login, std::string vhost, BindingSpec bin
 
 void ManagementFace::unbind(const Login& login, std::string vhost, BindingSpec binding,
                             Answer<void> answer) {
-  const BindingEnds ends{binding.source, binding.destination, binding.destination_is_queue};
-  const bool there = std::ranges::any_of(bindings({vhost}, ends), [&](const BindingInfo& b) {
-    return b.routing_key == binding.routing_key;
-  });
-  if (!there) {
+  resolve_ends(core_.registry, vhost, binding);
+  if (!has_binding_with_key(core_.registry, vhost, binding)) {
     return answer(PeerError::not_found("no binding from '" + binding.source + "' to '" +
                                        binding.destination + "' with routing key '" +
                                        binding.routing_key + "' in vhost '" + vhost + "'"));

@@ -69,23 +69,6 @@ class QueueIndex {
   /// the last.
   QueueEntry& remove(uint32_t position);
 
-  /// Calls `visit` with each Item, in no particular order.
-  template <class Visit>
-  void walk(Reads reads, Visit visit) const {
-    const size_t count = items_.size();
-    for (size_t i = 0; i < count; ++i) {
-      if (i + 2 * kAhead < count) {
-        const Item& far = items_[i + 2 * kAhead];
-        if (reads.name) prefetch(far.identity, offsetof(QueueIdentity, deduplication));
-        if (reads.figures) prefetch(far.figures, sizeof(QueueFigures));
-      }
-      // A long name is stored apart, and its address is known only once the identity has arrived.
-      if (reads.name && i + kAhead < count)
-        __builtin_prefetch(items_[i + kAhead].identity->name.data());
-      visit(items_[i]);
-    }
-  }
-
  private:
   static constexpr size_t kAhead = 4, kCacheLineBytes = 64;
 

@@ -64,6 +64,8 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
 }
 
 void Vhost::drop_queue(const QueueEntry& entry) {
+  // A walk must not get later figures than `past`, or the next totals could be lower than its own.
+  queue_index.remove(entry.position).position = entry.position;
   past.add_counters(entry.handle->figures().read());
   by_id.erase(entry.handle->id);
   if (const auto owned = exclusive.find(entry.exclusive_owner); owned != exclusive.end()) {
@@ -75,7 +77,6 @@ void Vhost::drop_queue(const QueueEntry& entry) {
     if (of_owner.empty()) exclusive.erase(owned);
   }
   if (entry.identity().type == QueueType::holding) --holding_queues;
-  queue_index.remove(entry.position).position = entry.position;
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));
   ++version;

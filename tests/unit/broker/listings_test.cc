@@ -1,5 +1,10 @@
 #include <gmock/gmock.h>
 
+#include <map>
+#include <random>
+#include <set>
+
+#include "broker/registry.h"
 #include "broker_fixture.h"
 
 namespace tarry {
@@ -89,6 +94,85 @@ TEST_F(Listings, AVhostIsDeletedWhoseHoldingQueuesGoWithTheirExchanges) {
   }
   ASSERT_TRUE(ask<Answered<void>>([&](auto answer) { management().delete_vhost("/", answer); }));
   EXPECT_THAT(queue_names(), testing::IsEmpty());
+}
+
+TEST_F(Listings, AQueueThatStaysIsVisitedOnceWhileOthersComeAndGo) {
+  constexpr int kQueues = 1200;  // more than one slice
+  const auto declare_transient = [&](const std::string& name) {
+    QueueDeclare transient = queue(name);
+    transient.durable = false;
+    ASSERT_TRUE(declare(transient));
+  };
+  for (int i = 0; i < kQueues; ++i) declare_transient("q" + std::to_string(i));
+  std::map<std::string, int> visits;
+  management().each_queue({}, [&](const QueueSummary& summary) {
+    // These changes would wait forever if the listing held the lock.
+    for (int i = 0; visits.empty() && i < kQueues; i += 20) {
+      ASSERT_TRUE(delete_queue("q" + std::to_string(i)));
+      declare_transient("q" + std::to_string(i));
+    }
+    ++visits[std::string(summary.name)];
+  });
+  for (int i = 0; i < kQueues; ++i) {
+    const int count = visits["q" + std::to_string(i)];
+    EXPECT_TRUE(count == 1 || (count == 0 && i % 20 == 0)) << i << ": " << count;
+  }
+}
+
+TEST_F(Listings, AWalkCountsEachQueueOnceWhateverIsRemovedMeanwhile) {
+  constexpr size_t kQueues = 12;
+  std::vector<QueueEntry> entries(2 * kQueues);
+  for (size_t i = 0; i < entries.size(); ++i) {
+    const std::string name = "q" + std::to_string(i);
+    ASSERT_TRUE(declare(queue(name)));
+    ASSERT_TRUE(publish("", name, "m"));
+    entries[i].handle = vhost().find_queue(name);
+    ASSERT_TRUE(comes_true([&] { return entries[i].handle->figures()[Figure::published] == 1; }));
+  }
+  for (unsigned seed = 1; seed <= 200; ++seed) {
+    std::mt19937 random(seed);
+    QueueIndex index;
+    size_t added = 0;
+    for (; added < kQueues; ++added) index.add(entries[added], *entries[added].handle);
+    QueueIndex::Walk walk(index, {});
+    std::set<const QueueEntry*> seen;
+    for (bool ended = false; !ended;) {
+      const auto choice = random() % 3;
+      if (choice == 0 && index.size() > 0) {
+        index.remove(static_cast<uint32_t>(random() % index.size()));
+      } else if (choice == 1 && added < entries.size()) {
+        index.add(entries[added], *entries[added].handle);
+        ++added;
+      } else if (const QueueIndex::Item* item = walk.next()) {
+        EXPECT_TRUE(item->entry < &entries[kQueues] && seen.insert(item->entry).second) << seed;
+      } else {
+        ended = true;
+      }
+    }
+    EXPECT_EQ(seen.size() + walk.missed()[Figure::published], kQueues) << seed;
+  }
+}
+
+TEST_F(Listings, AScopeWithAUserCoversOnlyTheUsersVhosts) {
+  const auto done = [&](auto work) { ASSERT_TRUE(ask<Answered<bool>>(work)); };
+  UserInfo user;
+  user.name = "ann";
+  done([&](auto answer) { management().put_user(user, "pw", answer); });
+  for (const char* name : {"own", "topics"})
+    done([&](auto answer) { management().put_vhost({name}, answer); });
+  done([&](auto answer) { management().put_permission({"ann", "own", "", "", ""}, answer); });
+  done([&](auto answer) {
+    management().put_topic_permission({"ann", "topics", "amq.topic", "", ""}, answer);
+  });
+  ASSERT_TRUE(declare(queue("q")));
+  const Scope ann{"", "ann"};
+  EXPECT_THAT(management().vhosts(ann),
+              testing::ElementsAre(testing::Field(&VhostInfo::name, "own")));
+  EXPECT_EQ(management().permissions(ann).size(), 1u);
+  EXPECT_EQ(management().permissions({"/", "ann"}).size(), 0u);
+  EXPECT_EQ(management().topic_permissions(ann).size(), 1u);
+  EXPECT_EQ(management().queues(ann).size(), 0u);
+  EXPECT_EQ(management().overview(ann).exchanges, management().exchanges({"own"}).size());
 }
 
 }  // namespace
