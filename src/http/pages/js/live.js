@@ -12,6 +12,10 @@ refresh.watch((seconds) => keep.set(localStorage, 'refresh', String(seconds)));
 export const scope = store(keep.get(sessionStorage, 'vhost') ?? '');
 scope.watch((vhost) => keep.set(sessionStorage, 'vhost', vhost));
 
+/** After a slow answer a path is read less often, so that an open page does not keep the broker busy. */
+const PAUSE_FACTOR = 3;
+const PAUSE_MAX_MS = 15000;
+
 const SHARED_MS = 1000;
 const shared_answers = new Map();   // path -> {at, answer}
 
@@ -41,9 +45,12 @@ export function useLive(path, { every = true, headers, shared = false } = {}) {
     let ended = false;
     let timer = 0;
     const controller = new AbortController();
+    let took_ms = 0;
     async function look() {
+      const began = performance.now();
       try {
         const data = await (shared ? get_shared(path) : get(path, { signal: controller.signal, headers: extra.current }));
+        took_ms = performance.now() - began;
         if (!ended) set({ data, error: null, at: Date.now(), path });
       } catch (error) {
         if (!ended && error.name !== 'AbortError') {
@@ -54,7 +61,7 @@ export function useLive(path, { every = true, headers, shared = false } = {}) {
     }
     function wait() {
       if (ended || !every || seconds === 0) return;
-      timer = setTimeout(() => (document.hidden ? wait() : look()), seconds * 1000);
+      timer = setTimeout(() => (document.hidden ? wait() : look()), Math.max(seconds * 1000, Math.min(PAUSE_FACTOR * took_ms, PAUSE_MAX_MS)));
     }
     look();
     return () => {

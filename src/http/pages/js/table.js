@@ -9,12 +9,17 @@ import { search_for, route } from './route.js';
 import { useNarrow, useSettled, useStore } from './use.js';
 
 const PAGE_SIZES = ['25', '50', '100', '500'];
+/** A table draws this many rows at first, because a browser needs seconds for tens of thousands. */
+export const ROWS_AT_ONCE = 500;
 
 /**
  * columns: {key, label, cell(row), sort?: dotted path, num?: right-aligned, title?}; on a narrow screen wide? ones are
  * left out, and of the others zeros, but for always? ones. The first column is a row's heading. `selected`: a Set of keys, with `onSelect(set)`.
+ * `total` is the number of rows that exist, if the API has returned only the first of them.
  */
-export function Rows({ label, columns, rows, row_key, sort, reverse, onSort, selected, onSelect }) {
+export function Rows({ label, columns, rows: given, total = given.length, row_key, sort, reverse, onSort, selected, onSelect }) {
+  const [most, set_most] = useState(ROWS_AT_ONCE);
+  const rows = given.slice(0, most);
   const narrow = useNarrow();
   const shown = columns.filter((c) => !(narrow && c.wide));
   const all = rows.length > 0 && selected !== undefined && rows.every((row) => selected.has(row_key(row)));
@@ -51,7 +56,9 @@ export function Rows({ label, columns, rows, row_key, sort, reverse, onSort, sel
             </tr>`)}
         </tbody>
       </table>
-    </div>`;
+    </div>
+    ${rows.length < total && html`<p class="quiet">Showing the first ${count(rows.length)} of ${count(total)}.
+      ${rows.length < given.length && html` <button class="plain" onClick=${() => set_most(most + ROWS_AT_ONCE)}>Show more</button>`}</p>`}`;
 }
 
 const Pager = ({ page, pages, filtered, total, size, change }) => html`

@@ -1,5 +1,5 @@
 // One exchange: its bindings, publishing, deleting it.
-import { del, path, post } from '../js/api.js';
+import { del, path, post, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { many, rate } from '../js/format.js';
 import { Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
@@ -8,12 +8,16 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Panel, QueueLink, Table } from '../js/parts.js';
 import { go } from '../js/route.js';
-import { Rows } from '../js/table.js';
+import { ROWS_AT_ONCE, Rows } from '../js/table.js';
+import { useSettled } from '../js/use.js';
 import { ExchangeFeatures } from './exchanges.js';
 import { Publish } from './publish.js';
 
 const pair_path = (vhost, b) => path`bindings/${vhost}/e/${b.source || 'amq.default'}/` +
   (b.destination_type === 'queue' ? 'q' : 'e') + path`/${b.destination}`;
+
+/** Reads the first page of a list of bindings. `at` is null while none is wanted. */
+export const useBindings = (at) => useLive(at && query(at, { page: 1, page_size: ROWS_AT_ONCE }));
 
 /** Bindings as rows; `end` is which side is shown: "source" or "destination". */
 export function Bindings({ live, vhost, end, none }) {
@@ -33,10 +37,9 @@ export function Bindings({ live, vhost, end, none }) {
     { key: 'drop', label: '', num: true, cell: (b) => b.source !== '' && html`
         <button class="small" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
   ];
-  return html`<${Loaded} live=${live}>${(list) => list.length === 0 ? html`<${Empty}>${none}<//>`
-    : html`<${Rows} label="Bindings" columns=${columns} rows=${list.slice(0, 500)}
-        row_key=${(b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />
-      ${list.length > 500 && html`<p class="quiet">Showing the first 500 of ${list.length}.</p>`}`}<//>`;
+  return html`<${Loaded} live=${live}>${(page) => page.items.length === 0 ? html`<${Empty}>${none}<//>`
+    : html`<${Rows} label="Bindings" columns=${columns} rows=${page.items} total=${page.total_count}
+        row_key=${(b) => `${b.source} ${b.destination_type} ${b.destination} ${b.properties_key}`} />`}<//>`;
 }
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
@@ -47,9 +50,9 @@ export function Bind({ close, vhost, from, to }) {
     const pair = { source, destination: to ?? v.other, destination_type: to !== undefined ? 'queue' : v.kind };
     await post(pair_path(vhost, pair), { routing_key: v.key, arguments: object_of(v.rows) });
   };
-  const [names] = [useLive(to !== undefined ? path`exchanges/${vhost}` + '?columns=name'
-    : v.kind === 'queue' ? path`queues/${vhost}` + '?columns=name&page=1&page_size=500' : path`exchanges/${vhost}` + '?columns=name', { every: false })];
-  const offered = (names.data?.items ?? names.data ?? []).map((x) => x.name).filter((n) => n && !n.startsWith('amq.retry'));
+  const kinds = to === undefined && v.kind === 'queue' ? path`queues/${vhost}` : path`exchanges/${vhost}`;
+  const names = useLive(query(kinds, { columns: 'name', page: 1, page_size: ROWS_AT_ONCE, name: useSettled(v.other, 250) }), { every: false });
+  const offered = (names.data?.items ?? []).map((x) => x.name).filter((n) => n && !n.startsWith('amq.retry'));
   return html`
     <${Form} close=${close} action="Bind" send=${send}>
       <div class="row">
@@ -66,16 +69,16 @@ export function Bind({ close, vhost, from, to }) {
 export function Exchange({ of: [vhost, name] }) {
   const here = path`exchanges/${vhost}/${name}`;
   const live = useLive(here);
-  const out = useLive(`${here}/bindings/source`);
-  const into = useLive(`${here}/bindings/destination`);
   const is_default = name === 'amq.default';
+  const out = useBindings(is_default ? null : `${here}/bindings/source`);
+  const into = useBindings(is_default ? null : `${here}/bindings/destination`);
   const own = !is_default && !name.startsWith('amq.');
   const bind = async () => {
     if (await ask('Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) { done('Binding added.'); out.again(); }
   };
   const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
   const remove = async () => {
-    const used = out.data?.length ?? 0;
+    const used = out.data?.total_count ?? 0;
     const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete',
       text: `Its ${many(used, 'binding')} will also be deleted, and publishing to it will fail with 404. Messages already in queues are kept.` });
     if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);

@@ -8,10 +8,10 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Badge, Countdown, Empty, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Time } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
-import { Rows } from '../js/table.js';
+import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
-import { Bind, Bindings } from './exchange.js';
+import { Bind, Bindings, useBindings } from './exchange.js';
 import { Publish } from './publish.js';
 import { QueueDead } from './queue_dead.js';
 import { QueueMessages } from './queue_messages.js';
@@ -82,8 +82,8 @@ export function Queue({ of: [vhost, name] }) {
   const { search } = useStore(route);
   const here = path`queues/${vhost}/${name}`;
   const range = useRange(QUEUE_RANGES);
-  const live = useLive(query(here, sample_query(range)));
-  const bindings = useLive(search.tab === 'bindings' ? `${here}/bindings` : null);
+  const live = useLive(query(here, { ...sample_query(range), consumer_details_max: ROWS_AT_ONCE }));
+  const bindings = useBindings(search.tab === 'bindings' ? `${here}/bindings` : null);
   const q = live.data;
   const own = q && !q.internal;
 
@@ -124,7 +124,7 @@ export function Queue({ of: [vhost, name] }) {
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0
         ? html`<${Empty}>This queue has no consumers. Ready messages stay until a consumer subscribes.<//>`
-        : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${q.consumer_details} row_key=${consumer_key} />`)}
+        : html`<${Rows} label="Consumers" columns=${CONSUMER_COLUMNS.filter((c) => c.key !== 'queue' && c.key !== 'vhost')} rows=${q.consumer_details} total=${q.consumer_details.length < ROWS_AT_ONCE ? undefined : q.consumers} row_key=${consumer_key} />`)}
       ${tab === 'bindings' && html`<div class="toolbar"><button onClick=${bind}>Bind to an exchange …</button></div>
         <${Bindings} live=${bindings} vhost=${vhost} end="source" none="Only the default exchange routes to this queue." />`}`)}
     <//>`;

@@ -23,7 +23,7 @@ export function dead_letter_way(q) {
 /** Names of the queues that a way leads to, as far as its bindings tell; undefined while they are read. */
 export function useTargets(vhost, way) {
   const direct = way && way.exchange === '' && way.key !== undefined;
-  const bindings = useLive(way && way.exchange !== '' ? path`exchanges/${vhost}/${way.exchange}/bindings/source` : null, { shared: true });
+  const bindings = useLive(way && way.exchange !== '' ? path`exchanges/${vhost}/${way.exchange}/bindings/source?columns=destination,destination_type,routing_key` : null, { shared: true });
   if (!way) return [];
   if (direct) return [way.key];
   if (way.exchange === '') return [];

@@ -2,6 +2,7 @@
 import { del, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
+import { count } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -11,6 +12,7 @@ import { useVhosts } from './exchanges.js';
 
 const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],
   ['management', 'can use these pages for the user\'s vhosts'], ['impersonator', 'can publish with another user\'s user_id']];
+const VHOSTS_SHOWN = 10;
 const tags_of = (user) => (Array.isArray(user?.tags) ? user.tags : (user?.tags ?? '').split(',').filter(Boolean));
 
 function Edit({ close, user }) {
@@ -74,7 +76,6 @@ function Permissions({ user }) {
 
 export function Users() {
   const list = {};
-  const permissions = useLive('permissions');
   const edit = async (user) => {
     const name = await ask(user ? `User ${user.name}` : 'Add a user', (close) => html`<${Edit} close=${close} user=${user} />`);
     if (!name) return;
@@ -90,8 +91,9 @@ export function Users() {
     { key: 'name', label: 'User', sort: 'name', cell: (u) => html`<${Name}>${u.name}<//>` },
     { key: 'tags', label: 'Tags', cell: (u) => html`<span class="badges">${tags_of(u).map((t) => html`<${Badge} key=${t}>${t}<//>`)}</span>` },
     { key: 'vhosts', label: 'Vhosts', cell: (u) => {
-      const names = (permissions.data ?? []).filter((p) => p.user === u.name).map((p) => p.vhost);
-      return names.length ? html`<span class="name">${names.join(', ')}</span>` : html`<span class="warn-text">none</span>`;
+      const more = u.vhosts.length - VHOSTS_SHOWN;
+      if (u.vhosts.length === 0) return html`<span class="warn-text">none</span>`;
+      return html`<span class="name">${u.vhosts.slice(0, VHOSTS_SHOWN).join(', ')}</span>${more > 0 && html` <span class="quiet">and ${count(more)} more</span>`}`;
     } },
     { key: 'password', label: 'Password', cell: (u) => (u.password_hash ? 'set' : html`<span class="quiet">none</span>`) },
     { key: 'act', label: '', num: true, cell: (u) => html`<span class="acts"><button class="small" aria-label="Permissions of ${u.name}" onClick=${() => rights(u)}>Permissions …</button>
@@ -100,5 +102,6 @@ export function Users() {
   ];
   return html`
     <${Title} tools=${html`<button onClick=${() => edit(null)}>Add a user …</button>`}>Users<//>
-    <${List} what="users" path="users" columns=${columns} row_key=${(u) => u.name} sort="name" live_out=${list} empty="There are no users." />`;
+    <${List} what="users" path="users" columns=${columns} row_key=${(u) => u.name} sort="name" live_out=${list}
+      fixed=${{ columns: 'name,tags,password_hash,hashing_algorithm,vhosts' }} empty="There are no users." />`;
 }
