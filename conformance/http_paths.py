@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Checks how requests name things: the keys of bindings, the Location header and absolute URIs."""
+"""Checks how requests name things, such as bindings and channels, and requests that cover many objects."""
 import http.client
 import json
 import os
@@ -124,6 +124,83 @@ def the_location_is_relative_and_leads_to_the_binding(api: Api) -> None:
     api.unbind_all()
 
 
+def one_of_many_bindings_is_found_by_its_hash(api: Api) -> None:
+    pair = "/api/bindings/%2F/e/amq.headers/q/q"
+
+    def bind(number: int) -> str:
+        api.call(201, "POST", pair, {"arguments": {"n": number}})
+        return urljoin(pair, api.location)
+
+    paths = [bind(n) for n in range(60)]
+    for path in paths[::2]:
+        api.call(204, "DELETE", path)
+        api.call(404, "GET", path)
+    paths += [bind(0), bind(60)]
+    found = [api.call(200, "GET", path)["arguments"]["n"] for path in paths[1:60:2] + paths[60:]]
+    check(found == [*range(1, 60, 2), 0, 60], found)
+    api.unbind_all()
+    api.call(404, "GET", paths[1])
+
+
+def the_bindings_of_a_pair_are_selected_by_key(api: Api) -> None:
+    for key in "", "a b", "c":
+        api.bind(key)
+    check(api.listed(PAIR + "?routing_key=a%20b") == {"a b": "a+b"}, "another binding was listed")
+    check(api.listed(PAIR + "?routing_key=") == {"": "~"}, "another binding was listed")
+    api.unbind_all()
+
+
+def a_channel_shows_only_its_own_consumers(api: Api) -> None:
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", api.broker.amqp)) as connection:
+        first, second = connection.channel(), connection.channel()
+        for n in range(600):
+            first.queue_declare(f"own{n // 2}", exclusive=True)
+            first.basic_consume(f"own{n // 2}", print, consumer_tag=f"c{n}")
+        second.basic_consume("own0", print, consumer_tag="other")
+        check(len({one["consumer_tag"] for one in api.call(200, "GET", "/api/consumers")}) == 601, "some are missing")
+        name = api.call(200, "GET", "/api/connections")[0]["name"]
+        for number, tags in (1, [f"c{n}" for n in range(600)]), (2, ["other"]):
+            details = api.call(200, "GET", "/api/channels/" + encode(f"{name} ({number})"))["consumer_details"]
+            check(sorted(one["consumer_tag"] for one in details) == sorted(tags), f"channel {number}: {details}")
+        for wrong in "(3)", "(01)", "(1) ", "(65537)", "(":
+            api.call(404, "GET", "/api/channels/" + encode(f"{name} {wrong}"))
+        details = api.call(200, "GET", "/api/queues/%2F/own0?consumer_details_max=2")["consumer_details"]
+        check(len(details) == 2, details)
+        api.call(400, "GET", "/api/queues/%2F/own0?consumer_details_max=few")
+
+
+def many_users_and_permissions_change_in_one_request(api: Api) -> None:
+    names = [f"n{n:03}" for n in range(300)]
+    api.call(204, "POST", "/api/definitions", {
+        "vhosts": [{"name": name} for name in names],
+        "users": [{"name": name, "password_hash": "", "tags": []} for name in names]})
+    rights = {name: {"configure": "", "write": "", "read": ""} for name in names}
+    api.call(201, "PUT", "/api/users/ann", {"tags": [], "permissions": rights})
+    listed = api.call(200, "GET", "/api/users?name=ann&columns=name,vhosts")
+    check(listed == [{"name": "ann", "vhosts": names}], listed)
+    api.call(404, "GET", "/api/permissions//ann")
+    rights["n200"]["read"] = "("
+    api.call(400, "PUT", "/api/users/ann", {"tags": [], "permissions": rights})
+    api.call(204, "POST", "/api/users/bulk-delete", {"users": [*names, "ann", "nobody"]})
+    check(api.call(200, "GET", "/api/users?columns=name") == [{"name": "guest"}], "some users are left")
+
+
+def a_large_get_keeps_the_order(api: Api) -> None:
+    bodies = [str(n) for n in range(1000)]
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", api.broker.amqp)) as connection:
+        channel = connection.channel()
+        for name in "on-one-shard", "on-the-next":
+            channel.queue_declare(name)
+            for body in bodies:
+                channel.basic_publish("", name, body.encode())
+            channel.queue_declare(name, passive=True)
+            path = f"/api/queues/%2F/{name}/get"
+            for mode in "ack_requeue_true", "reject_requeue_true", "ack_requeue_false":
+                got = api.call(200, "POST", path, {"count": 2000, "ackmode": mode})
+                check([one["payload"] for one in got] == bodies, f"{name}, {mode}: {len(got)} messages")
+            check(api.call(200, "POST", path, {"count": 1}) == [], "a message is left")
+
+
 def an_absolute_uri_is_accepted(api: Api) -> None:
     own = f"http://127.0.0.1:{api.broker.http}"
     check(api.call(200, "GET", own + "/api/vhosts/%2F?columns=name") == {"name": "/"}, "another answer")
@@ -146,7 +223,9 @@ def main() -> None:
             a_key_works_as_listed_and_encoded_again, the_empty_key_and_the_tilde_are_told_apart,
             a_key_that_is_encoded_again_is_never_ambiguous, the_keys_of_earlier_releases_work,
             the_default_exchange_has_such_keys_too, the_location_is_relative_and_leads_to_the_binding,
-            an_absolute_uri_is_accepted, the_version_is_a_string)], api)
+            one_of_many_bindings_is_found_by_its_hash, the_bindings_of_a_pair_are_selected_by_key,
+            a_channel_shows_only_its_own_consumers, many_users_and_permissions_change_in_one_request,
+            a_large_get_keeps_the_order, an_absolute_uri_is_accepted, the_version_is_a_string)], api)
     report.end()
 
 

@@ -77,7 +77,7 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
 }  // namespace
 
 ManagementApi::ManagementApi(Management& broker, ProcessOperations* process)
-    : context_{broker, {}, broker.overview_without_totals().node, process} {
+    : context_{broker, {}, broker.node_overview().node, process} {
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
   add_node_routes(router_, context_);

@@ -11,7 +11,7 @@ namespace {
 class MetricsApi final : public http::Api {
  public:
   explicit MetricsApi(Management& broker)
-      : context_{broker, {}, broker.overview_without_totals().node, nullptr} {
+      : context_{broker, {}, broker.node_overview().node, nullptr} {
     http::add_metrics_routes(router_, context_, http::Access::anyone);
   }
   void admit(http::Request& head, Admitted done) override {

@@ -52,8 +52,8 @@ struct MetricSeries {
   std::function<void(size_t row, SampleWriter& out)> add;
 };
 
-/// Answers with `head`, which has whole families, followed by the series. The server's thread
-/// answers others in between. A series without samples is left out.
+/// Answers with `head`, which has whole families, followed by the series. Other requests are
+/// served in between. A series without samples is left out.
 void send_metrics(Responder responder, std::string head, std::vector<MetricSeries> series);
 
 }  // namespace tarry::http

@@ -10,7 +10,7 @@
 namespace tarry::http {
 
 /// The `name` parameter of a list: a part of a name or a regular expression, ignoring case. One
-/// filter serves one pass over the names, on the server's thread.
+/// filter serves one pass over the names, on one thread.
 class NameFilter {
  public:
   /// The error is the reason for a 400.

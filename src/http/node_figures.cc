@@ -33,7 +33,7 @@ uint64_t ms_of(const timeval& time) {
 }  // namespace
 
 NodeFigures node_figures(Context& context) {
-  const OverviewInfo info = context.broker.overview_without_totals();
+  const OverviewInfo info = context.broker.node_overview();
   NodeFigures out;
   const ResidentMemory resident = resident_memory();
   out.memory_bytes = resident.in_use_bytes;

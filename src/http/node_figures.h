@@ -16,7 +16,7 @@ struct NodeFigures {
   uint64_t disk_read_bytes = 0, disk_written_bytes = 0;  // reads from the page cache do not count
   uint64_t connections = 0;
 };
-/// Server's thread: reads some small files.
+/// Reads some small files and counts the descriptors, so a shard should not call it.
 NodeFigures node_figures(Context& context);
 
 enum NodeValue : size_t { kMemUsed, kFdUsed, kSocketsUsed, kDiskFree, kCpuMs, kNodeValues };

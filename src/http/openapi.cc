@@ -143,8 +143,7 @@ Json openapi_document(std::string_view version, const Router& router) {
 void add_openapi_routes(Router& router, Context& context) {
   router.add_direct(
       Method::get, "/api/openapi.json", Access::anyone, [&router, &context](const Request&) {
-        return Response::json(
-            openapi_document(context.broker.overview_without_totals().version, router));
+        return Response::json(openapi_document(context.broker.node_overview().version, router));
       });
 }
 

@@ -185,7 +185,7 @@ void unbind(Session& session, const std::string& vhost, const QueueOptions& o) {
   const std::string at = path("bindings", vhost) + "/e/" + encode(exchange_part(o.exchange)) +
                          (o.kind == "queue" ? "/q/" : "/e/") + encode(o.name);
   size_t removed = 0;
-  for (const Json& binding : session.client().get(at)) {
+  for (const Json& binding : session.client().get(at, {{"routing_key", o.key}})) {
     if (binding.value("routing_key", "") != o.key) continue;
     session.client().remove(at + "/" + encode(binding.value("properties_key", "")));
     ++removed;

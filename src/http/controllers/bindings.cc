@@ -1,4 +1,7 @@
 // Bindings.
+#include <algorithm>
+#include <set>
+
 #include "http/controllers/common.h"
 
 namespace tarry::http {
@@ -16,18 +19,12 @@ Json binding_json(const BindingInfo& binding, const Fields& fields) {
   return out.take();
 }
 
-Response list_bindings(Context& context, const Request& request, const std::string& vhost,
-                       const BindingEnds& ends) {
-  std::vector<BindingInfo> bindings = context.broker.bindings({vhost}, ends);
+Listing list_bindings(Context& context, const Request& request, const std::string& vhost,
+                      const BindingEnds& ends) {
   VhostFilter visible(context, request.caller);
+  std::vector<BindingInfo> bindings = context.broker.bindings(visible.scope(vhost), ends);
   std::erase_if(bindings, [&](const BindingInfo& b) { return !visible(b.vhost); });
-  Listing listing;
-  listing.count = bindings.size();
-  listing.name = [&](size_t i) -> std::string_view { return bindings[i].source; };
-  listing.render = [&](size_t i, const Fields& fields) {
-    return binding_json(bindings[i], fields);
-  };
-  return list_response(request, listing);
+  return listing_of(std::move(bindings), &BindingInfo::source, binding_json);
 }
 
 /// Vhost, source and destination of .../bindings/{vhost}/e/{source}/{q|e}/{destination}.
@@ -76,16 +73,45 @@ KeyFit key_fit(const std::string& key, const Request& request) {
   return decoded == percent_decode(name, true) ? KeyFit::encoded_twice_otherwise : KeyFit::none;
 }
 
+/// Returns the routing keys and hashes that the last segment of a path may stand for.
+std::set<std::pair<std::string, std::string>> meanings_of_key(const Request& request) {
+  constexpr size_t kHashBytes = 20;
+  const std::string& name = request.capture(3);
+  std::string with_spaces = name;
+  std::ranges::replace(with_spaces, '+', ' ');
+  std::set<std::pair<std::string, std::string>> meanings;
+  if (name == "~") meanings.emplace("", "");
+  for (const std::string& text :
+       {name, with_spaces, percent_decode(name, true).value_or(name),
+        percent_decode(request.last_segment_as_sent, true).value_or(name)}) {
+    meanings.emplace(text, "");
+    if (text.size() <= kHashBytes) continue;
+    const size_t tilde = text.size() - kHashBytes - 1;
+    if (text[tilde] == '~') meanings.emplace(text.substr(0, tilde), text.substr(tilde + 1));
+  }
+  return meanings;
+}
+
 std::optional<BindingInfo> find_binding(Context& context, const Request& request,
                                         const Pair& pair) {
   std::optional<BindingInfo> found;
   KeyFit best = KeyFit::none;
-  for (BindingInfo& binding : context.broker.bindings({pair.vhost}, pair.ends())) {
-    const KeyFit fit = key_fit(binding.properties_key, request);
-    if (fit >= best) continue;
-    best = fit;
-    found = std::move(binding);
+  const auto consider = [&](const BindingEnds& ends) {
+    for (BindingInfo& binding : context.broker.bindings({pair.vhost}, ends)) {
+      const KeyFit fit = key_fit(binding.properties_key, request);
+      if (fit >= best) continue;
+      best = fit;
+      found = std::move(binding);
+    }
+  };
+  BindingEnds ends = pair.ends();
+  for (const auto& [routing_key, hash] : meanings_of_key(request)) {
+    ends.routing_key = routing_key;
+    ends.arguments_hash = hash;
+    consider(ends);
   }
+  // If a client has spelt both a space and a plus as "+", only a search can find the key.
+  if (!found && std::ranges::count(request.capture(3), '+') > 1) consider(pair.ends());
   return found;
 }
 
@@ -136,18 +162,20 @@ void delete_binding(Context& context, std::shared_ptr<Request> request, Responde
 void add_pair_routes(Router& router, Context& context, bool to_queue) {
   const std::string pattern =
       std::string("/api/bindings/{vhost}/e/{source}/") + (to_queue ? "q" : "e") + "/{destination}";
-  router.add_direct(Method::get, pattern, Access::management,
-                    [&context, to_queue](const Request& request) {
-                      const Pair pair(request, to_queue);
-                      if (auto refusal = pair_refusal(context, request, pair))
-                        return std::move(*refusal);
-                      return list_bindings(context, request, pair.vhost, pair.ends());
-                    });
+  add_list(router, context, pattern, Access::management,
+           [to_queue](Context& in, const Request& request) -> Result<Listing, Response> {
+             const Pair pair(request, to_queue);
+             if (auto refusal = pair_refusal(in, request, pair)) return std::move(*refusal);
+             BindingEnds ends = pair.ends();
+             if (const std::string* key = request.query_value("routing_key"))
+               ends.routing_key = *key;
+             return list_bindings(in, request, pair.vhost, ends);
+           });
   router.add(Method::post, pattern, Access::management,
              [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
                post_binding(context, std::move(request), std::move(responder), to_queue);
              });
-  router.add_direct(Method::get, pattern + "/{props}", Access::management,
+  router.add_direct(Method::get, pattern + "/{props}", Access::management, Work::listing,
                     [&context, to_queue](const Request& request) {
                       const Pair pair(request, to_queue);
                       if (auto refusal = pair_refusal(context, request, pair))
@@ -158,7 +186,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                         return binding_json(*binding, fields);
                       });
                     });
-  router.add(Method::del, pattern + "/{props}", Access::management,
+  router.add(Method::del, pattern + "/{props}", Access::management, Work::listing,
              [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
                delete_binding(context, std::move(request), std::move(responder), to_queue);
              });
@@ -166,30 +194,33 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
 
 void add_end_route(Router& router, Context& context, std::string_view pattern, bool queue,
                    bool as_source) {
-  router.add_direct(
-      Method::get, pattern, Access::management, [=, &context](const Request& request) {
-        const std::string& vhost = request.capture(0);
-        if (auto refusal = vhost_refusal(context, request, vhost, request.caller.administrator()))
-          return std::move(*refusal);
-        const std::string name = queue ? request.capture(1) : exchange_of_path(request.capture(1));
-        const bool exists = queue ? context.broker.queue(vhost, name).has_value()
-                                  : context.broker.exchange(vhost, name).has_value();
-        if (!exists) return Response::not_found();
-        return list_bindings(
-            context, request, vhost,
-            as_source ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
-      });
+  add_list(router, context, pattern, Access::management,
+           [queue, as_source](Context& in, const Request& request) -> Result<Listing, Response> {
+             const std::string& vhost = request.capture(0);
+             if (auto refusal = vhost_refusal(in, request, vhost, request.caller.administrator()))
+               return std::move(*refusal);
+             const std::string name =
+                 queue ? request.capture(1) : exchange_of_path(request.capture(1));
+             const bool exists = queue ? in.broker.queue(vhost, name).has_value()
+                                       : in.broker.exchange(vhost, name).has_value();
+             if (!exists) return Response::not_found();
+             return list_bindings(
+                 in, request, vhost,
+                 as_source ? BindingEnds{name} : BindingEnds{std::nullopt, name, queue});
+           });
+}
+
+Result<Listing, Response> list_all_bindings(Context& context, const Request& request) {
+  const auto vhost = listed_vhost(context, request, request.caller.administrator());
+  if (!vhost) return vhost.error();
+  return list_bindings(context, request, *vhost, {});
 }
 
 }  // namespace
 
 void add_binding_routes(Router& router, Context& context) {
-  for (const char* pattern : {"/api/bindings", "/api/bindings/{vhost}"}) {
-    router.add_direct(Method::get, pattern, Access::management, [&context](const Request& request) {
-      const auto vhost = listed_vhost(context, request, request.caller.administrator());
-      return vhost ? list_bindings(context, request, *vhost, {}) : vhost.error();
-    });
-  }
+  for (const char* pattern : {"/api/bindings", "/api/bindings/{vhost}"})
+    add_list(router, context, pattern, Access::management, list_all_bindings);
   add_pair_routes(router, context, true);
   add_pair_routes(router, context, false);
   add_end_route(router, context, "/api/queues/{vhost}/{name}/bindings", true, false);

@@ -1,6 +1,8 @@
 #include "http/controllers/client_metrics.h"
 
+#include <algorithm>
 #include <array>
+#include <iterator>
 #include <string>
 
 #include "http/controllers/object_snapshot.h"
@@ -171,9 +173,11 @@ void add_client_series(Management& broker, const MetricSelection& selection,
   ObjectSnapshot<ConnectionFigures> connections(kConnectionMetrics, selection);
   ObjectSnapshot<ChannelFigures> channels(kChannelMetrics, selection);
   if (!connections.wanted() && !channels.wanted()) return;
-  for (const auto& connection : broker.connections({})) {
+  std::vector<std::shared_ptr<const ConnectionFigures>> selected;
+  for (const Scope& scope : selection.scopes())
+    std::ranges::move(broker.connections(scope), std::back_inserter(selected));
+  for (const auto& connection : selected) {
     const ConnectionInfo& info = connection->info;
-    if (!selection.wants_vhost(info.vhost)) continue;
     if (connections.wanted()) {
       // RabbitMQ tells connections apart by a label that it calls "channel".
       connections.add(metric_labels({{"connection", info.name},

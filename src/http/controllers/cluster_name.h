@@ -12,9 +12,8 @@ inline constexpr const char* kClusterNameParameter = "cluster_name";
 
 /// Returns the name that an operator has given the cluster, or else the default name.
 inline std::string cluster_name(Context& context, const OverviewInfo& info) {
-  for (const ParameterInfo& parameter : context.broker.parameters()) {
-    if (!parameter.component.empty() || parameter.name != kClusterNameParameter) continue;
-    const auto value = nlohmann::json::parse(parameter.value_json, nullptr, false);
+  if (const auto parameter = context.broker.parameter("", "", kClusterNameParameter)) {
+    const auto value = nlohmann::json::parse(parameter->value_json, nullptr, false);
     if (value.is_string()) return value.get<std::string>();
   }
   return info.cluster_name;

@@ -52,7 +52,7 @@ Response empty_list(const Request&) { return Response::json(Json::array()); }
 
 void add_compat_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/version", Access::anyone, [&context](const Request&) {
-    return Response::json(Json(context.broker.overview_without_totals().version));
+    return Response::json(Json(context.broker.node_overview().version));
   });
   router.add_direct(Method::get, "/api/feature-flags", Access::management,
                     [](const Request&) { return feature_flags(); });

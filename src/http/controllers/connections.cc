@@ -1,4 +1,6 @@
 // Connections and their channels.
+#include <charconv>
+
 #include "http/controllers/common.h"
 #include "http/controllers/consumer_json.h"
 
@@ -7,7 +9,6 @@ namespace {
 
 using Connection = std::shared_ptr<const ConnectionFigures>;
 using Connections = std::vector<Connection>;
-using KeepConnection = std::function<bool(const ConnectionInfo&)>;
 
 /// What clients call themselves: client property connection_name.
 Json provided_name(const ConnectionInfo& info) {
@@ -132,36 +133,31 @@ Response not_their_connection() {
       "only a user with the tag monitoring or administrator can see another user's connections");
 }
 
-Connections visible_connections(Context& context, const Request& request, const std::string& vhost,
-                                const KeepConnection& keep) {
-  Connections connections = context.broker.connections({vhost});
-  std::erase_if(connections, [&](const Connection& connection) {
-    return !may_see(request.caller, connection->info.user) || (keep && !keep(connection->info));
-  });
+Connections visible_connections(Context& context, const Caller& caller, Scope scope) {
+  if (!caller.monitoring()) scope.user = caller.user;
+  Connections connections = context.broker.connections(scope);
   std::sort(connections.begin(), connections.end(),
             [](const Connection& a, const Connection& b) { return a->info.id < b->info.id; });
   return connections;
 }
 
-Response list_connections(Context& context, const Request& request, const std::string& vhost,
-                          const KeepConnection& keep) {
+Result<Listing, Response> list_connections(Context& context, const Request& request, Scope scope) {
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  const Connections connections = visible_connections(context, request, vhost, keep);
-  Listing listing;
-  listing.count = connections.size();
-  listing.name = [&](size_t i) -> std::string_view { return connections[i]->info.name; };
-  listing.render = [&](size_t i, const Fields& fields) {
-    return connection_json(context, *connections[i], fields, range->data_rates);
-  };
-  return list_response(request, listing);
+  return listing_of(
+      visible_connections(context, request.caller, std::move(scope)),
+      [](const Connection& connection) -> std::string_view { return connection->info.name; },
+      [&context, rates = range->data_rates](const Connection& connection, const Fields& fields) {
+        return connection_json(context, *connection, fields, rates);
+      });
 }
 
-Response list_channels(Context& context, const Request& request, const Connections& connections) {
+Result<Listing, Response> list_channels(Context& context, const Request& request,
+                                        const Connections& connections) {
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   struct Row {
-    const Connection* connection;
+    Connection connection;
     std::shared_ptr<const ChannelFigures> channel;
     std::string name;
   };
@@ -169,59 +165,58 @@ Response list_channels(Context& context, const Request& request, const Connectio
   for (const Connection& connection : connections) {
     for (auto& channel : connection->channels()) {
       std::string name = channel_name(connection->info, *channel);
-      rows.push_back({&connection, std::move(channel), std::move(name)});
+      rows.push_back({connection, std::move(channel), std::move(name)});
     }
   }
-  Listing listing;
-  listing.count = rows.size();
-  listing.name = [&](size_t i) -> std::string_view { return rows[i].name; };
-  listing.render = [&](size_t i, const Fields& fields) {
-    return channel_json(context, **rows[i].connection, *rows[i].channel, fields, range->msg_rates);
-  };
-  return list_response(request, listing);
+  return listing_of(std::move(rows), &Row::name,
+                    [&context, rates = range->msg_rates](const Row& row, const Fields& fields) {
+                      return channel_json(context, *row.connection, *row.channel, fields, rates);
+                    });
 }
 
 /// The connection that the path names. The error is 404, or 403 if the caller may not see it.
 Result<Connection, Response> find_connection(Context& context, const Request& request) {
-  for (Connection& connection : context.broker.connections({})) {
-    if (connection->info.name != request.capture(0)) continue;
-    if (!may_see(request.caller, connection->info.user)) return not_their_connection();
-    return std::move(connection);
-  }
-  return Response::not_found();
+  Connection connection = context.broker.connection_named(request.capture(0));
+  if (!connection) return Response::not_found();
+  if (!may_see(request.caller, connection->info.user)) return not_their_connection();
+  return connection;
 }
 
-void put_consumers(Context& context, std::shared_ptr<Request> request, Responder responder,
-                   Json channel, ConnectionId connection, uint16_t number) {
-  const std::string vhost = channel.value("vhost", "");
-  context.broker.consumers({vhost}, [=, &context, channel = std::move(channel)](
-                                        std::vector<ConsumerView> views) mutable {
-    responder.send_later(
-        [=, &context, channel = std::move(channel), views = std::move(views)]() mutable {
-          std::erase_if(views, [&](const ConsumerView& view) {
-            return view.consumer.connection != connection || view.consumer.channel != number;
-          });
-          channel["consumer_details"] = consumers_json(context, views);
-          return object_response(*request, [&](const Fields&) { return channel; });
-        });
-  });
+/// Finds the channel that channel_name() calls `name`. The second pointer is null if there is none.
+std::pair<Connection, std::shared_ptr<const ChannelFigures>> find_channel(Context& context,
+                                                                          std::string_view name) {
+  const size_t bracket = name.rfind(" (");
+  if (bracket == std::string_view::npos) return {};
+  const std::string_view digits = name.substr(bracket + 2);
+  uint16_t number = 0;
+  if (std::from_chars(digits.data(), digits.data() + digits.size(), number).ec != std::errc{})
+    return {};
+  const Connection connection = context.broker.connection_named(name.substr(0, bracket));
+  const auto channel = connection ? connection->channel(number) : nullptr;
+  if (!channel || channel_name(connection->info, *channel) != name) return {};
+  return {connection, channel};
 }
 
 void get_channel(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
-  for (const Connection& connection : context.broker.connections({})) {
-    if (!request->capture(0).starts_with(connection->info.name)) continue;
-    for (const auto& channel : connection->channels()) {
-      if (channel_name(connection->info, *channel) != request->capture(0)) continue;
-      if (!may_see(request->caller, connection->info.user))
-        return responder.send(not_their_connection());
-      Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
-      return put_consumers(context, std::move(request), responder, std::move(object),
-                           connection->info.id, channel->number);
-    }
-  }
-  responder.send(Response::not_found());
+  const auto [connection, channel] = find_channel(context, request->capture(0));
+  if (!channel) return responder.send(Response::not_found());
+  if (!may_see(request->caller, connection->info.user))
+    return responder.send(not_their_connection());
+  const Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
+  const auto render = [&context, request, object](const std::vector<ConsumerView>& consumers) {
+    return object_response(*request, [&](const Fields& fields) {
+      Json out = object;
+      if (fields.wants("consumer_details"))
+        out["consumer_details"] = consumers_json(context, consumers);
+      return out;
+    });
+  };
+  context.broker.channel_consumers(
+      connection->info.id, channel->number, [responder, render](std::vector<ConsumerView> views) {
+        responder.send_later([render, consumers = std::move(views)] { return render(consumers); });
+      });
 }
 
 std::string close_reason(const Request& request) {
@@ -245,12 +240,9 @@ Response delete_connections_of_user(Context& context, const Request& request) {
   if (!request.caller.administrator() && request.capture(0) != request.caller.user) {
     return Response::forbidden("only an administrator can close another user's connections");
   }
-  for (const Connection& connection : context.broker.connections({})) {
-    if (connection->info.user == request.capture(0)) {
-      (void)context.broker.close_connection(connection->info.name,
-                                            close_reason(request));  // may have gone meanwhile
-    }
-  }
+  const std::string reason = close_reason(request);
+  for (const Connection& connection : context.broker.connections({"", request.capture(0)}))
+    (void)context.broker.close_connection(connection->info.name, reason);  // It may have gone.
   return Response::no_content();
 }
 
@@ -266,32 +258,37 @@ auto closing(Context& context, Response (*close)(Context&, const Request&)) {
 // These two show only what may_see() allows, so the vhost of an X-Vhost header needs no
 // permissions.
 
-Response all_connections(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, true);
-  return vhost ? list_connections(context, request, *vhost, {}) : vhost.error();
-}
-
-Response all_channels(Context& context, const Request& request) {
+Result<Listing, Response> all_connections(Context& context, const Request& request) {
   const auto vhost = listed_vhost(context, request, true);
   if (!vhost) return vhost.error();
-  return list_channels(context, request, visible_connections(context, request, *vhost, {}));
+  return list_connections(context, request, {*vhost});
+}
+
+Result<Listing, Response> all_channels(Context& context, const Request& request) {
+  const auto vhost = listed_vhost(context, request, true);
+  if (!vhost) return vhost.error();
+  return list_channels(context, request, visible_connections(context, request.caller, {*vhost}));
+}
+
+Result<Listing, Response> connections_of_user(Context& context, const Request& request) {
+  if (!may_see(request.caller, request.capture(0))) return not_their_connection();
+  return list_connections(context, request, {"", request.capture(0)});
+}
+
+Result<Listing, Response> channels_of_connection(Context& context, const Request& request) {
+  const auto connection = find_connection(context, request);
+  if (!connection) return connection.error();
+  return list_channels(context, request, {*connection});
 }
 
 }  // namespace
 
 void add_connection_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/connections", "/api/vhosts/{vhost}/connections"})
-    router.add_direct(Method::get, pattern, Access::management, bound(context, all_connections));
-  router.add_direct(Method::get, "/api/connections/username/{user}", Access::management,
-                    [&context](const Request& request) {
-                      if (!may_see(request.caller, request.capture(0)))
-                        return not_their_connection();
-                      return list_connections(context, request, "",
-                                              [&](const ConnectionInfo& info) {
-                                                return info.user == request.capture(0);
-                                              });
-                    });
-  router.add(Method::del, "/api/connections/username/{user}", Access::management,
+    add_list(router, context, pattern, Access::management, all_connections);
+  add_list(router, context, "/api/connections/username/{user}", Access::management,
+           connections_of_user);
+  router.add(Method::del, "/api/connections/username/{user}", Access::management, Work::listing,
              closing(context, delete_connections_of_user));
   router.add_direct(Method::get, "/api/connections/{name}", Access::management,
                     [&context](const Request& request) {
@@ -305,15 +302,12 @@ void add_connection_routes(Router& router, Context& context) {
                     });
   router.add(Method::del, "/api/connections/{name}", Access::management,
              closing(context, delete_connection));
-  router.add_direct(Method::get, "/api/connections/{name}/channels", Access::management,
-                    [&context](const Request& request) {
-                      const auto connection = find_connection(context, request);
-                      if (!connection) return connection.error();
-                      return list_channels(context, request, {*connection});
-                    });
+  add_list(router, context, "/api/connections/{name}/channels", Access::management,
+           channels_of_connection);
   for (const char* pattern : {"/api/channels", "/api/vhosts/{vhost}/channels"})
-    router.add_direct(Method::get, pattern, Access::management, bound(context, all_channels));
-  router.add(Method::get, "/api/channels/{name}", Access::management, bound(context, get_channel));
+    add_list(router, context, pattern, Access::management, all_channels);
+  router.add(Method::get, "/api/channels/{name}", Access::management, Work::listing,
+             bound(context, get_channel));
 }
 
 }  // namespace tarry::http

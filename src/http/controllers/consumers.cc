@@ -2,7 +2,6 @@
 #include <algorithm>
 #include <map>
 #include <optional>
-#include <unordered_map>
 #include <unordered_set>
 
 #include "http/controllers/common.h"
@@ -10,32 +9,6 @@
 
 namespace tarry::http {
 namespace {
-
-/// As with connections and channels: users without the monitoring tag see only their own.
-std::unordered_set<ConnectionId> own_connections(Context& context, const Caller& caller) {
-  std::unordered_set<ConnectionId> own;
-  if (caller.monitoring()) return own;  // not asked for
-  for (const auto& connection : context.broker.connections({})) {
-    if (connection->info.user == caller.user) own.insert(connection->info.id);
-  }
-  return own;
-}
-
-void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto vhost = listed_vhost(context, *request, true);
-  if (!vhost) return responder.send(vhost.error());
-  context.broker.consumers(
-      {*vhost}, [&context, request, responder](std::vector<ConsumerView> views) {
-        responder.send_later([&context, request, views = std::move(views)]() mutable {
-          const std::unordered_set<ConnectionId> own = own_connections(context, request->caller);
-          std::erase_if(views, [&](const ConsumerView& view) {
-            return !request->caller.monitoring() && !own.contains(view.consumer.connection);
-          });
-          const Json list = consumers_json(context, views);
-          return list_response(*request, list.get_ref<const Json::array_t&>(), "consumer_tag");
-        });
-      });
-}
 
 FieldTable arguments_of(const ConsumerInfo& consumer) {
   auto table = FieldTable::decode(as_bytes(consumer.arguments));
@@ -74,47 +47,82 @@ class Timeouts {
   std::map<std::pair<std::string, std::string>, uint64_t> of_queues_;
 };
 
+Json consuming_channel_json(Context& context, const ConsumerInfo& consumer) {
+  Json channel{
+      {"number", consumer.channel}, {"name", consumer.description}, {"node", context.node}};
+  if (const auto connection = context.broker.connection(consumer.connection)) {
+    const ConnectionInfo& info = connection->info;
+    channel["connection_name"] = info.name;
+    channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
+    channel["user"] = info.user;
+    channel["peer_host"] = info.peer_host;
+    channel["peer_port"] = info.peer_port;
+  }
+  return channel;
+}
+
+Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeouts,
+                   const Fields& fields) {
+  const ConsumerInfo& consumer = view.consumer;
+  ObjectWriter out(fields);
+  out.lazy("queue", [&] { return Json{{"name", view.queue}, {"vhost", view.vhost}}; });
+  out.put("consumer_tag", consumer.tag);
+  out.put("exclusive", consumer.exclusive);
+  out.put("ack_required", !consumer.no_ack);
+  out.put("prefetch_count", consumer.prefetch);
+  out.put("priority", consumer.priority);
+  out.put("active", consumer.active);
+  out.put("activity_status", consumer.active ? "up" : "waiting");
+  out.lazy("arguments", [&] { return to_json(arguments_of(consumer)); });
+  out.lazy("consumer_timeout", [&] { return timeouts.of(view, arguments_of(consumer)); });
+  out.lazy("channel_details", [&] { return consuming_channel_json(context, consumer); });
+  return out.take();
+}
+
+/// As with connections and channels, users without the tag monitoring see only their own.
+Listing consumer_listing(Context& context, const Scope& scope, std::vector<ConsumerView> views) {
+  if (scope.user) {
+    std::unordered_set<ConnectionId> own;
+    for (const auto& connection : context.broker.connections(scope))
+      own.insert(connection->info.id);
+    std::erase_if(
+        views, [&](const ConsumerView& view) { return !own.contains(view.consumer.connection); });
+  }
+  return listing_of(
+      std::move(views),
+      [](const ConsumerView& view) -> std::string_view { return view.consumer.tag; },
+      [&context, timeouts = std::make_shared<Timeouts>(context)](const ConsumerView& view,
+                                                                 const Fields& fields) {
+        return consumer_json(context, view, *timeouts, fields);
+      });
+}
+
+void list_consumers(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto vhost = listed_vhost(context, *request, true);
+  if (!vhost) return responder.send(vhost.error());
+  Scope scope{*vhost};
+  if (!request->caller.monitoring()) scope.user = request->caller.user;
+  context.broker.consumers(scope, [=, &context](std::vector<ConsumerView> found) {
+    responder.go_on_later([=, &context, views = std::move(found)]() mutable {
+      send_list(request, responder, consumer_listing(context, scope, std::move(views)));
+    });
+  });
+}
+
 }  // namespace
 
 Json consumers_json(Context& context, const std::vector<ConsumerView>& consumers) {
-  std::unordered_map<ConnectionId, std::shared_ptr<const ConnectionFigures>> connections;
-  if (!consumers.empty()) {
-    for (auto& connection : context.broker.connections({}))
-      connections.emplace(connection->info.id, connection);
-  }
   Timeouts timeouts(context);
   Json out = Json::array();
-  for (const ConsumerView& view : consumers) {
-    const ConsumerInfo& consumer = view.consumer;
-    const FieldTable arguments = arguments_of(consumer);
-    Json channel{
-        {"number", consumer.channel}, {"name", consumer.description}, {"node", context.node}};
-    if (const auto found = connections.find(consumer.connection); found != connections.end()) {
-      const ConnectionInfo& info = found->second->info;
-      channel["connection_name"] = info.name;
-      channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
-      channel["user"] = info.user;
-      channel["peer_host"] = info.peer_host;
-      channel["peer_port"] = info.peer_port;
-    }
-    out.push_back(Json{{"queue", {{"name", view.queue}, {"vhost", view.vhost}}},
-                       {"consumer_tag", consumer.tag},
-                       {"exclusive", consumer.exclusive},
-                       {"ack_required", !consumer.no_ack},
-                       {"prefetch_count", consumer.prefetch},
-                       {"priority", consumer.priority},
-                       {"active", consumer.active},
-                       {"activity_status", consumer.active ? "up" : "waiting"},
-                       {"arguments", to_json(arguments)},
-                       {"consumer_timeout", timeouts.of(view, arguments)},
-                       {"channel_details", std::move(channel)}});
-  }
+  for (const ConsumerView& view : consumers)
+    out.push_back(consumer_json(context, view, timeouts, Fields()));
   return out;
 }
 
 void add_consumer_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/consumers", "/api/consumers/{vhost}"})
-    router.add(Method::get, pattern, Access::any_tag, bound(context, list_consumers));
+    router.add(Method::get, pattern, Access::any_tag, Work::listing,
+               bound(context, list_consumers));
 }
 
 }  // namespace tarry::http

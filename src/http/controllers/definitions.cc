@@ -79,16 +79,16 @@ void import_definitions(Context& context, std::shared_ptr<Request> request, Resp
 
 void add_definition_routes(Router& router, Context& context) {
   router.add_direct(
-      Method::get, "/api/definitions", Access::administrator,
+      Method::get, "/api/definitions", Access::administrator, Work::bulk,
       [&context](const Request& request) { return export_definitions(context, request, ""); });
-  router.add_direct(Method::get, "/api/definitions/{vhost}", Access::administrator,
+  router.add_direct(Method::get, "/api/definitions/{vhost}", Access::administrator, Work::bulk,
                     [&context](const Request& request) {
                       if (!vhost_exists(context, request.capture(0))) return Response::not_found();
                       return export_definitions(context, request, request.capture(0));
                     });
   for (const char* pattern : {"/api/definitions", "/api/definitions/upload"}) {
     router.add(
-        Method::post, pattern, Access::administrator,
+        Method::post, pattern, Access::administrator, Work::bulk,
         [&context](std::shared_ptr<Request> request, Responder responder) {
           import_definitions(context, std::move(request), std::move(responder), "");
         },
@@ -96,7 +96,7 @@ void add_definition_routes(Router& router, Context& context) {
   }
   for (const char* pattern : {"/api/definitions/{vhost}", "/api/definitions/{vhost}/upload"}) {
     router.add(
-        Method::post, pattern, Access::administrator,
+        Method::post, pattern, Access::administrator, Work::bulk,
         [&context](std::shared_ptr<Request> request, Responder responder) {
           const std::string vhost = request->capture(0);
           if (!vhost_exists(context, vhost)) return responder.send(Response::not_found());

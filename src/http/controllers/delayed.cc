@@ -350,7 +350,7 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
 }  // namespace
 
 void add_delayed_routes(Router& router, Context& context) {
-  router.add(Method::get, "/api/queues/{vhost}/{name}/delayed", Access::management,
+  router.add(Method::get, "/api/queues/{vhost}/{name}/delayed", Access::management, Work::listing,
              with_context(context, list_delayed));
   router.add(Method::post, "/api/queues/{vhost}/{name}/delayed", Access::management,
              with_context(context, park_messages), Body::large);

@@ -33,24 +33,18 @@ Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields&
   return out.take();
 }
 
-Response list_exchanges(Context& context, const Request& request) {
+Result<Listing, Response> list_exchanges(Context& context, const Request& request) {
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  std::vector<ExchangeInfo> exchanges = context.broker.exchanges({*vhost});
   VhostFilter visible(context, request.caller);
+  std::vector<ExchangeInfo> exchanges = context.broker.exchanges(visible.scope(*vhost));
   std::erase_if(exchanges, [&](const ExchangeInfo& exchange) { return !visible(exchange.vhost); });
-  std::sort(exchanges.begin(), exchanges.end(), [](const ExchangeInfo& a, const ExchangeInfo& b) {
-    return std::tie(a.vhost, a.name) < std::tie(b.vhost, b.name);
-  });
-  Listing listing;
-  listing.count = exchanges.size();
-  listing.name = [&](size_t i) -> std::string_view { return exchanges[i].name; };
-  listing.render = [&](size_t i, const Fields& fields) {
-    return exchange_json(context, exchanges[i], fields, *range);
-  };
-  return list_response(request, listing);
+  return listing_of(std::move(exchanges), &ExchangeInfo::name,
+                    [&context, wanted = *range](const ExchangeInfo& one, const Fields& fields) {
+                      return exchange_json(context, one, fields, wanted);
+                    });
 }
 
 Response get_exchange(Context& context, const Request& request) {
@@ -92,7 +86,7 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
 
 void add_exchange_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/exchanges", "/api/exchanges/{vhost}"})
-    router.add_direct(Method::get, pattern, Access::management, bound(context, list_exchanges));
+    add_list(router, context, pattern, Access::management, list_exchanges);
   router.add_direct(Method::get, "/api/exchanges/{vhost}/{name}", Access::management,
                     [&context](const Request& request) { return get_exchange(context, request); });
   router.add(Method::put, "/api/exchanges/{vhost}/{name}", Access::management,

@@ -15,7 +15,7 @@ Response unhealthy(Json details, std::string_view reason) {
 }
 
 Response alarms(Context& context) {
-  const OverviewInfo info = context.broker.overview_without_totals();
+  const OverviewInfo info = context.broker.node_overview();
   Json list = Json::array();
   if (info.disk_alarm)
     list.push_back(
@@ -35,7 +35,7 @@ Response port_listener(Context& context, const Request& request) {
     return Response::bad_request("'" + text + "' is not a port number");
   }
   Json ports = Json::array();
-  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
+  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
     if (listener.port == port) return Response::json(Json{{"status", "ok"}, {"port", port}});
     ports.push_back(listener.port);
   }
@@ -52,7 +52,7 @@ std::string_view protocol_of(std::string_view name) {
 Response protocol_listener(Context& context, const Request& request) {
   const std::string& wanted = request.capture(0);
   Json protocols = Json::array();
-  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
+  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
     if (protocol_of(listener.protocol) == protocol_of(wanted)) {
       return Response::json(Json{{"status", "ok"}, {"protocol", wanted}});
     }
@@ -69,7 +69,7 @@ Response below_connection_limit(Context& context, const Request&) {
 
 /// Passes if there is an AMQP listener with room for a connection, and no alarm blocks publishers.
 Response ready_to_serve(Context& context, const Request& request) {
-  const OverviewInfo info = context.broker.overview_without_totals();
+  const OverviewInfo info = context.broker.node_overview();
   const bool amqp =
       std::any_of(info.listeners.begin(), info.listeners.end(), [](const ListenerInfo& listener) {
         return protocol_of(listener.protocol) == "amqp" ||
@@ -97,16 +97,16 @@ Response retries_on_time(Context& context, const Request& request) {
     uint64_t late_ms;
   };
   std::vector<LateQueue> found;
-  context.broker.each_queue({}, [&](const QueueSummary& queue) {
+  // A probe with the tag monitoring checks all vhosts, but it sees only the queues that it may
+  // list.
+  auto checked = VhostFilter::for_totals(context, request.caller);
+  context.broker.each_queue(checked.scope(""), [&](const QueueSummary& queue) {
     const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
     if (queue.internal && owed_ms != 0 && owed_ms + limit_ms < now_ms)
       found.push_back({queue.vhost, queue.owner, now_ms - owed_ms});
   });
   Json late = Json::array();
   uint64_t worst_ms = 0;
-  // A probe with the tag monitoring checks all vhosts, but it sees only the queues that it may
-  // list.
-  auto checked = VhostFilter::for_totals(context, request.caller);
   VhostFilter visible(context, request.caller);
   for (const LateQueue& queue : found) {
     if (!checked(queue.vhost)) continue;
@@ -134,7 +134,7 @@ Response certificate_expiration(Context& context, const Request& request) {
     return Response::bad_request("'" + text + " " + unit +
                                  "': expected a number and a unit (days, weeks, months or years)");
   }
-  const OverviewInfo info = context.broker.overview_without_totals();
+  const OverviewInfo info = context.broker.node_overview();
   const uint64_t now_ms = context.broker.time_of_day().from_broker_ms(info.now_ms);
   const int64_t limit_s =
       static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;
@@ -197,7 +197,7 @@ void add_health_routes(Router& router, Context& context) {
   router.add_direct(Method::get, base + "ready-to-serve-clients", Access::anyone,
                     bound(context, ready_to_serve));
   router.add_direct(Method::get, base + "retries-on-time/{limit_ms}", Access::management,
-                    bound(context, retries_on_time));
+                    Work::listing, bound(context, retries_on_time));
   router.add_direct(Method::get, base + "port-listener/{port}", Access::management,
                     [&context](const Request& request) { return port_listener(context, request); });
   router.add_direct(

@@ -4,31 +4,27 @@
 namespace tarry::http {
 namespace {
 
-Json limits_entry(const char* key, const std::string& name,
-                  const std::map<std::string, int64_t>& limits) {
-  return Json{{key, name}, {"value", limits}};
+/// Lists the vhosts or users that have limits. `key` is the field for their names.
+template <class Limited>
+Listing limits_listing(const char* key, std::vector<Limited> all) {
+  std::erase_if(all, [](const Limited& one) { return one.limits.empty(); });
+  return listing_of(std::move(all), &Limited::name, [key](const Limited& one, const Fields&) {
+    return Json{{key, one.name}, {"value", one.limits}};
+  });
 }
 
-Response list_vhost_limits(Context& context, const Request& request) {
+Result<Listing, Response> list_vhost_limits(Context& context, const Request& request) {
   const auto only = listed_vhost(context, request, request.caller.monitoring());
   if (!only) return only.error();
-  auto visible = VhostFilter::for_totals(context, request.caller);
-  std::vector<Json> out;
-  for (const VhostInfo& vhost : context.broker.vhosts_without_totals()) {
-    if (vhost.limits.empty() || (!only->empty() && vhost.name != *only) || !visible(vhost.name))
-      continue;
-    out.push_back(limits_entry("vhost", vhost.name, vhost.limits));
-  }
-  return list_response(request, out, "vhost");
+  const Scope scope = VhostFilter::for_totals(context, request.caller).scope(*only);
+  return limits_listing("vhost", context.broker.vhosts_without_totals(scope));
 }
 
-Response list_user_limits(Context& context, const Request& request, const std::string& only) {
-  std::vector<Json> out;
-  for (const UserInfo& user : context.broker.users()) {
-    if (user.limits.empty() || (!only.empty() && user.name != only)) continue;
-    out.push_back(limits_entry("user", user.name, user.limits));
-  }
-  return list_response(request, out, "user");
+Result<Listing, Response> list_user_limits(Context& context, const Request& request) {
+  if (request.captures.empty()) return limits_listing("user", context.broker.users());
+  auto user = context.broker.user(request.capture(0));
+  if (!user) return Response::not_found();
+  return limits_listing("user", std::vector{std::move(*user)});
 }
 
 using PutLimit = void (Management::*)(std::string, std::string, std::optional<int64_t>,
@@ -62,16 +58,10 @@ void add_one(Router& router, Context& context, const std::string& pattern, PutLi
 
 void add_limit_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/vhost-limits", "/api/vhost-limits/{vhost}"})
-    router.add_direct(Method::get, pattern, Access::any_tag, bound(context, list_vhost_limits));
+    add_list(router, context, pattern, Access::any_tag, list_vhost_limits);
   add_one(router, context, "/api/vhost-limits/{vhost}/{limit}", &Management::put_vhost_limit);
-  router.add_direct(
-      Method::get, "/api/user-limits", Access::management,
-      [&context](const Request& request) { return list_user_limits(context, request, ""); });
-  router.add_direct(Method::get, "/api/user-limits/{user}", Access::management,
-                    [&context](const Request& request) {
-                      if (!context.broker.user(request.capture(0))) return Response::not_found();
-                      return list_user_limits(context, request, request.capture(0));
-                    });
+  for (const char* pattern : {"/api/user-limits", "/api/user-limits/{user}"})
+    add_list(router, context, pattern, Access::management, list_user_limits);
   add_one(router, context, "/api/user-limits/{user}/{limit}", &Management::put_user_limit);
 }
 

@@ -110,7 +110,7 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
 }  // namespace
 
 void add_message_routes(Router& router, Context& context) {
-  router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management,
+  router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::listing,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                get_messages(context, std::move(request), std::move(responder));
              });

@@ -5,6 +5,9 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <vector>
+
+#include "tarrymq/broker/management.h"
 
 namespace tarry::http {
 
@@ -78,8 +81,14 @@ struct MetricSelection {
   std::set<std::string> vhosts{};  // An empty set selects all vhosts.
 
   bool wants(MetricGroups any) const { return (groups & any) != 0; }
-  bool wants_vhost(const std::string& vhost) const {
-    return vhosts.empty() || vhosts.contains(vhost);
+  /// Returns one scope for each selected vhost, or one for all.
+  std::vector<Scope> scopes() const {
+    if (vhosts.empty()) return {Scope{}};
+    std::vector<Scope> out;
+    for (const std::string& vhost : vhosts) {
+      if (!vhost.empty()) out.push_back({vhost});
+    }
+    return out;
   }
   bool detailed() const { return !wants(metric_group::kWholeBroker); }
 

@@ -61,9 +61,12 @@ void detailed_metrics(Context& context, std::shared_ptr<Request> request, Respon
 }  // namespace
 
 void add_metrics_routes(Router& router, Context& context, Access access) {
-  router.add_direct(Method::get, "/metrics", access, bound(context, aggregated_metrics));
-  router.add(Method::get, "/metrics/per-object", access, bound(context, per_object_metrics));
-  router.add(Method::get, "/metrics/detailed", access, bound(context, detailed_metrics));
+  router.add_direct(Method::get, "/metrics", access, Work::listing,
+                    bound(context, aggregated_metrics));
+  router.add(Method::get, "/metrics/per-object", access, Work::listing,
+             bound(context, per_object_metrics));
+  router.add(Method::get, "/metrics/detailed", access, Work::listing,
+             bound(context, detailed_metrics));
 }
 
 }  // namespace tarry::http

@@ -127,14 +127,15 @@ Response node_or_404(Context& context, const Request& request,
 }  // namespace
 
 void add_node_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/nodes", Access::monitoring,
+  router.add_direct(Method::get, "/api/nodes", Access::monitoring, Work::listing,
                     [&context](const Request& request) {
                       return with_range(request, [&](const StatsRange& range) {
                         return list_response(request, std::vector<Json>{node_json(context, range)});
                       });
                     });
   router.add_direct(
-      Method::get, "/api/nodes/{name}", Access::monitoring, [&context](const Request& request) {
+      Method::get, "/api/nodes/{name}", Access::monitoring, Work::listing,
+      [&context](const Request& request) {
         return node_or_404(
             context, request, +[](Context& c, const Request& r) {
               return with_range(r, [&](const StatsRange& range) {
@@ -142,7 +143,7 @@ void add_node_routes(Router& router, Context& context) {
               });
             });
       });
-  router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring,
+  router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring, Work::listing,
                     [&context](const Request& request) {
                       return node_or_404(
                           context, request, +[](Context& c, const Request&) {

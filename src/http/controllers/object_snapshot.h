@@ -24,7 +24,7 @@ struct ObjectMetric {
 };
 
 /// Copies the labels and the selected values of many objects, so that a scrape can format them
-/// piece by piece while the objects change. Only the server's thread uses it.
+/// piece by piece while the objects change. One thread at a time uses it.
 template <class Object>
 class ObjectSnapshot {
  public:

@@ -7,38 +7,21 @@
 namespace tarry::http {
 namespace {
 
-/// What the caller may see: everything, one vhost (X-Vhost), or the sum over his vhosts.
-Result<OverviewInfo, Response> scoped_overview(Context& context, const Request& request) {
-  const std::string& vhost = request.scope_vhost;
-  if (!vhost.empty()) {
-    if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
-      return std::move(*refusal);
-    return context.broker.overview({vhost});
-  }
-  if (request.caller.monitoring()) return context.broker.overview({});
-  OverviewInfo all = context.broker.overview_without_totals();
-  all.totals = {};
-  all.exchanges = all.queues = all.consumers = 0;
-  VhostFilter visible(context, request.caller);
-  for (const VhostInfo& one : context.broker.vhosts_without_totals()) {
-    if (!visible(one.name)) continue;
-    const OverviewInfo part = context.broker.overview({one.name});
-    all.totals.add(part.totals);
-    all.exchanges += part.exchanges;
-    all.queues += part.queues;
-    all.consumers += part.consumers;
-  }
-  return all;
+/// Every page of the web interface polls the alarms, and that should not visit every queue.
+bool wants_only_alarms(const Request& request) {
+  const auto query = ListQuery::parse(request);
+  return query && !query->columns.empty() &&
+         std::ranges::all_of(query->columns, [](const std::string& column) {
+           return column.ends_with("_alarm") || column.ends_with("_alarm_reason");
+         });
 }
 
-/// A user without the tag monitoring sees only the user's own connections, so only those count.
-void count_own_connections(Context& context, const Request& request, OverviewInfo& info) {
-  info.connections = info.channels = 0;
-  for (const auto& connection : context.broker.connections({request.scope_vhost})) {
-    if (connection->info.user != request.caller.user) continue;
-    ++info.connections;
-    info.channels += connection->channel_count.load(std::memory_order_relaxed);
-  }
+Json alarms_json(const OverviewInfo& info) {
+  return Json{{"disk_alarm", info.disk_alarm},
+              {"disk_alarm_reason", info.disk_alarm_reason},
+              {"read_alarm", !info.read_alarm.empty()},
+              {"read_alarm_reason", info.read_alarm},
+              {"memory_alarm", info.memory_alarm}};
 }
 
 Json listeners_json(const OverviewInfo& info) {
@@ -100,14 +83,10 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
              {"queues", info.queues},
              {"consumers", info.consumers}}},
            {"queue_totals", std::move(totals)},
-           {"disk_alarm", info.disk_alarm},
-           {"disk_alarm_reason", info.disk_alarm_reason},
-           {"read_alarm", !info.read_alarm.empty()},
-           {"read_alarm_reason", info.read_alarm},
-           {"memory_alarm", info.memory_alarm},
            {"listeners", listeners_json(info)},
            {"contexts", Json::array()},
            {"tags", Json::array()}};
+  out.update(alarms_json(info));
   if (whole) {
     put_count(stats, "return_unroutable", info.unroutable_returned, view, kReturned,
               range.msg_rates);
@@ -122,21 +101,30 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
 }
 
 Response get_overview(Context& context, const Request& request) {
-  auto info = scoped_overview(context, request);
-  if (!info) return info.error();
-  if (!request.caller.monitoring()) count_own_connections(context, request, *info);
+  const std::string& vhost = request.scope_vhost;
+  if (!vhost.empty()) {
+    if (auto refusal = vhost_refusal(context, request, vhost, request.caller.monitoring()))
+      return std::move(*refusal);
+  }
+  if (wants_only_alarms(request)) {
+    return object_response(
+        request, [&](const Fields&) { return alarms_json(context.broker.node_overview()); });
+  }
+  // A user without the tag monitoring sees only the user's own vhosts and connections.
+  const OverviewInfo info =
+      context.broker.overview(VhostFilter::for_totals(context, request.caller).scope(vhost));
   return with_range(request, [&](const StatsRange& range) {
     // A tenant's sums are his own: rates are kept for each view apart.
     const bool whole = request.caller.monitoring() && request.scope_vhost.empty();
     const std::string thing = whole                          ? kOverviewThing
                               : !request.scope_vhost.empty() ? vhost_thing(request.scope_vhost)
                                                              : tenant_thing(request.caller.user);
-    const auto all = overview_values(*info);
+    const auto all = overview_values(info);
     const auto values =
         std::span(all).first(whole ? size_t{kOverviewValues} : size_t{kQueueValues});
     const auto view = context.history.look(thing, values, stats_now());
     return object_response(
-        request, [&](const Fields&) { return overview_json(context, *info, view, whole, range); });
+        request, [&](const Fields&) { return overview_json(context, info, view, whole, range); });
   });
 }
 
@@ -153,15 +141,16 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
 }  // namespace
 
 void add_overview_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/overview", Access::management, bound(context, get_overview));
+  router.add_direct(Method::get, "/api/overview", Access::management, Work::listing,
+                    bound(context, get_overview));
   router.add_direct(Method::get, "/api/whoami", Access::management, [](const Request& request) {
     return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});
   });
-  router.add_direct(
-      Method::get, "/api/cluster-name", Access::management, [&context](const Request&) {
-        return Response::json(
-            Json{{"name", cluster_name(context, context.broker.overview_without_totals())}});
-      });
+  router.add_direct(Method::get, "/api/cluster-name", Access::management,
+                    [&context](const Request&) {
+                      return Response::json(
+                          Json{{"name", cluster_name(context, context.broker.node_overview())}});
+                    });
   router.add(Method::put, "/api/cluster-name", Access::administrator,
              bound(context, put_cluster_name));
   router.add_direct(Method::get, "/api/extensions", Access::management,

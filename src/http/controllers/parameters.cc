@@ -19,31 +19,33 @@ Json parameter_json(const ParameterInfo& parameter, bool global) {
   return out;
 }
 
-using KeepParameter = std::function<bool(const ParameterInfo&)>;
-
-Response list_parameters(Context& context, const Request& request, bool global,
-                         const KeepParameter& keep) {
+/// The captures, as far as the route has them, are the component and the vhost.
+Result<Listing, Response> list_parameters(Context& context, const Request& request) {
+  const std::vector<std::string>& wanted = request.captures;
+  if (wanted.size() > 1 && !vhost_exists(context, wanted[1])) return Response::not_found();
   VhostFilter visible(context, request.caller);
-  std::vector<Json> objects;
-  for (const ParameterInfo& parameter : context.broker.parameters()) {
-    if (parameter.component.empty() != global || (keep && !keep(parameter))) continue;
-    if (global || visible(parameter.vhost)) objects.push_back(parameter_json(parameter, global));
-  }
-  return list_response(request, objects);
+  std::vector<ParameterInfo> parameters = context.broker.parameters();
+  std::erase_if(parameters, [&](const ParameterInfo& p) {
+    return p.component.empty() || (!wanted.empty() && p.component != wanted[0]) ||
+           (wanted.size() > 1 && p.vhost != wanted[1]) || !visible(p.vhost);
+  });
+  return listing_of(std::move(parameters), &ParameterInfo::name,
+                    [](const ParameterInfo& p, const Fields&) { return parameter_json(p, false); });
+}
+
+Result<Listing, Response> list_global_parameters(Context& context, const Request&) {
+  std::vector<ParameterInfo> parameters = context.broker.parameters();
+  std::erase_if(parameters, [](const ParameterInfo& p) { return !p.component.empty(); });
+  return listing_of(std::move(parameters), &ParameterInfo::name,
+                    [](const ParameterInfo& p, const Fields&) { return parameter_json(p, true); });
 }
 
 Response get_parameter(Context& context, const Request& request, const ParameterInfo& wanted) {
-  VhostFilter visible(context, request.caller);
   const bool global = wanted.component.empty();
-  for (const ParameterInfo& parameter : context.broker.parameters()) {
-    if (parameter.component != wanted.component || parameter.vhost != wanted.vhost ||
-        parameter.name != wanted.name) {
-      continue;
-    }
-    if (global || visible(parameter.vhost))
-      return Response::json(parameter_json(parameter, global));
-  }
-  return Response::not_found();
+  const auto found = context.broker.parameter(wanted.component, wanted.vhost, wanted.name);
+  if (!found || !(global || VhostFilter(context, request.caller)(found->vhost)))
+    return Response::not_found();
+  return Response::json(parameter_json(*found, global));
 }
 
 /// Kept and listed, settings of what is no part of this broker would be a lie.
@@ -71,7 +73,7 @@ void put_shovel(Context& context, const Request& request, const Json& value,
                 const Responder& responder) {
   const std::string& vhost = request.capture(1);
   std::vector<uint16_t> ports;
-  for (const ListenerInfo& listener : context.broker.overview_without_totals().listeners) {
+  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
     if (listener.protocol == "amqp") ports.push_back(listener.port);
   }
   auto move = move_of_shovel(value, vhost, ports);
@@ -130,22 +132,9 @@ void delete_parameter(Context& context, std::shared_ptr<Request> request, Respon
 
 void add_parameter_routes(Router& router, Context& context) {
   const std::string one = "/api/parameters/{component}/{vhost}/{name}";
-  router.add_direct(
-      Method::get, "/api/parameters", Access::policymaker,
-      [&context](const Request& request) { return list_parameters(context, request, false, {}); });
-  router.add_direct(Method::get, "/api/parameters/{component}", Access::policymaker,
-                    [&context](const Request& request) {
-                      return list_parameters(context, request, false, [&](const ParameterInfo& p) {
-                        return p.component == request.capture(0);
-                      });
-                    });
-  router.add_direct(Method::get, "/api/parameters/{component}/{vhost}", Access::policymaker,
-                    [&context](const Request& request) {
-                      if (!vhost_exists(context, request.capture(1))) return Response::not_found();
-                      return list_parameters(context, request, false, [&](const ParameterInfo& p) {
-                        return p.component == request.capture(0) && p.vhost == request.capture(1);
-                      });
-                    });
+  for (const char* pattern :
+       {"/api/parameters", "/api/parameters/{component}", "/api/parameters/{component}/{vhost}"})
+    add_list(router, context, pattern, Access::policymaker, list_parameters);
   router.add_direct(Method::get, one, Access::policymaker, [&context](const Request& request) {
     return get_parameter(context, request,
                          {request.capture(0), request.capture(1), request.capture(2), ""});
@@ -156,9 +145,7 @@ void add_parameter_routes(Router& router, Context& context) {
              bound(context, put_parameter));
   router.add(Method::del, "/api/global-parameters/{name}", Access::policymaker,
              bound(context, delete_parameter));
-  router.add_direct(
-      Method::get, "/api/global-parameters", Access::policymaker,
-      [&context](const Request& request) { return list_parameters(context, request, true, {}); });
+  add_list(router, context, "/api/global-parameters", Access::policymaker, list_global_parameters);
   router.add_direct(Method::get, "/api/global-parameters/{name}", Access::policymaker,
                     [&context](const Request& request) {
                       return get_parameter(context, request, {"", "", request.capture(0), ""});

@@ -4,22 +4,38 @@
 namespace tarry::http {
 namespace {
 
-using KeepPermission = std::function<bool(const PermissionInfo&)>;
-
-Json permission_json(const PermissionInfo& permission) {
-  return Json{{"user", permission.user},
-              {"vhost", permission.vhost},
-              {"configure", permission.configure},
-              {"write", permission.write},
-              {"read", permission.read}};
+Json permission_json(const PermissionInfo& permission, const Fields& fields) {
+  ObjectWriter out(fields);
+  out.put("user", permission.user);
+  out.put("vhost", permission.vhost);
+  out.put("configure", permission.configure);
+  out.put("write", permission.write);
+  out.put("read", permission.read);
+  return out.take();
 }
 
-Response list_permissions(Context& context, const Request& request, const KeepPermission& keep) {
-  std::vector<Json> objects;
-  for (const PermissionInfo& permission : context.broker.permissions()) {
-    if (!keep || keep(permission)) objects.push_back(permission_json(permission));
-  }
-  return list_response(request, objects, "user");
+Listing permission_listing(Context& context, const Scope& scope) {
+  return listing_of(context.broker.permissions(scope), &PermissionInfo::user, permission_json);
+}
+
+Result<Listing, Response> all_permissions(Context& context, const Request&) {
+  return permission_listing(context, {});
+}
+
+Result<Listing, Response> permissions_in_vhost(Context& context, const Request& request) {
+  if (!vhost_exists(context, request.capture(0))) return Response::not_found();
+  return permission_listing(context, {request.capture(0)});
+}
+
+Result<Listing, Response> permissions_of_user(Context& context, const Request& request) {
+  if (!context.broker.user(request.capture(0))) return Response::not_found();
+  return permission_listing(context, {"", request.capture(0)});
+}
+
+Response get_permission(Context& context, const Request& request) {
+  if (request.capture(0).empty()) return Response::not_found();
+  const auto found = context.broker.permissions({request.capture(0), request.capture(1)});
+  return found.empty() ? Response::not_found() : Response::json(permission_json(found.front(), {}));
 }
 
 void put_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -40,30 +56,12 @@ void put_permission(Context& context, std::shared_ptr<Request> request, Responde
 
 void add_permission_routes(Router& router, Context& context) {
   const std::string one = "/api/permissions/{vhost}/{user}";
-  router.add_direct(
-      Method::get, "/api/permissions", Access::administrator,
-      [&context](const Request& request) { return list_permissions(context, request, {}); });
-  router.add_direct(Method::get, "/api/vhosts/{vhost}/permissions", Access::administrator,
-                    [&context](const Request& request) {
-                      if (!vhost_exists(context, request.capture(0))) return Response::not_found();
-                      return list_permissions(context, request, [&](const PermissionInfo& p) {
-                        return p.vhost == request.capture(0);
-                      });
-                    });
-  router.add_direct(Method::get, "/api/users/{user}/permissions", Access::administrator,
-                    [&context](const Request& request) {
-                      if (!context.broker.user(request.capture(0))) return Response::not_found();
-                      return list_permissions(context, request, [&](const PermissionInfo& p) {
-                        return p.user == request.capture(0);
-                      });
-                    });
-  router.add_direct(Method::get, one, Access::administrator, [&context](const Request& request) {
-    for (const PermissionInfo& p : context.broker.permissions()) {
-      if (p.vhost == request.capture(0) && p.user == request.capture(1))
-        return Response::json(permission_json(p));
-    }
-    return Response::not_found();
-  });
+  add_list(router, context, "/api/permissions", Access::administrator, all_permissions);
+  add_list(router, context, "/api/vhosts/{vhost}/permissions", Access::administrator,
+           permissions_in_vhost);
+  add_list(router, context, "/api/users/{user}/permissions", Access::administrator,
+           permissions_of_user);
+  router.add_direct(Method::get, one, Access::administrator, bound(context, get_permission));
   router.add(Method::put, one, Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                put_permission(context, std::move(request), std::move(responder));

@@ -23,15 +23,15 @@ Json policy_json(const PolicyInfo& policy) {
   return out;
 }
 
-Response list_policies(Context& context, const Request& request, bool is_operator) {
+Result<Listing, Response> list_policies(Context& context, const Request& request,
+                                        bool is_operator) {
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
   VhostFilter visible(context, request.caller);
-  std::vector<Json> objects;
-  for (const PolicyInfo& policy : context.broker.policies({*vhost}, is_operator)) {
-    if (visible(policy.vhost)) objects.push_back(policy_json(policy));
-  }
-  return list_response(request, objects);
+  std::vector<PolicyInfo> policies = context.broker.policies(visible.scope(*vhost), is_operator);
+  std::erase_if(policies, [&](const PolicyInfo& policy) { return !visible(policy.vhost); });
+  return listing_of(std::move(policies), &PolicyInfo::name,
+                    [](const PolicyInfo& policy, const Fields&) { return policy_json(policy); });
 }
 
 /// Messages go to these exchanges in the name of who set the policy: he needs the right that a
@@ -85,10 +85,10 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
   const bool is_operator = kind.is_operator;
   const std::string base = kind.path;
   for (const std::string& pattern : {base, base + "/{vhost}"}) {
-    router.add_direct(Method::get, pattern, Access::management,
-                      [&context, is_operator](const Request& request) {
-                        return list_policies(context, request, is_operator);
-                      });
+    add_list(router, context, pattern, Access::management,
+             [is_operator](Context& in, const Request& request) {
+               return list_policies(in, request, is_operator);
+             });
   }
   router.add_direct(Method::get, base + "/{vhost}/{name}", kind.single,
                     [&context, is_operator](const Request& request) {
@@ -96,14 +96,11 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
                                                        request.caller.administrator())) {
                         return std::move(*refusal);
                       }
-                      for (const PolicyInfo& policy :
-                           context.broker.policies({request.capture(0)}, is_operator)) {
-                        if (policy.name == request.capture(1))
-                          return Response::json(policy_json(policy));
-                      }
-                      return Response::not_found();
+                      const auto policy = context.broker.policy(request.capture(0),
+                                                                request.capture(1), is_operator);
+                      return policy ? Response::json(policy_json(*policy)) : Response::not_found();
                     });
-  router.add(Method::put, base + "/{vhost}/{name}", kind.single,
+  router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::listing,
              [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
                put_policy(context, std::move(request), std::move(responder), is_operator);
              });

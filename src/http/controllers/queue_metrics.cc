@@ -90,10 +90,7 @@ struct QueueSnapshot {
       if (has_plain_metric(row) && !metric_names(row, selection).empty())
         columns.emplace_back(Column{&row, {}}).values.reserve(expected);
     }
-    if (selection.vhosts.empty()) add(broker, {});
-    for (const std::string& vhost : selection.vhosts) {
-      if (!vhost.empty()) add(broker, {vhost});
-    }
+    for (const Scope& scope : selection.scopes()) add(broker, scope);
   }
 
   void add(Management& broker, const Scope& scope) {

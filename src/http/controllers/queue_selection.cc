@@ -51,6 +51,15 @@ std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
   if (is_number && path == row.field) return key_of_value(context, row, true);
   if (is_number && !row.retry_stat.empty() && path == "retry_stats." + std::string(row.retry_stat))
     return key_of_value(context, row, true);
+  if (row.shape == FigureShape::by_reason && !row.retry_stat.empty()) {
+    const std::string object = "retry_stats." + std::string(row.retry_stat) + ".";
+    for (const DeathReason reason : kDeathReasons) {
+      if (path != object + death_reason_name(reason)) continue;
+      return SortKey{[figure, reason](const QueueSummary& queue) {
+        return static_cast<double>(queue.numbers.of_reason(figure, reason));
+      }};
+    }
+  }
   if (row.details && path == details_name(row.field) + ".rate") {
     const bool waits = figure == Figure::messages || figure == Figure::ready;
     return key_of_rate(context, figure, waits ? std::optional(Figure::delayed) : std::nullopt);
@@ -85,9 +94,9 @@ std::optional<SortKey> sort_key(Context& context, const std::string& path) {
 /// Has the name and the sort key of each queue that is still a candidate for the answer.
 class Candidates {
  public:
-  Candidates(Management& broker, const std::string& vhost, const SortKey& key) {
+  Candidates(Management& broker, const Scope& scope, const SortKey& key) {
     std::string_view last_vhost;
-    broker.each_queue({vhost}, [&](const QueueSummary& queue) {
+    broker.each_queue(scope, [&](const QueueSummary& queue) {
       if (last_vhost != queue.vhost) last_vhost = keep(queue.vhost);
       rows_.push_back({key.number ? key.number(queue) : 0,
                        key.text ? keep(key.text(queue)) : std::string_view(), last_vhost,
@@ -164,11 +173,11 @@ QueueSelection select_queues(Context& context, const Caller& caller, const std::
   VhostFilter visible(context, caller);
   const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
   if (!key && !query.filter) {
-    std::vector<QueueInfo> all = context.broker.queues({vhost});
+    std::vector<QueueInfo> all = context.broker.queues(visible.scope(vhost));
     std::erase_if(all, [&](const QueueInfo& queue) { return !visible(queue.vhost); });
     return {std::move(all), {}};
   }
-  Candidates candidates(context.broker, vhost, key.value_or(SortKey{}));
+  Candidates candidates(context.broker, visible.scope(vhost), key.value_or(SortKey{}));
   if (!visible.sees_all()) candidates.keep_visible(visible);
   if (query.filter) candidates.keep_matching(*query.filter);
   if (key) candidates.keep_page(*query.page, query.page_size, query.sort_reverse);

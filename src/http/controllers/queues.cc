@@ -1,4 +1,6 @@
 // Queues and their companions: list, look at, declare, delete, purge.
+#include <charconv>
+
 #include "http/controllers/common.h"
 #include "http/controllers/consumer_json.h"
 #include "http/controllers/queue_json.h"
@@ -70,7 +72,7 @@ void put_chosen_consumer(Json& object, const QueueInfo& queue,
 
 /// A queue with what only itself can tell.
 Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& look,
-                    const Fields& fields, const StatsRange& range) {
+                    const Fields& fields, const StatsRange& range, size_t consumers_max) {
   Json object = queue_json(context, info, fields, range);
   if (fields.wants("head_message_timestamp")) {
     object["head_message_timestamp"] =
@@ -79,9 +81,29 @@ Json looked_at_json(Context& context, const QueueInfo& info, const QueueLook& lo
   std::vector<ConsumerView> views;
   for (const ConsumerInfo& consumer : look.consumers)
     views.push_back({info.vhost, info.name, consumer});
-  if (fields.wants("consumer_details")) object["consumer_details"] = consumers_json(context, views);
   put_chosen_consumer(object, info, views, fields);
+  views.resize(std::min(views.size(), consumers_max));
+  if (fields.wants("consumer_details")) object["consumer_details"] = consumers_json(context, views);
   return object;
+}
+
+/// Only the queue's shard knows these fields, and it has to copy every consumer for them.
+bool needs_a_look(const Request& request) {
+  const auto query = ListQuery::parse(request);
+  if (!query) return false;
+  const Fields fields(query->columns);
+  return fields.wants("consumer_details") || fields.wants("head_message_timestamp") ||
+         fields.wants("exclusive_consumer_tag") || fields.wants("single_active_consumer_tag");
+}
+
+/// Returns how many consumers `consumer_details` may have. The error is the reason for a 400.
+Result<size_t, std::string> consumer_details_max(const Request& request) {
+  const std::string* text = request.query_value("consumer_details_max");
+  size_t value = SIZE_MAX;
+  if (text == nullptr) return value;
+  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
+  if (error == std::errc{} && end == text->data() + text->size()) return value;
+  return "invalid consumer_details_max '" + *text + "': must be an integer of 0 or more";
 }
 
 void get_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -93,13 +115,15 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
   if (!queue) return responder.send(Response::not_found());
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
-  const auto render = [&context, range = *range, request](const QueueInfo& info,
-                                                          const QueueLook& look) {
+  const auto most = consumer_details_max(*request);
+  if (!most) return responder.send(Response::bad_request(most.error()));
+  const auto render = [&context, range = *range, most = *most, request](const QueueInfo& info,
+                                                                        const QueueLook& look) {
     return object_response(*request, [&](const Fields& fields) {
-      return looked_at_json(context, info, look, fields, range);
+      return looked_at_json(context, info, look, fields, range, most);
     });
   };
-  if (queue->internal) return responder.send(render(*queue, {}));
+  if (queue->internal || !needs_a_look(*request)) return responder.send(render(*queue, {}));
   context.broker.look_at_queue(vhost, queue->name, [=, info = *queue](QueueLook look) {
     responder.send_later([=, look = std::move(look)] { return render(info, look); });
   });
@@ -154,8 +178,9 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
 
 void add_queue_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/queues", "/api/queues/detailed", "/api/queues/{vhost}"})
-    router.add(Method::get, pattern, Access::management, bound(context, list_queues));
-  router.add(Method::get, "/api/queues/{vhost}/{name}", Access::management,
+    router.add(Method::get, pattern, Access::management, Work::listing,
+               bound(context, list_queues));
+  router.add(Method::get, "/api/queues/{vhost}/{name}", Access::management, Work::listing,
              bound(context, get_queue));
   router.add(Method::put, "/api/queues/{vhost}/{name}", Access::management,
              bound(context, put_queue));

@@ -161,7 +161,7 @@ void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responde
 void add_redrive_routes(Router& router, Context& context) {
   router.add(Method::post, "/api/queues/{vhost}/{name}/redrive", Access::management,
              with_context(context, start_redrive));
-  router.add(Method::get, "/api/redrives", Access::management,
+  router.add(Method::get, "/api/redrives", Access::management, Work::listing,
              with_context(context, list_redrives));
   router.add(Method::get, "/api/redrives/{id}", Access::management,
              with_context(context, get_redrive));

@@ -51,34 +51,33 @@ Json preview_json(const RetryRulePreview& preview) {
   return out;
 }
 
-std::optional<RetryRuleState> find_rule(Context& context, const std::string& vhost,
-                                        const std::string& name) {
-  for (RetryRuleState& state : context.broker.retry_rules()->list(vhost)) {
-    if (state.rule.name == name) return std::move(state);
-  }
-  return std::nullopt;
-}
-
 std::optional<Response> rule_refusal(Context& context, const Request& request) {
   if (!context.broker.retry_rules()) return Response::not_found();
   return vhost_refusal(context, request, request.capture(0), request.caller.administrator());
 }
 
-Response list_rules(Context& context, const Request& request) {
+Result<Listing, Response> list_rules(Context& context, const Request& request) {
   if (!context.broker.retry_rules()) return Response::not_found();
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
   VhostFilter visible(context, request.caller);
-  std::vector<Json> objects;
-  for (const RetryRuleState& state : context.broker.retry_rules()->list(*vhost)) {
-    if (visible(state.rule.vhost)) objects.push_back(rule_json(state));
+  std::vector<RetryRuleState> states;
+  RetryRuleOperations& rules = *context.broker.retry_rules();
+  if (visible.sees_all()) {
+    states = rules.list(*vhost);
+  } else {
+    for (const VhostInfo& one : context.broker.vhosts_without_totals(visible.scope(*vhost)))
+      std::ranges::move(rules.list(one.name), std::back_inserter(states));
   }
-  return list_response(request, objects);
+  return listing_of(
+      std::move(states),
+      [](const RetryRuleState& state) -> std::string_view { return state.rule.name; },
+      [](const RetryRuleState& state, const Fields&) { return rule_json(state); });
 }
 
 Response get_rule(Context& context, const Request& request) {
   if (auto refusal = rule_refusal(context, request)) return std::move(*refusal);
-  const auto state = find_rule(context, request.capture(0), request.capture(1));
+  const auto state = context.broker.retry_rules()->find(request.capture(0), request.capture(1));
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
 
@@ -112,7 +111,8 @@ bool query_asks_for_dry_run(const Request& request, BodyReader& reader) {
 /// A 204 has no body, so the numbers that retry-rules 44 asks for are also in the headers.
 Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
   // Another request may have deleted the rule meanwhile.
-  const auto state = find_rule(context, rule.vhost, rule.name).value_or(RetryRuleState{rule});
+  const auto state =
+      context.broker.retry_rules()->find(rule.vhost, rule.name).value_or(RetryRuleState{rule});
   Response out = is_new ? Response::json(rule_json(state), 201) : Response::no_content();
   out.headers.emplace_back("Tarry-Queues", std::to_string(state.queues));
   out.headers.emplace_back("Tarry-Without-Dead-Letter-Exchange",
@@ -157,9 +157,10 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
 void add_retry_rule_routes(Router& router, Context& context) {
   constexpr const char* kPath = "/api/retry-rules/{vhost}/{name}";
   for (const char* path : {"/api/retry-rules", "/api/retry-rules/{vhost}"})
-    router.add_direct(Method::get, path, Access::management, bound(context, list_rules));
-  router.add_direct(Method::get, kPath, Access::policymaker, bound(context, get_rule));
-  router.add(Method::put, kPath, Access::policymaker, bound(context, put_rule));
+    add_list(router, context, path, Access::management, list_rules);
+  router.add_direct(Method::get, kPath, Access::policymaker, Work::listing,
+                    bound(context, get_rule));
+  router.add(Method::put, kPath, Access::policymaker, Work::listing, bound(context, put_rule));
   router.add(Method::del, kPath, Access::policymaker, bound(context, delete_rule));
 }
 

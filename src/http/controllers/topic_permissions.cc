@@ -4,23 +4,40 @@
 namespace tarry::http {
 namespace {
 
-using KeepTopicPermission = std::function<bool(const TopicPermissionInfo&)>;
-
-Json topic_permission_json(const TopicPermissionInfo& p) {
-  return Json{{"user", p.user},
-              {"vhost", p.vhost},
-              {"exchange", p.exchange},
-              {"write", p.write},
-              {"read", p.read}};
+Json topic_permission_json(const TopicPermissionInfo& permission, const Fields& fields) {
+  ObjectWriter out(fields);
+  out.put("user", permission.user);
+  out.put("vhost", permission.vhost);
+  out.put("exchange", permission.exchange);
+  out.put("write", permission.write);
+  out.put("read", permission.read);
+  return out.take();
 }
 
-Response list_topic_permissions(Context& context, const Request& request,
-                                const KeepTopicPermission& keep) {
-  std::vector<Json> objects;
-  for (const TopicPermissionInfo& p : context.broker.topic_permissions()) {
-    if (!keep || keep(p)) objects.push_back(topic_permission_json(p));
-  }
-  return list_response(request, objects, "user");
+Listing topic_permission_listing(Context& context, const Scope& scope) {
+  return listing_of(context.broker.topic_permissions(scope), &TopicPermissionInfo::user,
+                    topic_permission_json);
+}
+
+Result<Listing, Response> all_topic_permissions(Context& context, const Request&) {
+  return topic_permission_listing(context, {});
+}
+
+Result<Listing, Response> topic_permissions_in_vhost(Context& context, const Request& request) {
+  if (!vhost_exists(context, request.capture(0))) return Response::not_found();
+  return topic_permission_listing(context, {request.capture(0)});
+}
+
+Result<Listing, Response> topic_permissions_of_user(Context& context, const Request& request) {
+  if (!context.broker.user(request.capture(0))) return Response::not_found();
+  return topic_permission_listing(context, {"", request.capture(0)});
+}
+
+Result<Listing, Response> get_topic_permissions(Context& context, const Request& request) {
+  if (request.capture(0).empty()) return Response::not_found();
+  Listing listing = topic_permission_listing(context, {request.capture(0), request.capture(1)});
+  if (listing.count == 0) return Response::not_found();
+  return listing;
 }
 
 void put_topic_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -41,34 +58,13 @@ void put_topic_permission(Context& context, std::shared_ptr<Request> request, Re
 
 void add_topic_permission_routes(Router& router, Context& context) {
   const std::string one = "/api/topic-permissions/{vhost}/{user}";
-  const auto list = [&context](std::string TopicPermissionInfo::*member) {
-    return [&context, member](const Request& request) {
-      const std::string& name = request.capture(0);
-      const bool exists = member == &TopicPermissionInfo::vhost
-                              ? vhost_exists(context, name)
-                              : context.broker.user(name).has_value();
-      if (!exists) return Response::not_found();
-      return list_topic_permissions(
-          context, request, [&](const TopicPermissionInfo& p) { return p.*member == name; });
-    };
-  };
-  router.add_direct(
-      Method::get, "/api/topic-permissions", Access::administrator,
-      [&context](const Request& request) { return list_topic_permissions(context, request, {}); });
-  router.add_direct(Method::get, "/api/topic-permissions/{vhost}", Access::administrator,
-                    list(&TopicPermissionInfo::vhost));
-  router.add_direct(Method::get, "/api/vhosts/{vhost}/topic-permissions", Access::administrator,
-                    list(&TopicPermissionInfo::vhost));
-  router.add_direct(Method::get, "/api/users/{user}/topic-permissions", Access::administrator,
-                    list(&TopicPermissionInfo::user));
-  router.add_direct(Method::get, one, Access::administrator, [&context](const Request& request) {
-    const auto wanted = [&](const TopicPermissionInfo& p) {
-      return p.vhost == request.capture(0) && p.user == request.capture(1);
-    };
-    const std::vector<TopicPermissionInfo> all = context.broker.topic_permissions();
-    if (std::none_of(all.begin(), all.end(), wanted)) return Response::not_found();
-    return list_topic_permissions(context, request, wanted);
-  });
+  add_list(router, context, "/api/topic-permissions", Access::administrator, all_topic_permissions);
+  for (const char* pattern :
+       {"/api/topic-permissions/{vhost}", "/api/vhosts/{vhost}/topic-permissions"})
+    add_list(router, context, pattern, Access::administrator, topic_permissions_in_vhost);
+  add_list(router, context, "/api/users/{user}/topic-permissions", Access::administrator,
+           topic_permissions_of_user);
+  add_list(router, context, one, Access::administrator, get_topic_permissions);
   router.add(Method::put, one, Access::administrator, bound(context, put_topic_permission));
   const auto remove = [&context](std::shared_ptr<Request> request, Responder responder) {
     const std::string exchange = request->captures.size() > 2 ? request->capture(2) : std::string();

@@ -48,14 +48,15 @@ void add_exchange_series(Management& broker, const MetricSelection& selection,
   ObjectSnapshot<ExchangeInfo> traffic(kExchangeTrafficMetrics, selection);
   ObjectSnapshot<ExchangeInfo> list(kExchangeListMetrics, selection);
   if (!traffic.wanted() && !list.wanted()) return;
-  for (const ExchangeInfo& exchange : broker.exchanges({})) {
-    if (!selection.wants_vhost(exchange.vhost)) continue;
-    const std::string labels =
-        metric_labels({{"vhost", exchange.vhost}, {"exchange", exchange.name}});
-    if (traffic.wanted()) traffic.add(labels, exchange);
-    // RabbitMQ does not list the default exchange either.
-    if (list.wanted() && !exchange.name.empty())
-      list.add(labels + ',' + metric_labels({{"type", exchange.type}}), exchange);
+  for (const Scope& scope : selection.scopes()) {
+    for (const ExchangeInfo& exchange : broker.exchanges(scope)) {
+      const std::string labels =
+          metric_labels({{"vhost", exchange.vhost}, {"exchange", exchange.name}});
+      if (traffic.wanted()) traffic.add(labels, exchange);
+      // RabbitMQ does not list the default exchange either.
+      if (list.wanted() && !exchange.name.empty())
+        list.add(labels + ',' + metric_labels({{"type", exchange.type}}), exchange);
+    }
   }
   traffic.append_series(selection.rabbitmq_prefix(), out);
   list.append_series(kClusterMetricPrefix, out);

@@ -1,4 +1,6 @@
 // Users.
+#include <algorithm>
+#include <atomic>
 #include <set>
 
 #include "http/controllers/common.h"
@@ -6,12 +8,14 @@
 namespace tarry::http {
 namespace {
 
-Json user_json(const UserInfo& user) {
-  return Json{{"name", user.name},
-              {"password_hash", user.password_hash},
-              {"hashing_algorithm", user.hashing_algorithm},
-              {"tags", user.tags},
-              {"limits", user.limits}};
+Json user_json(const UserInfo& user, const Fields& fields) {
+  ObjectWriter out(fields);
+  out.put("name", user.name);
+  out.put("password_hash", user.password_hash);
+  out.put("hashing_algorithm", user.hashing_algorithm);
+  out.put("tags", user.tags);
+  out.put("limits", user.limits);
+  return out.take();
 }
 
 /// Rights that are given along with the user, as RabbitMQ's API takes them:
@@ -41,17 +45,58 @@ std::vector<PermissionInfo> permissions_of(Context& context, const Json& body,
   return out;
 }
 
-/// One after the other, the last first; then the answer, or the first error.
-void grant(Context& context, std::vector<PermissionInfo> left, bool created,
-           const Answer<bool>& answer) {
-  if (left.empty()) return answer(Result<bool, PeerError>(boost::system::in_place_value, created));
-  PermissionInfo next = std::move(left.back());
-  left.pop_back();
-  context.broker.put_permission(std::move(next), [&context, left = std::move(left), created,
-                                                  answer](const Result<bool, PeerError>& done) {
-    if (!done) return answer(done);
-    grant(context, left, created, answer);
-  });
+/// Makes many changes in rounds. The changes of a round share their syncs, and are too few to give
+/// a shard a long turn. The first failure ends the work after its round.
+class Rounds : public std::enable_shared_from_this<Rounds> {
+ public:
+  using Change = std::function<void(size_t index, Answer<void> done)>;
+
+  Rounds(Responder responder, size_t count, Change change, Response success)
+      : responder_(std::move(responder)),
+        count_(count),
+        change_(std::move(change)),
+        response_(std::move(success)) {}
+
+  /// Any thread may call this. The changes are made where the request is served.
+  void go_on() {
+    if (next_ == count_ || failed_) return responder_.send(std::move(response_));
+    responder_.go_on_later([self = shared_from_this()] { self->run_round(); });
+  }
+
+ private:
+  static constexpr size_t kChangesPerRound = 128;
+
+  void run_round() {
+    const size_t first = next_, end = std::min(count_, first + kChangesPerRound);
+    next_ = end;
+    unanswered_ = end - first;
+    for (size_t i = first; i < end; ++i) {
+      change_(i, [self = shared_from_this()](const Result<void, PeerError>& done) {
+        if (!done && !self->failed_.exchange(true)) self->response_ = error_response(done.error());
+        if (--self->unanswered_ == 0) self->go_on();
+      });
+    }
+  }
+
+  const Responder responder_;
+  const size_t count_;
+  const Change change_;
+  Response response_;
+  size_t next_ = 0;
+  std::atomic<size_t> unanswered_{0};
+  std::atomic<bool> failed_{false};
+};
+
+void grant(Context& context, const Responder& responder, std::vector<PermissionInfo> rights,
+           Response success) {
+  const size_t count = rights.size();
+  auto change = [&context, all = std::move(rights)](size_t i, const Answer<void>& done) {
+    context.broker.put_permission(all[i], [done](const Result<bool, PeerError>& set) {
+      if (!set) return done(set.error());
+      done({});
+    });
+  };
+  std::make_shared<Rounds>(responder, count, std::move(change), std::move(success))->go_on();
 }
 
 void put_user(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -74,10 +119,10 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   context.broker.put_user(
       std::move(user), std::move(password),
-      [&context, rights = std::move(rights),
-       answer = created_or_updated(responder)](const Result<bool, PeerError>& made) {
-        if (!made) return answer(made);
-        grant(context, rights, *made, answer);
+      [&context, responder, all = std::move(rights)](const Result<bool, PeerError>& made) mutable {
+        if (!made) return responder.send(error_response(made.error()));
+        grant(context, responder, std::move(all),
+              *made ? Response::created() : Response::no_content());
       });
 }
 
@@ -92,48 +137,53 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
     if (!name.is_string())
       return responder.send(Response::bad_request("'users' must be a list of names"));
   }
-  if (names->empty()) return responder.send(Response::no_content());
-  auto left = std::make_shared<std::atomic<size_t>>(names->size());
-  for (const Json& name : *names) {
-    // Who is gone already is no error.
-    context.broker.delete_user(name.get<std::string>(), [responder, left](Result<void, PeerError>) {
-      if (left->fetch_sub(1) == 1) responder.send(Response::no_content());
-    });
-  }
+  auto change = [&context, all = names->get<std::vector<std::string>>()](size_t i,
+                                                                         const Answer<void>& done) {
+    // A user who is gone already is no error.
+    context.broker.delete_user(all[i], [done](const Result<void, PeerError>&) { done({}); });
+  };
+  std::make_shared<Rounds>(responder, names->size(), std::move(change), Response::no_content())
+      ->go_on();
 }
 
-Response users_without_permissions(Context& context, const Request& request) {
+/// The field `vhosts` is there only if `columns` or `sort` names it.
+Listing user_listing(Context& context, std::vector<UserInfo> users) {
+  const auto render = [&context](const UserInfo& user, const Fields& fields) {
+    Json out = user_json(user, fields);
+    if (fields.all() || !fields.wants("vhosts")) return out;
+    Json& vhosts = out["vhosts"] = Json::array();
+    for (const PermissionInfo& permission : context.broker.permissions({"", user.name}))
+      vhosts.push_back(permission.vhost);
+    return out;
+  };
+  return listing_of(std::move(users), &UserInfo::name, render);
+}
+
+Result<Listing, Response> all_users(Context& context, const Request&) {
+  return user_listing(context, context.broker.users());
+}
+
+Result<Listing, Response> users_without_permissions(Context& context, const Request&) {
   std::set<std::string> with;
   for (const PermissionInfo& permission : context.broker.permissions())
     with.insert(permission.user);
-  std::vector<Json> objects;
-  for (const UserInfo& user : context.broker.users()) {
-    if (!with.contains(user.name)) objects.push_back(user_json(user));
-  }
-  return list_response(request, objects);
+  std::vector<UserInfo> users = context.broker.users();
+  std::erase_if(users, [&](const UserInfo& user) { return with.contains(user.name); });
+  return user_listing(context, std::move(users));
 }
 
 }  // namespace
 
 void add_user_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/users", Access::administrator,
-                    [&context](const Request& request) {
-                      std::vector<Json> objects;
-                      for (const UserInfo& user : context.broker.users())
-                        objects.push_back(user_json(user));
-                      return list_response(request, objects);
-                    });
-  router.add_direct(
-      Method::get, "/api/users/without-permissions", Access::administrator,
-      [&context](const Request& request) { return users_without_permissions(context, request); });
-  router.add(Method::post, "/api/users/bulk-delete", Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               bulk_delete(context, std::move(request), std::move(responder));
-             });
+  add_list(router, context, "/api/users", Access::administrator, all_users);
+  add_list(router, context, "/api/users/without-permissions", Access::administrator,
+           users_without_permissions);
+  router.add(Method::post, "/api/users/bulk-delete", Access::administrator, Work::listing,
+             bound(context, bulk_delete));
   router.add_direct(Method::get, "/api/users/{user}", Access::administrator,
                     [&context](const Request& request) {
                       const auto user = context.broker.user(request.capture(0));
-                      return user ? Response::json(user_json(*user)) : Response::not_found();
+                      return user ? Response::json(user_json(*user, {})) : Response::not_found();
                     });
   router.add(Method::put, "/api/users/{user}", Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {

@@ -36,10 +36,8 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
-  VhostInfo info;
-  for (VhostInfo& known : context.broker.vhosts_without_totals()) {  // what is not said stays
-    if (known.name == request->capture(0)) info = std::move(known);
-  }
+  // What the body leaves out stays as it is.
+  VhostInfo info = find_vhost(context, request->capture(0)).value_or(VhostInfo());
   info.name = request->capture(0);
   info.description = reader.text("description", info.description);
   if (!body->value("tags", Json()).is_null()) info.tags = read_words(*body, "tags", reader);
@@ -64,45 +62,48 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
 
 void set_protection(Context& context, const std::shared_ptr<Request>& request,
                     const Responder& responder, bool on) {
-  for (VhostInfo& info : context.broker.vhosts_without_totals()) {
-    if (info.name != request->capture(0)) continue;
-    info.protected_from_deletion = on;
-    return context.broker.put_vhost(std::move(info), updated(responder));
-  }
-  responder.send(Response::not_found());
+  auto info = find_vhost(context, request->capture(0));
+  if (!info) return responder.send(Response::not_found());
+  info->protected_from_deletion = on;
+  context.broker.put_vhost(std::move(*info), updated(responder));
 }
 
-Response list_vhosts(Context& context, const Request& request) {
-  return with_range(request, [&](const StatsRange& range) {
-    auto visible = VhostFilter::for_totals(context, request.caller);
-    std::vector<VhostInfo> vhosts = context.broker.vhosts();
-    std::erase_if(vhosts, [&](const VhostInfo& vhost) { return !visible(vhost.name); });
-    Listing listing;
-    listing.count = vhosts.size();
-    listing.name = [&](size_t i) -> std::string_view { return vhosts[i].name; };
-    listing.render = [&](size_t i, const Fields& fields) {
-      return vhost_json(context, vhosts[i], fields, range);
-    };
-    return list_response(request, listing);
-  });
+Result<Listing, Response> list_vhosts(Context& context, const Request& request) {
+  const auto range = StatsRange::parse(request);
+  if (!range) return Response::bad_request(range.error());
+  const auto query = ListQuery::parse(request);
+  if (!query) return Response::bad_request(query.error());
+  const Scope scope = VhostFilter::for_totals(context, request.caller).scope("");
+  // Every page of the web interface asks for the names, and that should not visit every queue.
+  if (query->columns == std::vector<std::string>{"name"} &&
+      (query->sort.empty() || query->sort == "name")) {
+    return listing_of(context.broker.vhosts_without_totals(scope), &VhostInfo::name,
+                      [](const VhostInfo& one, const Fields&) {
+                        return Json{{"name", one.name}};
+                      });
+  }
+  return listing_of(context.broker.vhosts(scope), &VhostInfo::name,
+                    [&context, wanted = *range](const VhostInfo& one, const Fields& fields) {
+                      return vhost_json(context, one, fields, wanted);
+                    });
 }
 
 Response get_vhost(Context& context, const Request& request) {
   return with_range(request, [&](const StatsRange& range) {
-    for (const VhostInfo& vhost : context.broker.vhosts()) {
-      if (vhost.name != request.capture(0)) continue;
-      return object_response(
-          request, [&](const Fields& fields) { return vhost_json(context, vhost, fields, range); });
-    }
-    return Response::not_found();
+    if (request.capture(0).empty()) return Response::not_found();
+    const std::vector<VhostInfo> found = context.broker.vhosts({request.capture(0)});
+    if (found.empty()) return Response::not_found();
+    return object_response(request, [&](const Fields& fields) {
+      return vhost_json(context, found.front(), fields, range);
+    });
   });
 }
 
 }  // namespace
 
 void add_vhost_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/vhosts", Access::management, bound(context, list_vhosts));
-  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator,
+  add_list(router, context, "/api/vhosts", Access::management, list_vhosts);
+  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator, Work::listing,
                     bound(context, get_vhost));
   router.add(Method::put, "/api/vhosts/{vhost}", Access::administrator, bound(context, put_vhost));
   router.add(Method::del, "/api/vhosts/{vhost}", Access::administrator,

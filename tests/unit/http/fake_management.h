@@ -54,6 +54,7 @@ class FakeManagement : public Management {
   UserInfo put_user_info;
   std::optional<std::string> put_user_password;
   std::vector<PermissionInfo> put_permissions;
+  std::function<void()> during_export = [] {};
   std::optional<PeerError> next_error;  // given once by the next operation
 
   void log_in(std::string name, std::string password, LoginOrigin,
@@ -329,6 +330,7 @@ class FakeManagement : public Management {
   }
 
   Result<std::string, PeerError> export_definitions(const std::string&) override {
+    during_export();
     return Result<std::string, PeerError>(boost::system::in_place_value, R"({"queues":[]})");
   }
   void import_definitions(const std::string&, std::string json,

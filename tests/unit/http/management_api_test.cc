@@ -381,13 +381,13 @@ TEST_F(ManagementApi, BindingsHaveALocation) {
   EXPECT_EQ(made.status, 201);
   EXPECT_EQ(made.headers.at("location"), "q/a%2Fb");
   EXPECT_EQ(broker.bound.routing_key, "a.#");
-  broker.binding_list = {{"/", "amq.topic", "q", "a.#", true, {}, "a%23"}};
+  broker.binding_list = {{"/", "amq.topic", "q", "a.#", true, {}, "a.%23"}};
   EXPECT_EQ(get("/api/bindings/%2F/e/amq.topic/q/q").json().size(), 1u);
-  EXPECT_EQ(get("/api/bindings/%2F/e/amq.topic/q/q/a%2523").json()["destination_type"], "queue");
+  EXPECT_EQ(get("/api/bindings/%2F/e/amq.topic/q/q/a.%2523").json()["destination_type"], "queue");
   EXPECT_EQ(get("/api/queues/%2F/q/bindings").json().size(), 1u);
   EXPECT_EQ(get("/api/exchanges/%2F/amq.topic/bindings/source").json().size(), 1u);
   EXPECT_EQ(get("/api/exchanges/%2F/amq.direct/bindings/source").json().size(), 0u);
-  EXPECT_EQ(client->call("DELETE", "/api/bindings/%2F/e/amq.topic/q/q/a%2523").status, 204);
+  EXPECT_EQ(client->call("DELETE", "/api/bindings/%2F/e/amq.topic/q/q/a.%2523").status, 204);
   EXPECT_EQ(client->call("DELETE", "/api/bindings/%2F/e/amq.topic/q/q/none").status, 404);
 }
 

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <future>
 #include <random>
 #include <string>
 #include <vector>
@@ -71,10 +72,30 @@ TEST_F(ManyQueues, PagesFollowTheOrderOfTheWholeListForEveryField) {
     if (!stat.empty()) fields.push_back("message_stats." + stat + "_details.rate");
     if (!retry_stat.empty()) fields.push_back("retry_stats." + retry_stat);
   }
+  fields.insert(fields.end(), {"retry_stats.dead_lettered.expired", "retry_stats.dropped.maxlen"});
   for (const std::string& field : fields) {
     expect_pages_like_whole_list("sort=" + field, 24);
     expect_pages_like_whole_list("sort_reverse=true&sort=" + field, 24);
   }
+}
+
+TEST_F(ManyQueues, OtherRequestsAreAnsweredDuringAnExport) {
+  std::promise<void> began, may_end;
+  broker.during_export = [&] {
+    began.set_value();
+    may_end.get_future().wait();
+  };
+  const auto started = ManagementServer::start(settings, broker);
+  ASSERT_TRUE(started);
+  const uint16_t port = (*started)->port();
+  auto exported = std::async(
+      std::launch::async, [&] { return TestClient(port).call("GET", "/api/definitions").status; });
+  EXPECT_EQ(began.get_future().wait_for(std::chrono::seconds(20)), std::future_status::ready);
+  TestClient other(port);
+  for (const char* path : {"/api/health/checks/alarms", "/api/queues", "/metrics"})
+    EXPECT_EQ(other.call("GET", path).status, 200) << path;
+  may_end.set_value();
+  EXPECT_EQ(exported.get(), 200);
 }
 
 TEST_F(ManyQueues, PagesCountWhatTheFilterLeavesOut) {
