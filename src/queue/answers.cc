@@ -46,12 +46,13 @@ void Answers::send_replies() {
   }
 }
 
-void Answers::note(Requester to, RemoteBatch::Note what, ConsumerId consumer, uint32_t count) {
-  if (to.home != &queue_.home) {
-    queue_.home.impl().batches.to(*to.home).note(to.connection, what, consumer, count);
+void send_note(QueueShard& home, Requester to, RemoteBatch::Note what, ConsumerId consumer,
+               uint32_t count) {
+  if (to.home != &home) {
+    home.impl().batches.to(*to.home).note(to.connection, what, consumer, count);
     return;
   }
-  DeliverySink* sink = queue_.home.find_sink(to.connection);
+  DeliverySink* sink = home.find_sink(to.connection);
   if (!sink) return;
   switch (what) {
     case RemoteBatch::Note::cancelled:

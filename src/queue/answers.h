@@ -19,6 +19,10 @@ struct PendingReply {
   uint64_t message_count = 0;
 };
 
+/// Tells a consumer's connection of a cancel or of credit. It needs no queue.
+void send_note(QueueShard& home, Requester to, RemoteBatch::Note what, ConsumerId consumer,
+               uint32_t count = 0);
+
 /// Sends a queue's confirms, replies and notes to connections, and holds them back until what they
 /// promise is durable.
 class Answers {
@@ -59,7 +63,9 @@ class Answers {
   /// Queues a reply for send_replies(). It is sent unchanged even if the queue ends before that.
   void reply_at_turn_end(Requester to, uint64_t token, QueueReply reply);
   void reply_when_durable(PendingReply reply) { next_batch_.replies.push_back(reply); }
-  void note(Requester to, RemoteBatch::Note what, ConsumerId consumer, uint32_t count = 0);
+  void note(Requester to, RemoteBatch::Note what, ConsumerId consumer, uint32_t count = 0) {
+    send_note(queue_.home, to, what, consumer, count);
+  }
 
   // -- Moves
 

@@ -1,6 +1,7 @@
 #include "queue/consumers.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "tarrymq/runtime/invariant.h"
 
@@ -21,38 +22,49 @@ bool Consumer::would_take() const {
 
 Consumer& Consumers::add(ConsumeRequest request) {
   TARRY_INVARIANT(!by_id_.contains(request.consumer));
-  auto owned = std::make_unique<Consumer>();
-  Consumer& consumer = *owned;
+  const bool active = !single_active_ || (all_.empty() && fading_.outstanding == 0);
+  Consumer& consumer = all_.emplace_back();
   consumer.request = std::move(request);
-  consumer.active = !single_active_ || (all_.empty() && fading_.outstanding == 0);
+  consumer.active = active;
+  if (!active) standby_.insert(consumer);
   if (consumer.request.channel_limited) ++channel_limited_count_;
-  by_id_[consumer.id()] = &consumer;
-  all_.push_back(std::move(owned));
+  by_id_[consumer.id()] = std::prev(all_.end());
   refresh(consumer);
   return consumer;
 }
 
 Consumer* Consumers::find(ConsumerId id) {
   auto it = by_id_.find(id);
-  return it == by_id_.end() ? nullptr : it->second;
+  return it == by_id_.end() ? nullptr : &*it->second;
 }
 
 void Consumers::remove(ConsumerId id) {
   auto it = by_id_.find(id);
   if (it == by_id_.end()) return;
-  Consumer* consumer = it->second;
+  const auto consumer = it->second;
   unlist(*consumer);
   if (consumer->request.channel_limited) --channel_limited_count_;
   const bool was_active = consumer->active;
   const uint32_t outstanding = consumer->outstanding;
   by_id_.erase(it);
-  std::erase_if(all_, [&](const auto& c) { return c.get() == consumer; });
+  all_.erase(consumer);
   if (!single_active_ || !was_active) return;
   if (outstanding > 0) {
     fading_ = {id, outstanding};
   } else {
     choose_active();
   }
+}
+
+std::list<Consumer> Consumers::take_all() {
+  by_id_.clear();
+  rings_.clear();
+  standby_.clear();
+  needy_.clear();
+  able_holders_.clear();
+  unable_holders_.clear();
+  channel_limited_count_ = 0;
+  return std::exchange(all_, {});
 }
 
 void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
@@ -62,13 +74,11 @@ void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
 }
 
 void Consumers::choose_active() {
-  Consumer* best = nullptr;
-  for (const auto& candidate : all_) {
-    if (!best || candidate->request.priority > best->request.priority) best = candidate.get();
-  }
-  if (!best) return;
-  best->active = true;
-  refresh(*best);
+  if (standby_.empty()) return;
+  Consumer& best = *standby_.begin();
+  best.on_standby.unlink();
+  best.active = true;
+  refresh(best);
 }
 
 void Consumers::rotate(Consumer& consumer) {
@@ -82,6 +92,23 @@ void Consumers::refresh(Consumer& consumer) {
   } else {
     unlist(consumer);
   }
+  if (consumer.request.channel_limited) sort_by_credit(consumer);
+}
+
+void Consumers::sort_by_credit(Consumer& consumer) {
+  const bool able = consumer.would_take();
+  consumer.holding_credit.unlink();
+  if (consumer.credit > 0) (able ? able_holders_ : unable_holders_).push_back(consumer);
+  if (!able || consumer.credit > 0 || consumer.credit_wanted) {
+    consumer.in_need_of_credit.unlink();
+  } else if (!consumer.in_need_of_credit.is_linked()) {
+    needy_.insert(consumer);
+  }
+}
+
+Consumer* Consumers::next_with_spare_credit(bool queue_has_ready) {
+  if (!unable_holders_.empty()) return &unable_holders_.front();
+  return queue_has_ready || able_holders_.empty() ? nullptr : &able_holders_.front();
 }
 
 void Consumers::set_channel_limited(Consumer& consumer, bool limited) {
@@ -89,16 +116,19 @@ void Consumers::set_channel_limited(Consumer& consumer, bool limited) {
   consumer.request.channel_limited = limited;
   consumer.credit = 0;
   consumer.credit_wanted = false;
+  consumer.holding_credit.unlink();
+  consumer.in_need_of_credit.unlink();
   limited ? ++channel_limited_count_ : --channel_limited_count_;
   refresh(consumer);
 }
 
 std::vector<ConsumerInfo> Consumers::infos() const {
   std::vector<ConsumerInfo> infos;
-  for (const auto& consumer : all_) {
-    const ConsumeRequest& request = consumer->request;
+  infos.reserve(all_.size());
+  for (const Consumer& consumer : all_) {
+    const ConsumeRequest& request = consumer.request;
     infos.push_back({request.consumer, request.tag, request.description, request.from.connection,
-                     request.channel, request.no_ack, request.exclusive, consumer->active,
+                     request.channel, request.no_ack, request.exclusive, consumer.active,
                      request.priority, request.prefetch, request.arguments});
   }
   return infos;

@@ -1,7 +1,10 @@
 #pragma once
 
+#include <boost/intrusive/list.hpp>
+#include <boost/intrusive/set.hpp>
 #include <cstdint>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -49,11 +52,16 @@ struct Consumer {
     Consumer* next = nullptr;
     Consumer* previous = nullptr;
   } ring;
+  using Unlinking = boost::intrusive::link_mode<boost::intrusive::auto_unlink>;
+  using RankHook = boost::intrusive::set_member_hook<Unlinking>;
+  using ListHook = boost::intrusive::list_member_hook<Unlinking>;
+  RankHook on_standby, in_need_of_credit;
+  ListHook holding_credit;
 };
 
 /// Decides which consumer gets the next message. Those of the highest priority that have capacity
-/// take turns, unless the queue has a single active consumer. Except for remove(), every step is
-/// O(1) in the number of consumers and O(log n) in the number of priorities.
+/// take turns, unless the queue has a single active consumer. Only infos() and take_all() look at
+/// all consumers; every other step is O(1) or O(log n).
 class Consumers {
  public:
   explicit Consumers(bool single_active) : single_active_(single_active) {}
@@ -61,13 +69,15 @@ class Consumers {
   Consumers& operator=(const Consumers&) = delete;
 
   size_t count() const { return all_.size(); }
-  bool exclusive() const { return all_.size() == 1 && all_.front()->request.exclusive; }
+  bool exclusive() const { return all_.size() == 1 && all_.front().request.exclusive; }
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
   Consumer* find(ConsumerId id);
   /// A single active consumer is succeeded by the oldest one of the highest priority. That happens
   /// only when all its deliveries are settled, or those that come back would be out of order.
   void remove(ConsumerId id);
+  /// Removes all consumers, and returns them in order of age.
+  std::list<Consumer> take_all();
   /// `count` deliveries of a consumer that has left were settled.
   void settled_after_leaving(ConsumerId id, uint32_t count);
 
@@ -77,17 +87,36 @@ class Consumers {
   bool alone(const Consumer& consumer) const { return consumer.ring.next == &consumer; }
   /// The next one of its priority is served first.
   void rotate(Consumer& consumer);
-  /// Call this after changing anything that capacity() depends on.
+  /// Call this after changing anything that capacity() depends on, or `credit_wanted`.
   void refresh(Consumer& consumer);
   /// Skips a consumer that has had its share of this pass, until refresh().
   void set_aside(Consumer& consumer) { unlist(consumer); }
 
-  const std::vector<std::unique_ptr<Consumer>>& all() const { return all_; }  // in order of age
   std::vector<ConsumerInfo> infos() const;
   size_t channel_limited_count() const { return channel_limited_count_; }
   void set_channel_limited(Consumer& consumer, bool limited);
+  /// Returns a consumer with credit that it cannot use, or null.
+  Consumer* next_with_spare_credit(bool queue_has_ready);
+  /// Returns a consumer of the highest priority that lacks only credit and has not asked for it.
+  Consumer* next_in_need_of_credit() { return needy_.empty() ? nullptr : &*needy_.begin(); }
 
  private:
+  struct HigherPriority {
+    bool operator()(const Consumer& a, const Consumer& b) const {
+      return a.request.priority > b.request.priority;
+    }
+  };
+  /// Consumers of one priority keep the order in which they were inserted.
+  template <Consumer::RankHook Consumer::*Hook>
+  using Ranking = boost::intrusive::multiset<
+      Consumer, boost::intrusive::member_hook<Consumer, Consumer::RankHook, Hook>,
+      boost::intrusive::compare<HigherPriority>, boost::intrusive::constant_time_size<false>>;
+  using CreditHolders = boost::intrusive::list<
+      Consumer,
+      boost::intrusive::member_hook<Consumer, Consumer::ListHook, &Consumer::holding_credit>,
+      boost::intrusive::constant_time_size<false>>;
+
+  void sort_by_credit(Consumer& consumer);
   void enlist(Consumer& consumer);
   void unlist(Consumer& consumer);
   void choose_active();
@@ -97,8 +126,11 @@ class Consumers {
   };
 
   const bool single_active_;
-  std::vector<std::unique_ptr<Consumer>> all_;
-  std::unordered_map<ConsumerId, Consumer*> by_id_;
+  std::list<Consumer> all_;  // in order of age
+  std::unordered_map<ConsumerId, std::list<Consumer>::iterator> by_id_;
+  Ranking<&Consumer::on_standby> standby_;  // wait to become the single active consumer
+  Ranking<&Consumer::in_need_of_credit> needy_;
+  CreditHolders able_holders_, unable_holders_;         // by would_take()
   std::map<int32_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
   Fading fading_;  // the former active consumer, while it has unsettled deliveries

@@ -5,6 +5,7 @@
 
 #include "queue/queue_shard_impl.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
@@ -20,6 +21,11 @@ constexpr uint64_t kDeliveryOverheadBytes = 64;
 constexpr uint64_t kLargeBacklog = 1000;
 constexpr uint32_t kBurst = 16;
 constexpr uint64_t kGatedWhenShort = 1024;
+// Each consumer may have a connection of its own, which then has to send.
+constexpr size_t kConsumersPerPass = 512;
+constexpr int64_t kCancelNoteSteps = 2;
+// One message must not make thousands of channels grant credit and take it back.
+constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
 
 uint64_t cost_of(const RecordView& record) {
   // A body in a file takes little memory. It only has to end the consumer's pass.
@@ -96,20 +102,22 @@ void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
 }
 
 void Deliveries::end() {
-  // A sink may remove consumers while it is told, so the loop runs over a copy.
-  std::vector<std::pair<Requester, ConsumerId>> cancelled;
-  for (const auto& consumer : consumers_.all())
-    cancelled.emplace_back(consumer->request.from, consumer->id());
-  for (const auto& [to, id] : cancelled) {
-    consumers_.remove(id);
-    answers_.note(to, RemoteBatch::Note::cancelled, id);
-  }
   served_.clear();
+  repeat_in_slices(queue_.shard, kCancelNoteSteps,
+                   [&home = queue_.home, open = queue_.home.impl().open,
+                    left = consumers_.take_all()]() mutable {
+                     if (left.empty() || !open->load(std::memory_order_acquire)) return false;
+                     send_note(home, left.front().request.from, RemoteBatch::Note::cancelled,
+                               left.front().id());
+                     left.pop_front();
+                     return true;
+                   });
 }
 
 // -- A pass
 
 void Deliveries::deliver() {
+  if (in_line_) return;
   run_pass();
   if (consumers_.channel_limited_count() > 0) tend_credit();
 }
@@ -126,6 +134,10 @@ void Deliveries::run_pass() {
       consumers_.set_aside(*consumer);  // note_arrived() brings it back.
       continue;
     }
+    if (served_.size() >= kConsumersPerPass) [[unlikely]] {
+      wait_in_line();
+      break;
+    }
     blocked_ = rejections_outrun_disk();
     if (blocked_) break;
     const uint64_t before = consumer->batch_bytes;
@@ -133,11 +145,22 @@ void Deliveries::run_pass() {
     dealt += consumer->batch_bytes - before;
   }
   send_batches();
-  if (blocked_ || !consumers_.next() || !lanes_.highest_ready()) return;
+  if (blocked_ || in_line_ || !consumers_.next() || !lanes_.highest_ready()) return;
   if (allowed > 0) return queue_.schedule();
   if (memory_timer_.scheduled()) return;
   queue_.shard.timers().schedule(memory_timer_.get([this] { queue_.schedule(); }),
                                  queue_.shard.steady_now().plus_ms(kMemoryRetryMs));
+}
+
+void Deliveries::wait_in_line() {
+  in_line_ = true;
+  queue_.shard.spend(kSliceSteps);
+  queue_.shard.post_slice(queue_.while_alive([this] {
+    // The pass runs at the end of this turn, so the line has to pay for it now.
+    queue_.shard.spend(kSliceSteps);
+    in_line_ = false;
+    queue_.schedule();
+  }));
 }
 
 /// Rejections stay in memory until they are durable, and consumers can be faster than the disk.
@@ -305,20 +328,22 @@ void Deliveries::send_batches() {
 
 void Deliveries::tend_credit() {
   const bool has_ready = lanes_.highest_ready() != nullptr;
-  // The loop uses an index, because a sink may grant, pause or even leave while it is told.
-  for (size_t i = 0; i < consumers_.all().size(); ++i) {
-    Consumer& consumer = *consumers_.all()[i];
-    if (!consumer.request.channel_limited) continue;
-    const Requester to = consumer.request.from;
-    if (consumer.credit > 0 && (!has_ready || !consumer.would_take())) {
-      const uint32_t unused = std::exchange(consumer.credit, 0);
-      consumers_.refresh(consumer);
-      answers_.note(to, RemoteBatch::Note::credit_returned, consumer.id(), unused);
-    } else if (has_ready && consumer.credit == 0 && !consumer.credit_wanted &&
-               consumer.would_take()) {
-      consumer.credit_wanted = true;
-      answers_.note(to, RemoteBatch::Note::credit_wanted, consumer.id());
-    }
+  // A sink may grant, pause or even leave while it is told, so each consumer is looked up anew.
+  uint64_t left = kCreditNotesMax;
+  while (Consumer* consumer = consumers_.next_with_spare_credit(has_ready)) {
+    if (left-- == 0) return queue_.schedule();
+    const uint32_t unused = std::exchange(consumer->credit, 0);
+    consumers_.refresh(*consumer);
+    answers_.note(consumer->request.from, RemoteBatch::Note::credit_returned, consumer->id(),
+                  unused);
+  }
+  if (!has_ready) return;
+  left = std::clamp<uint64_t>(lanes_.ready(), kCreditNotesMin, kCreditNotesMax);
+  while (Consumer* consumer = consumers_.next_in_need_of_credit()) {
+    if (left-- == 0) return queue_.schedule();
+    consumer->credit_wanted = true;
+    consumers_.refresh(*consumer);
+    answers_.note(consumer->request.from, RemoteBatch::Note::credit_wanted, consumer->id());
   }
 }
 

@@ -43,12 +43,13 @@ class Deliveries {
 
   /// Runs one pass. Then it asks channels for credit that is needed, and returns what is not.
   void deliver();
-  /// The queue has ended. Cancels all consumers.
+  /// The queue has ended. Cancels all consumers, in slices if there are many.
   void end();
   void close() { memory_timer_.cancel(); }
 
  private:
   void run_pass();
+  void wait_in_line();
   bool rejections_outrun_disk();
   void serve(Consumer& consumer);
   uint32_t take_fresh(Lane& lane, Consumer& consumer, uint32_t most);
@@ -71,6 +72,7 @@ class Deliveries {
   AutoDeletion& auto_deletion_;
 
   LazyTimer memory_timer_;  // runs while deliveries wait for memory
+  bool in_line_ = false;    // the next pass waits in the shard's line
   // These belong to the current pass.
   std::vector<ConsumerId> served_;  // have something in their batch
   Fifo<std::string> error_texts_;   // the batches point at these

@@ -49,7 +49,7 @@ bool PublishGate::must_wait(PublishShare& share, uint64_t bytes) {
 }
 
 void PublishGate::tell_of_room(ConnectionId id) {
-  if (std::find(waiting_.begin(), waiting_.end(), id) == waiting_.end()) waiting_.push_back(id);
+  waiting_.push_back(id);
   if (untaken_bytes_ <= kUntakenBytesMax) next_turn_.request();
 }
 

@@ -41,7 +41,7 @@ struct QueueShard::Impl {
   }
   DeadLetterSink* dead_letters = nullptr;
   const std::shared_ptr<spdlog::logger> log;
-  std::vector<std::shared_ptr<void>> ended;  // logs of queues that ended in this turn
+  std::unordered_set<std::shared_ptr<void>> ended;  // logs of queues that ended in this turn
 
   // Every actor that lives here, so that they can be closed before the store is. create() may run
   // on any thread.

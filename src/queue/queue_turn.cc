@@ -175,14 +175,14 @@ void QueueActor::release_lanes() {
   auto lanes = std::make_shared<Lanes::List>(lanes_.release());
   // The shard owns them, because the task may never run and they must not outlive the store.
   QueueShard::Impl& shard = home().impl();
-  shard.ended.push_back(lanes);
+  shard.ended.insert(lanes);
   queue_.shard.post([&shard, weak = std::weak_ptr(lanes), durable = queue_.identity.durable] {
     const auto kept = weak.lock();
     if (!kept) return;
     for (const auto& lane : *kept) {
       if (lane && !durable) lane->log->destroy();
     }
-    std::erase(shard.ended, kept);
+    shard.ended.erase(kept);
   });
 }
 

@@ -215,5 +215,31 @@ TEST(Arena, RecordsThatLieInOnePieceAreCopiedInOne) {
   EXPECT_EQ(copied.route.data() + 11, copied.body.bytes().data());
 }
 
+TEST(Consumers, OnlyThoseWhoseCreditHasToChangeAreNamed) {
+  Consumers consumers(false);
+  for (uint64_t id : {1, 2, 3}) {
+    ConsumeRequest limited = request(id, id == 3 ? 5 : 0);
+    limited.channel_limited = true;
+    consumers.add(std::move(limited));
+  }
+  std::vector<uint64_t> asked;
+  while (Consumer* needy = consumers.next_in_need_of_credit()) {
+    asked.push_back(needy->id().value);
+    needy->credit_wanted = true;
+    consumers.refresh(*needy);
+  }
+  EXPECT_EQ(asked, (std::vector<uint64_t>{3, 1, 2}));
+  Consumer& holder = *consumers.find(ConsumerId(2));
+  holder.credit = 1;
+  consumers.refresh(holder);
+  EXPECT_EQ(consumers.next_with_spare_credit(true), nullptr);
+  EXPECT_EQ(consumers.next_with_spare_credit(false), &holder);
+  holder.paused = true;
+  consumers.refresh(holder);
+  EXPECT_EQ(consumers.next_with_spare_credit(true), &holder);
+  consumers.remove(holder.id());
+  EXPECT_EQ(consumers.next_with_spare_credit(false), nullptr);
+}
+
 }  // namespace
 }  // namespace tarry

@@ -345,5 +345,26 @@ TEST_F(Flow, ManyMessagesGoThroughWithOneAcknowledgementForAll) {
   EXPECT_EQ(figure(Figure::unacked), 0u);
 }
 
+TEST_F(Flow, ThousandsOfConsumersAreServedAndCancelledOverSeveralTurns) {
+  constexpr size_t kCount = 3000;
+  declare();
+  on_shard([&] {
+    for (size_t id = 1; id <= kCount; ++id) queue_->consume(consumer(id, 1), ++token_);
+  });
+  shard_->post([&] {
+    for (size_t i = 0; i < kCount; ++i) publish_here({.body = "m", .persistent = false});
+  });
+  shard_->run_turn_for_test();
+  EXPECT_LT(sink_.deliveries.size(), kCount / 2);
+  turns();
+  EXPECT_EQ(sink_.batches, std::vector<size_t>(kCount, 1));
+  shard_->post([&] { queue_->remove(false, false, here(), ++token_); });
+  shard_->run_turn_for_test();
+  EXPECT_LT(sink_.cancelled.size(), kCount / 2);
+  queue_.reset();
+  turns();
+  EXPECT_EQ(sink_.cancelled.size(), kCount);
+}
+
 }  // namespace
 }  // namespace tarry::test
