@@ -77,6 +77,7 @@ void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer
 bool LinkShard::may_shake_hands(Greeting& greeting) {
   if (shook_hands_) {
     crowd_.push_back(greeting.weak_from_this());
+    shard().note_postponed();
     return false;
   }
   shook_hands_ = true;

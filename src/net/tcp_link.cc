@@ -15,6 +15,7 @@ using boost::asio::ip::tcp;
 // How long a peer may take to read our last bytes, and to close its side afterwards.
 constexpr int64_t kFlushMs = 5'000;
 constexpr int64_t kDrainMs = 2'000;
+constexpr int64_t kSocketCloseSteps = 8;
 
 bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
 
@@ -150,12 +151,18 @@ void TcpLink::request_flush() {
 }
 
 void TcpLink::set_reading(bool on) {
-  if (reading_ == on || state_ != State::open) return;
+  if (reading_ == on || state_ != State::open || failed_) return;
   reading_ = on;
   if (!on) return;
   // Not from here: this may be called from deep inside another connection's bytes.
   offer_wanted_ = true;
   request_flush();
+}
+
+void TcpLink::offer_input() {
+  if (state_ != State::open || failed_ || !reading_ || !offer_wanted_) return;
+  offer_pending();
+  read_wanted_ = true;
 }
 
 void TcpLink::close_after_flush() {
@@ -191,10 +198,7 @@ int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.native_ha
 void TcpLink::on_turn_end() {
   auto self = shared_from_this();
   if (failed_) return finish();
-  if (state_ == State::open && reading_ && offer_wanted_) {
-    offer_pending();
-    read_wanted_ = true;
-  }
+  offer_input();
   if (state_ == State::open || state_ == State::flushing) send();
   trim_pending();
   if (read_wanted_) read_on();
@@ -249,10 +253,22 @@ void TcpLink::end_connection() {
 }
 
 void TcpLink::finish() {
-  constexpr int64_t kAskAgainMs = 20;
-  if (!connection_ || connection_->ready_to_end()) return finish_now();
-  failed_ = true;
-  links_.shard().timers().schedule(close_timer_, links_.shard().steady_now().plus_ms(kAskAgainMs));
+  if (!connection_) {
+    // Only the socket is left. A crowd of those is closed in slices too.
+    Shard& shard = links_.shard();
+    const auto close = [&shard, weak = weak_from_this()] {
+      shard.spend(kSocketCloseSteps);
+      if (const auto self = weak.lock()) self->finish_now();
+    };
+    if (shard.has_room()) return close();
+    shard.note_postponed();
+    return shard.post_slice(close);
+  }
+  // The connection begins to give its deliveries back here, and their retry delays start with that.
+  links_.shard().refresh_now();
+  if (connection_->ready_to_end()) return finish_now();
+  failed_ = true;  // The connection calls abort() when it is ready.
+  reading_ = false;
 }
 
 void TcpLink::finish_now() {

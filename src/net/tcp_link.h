@@ -28,6 +28,7 @@ class TcpLink final : public OutboundPort,
   OutboundBuffer& outbound() override { return outbound_; }
   void request_flush() override;
   void set_reading(bool on) override;
+  void offer_input() override;
   void close_after_flush() override;
   void close_after_peer() override;
   void send_and_abort() override;

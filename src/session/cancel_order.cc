@@ -32,14 +32,20 @@ void ConnectionImpl::on_cancelled(ConsumerId id) {
 
 void ConnectionImpl::release_cancels() {
   const auto answered = [this](const Deletion& one) { return one.change <= stored_change_; };
+  std::vector<ConsumerId> ids;
   for (const Deletion& deletion : deletions_) {
-    if (!answered(deletion)) continue;
-    for (const ConsumerId id : deletion.cancelled) {
-      Consumer* consumer = find_consumer(id);
-      if (consumer && consumer->channel) consumer->channel->on_cancelled(*consumer);
-    }
+    if (answered(deletion))
+      ids.insert(ids.end(), deletion.cancelled.begin(), deletion.cancelled.end());
   }
   std::erase_if(deletions_, answered);
+  if (ids.empty()) return;
+  start_chore([this, ids = std::move(ids), next = size_t{0}](int64_t& steps) mutable {
+    for (; next < ids.size() && steps > 0; ++next, --steps) {
+      Consumer* consumer = find_consumer(ids[next]);
+      if (consumer && consumer->channel) consumer->channel->on_cancelled(*consumer);
+    }
+    return next == ids.size();
+  });
 }
 
 }  // namespace tarry

@@ -1,6 +1,5 @@
 #include "session/channel.h"
 
-#include <map>
 #include <utility>
 
 #include "session/connection_impl.h"
@@ -35,7 +34,13 @@ void Channel::on(const method::ChannelFlow& m) {
   flow_active_ = m.active;
   figures_->flow_active.store(m.active, std::memory_order_relaxed);
   pause_consumers();
-  connection_.send(number, method::ChannelFlowOk{m.active});
+  if (!pause_sweep_.finished()) {
+    connection_.start_chore([this](int64_t& steps) {
+      for (; !pause_sweep_.finished() && steps > 0; steps -= kSweptAtOnce) pause_consumers();
+      return pause_sweep_.finished();
+    });
+  }
+  send_after_chores(method::ChannelFlowOk{m.active});
 }
 
 void Channel::on(const method::ChannelFlowOk&) {}  // nobody asked, and it does no harm
@@ -47,7 +52,7 @@ void Channel::on(const method::AccessRequest&) {
   connection_.send(number, method::AccessRequestOk{1});
 }
 
-void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
+void Channel::stop() {
   if (closing_) return;
   closing_ = true;
   (void)std::exchange(content_, {});  // an assignment would keep the buffers
@@ -55,49 +60,27 @@ void Channel::shut(const std::shared_ptr<Farewell>& farewell) {
   connection_.forget_owed(*this, owed_.count());
   owed_.drop();
   replies_.reset();
-  // First no more deliveries, then what is out goes back.
-  while (!consumers_.empty()) {
-    Consumer& consumer = *consumers_.begin()->second;
-    if (farewell) {
-      consumer.farewell = farewell;
-      ++farewell->left;
-    }
-    end_consumer(consumer, true);
-  }
-  if (tx_) {
-    if (tx_->publishing) connection_.set_committer(nullptr);
-    if (tx_->committing) connection_.end_wait();
-    rollback_settlements();
-    tx_.reset();
-  }
-  std::map<uint64_t, std::shared_ptr<QueueHandle>> remote;
-  unacked_.take_all([&](const UnackedRun& run, bool whole) {
-    if (farewell && &run.queue->handle->shard() != &connection_.shard())
-      remote.try_emplace(run.queue->handle->id.value, run.queue->handle);
-    const auto timeout = timed_out_at_ ? timeout_of(run) : std::nullopt;
-    give_back(run,
-              timeout && *timeout <= *timed_out_at_ ? Outcome::timed_out : Outcome::channel_closed);
-    if (whole) connection_.queues().release(*run.queue);
-  });
-  connection_.queues().flush();
-  // After close-ok, other clients must find these messages back in their queues.
-  for (const auto& [id, queue] : remote) {
-    ++farewell->left;
-    queue->stat(false, connection_.requester(),
-                connection_.expect_reply([farewell](const QueueReply&) { farewell->one_left(); }));
-  }
-  connection_.touch(*this);
-  // The channel may leave the connection's list before the turn ends, and the totals of closed
-  // channels are taken from its figures then.
-  publish_figures();
+  if (!tx_) return;
+  if (std::exchange(tx_->publishing, false)) connection_.set_committer(nullptr);
+  if (std::exchange(tx_->committing, false)) connection_.end_wait();
+  tx_->read_again.reset();
+}
+
+void Channel::come_back() {
+  if (std::exchange(coming_back_, true)) return;
+  connection_.shard().post_slice(while_open([this] {
+    coming_back_ = false;
+    connection_.shard().spend(kSweptAtOnce);
+    connection_.touch(*this);
+  }));
 }
 
 void Channel::end_turn() {
   touched_ = false;
   routes_.flush_counts();
-  if (!closing_) {
+  if (!closing_ && !connection_.released()) {
     pause_consumers();
-    share_credit();
+    if (!waiting_.empty()) share_credit();
     check_transaction_memory();
     continue_commit();
     flush_confirms();

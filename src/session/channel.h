@@ -12,6 +12,7 @@
 #include "session/consumer.h"
 #include "session/direct_reply.h"
 #include "session/owed_replies.h"
+#include "session/pause_sweep.h"
 #include "session/route_cache.h"
 #include "session/transaction.h"
 #include "session/unacked.h"
@@ -73,9 +74,6 @@ class Channel {
 
   // -- For the connection
 
-  /// Consumers are cancelled, everything unacknowledged goes back, the transaction is dropped. The
-  /// number stays taken until the channel is removed.
-  void shut(const std::shared_ptr<Farewell>& farewell = nullptr);
   uint64_t timeout_ms_of(const UnackedRun& run) const;  // 0: none
   std::optional<SteadyTime> timeout_of(const UnackedRun& run) const;
   /// The instant at which a delivery has been out for longer than its queue allows
@@ -83,7 +81,7 @@ class Channel {
   std::optional<SteadyTime> next_timeout() const;
   /// Closes the channel if that instant is there.
   void check_timeouts(SteadyTime now);
-  void pause_consumers();  // or resumes them: as connection and channel.flow say
+  /// Pauses or resumes the consumer, as its channel and its connection require now.
   void pause_consumer(Consumer& consumer);
   void flush_confirms();
   /// Returns a delivery that the client cannot have received, without counting an attempt.
@@ -93,6 +91,7 @@ class Channel {
 
  private:
   friend class ConnectionImpl;
+  friend class ChannelEnding;
 
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;
@@ -140,6 +139,10 @@ class Channel {
   void settle_noted(uint64_t tag, bool multiple, bool ack);
   void return_unroutable(ByteSpan route, ByteSpan header, Body body);
 
+  // wide_publish.cc
+  void post_in_slices(const RouteTargets& targets, const PublishRequest& request,
+                      ByteSpan whole_header);
+
   // publish_alike.cc
   /// The publishes behind one that went to `targets`, while all that is before their bodies are the
   /// same bytes but for the body's size: then what was found out of that one holds for them.
@@ -160,7 +163,7 @@ class Channel {
   void consume_answered(ConsumerId id, const QueueReply& reply, bool no_wait);
   void get_answered(const std::shared_ptr<QueueHandle>& queue, const QueueReply& reply,
                     bool no_ack);
-  void end_consumer(Consumer& consumer, bool tell_queue);
+  void end_consumer(Consumer& consumer);
 
   // direct_reply.cc
   void consume_replies(const method::BasicConsume& m, std::string_view name, std::string tag);
@@ -169,6 +172,8 @@ class Channel {
 
   // prefetch.cc
   void on(const method::BasicQos& m);
+  void limit_consumers(bool limited);
+  void forget_credit(Consumer& consumer);
   void share_credit();
   uint64_t credit_left() const;
 
@@ -176,10 +181,15 @@ class Channel {
   void on(const method::BasicRecover& m);
   void on(const method::BasicRecoverAsync& m);
   void recover();
+  void settle_run(const UnackedRun& run, bool owns_use, Outcome outcome);
+  /// Settles all deliveries up to `tag`, in slices if there are many.
+  void settle_through(uint64_t tag, Outcome outcome);
   void give_back(const UnackedRun& run, Outcome outcome);
   void hold(const UnackedRun& one);
 
   // deliver.cc
+  /// Pauses or resumes some consumers if channel.flow or the unacknowledged deliveries require it.
+  void pause_consumers();
   ByteSpan header_of(const Delivery& delivery);
   /// Call it after the frames that body.bytes() went into. `tag` is 0 if nothing acknowledges it.
   void send_if_in_file(Body body, uint64_t tag) {
@@ -200,10 +210,18 @@ class Channel {
   void read_held_piece(uint32_t attempt);
   void resume_commit();
   void continue_commit();
+  void commit_settlements();
+  void note_synced();
   void commit_done();
-  void rollback_settlements();
 
   // channel.cc
+  /// Takes no more commands or answers, and drops what is unfinished. ChannelEnding does the rest.
+  void stop();
+  /// Asks for another end_turn(), when the shard has room for more long work.
+  void come_back();
+  /// Sends `ok` when the connection's chores are done, unless the channel has closed by then.
+  template <class Ok>
+  void send_after_chores(Ok ok);
   void on(const method::ChannelFlow& m);
   void on(const method::ChannelFlowOk& m);
   void on(const method::BasicCancelOk& m);
@@ -238,7 +256,8 @@ class Channel {
   bool closing_ = false;  // channel.close was sent: only close and close-ok count
   bool touched_ = false;  // in the connection's list for the turn's end
   bool flow_active_ = true;
-  bool paused_ = false;                     // the consumers, as pause_consumers() left them
+  bool paused_ = false;  // for the channel's own reasons; the connection has one more
+  bool coming_back_ = false;
   std::optional<SteadyTime> timed_out_at_;  // closing because of it
   bool consumer_timeouts_ = false;          // a consumer came with one of its own
   std::string last_queue_;
@@ -272,6 +291,7 @@ class Channel {
   uint64_t delivery_tag_ = 0;  // last given
   Unacked unacked_;
   std::unordered_map<std::string, Consumer*> consumers_;  // by tag
+  PauseSweep<&Consumer::in_channel_sweep> pause_sweep_;
   std::unique_ptr<ReplyConsumer> replies_;                // of direct reply-to
 
   uint16_t prefetch_ = 0;      // of consumers to come; 0: none
@@ -279,7 +299,7 @@ class Channel {
   uint64_t limited_out_ =
       0;  // unacknowledged deliveries to consumers (settled ones of a tx included)
   uint64_t granted_out_ = 0;         // granted to consumers and not used
-  std::vector<ConsumerId> waiting_;  // consumers that want credit, first come first served
+  CreditLine waiting_;
 
   uint64_t published_ = 0, confirmed_ = 0, returned_ = 0, unroutable_ = 0;
   uint64_t acked_ = 0, rejected_ = 0;

@@ -50,12 +50,21 @@ class ChannelTable {
     return removed;
   }
 
-  /// `visit(Channel&)`, which must neither add nor remove.
-  template <class F>
-  void for_each(F&& visit) {
-    for (auto& slot : slots_) {
-      if (slot) visit(*slot);
+  /// In no particular order.
+  std::vector<uint16_t> numbers() const {
+    std::vector<uint16_t> all;
+    all.reserve(size_);
+    for (const auto& slot : slots_) {
+      if (slot) all.push_back(slot->number);
     }
+    return all;
+  }
+
+  /// Leaves the table empty.
+  std::vector<std::unique_ptr<Channel>> take_all() {
+    size_ = 0;
+    std::erase(slots_, nullptr);
+    return std::exchange(slots_, {});
   }
 
  private:

@@ -1,3 +1,6 @@
+#include <utility>
+
+#include "session/channel_ending.h"
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/log.h"
 
@@ -6,6 +9,8 @@ namespace {
 
 // How long a client may take to answer connection.close.
 constexpr int64_t kCloseTimeoutMs = 5'000;
+// What it costs to close a socket and free its connection (runtime/shard.h).
+constexpr int64_t kEndSteps = 12;
 
 constexpr size_t kReplyTextMax = 255;  // a short string
 constexpr size_t kQuotedBytesKept = 24;
@@ -57,7 +62,8 @@ void ConnectionImpl::fail_channel(Channel& c, const PeerError& error, uint32_t m
   log_for("session")->info("{}: channel {} closed: {} {}", name_, c.number, error.code,
                            reply_text(error));
   c.flush_confirms();
-  c.shut();
+  c.stop();
+  start_chore(ChannelEnding(*this, {&c}, nullptr));
   send(c.number, method::ChannelClose{error.code, reply_text(error), method_id::klass(at),
                                       method_id::method(at)});
 }
@@ -70,9 +76,10 @@ void ConnectionImpl::fail_connection(const PeerError& error, uint32_t method) {
 }
 
 void ConnectionImpl::begin_close(uint16_t code, std::string_view text, uint32_t method) {
-  channels_.for_each([](Channel& c) {
-    if (c.open()) c.flush_confirms();
-  });
+  // Only a channel that was touched in this turn has confirms to send.
+  for (Channel* c : touched_) {
+    if (c->open()) c->flush_confirms();
+  }
   state_ = State::closing;
   if (figures_) figures_->state.store(ConnectionState::closing, std::memory_order_relaxed);
   release_all();
@@ -107,12 +114,15 @@ void ConnectionImpl::on(const method::ConnectionClose&) {
     send(0, method::ConnectionCloseOk{});
     end(true);
   };
-  release_all(farewell);
   state_ = State::closing;
   heartbeat_.cancel();
-  shard().timers().schedule(deadline_, shard().steady_now().plus_ms(kCloseTimeoutMs));
+  release_all(farewell);
   update_reading();
-  farewell->one_left();
+  after_chores([this, farewell] {
+    if (state_ == State::closing)
+      shard().timers().schedule(deadline_, shard().steady_now().plus_ms(kCloseTimeoutMs));
+    farewell->one_left();
+  });
 }
 
 /// As the client asks.
@@ -124,8 +134,9 @@ void ConnectionImpl::close_channel(Channel& c) {
     send(number, method::ChannelCloseOk{});
     remove_channel(number);
   };
-  c.shut(farewell);
-  farewell->one_left();
+  c.stop();
+  start_chore(ChannelEnding(*this, {&c}, farewell));
+  after_chores([farewell] { farewell->one_left(); });
 }
 
 /// Nothing is taken any more; what is in the outbound buffer leaves, then the port closes.
@@ -135,28 +146,60 @@ void ConnectionImpl::end(bool peer_said_goodbye) {
   heartbeat_.cancel();
   deadline_.cancel();  // from here on the port has its own
   release_all();
-  if (peer_said_goodbye) {
-    port_.close_after_peer();
-  } else {
-    port_.close_after_flush();
-  }
+  after_chores([this, peer_said_goodbye] {
+    if (gone_) return;
+    peer_said_goodbye ? port_.close_after_peer() : port_.close_after_flush();
+  });
 }
 
 /// All that others hold for us: consumers, unacknowledged deliveries, exclusive queues.
 void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
-  if (released_) return;
-  released_ = true;
-  channels_.for_each([&](Channel& c) {
-    c.shut(farewell);
-    if (figures_) figures_->remove_channel(c.number);
+  if (std::exchange(released_, true)) return;
+  if (committer_) committer_->stop();
+  for (Channel* c : std::exchange(owing_, {})) c->owed_.drop();
+  owed_count_ = 0;
+  const auto owned = std::make_shared<std::vector<std::unique_ptr<Channel>>>(channels_.take_all());
+  std::vector<Channel*> all;
+  all.reserve(owned->size());
+  for (const auto& c : *owned) all.push_back(c.get());
+  ChannelEnding ending(*this, std::move(all), farewell);
+  start_chore([this, owned, ending = std::move(ending), ended = false](int64_t& steps) mutable {
+    ended = ended || ending(steps);
+    if (!ended) return false;
+    for (; !owned->empty(); owned->pop_back(), --steps) {
+      if (steps <= 0) return false;
+      figures_->remove_channel(owned->back()->number);
+      removed_.push_back(std::move(owned->back()));
+    }
+    charge_channels();
+    if (vhost_) vhost_->connection_closed(id_);
+    return true;
   });
-  queues_.flush();
-  if (vhost_) vhost_->connection_closed(id_);
 }
 
 bool ConnectionImpl::ready_to_end() {
-  if (committer_ && !std::exchange(peer_lost_, true)) touch(*committer_);
-  return !committer_;
+  if (!std::exchange(peer_lost_, true)) {
+    if (committer_) touch(*committer_);
+    served_ = false;
+  }
+  port_waits_ = false;
+  continue_ending();
+  port_waits_ = state_ != State::ended || has_chores();
+  return !port_waits_;
+}
+
+/// The peer is lost. A crowd of such connections ends in slices, and so does a single large one.
+void ConnectionImpl::continue_ending() {
+  if (state_ != State::ended) {
+    if (committer_ || in_line_) return;
+    if (!served_ && !shard().has_room()) return join_line();
+    state_ = State::ended;
+    heartbeat_.cancel();
+    deadline_.cancel();
+    spend(kEndSteps);
+    release_all();
+  }
+  if (!has_chores() && std::exchange(port_waits_, false)) port_.abort();
 }
 
 void ConnectionImpl::on_closed() {
@@ -167,6 +210,7 @@ void ConnectionImpl::on_closed() {
   heartbeat_.cancel();
   deadline_.cancel();
   release_all();
+  if (has_chores()) run_chores(INT32_MAX);
   // What the socket never took was never delivered.
   while (!auto_acks_.empty()) {
     AutoAck& first = auto_acks_.front();

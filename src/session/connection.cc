@@ -117,9 +117,11 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   last_heard_ = shard().steady_now();
   in_on_bytes_ = true;
   size_t used = 0;
-  if (state_ == State::header) used = on_protocol_header(bytes);
+  if (figures_ && (figures_->close_ordered || figures_->alarms_changed)) [[unlikely]]
+    follow_orders();
+  if (state_ == State::header && admit_method()) used = on_protocol_header(bytes);
   if (state_ != State::header && state_ != State::ended) used += take_frames(bytes.subspan(used));
-  in_on_bytes_ = false;
+  in_on_bytes_ = served_ = false;
   queues_.flush();
   if (published_in_read_) wait_if_held_up(used);
   bytes_in_ += used;
@@ -130,6 +132,14 @@ size_t ConnectionImpl::on_bytes(ByteSpan bytes) {
   }
   update_reading();
   return state_ == State::ended ? bytes.size() : used;
+}
+
+/// The list has news for a crowd of connections, and has not reached this one yet.
+void ConnectionImpl::follow_orders() {
+  if (figures_->alarms_changed) read_alarms();
+  if (!figures_->close_ordered || state_ != State::running) return;
+  const auto order = figures_->close_order();
+  close(order->code, order->text);
 }
 
 size_t ConnectionImpl::take_frames(ByteSpan bytes) {
@@ -160,9 +170,13 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
     used += frame.total_bytes;
     method_ = 0;
     switch (frame.type) {
-      case FrameType::method:
-        used += on_method_frame(frame, bytes.subspan(used));
+      case FrameType::method: {
+        const size_t more = on_method_frame(frame, bytes.subspan(used));
+        if (more == kPostponed) [[unlikely]]
+          return used - frame.total_bytes;
+        used += more;
         break;
+      }
       case FrameType::header:
       case FrameType::body:
         on_content_frame(frame);
@@ -187,6 +201,7 @@ size_t ConnectionImpl::take_frames(ByteSpan bytes) {
 size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest) {
   method_ = peek_method_id(frame.payload);
   if (frame.channel == 0) {
+    if (!admit_method()) return kPostponed;
     auto m = parse_method(frame.payload);
     if (m) {
       on_connection_method(*m);
@@ -203,6 +218,7 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
   }
   Channel* c = channel(frame.channel);
   if (!c || !c->open()) {
+    if (!admit_method()) return kPostponed;
     on_channel_method(frame.channel, frame, c);
     return 0;
   }
@@ -238,6 +254,7 @@ size_t ConnectionImpl::on_method_frame(const DecodedFrame& frame, ByteSpan rest)
     default:
       break;
   }
+  if (!admit_method()) return kPostponed;
   on_channel_method(frame.channel, frame, c);
   return 0;
 }
@@ -327,23 +344,21 @@ Channel* ConnectionImpl::open_channel(uint16_t number, uint32_t serial) {
 uint64_t ConnectionImpl::expect_reply(Channel& c, bool waits,
                                       std::function<void(Channel*, const QueueReply&)> then) {
   if (waits) begin_wait();
-  pending_replies_.push_back({next_token_, c.number, c.serial, method_, waits, std::move(then)});
+  pending_replies_[next_token_] = {c.number, c.serial, method_, waits, std::move(then)};
   return next_token_++;
 }
 
 uint64_t ConnectionImpl::expect_reply(std::function<void(const QueueReply&)> then) {
-  pending_replies_.push_back(
-      {next_token_, 0, 0, 0, false,
-       [then = std::move(then)](Channel*, const QueueReply& reply) { then(reply); }});
+  pending_replies_[next_token_] = {
+      0, 0, 0, false, [then = std::move(then)](Channel*, const QueueReply& reply) { then(reply); }};
   return next_token_++;
 }
 
 void ConnectionImpl::on_reply(uint64_t token, const QueueReply& reply) {
   affine_.check();
-  auto it = std::find_if(pending_replies_.begin(), pending_replies_.end(),
-                         [token](const PendingReply& p) { return p.token == token; });
+  const auto it = pending_replies_.find(token);
   if (it == pending_replies_.end()) return;
-  PendingReply pending = std::move(*it);
+  PendingReply pending = std::move(it->second);
   pending_replies_.erase(it);
   pending.then(pending.serial == 0 ? nullptr : open_channel(pending.channel, pending.serial),
                reply);
@@ -419,7 +434,9 @@ void ConnectionImpl::on_turn_end() {
     const auto reason = std::move(postponed_close_);
     close(reason->code, reason->text);
   }
-  removed_.clear();
+  if (port_waits_) [[unlikely]]
+    continue_ending();
+  if (touched_.empty()) removed_.clear();  // Otherwise this hook runs again.
   queues_.flush();
   const size_t unsent = port_.outbound().unsent_bytes();
   if (figures_) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <deque>
 #include <functional>
+#include <list>
 #include <memory>
 #include <string>
 #include <unordered_map>
@@ -60,8 +61,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void give_up_place();
   /// Takes the state of the alarms from the list.
   void read_alarms();
-  /// Runs `then` when the long work that this connection has begun is done, perhaps at once.
-  void after_chores(const std::function<void()>& then) { then(); }
 
   // -- For channels
 
@@ -111,6 +110,21 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
   const Channel* find_channel(uint16_t number) { return channels_.find(number); }
+
+  /// Returns true once the connection has begun to give up its channels.
+  bool released() const { return released_; }
+
+  // -- Work that may be too long for one turn (pacing.cc)
+
+  /// Works until `steps` (runtime/shard.h) are used up, and returns true when it has finished.
+  using Chore = std::function<bool(int64_t& steps)>;
+  /// Runs a slice of the chore at once, unless others are before it. No input is taken while chores
+  /// are left. They run in order and always to their end, so a chore may refer to a channel that is
+  /// open when it starts: the chore that ends the channel comes later.
+  void start_chore(Chore chore);
+  /// Runs `then` when the chores that have been started are done, perhaps at once.
+  void after_chores(const std::function<void()>& then);
+  bool has_chores() const { return !chores_.empty(); }
 
   // -- A commit that gives its publishes to the queues in slices (transaction.cc)
 
@@ -167,16 +181,16 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool reply_name_known(std::string_view name);
   /// A delivery from a queue with a consumer timeout went out.
   void watch_timeouts(const Channel& channel, const UnackedRun& run);
-  /// Pauses the consumers when too much is unsent.
-  void check_outbound();
+  /// Returns true if so much is unsent that the consumers have to pause.
   bool outbound_full() const { return outbound_full_; }
+  void note_pause_told(Consumer& consumer) { pause_sweep_.note_told(consumer); }
   void note_publisher();
   void note_published() { published_in_read_ = true; }
   void count_size(uint64_t body_bytes) { figures_->published_sizes.observe(body_bytes); }
   /// Counts the extra copies of a message with several targets. It may stop the input in mid-read.
   void note_copies(uint64_t bytes);
   bool takes_input() const {
-    if (state_ == State::closing) return true;
+    if (state_ == State::closing) return !in_line_;
     return state_ != State::ended && waits_ == 0 && !held_up_ && !stopped_ && !held_by_owed_ &&
            !unread_ && failures_.empty();
   }
@@ -200,7 +214,6 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
     ended,    // nothing is taken any more; the port closes when it has flushed
   };
   struct PendingReply {
-    uint64_t token;
     uint16_t channel;
     uint32_t serial;  // 0: no channel
     uint32_t method;
@@ -229,7 +242,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // connection.cc
   size_t take_frames(ByteSpan bytes);
+  /// Returns how many bytes of `rest` it used, or kPostponed if the frame has to be offered again.
   size_t on_method_frame(const DecodedFrame& frame, ByteSpan rest);
+  static constexpr size_t kPostponed = SIZE_MAX;
+  void follow_orders();
   void on_content_frame(const DecodedFrame& frame);
   void on_connection_method(const Method& m);
   void on_channel_method(uint16_t number, const DecodedFrame& frame, Channel* channel);
@@ -245,12 +261,23 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void close_now(uint16_t code, const std::string& text);
   void end(bool peer_said_goodbye = false);
   void release_all(const std::shared_ptr<Farewell>& farewell = nullptr);
+  void continue_ending();
   void close_channel(Channel& channel);
   void remove_channel(uint16_t number);
   void on(const method::ConnectionClose& m);
 
   // deliver.cc
   ByteSpan shorten(ByteSpan header);
+  void check_outbound();
+  void refuse_deliveries(Consumer& consumer, std::span<const Delivery> batch);
+
+  // pacing.cc
+  void spend(int64_t steps);
+  /// Counts the method at hand. If it returns false, the input waits in the shard's line.
+  bool admit_method();
+  void join_line();
+  void leave_line();
+  void run_chores(int64_t steps);
 
   // cancel_order.cc
   void release_cancels();
@@ -302,6 +329,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // timeouts.cc
   void check_timeouts();
+  void check_timeouts_by(SteadyTime at);
 
   ConnectionHome& home_;
   AccessPort& access_;
@@ -334,7 +362,9 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   QueueRefs queues_;
   std::unordered_map<ConsumerId, std::unique_ptr<Consumer>> consumers_;
-  std::vector<PendingReply> pending_replies_;
+  PauseSweep<&Consumer::in_connection_sweep> pause_sweep_;
+  bool sweep_in_line_ = false;
+  std::unordered_map<uint64_t, PendingReply> pending_replies_;  // by token
   uint64_t next_token_ = 1;
   std::deque<AutoAck> auto_acks_;
   bool auto_ack_open_ = false;  // the last entry may grow
@@ -351,6 +381,15 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   Channel* committer_ = nullptr;
   std::unique_ptr<PeerError> postponed_close_;
   bool peer_lost_ = false, dropped_a_reply_ = false, shortened_a_header_ = false;
+
+  std::list<Chore> chores_;
+  uint64_t turn_number_ = 0;
+  int64_t turn_steps_ = 0;  // spent in that turn
+  uint32_t methods_taken_ = 0;
+  bool waits_for_chores_ = false;
+  bool in_line_ = false;     // the input, or the end after a lost peer, waits in the shard's line
+  bool served_ = false;      // it has just left the line, so it needs no room
+  bool port_waits_ = false;  // ready_to_end() has returned false
 
   int waits_ = 0;
   bool in_on_bytes_ = false;
@@ -399,6 +438,12 @@ auto Channel::while_open(F then) {
     if (connection && connection->open_channel(channel, channel_serial))
       then(std::forward<decltype(result)>(result)...);
   };
+}
+
+template <class Ok>
+void Channel::send_after_chores(Ok ok) {
+  if (!connection_.has_chores()) return connection_.send(number, ok);
+  connection_.after_chores(while_open([this, ok] { connection_.send(number, ok); }));
 }
 
 inline bool Channel::too_large_to_copy(uint64_t body_bytes, size_t targets) const {

@@ -5,70 +5,16 @@
 #include <utility>
 
 #include "session/connection_impl.h"
+#include "session/connection_index.h"
 #include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/connection.h"
 
 namespace tarry {
 namespace {
 
-using FiguresList = std::vector<std::shared_ptr<const ConnectionFigures>>;
-
 // Up to this many connections are closed or told of an alarm in one turn. More are a crowd.
 constexpr size_t kFewConnections = 128;
 constexpr size_t kChannelsPerLock = 2048;
-
-struct ListedConnection {
-  std::shared_ptr<ConnectionFigures> figures;
-  ConnectionHome* home = nullptr;
-  size_t in_all = 0, in_user = 0, in_vhost = 0, in_name = 0;  // its places in the groups
-};
-
-/// A set of connections that is quick to copy, because it has no gaps.
-class ConnectionGroup {
- public:
-  using Place = size_t ListedConnection::*;
-
-  const FiguresList& figures() const { return figures_; }
-  void add(ListedConnection& member, Place place) {
-    member.*place = members_.size();
-    members_.push_back(&member);
-    figures_.push_back(member.figures);
-  }
-  void remove(const ListedConnection& member, Place place) {
-    const size_t at = member.*place;
-    members_.back()->*place = at;
-    members_[at] = members_.back();
-    members_.pop_back();
-    figures_[at].swap(figures_.back());
-    figures_.pop_back();
-  }
-
- private:
-  std::vector<ListedConnection*> members_;
-  FiguresList figures_;
-};
-
-/// Groups connections by a text, such as the name of their user.
-class ConnectionIndex {
- public:
-  explicit ConnectionIndex(ConnectionGroup::Place place) : place_(place) {}
-
-  const FiguresList& find(std::string_view key) const {
-    static const FiguresList none;
-    const auto found = groups_.find(key);
-    return found == groups_.end() ? none : found->second.figures();
-  }
-  void add(const std::string& key, ListedConnection& member) { groups_[key].add(member, place_); }
-  void remove(const std::string& key, const ListedConnection& member) {
-    const auto found = groups_.find(key);
-    found->second.remove(member, place_);
-    if (found->second.figures().empty()) groups_.erase(found);
-  }
-
- private:
-  const ConnectionGroup::Place place_;
-  std::map<std::string, ConnectionGroup, std::less<>> groups_;
-};
 
 /// Runs `task` on the shard. For a member of a crowd it waits in the shard's line.
 template <class F>
@@ -383,7 +329,10 @@ void ConnectionList::add(std::shared_ptr<ConnectionFigures> figures, ConnectionH
   state_->by_user.add(info.user, entry);
   state_->by_vhost.add(info.vhost, entry);
   state_->by_name.add(info.name, entry);
-  if (!state_->alarms.empty()) state_->tell_alarms(info.id, home);
+  if (state_->alarms.empty()) return;
+  home.shard().post([&home, id = info.id] {
+    if (auto* connection = ConnectionImpl::find(home, id)) connection->read_alarms();
+  });
 }
 
 void ConnectionList::remove(ConnectionId id) {

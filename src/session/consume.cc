@@ -89,7 +89,7 @@ void Channel::consume_answered(ConsumerId id, const QueueReply& reply, bool no_w
   Consumer* consumer = connection_.find_consumer(id);
   if (!consumer || consumer->channel != this) return;
   if (reply.error) {
-    end_consumer(*consumer, false);
+    end_consumer(*consumer);
     connection_.drop_consumer(id);
     return connection_.fail(this, *reply.error, method_id::basic_consume);
   }
@@ -115,8 +115,7 @@ void Channel::on(const method::BasicCancel& m) {
                                [id, no_wait = m.no_wait, connection = &connection_,
                                 tag = consumer.tag](Channel* channel, const QueueReply&) {
                                  Consumer* left = connection->find_consumer(id);
-                                 if (left && left->channel)
-                                   left->channel->end_consumer(*left, false);
+                                 if (left && left->channel) left->channel->end_consumer(*left);
                                  connection->drop_consumer(id);
                                  if (channel && !no_wait)
                                    connection->send(channel->number, method::BasicCancelOk{tag});
@@ -125,28 +124,22 @@ void Channel::on(const method::BasicCancel& m) {
 }
 
 /// From here on nothing is delivered to it: what still comes is given back. The connection keeps it
-/// until the queue has confirmed the cancel (tell_queue: asked for here).
-void Channel::end_consumer(Consumer& consumer, bool tell_queue) {
-  granted_out_ -= std::min<uint64_t>(granted_out_, consumer.granted);
-  consumer.granted = 0;
+/// until the queue has confirmed the cancel.
+void Channel::end_consumer(Consumer& consumer) {
+  forget_credit(consumer);
   consumer.channel = nullptr;
-  std::erase(waiting_, consumer.id);
+  consumer.in_channel_sweep.unlink();
+  consumer.in_connection_sweep.unlink();
   consumers_.erase(consumer.tag);
   connection_.touch(*this);
-  if (!tell_queue) return;
-  const uint64_t token =
-      connection_.expect_reply([id = consumer.id, connection = &connection_](const QueueReply&) {
-        connection->drop_consumer(id);
-      });
-  consumer.queue.handle->cancel(consumer.id, connection_.requester(), token);
 }
 
 void Channel::on_cancelled(Consumer& consumer) {
   const ConsumerId id = consumer.id;
-  if (connection_.client_takes_cancel()) {
+  if (connection_.client_takes_cancel() && open() && !connection_.released()) {
     connection_.send(number, method::BasicCancel{consumer.tag, true});
   }
-  end_consumer(consumer, false);
+  end_consumer(consumer);
   connection_.drop_consumer(id);
 }
 

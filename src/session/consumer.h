@@ -1,5 +1,6 @@
 #pragma once
 
+#include <boost/intrusive/list.hpp>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -43,11 +44,21 @@ struct ChannelConsumer {
   bool running = false;  // consume-ok was given
   bool paused = false;   // as the queue was told
   bool limited = false;  // channel-limited: gets only what it was granted
-  bool wants_credit = false;
   uint32_t granted = 0;                // not used yet
   std::shared_ptr<Farewell> farewell;  // waits for it
   std::optional<uint64_t>
       timeout_ms;  // its own x-consumer-timeout; 0: none, whatever the queue's is
+
+  using SweepHook = boost::intrusive::list_member_hook<
+      boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
+  SweepHook in_channel_sweep, in_connection_sweep;
+  boost::intrusive::list_member_hook<> in_credit_line;
 };
+
+/// The consumers of a channel that want credit, in the order in which they asked.
+using CreditLine = boost::intrusive::list<
+    ChannelConsumer,
+    boost::intrusive::member_hook<ChannelConsumer, boost::intrusive::list_member_hook<>,
+                                  &ChannelConsumer::in_credit_line>>;
 
 }  // namespace tarry

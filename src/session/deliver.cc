@@ -42,6 +42,9 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     consumer.granted -= used;
     granted_out_ -= std::min<uint64_t>(granted_out_, used);
   }
+  // The sweep may not have reached this one yet.
+  if ((paused_ || connection_.outbound_full()) && !consumer.paused) [[unlikely]]
+    pause_consumer(consumer);
   connection_.touch(*this);
 }
 
@@ -50,17 +53,20 @@ void Channel::send_file(BodyFile& file, uint64_t tag) {
 }
 
 void Channel::pause_consumers() {
-  const bool pause =
-      unacked_.takes_too_much_memory() || connection_.outbound_full() || !flow_active_;
-  if (pause == paused_) return;  // there may be many of them, and this is asked in each turn
-  paused_ = pause;
-  for (auto& [tag, consumer] : consumers_) pause_consumer(*consumer);
+  const bool pause = unacked_.takes_too_much_memory() || !flow_active_;
+  if (std::exchange(paused_, pause) != pause) pause_sweep_.turn_around();
+  if (pause_sweep_.finished()) return;
+  pause_sweep_.advance([this](Consumer& consumer) { pause_consumer(consumer); });
+  if (!pause_sweep_.finished()) come_back();
 }
 
 void Channel::pause_consumer(Consumer& consumer) {
-  if (!consumer.running || consumer.paused == paused_) return;
-  consumer.paused = paused_;
-  consumer.queue.handle->set_paused(consumer.id, paused_);
+  if (!consumer.running) return;
+  pause_sweep_.note_told(consumer);
+  connection_.note_pause_told(consumer);
+  const bool pause = paused_ || connection_.outbound_full();
+  if (std::exchange(consumer.paused, pause) != pause)
+    consumer.queue.handle->set_paused(consumer.id, pause);
 }
 
 // The connection's part.
@@ -85,14 +91,20 @@ void ConnectionImpl::on_deliver(ConsumerId id, std::span<const Delivery> batch) 
   if (!consumer) return;  // gone with its queue
   flush_later();
   consumer->queue.read_limits();
-  if (consumer->channel) {
-    consumer->channel->deliver(*consumer, batch);
-    delivered_up_to_ = port_.outbound().appended();
-    return;
-  }
+  if (!consumer->channel || !consumer->channel->open() || released_ || peer_lost_ ||
+      figures_->close_ordered.load(std::memory_order_relaxed)) [[unlikely]]
+    return refuse_deliveries(*consumer, batch);
+  consumer->channel->deliver(*consumer, batch);
+  delivered_up_to_ = port_.outbound().appended();
+}
+
+/// The consumer is about to go, and its queue may not hear of that for some turns. A message must
+/// not use up its attempts on one such consumer after the other.
+void ConnectionImpl::refuse_deliveries(Consumer& consumer, std::span<const Delivery> batch) {
+  if (!std::exchange(consumer.paused, true)) consumer.queue.handle->set_paused(consumer.id, true);
   for (const Delivery& d : batch) {
-    queues_.settle(consumer->queue, Outcome::not_delivered,
-                   {Run{d.position, 1}, d.lane, d.counter, id, d.record.body.size()});
+    queues_.settle(consumer.queue, Outcome::not_delivered,
+                   {Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()});
   }
 }
 
@@ -140,15 +152,21 @@ void ConnectionImpl::resume_if_read() {
   }
 }
 
-/// At the turn's end, not from within a delivery: a queue would be in the middle of its work.
+/// Pauses the consumers while too much is unsent.
 void ConnectionImpl::check_outbound() {
   const size_t unsent = port_.outbound().unsent_bytes();
   const size_t most = unsent_bytes_max();
   const bool full = outbound_full_ ? unsent >= most / 2 : unsent > most;
-  if (full == outbound_full_) return;
-  outbound_full_ = full;
-  channels_.for_each([](Channel& c) {
-    if (c.open()) c.pause_consumers();
+  if (std::exchange(outbound_full_, full) != full) pause_sweep_.turn_around();
+  if (pause_sweep_.finished() || released_) return;
+  pause_sweep_.advance([](Consumer& consumer) { consumer.channel->pause_consumer(consumer); });
+  if (pause_sweep_.finished() || std::exchange(sweep_in_line_, true)) return;
+  shard().post_slice([home = &home_, id = id_] {
+    ConnectionImpl* connection = find(*home, id);
+    if (!connection) return;
+    connection->sweep_in_line_ = false;
+    connection->spend(kSweptAtOnce);
+    connection->flush_later();
   });
 }
 

@@ -54,6 +54,10 @@ bool parse_amqplain(std::string_view response, Credentials& out) {
   return true;
 }
 
+std::unique_lock<std::mutex> lock_admission(ConnectionList* list) {
+  return list ? std::unique_lock(list->admission) : std::unique_lock<std::mutex>();
+}
+
 PeerError out_of_range(const char* what, uint64_t got, const char* side, uint64_t allowed) {
   return PeerError::connection(
       reply::not_allowed, std::string("negotiated ") + what + " = " + std::to_string(got) + " is " +
@@ -173,8 +177,12 @@ void ConnectionImpl::on(const method::ConnectionTuneOk& m) {
 }
 
 void ConnectionImpl::on(const method::ConnectionOpen& m) {
+  std::unique_lock admission = lock_admission(list_);
   auto vhost = access_.open_vhost(*login_, m.vhost);
-  if (!vhost) return fail(nullptr, vhost.error());
+  if (!vhost) {
+    admission = {};
+    return fail(nullptr, vhost.error());
+  }
   vhost_ = *vhost;
   state_ = State::running;
   deadline_.cancel();
@@ -197,6 +205,7 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   figures_ = std::make_shared<ConnectionFigures>(info);
   announced_ = true;
   if (list_) list_->add(figures_, home_);
+  admission = {};
   send(0, method::ConnectionOpenOk{});
   access_.connection_opened(info);
 }
@@ -222,10 +231,13 @@ void ConnectionImpl::open_channel_method(uint16_t number) {
                                                    std::to_string(channel_max_) + ")"));
   }
   if (!admit_another("channel", channels_.size())) return;
-  if (auto allowed = vhost_->may_open_channel(*login_); !allowed)
-    return fail(nullptr, allowed.error());
-  Channel& opened = channels_.add(std::make_unique<Channel>(*this, number, next_serial_++));
-  figures_->add_channel(opened.figures());
+  auto opened = std::make_unique<Channel>(*this, number, next_serial_++);
+  std::unique_lock admission = lock_admission(list_);
+  const auto allowed = vhost_->may_open_channel(*login_);
+  if (allowed) figures_->add_channel(opened->figures());
+  admission = {};
+  if (!allowed) return fail(nullptr, allowed.error());
+  channels_.add(std::move(opened));
   charge_channels();
   send(number, method::ChannelOpenOk{});
 }

@@ -17,22 +17,36 @@ void Channel::on(const method::BasicQos& m) {
   if (!m.global && !connection_.qos_is_of_the_channel()) {
     prefetch_ = m.prefetch_count;
   } else {
+    const bool was_limited = global_limit_ != 0;
     global_limit_ = m.prefetch_count;
-    const bool limited = global_limit_ != 0;
-    for (auto& [tag, consumer] : consumers_) {
-      if (consumer->limited == limited) continue;
-      consumer->limited = limited;
-      granted_out_ -= std::min<uint64_t>(granted_out_, consumer->granted);
-      consumer->granted = 0;
-      consumer->wants_credit = false;
-      consumer->queue.handle->set_channel_limited(consumer->id, limited);
-    }
-    if (!limited) waiting_.clear();
+    if (was_limited != (global_limit_ != 0)) limit_consumers(!was_limited);
   }
   figures_->prefetch.store(prefetch_, std::memory_order_relaxed);
   figures_->global_prefetch.store(global_limit_, std::memory_order_relaxed);
   connection_.touch(*this);
-  connection_.send(number, method::BasicQosOk{});
+  send_after_chores(method::BasicQosOk{});
+}
+
+void Channel::limit_consumers(bool limited) {
+  std::vector<ConsumerId> ids;
+  ids.reserve(consumers_.size());
+  for (const auto& [tag, consumer] : consumers_) ids.push_back(consumer->id);
+  connection_.start_chore([this, limited, ids = std::move(ids)](int64_t& steps) mutable {
+    for (; !ids.empty() && steps > 0; ids.pop_back(), --steps) {
+      Consumer* consumer = connection_.find_consumer(ids.back());
+      if (!consumer || !consumer->channel) continue;
+      consumer->limited = limited;
+      forget_credit(*consumer);
+      consumer->queue.handle->set_channel_limited(consumer->id, limited);
+    }
+    return ids.empty();
+  });
+}
+
+void Channel::forget_credit(Consumer& consumer) {
+  granted_out_ -= std::min<uint64_t>(granted_out_, consumer.granted);
+  consumer.granted = 0;
+  if (consumer.in_credit_line.is_linked()) waiting_.erase(waiting_.iterator_to(consumer));
 }
 
 uint64_t Channel::credit_left() const {
@@ -41,9 +55,8 @@ uint64_t Channel::credit_left() const {
 }
 
 void Channel::credit_wanted(Consumer& consumer) {
-  if (!consumer.limited || consumer.wants_credit) return;
-  consumer.wants_credit = true;
-  waiting_.push_back(consumer.id);
+  if (!consumer.limited || consumer.in_credit_line.is_linked()) return;
+  waiting_.push_back(consumer);
   connection_.touch(*this);  // granted at the turn's end: a queue is in the middle of its work now
 }
 
@@ -56,15 +69,14 @@ void Channel::credit_returned(Consumer& consumer, uint32_t count) {
 
 /// First come first served, in equal shares.
 void Channel::share_credit() {
-  while (!waiting_.empty() && credit_left() > 0) {
+  for (int64_t served = 0; !waiting_.empty() && credit_left() > 0; ++served) {
+    if (served == kSweptAtOnce) return come_back();
     const uint64_t share = std::max<uint64_t>(1, credit_left() / waiting_.size());
-    Consumer* consumer = connection_.find_consumer(waiting_.front());
-    waiting_.erase(waiting_.begin());
-    if (!consumer || consumer->channel != this || !consumer->limited) continue;
-    consumer->wants_credit = false;
-    consumer->granted += static_cast<uint32_t>(share);
+    Consumer& consumer = waiting_.front();
+    waiting_.pop_front();
+    consumer.granted += static_cast<uint32_t>(share);
     granted_out_ += share;
-    consumer->queue.handle->grant(consumer->id, static_cast<uint32_t>(share));
+    consumer.queue.handle->grant(consumer.id, static_cast<uint32_t>(share));
   }
 }
 

@@ -13,6 +13,7 @@ namespace tarry {
 namespace {
 
 constexpr size_t kCopyOverheadBytes = 32;
+constexpr size_t kTargetsAtOnce = 1024;
 
 /// Digits only, up to 2^32-1 ms.
 bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
@@ -303,6 +304,7 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   if (targets.size() > 1) {
     const size_t bytes = request.route.size() + request.header.size() + request.body.bytes().size();
     connection_.note_copies((targets.size() - 1) * (kCopyOverheadBytes + bytes));
+    if (targets.size() > kTargetsAtOnce) return post_in_slices(targets, request, whole_header);
   }
   if (!routed_.held) [[likely]] {
     for (const auto& queue : targets) queue->publish(request);

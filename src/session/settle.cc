@@ -22,25 +22,43 @@ void Channel::give_back(const UnackedRun& run, Outcome outcome) {
   connection_.queues().settle(*run.queue, outcome, run.settle);
 }
 
+inline void Channel::settle_run(const UnackedRun& run, bool owns_use, Outcome outcome) {
+  if (tx_ && outcome != Outcome::recovered) {
+    if (!owns_use) ++run.queue->uses;
+    return hold_settlement({run, outcome});
+  }
+  give_back(run, outcome);
+  if (owns_use) connection_.queues().release(*run.queue);
+}
+
+void Channel::settle_through(uint64_t tag, Outcome outcome) {
+  constexpr uint64_t kFewDeliveries = 256;
+  const auto settle = [this, outcome](const UnackedRun& run, bool whole) {
+    settle_run(run, whole, outcome);
+  };
+  const bool by_the_message = outcome != Outcome::ack;
+  int64_t slice = kSliceSteps;
+  if (unacked_.count() <= kFewDeliveries || unacked_.reach(tag, by_the_message, slice) == tag)
+    return unacked_.take_through(tag, settle);
+  connection_.start_chore([this, tag, by_the_message, settle](int64_t& steps) {
+    const uint64_t reached = unacked_.reach(tag, by_the_message, steps);
+    unacked_.take_through(reached, settle);
+    connection_.touch(*this);
+    return reached == tag;
+  });
+}
+
 /// basic.ack, nack and reject. Under tx they wait for the commit, and are no longer outstanding
 /// meanwhile. An unknown tag is refused before anything is settled, as RabbitMQ does for `multiple`
 /// too.
 void Channel::settle_tag(uint64_t tag, bool multiple, Outcome outcome) {
-  auto settle = [this, outcome](const UnackedRun& run, bool owns_use) {
-    if (tx_) {
-      if (!owns_use) ++run.queue->uses;
-      return hold_settlement({run, outcome});
-    }
-    give_back(run, outcome);
-    if (owns_use) connection_.queues().release(*run.queue);
-  };
   connection_.touch(*this);
-  if (multiple && tag == 0) return unacked_.take_all(settle);
-  if (multiple && unacked_.contains(tag)) return unacked_.take_through(tag, settle);
+  if (multiple && tag == 0) return settle_through(delivery_tag_, outcome);
+  if (multiple && unacked_.contains(tag)) return settle_through(tag, outcome);
   const bool known =
-      !multiple && unacked_.take_one(tag, [&settle](const UnackedRun& run, int entries) {
+      !multiple && unacked_.take_one(tag, [this, outcome](const UnackedRun& run, int entries) {
         if (entries > 0) ++run.queue->uses;
-        settle(run, entries < 0);
+        settle_run(run, entries < 0, outcome);
       });
   if (!known) {
     connection_.fail(this,
@@ -57,10 +75,7 @@ void Channel::take_back_unsent(uint64_t tag) {
 }
 
 void Channel::recover() {
-  unacked_.take_all([this](const UnackedRun& run, bool whole) {
-    give_back(run, Outcome::recovered);
-    if (whole) connection_.queues().release(*run.queue);
-  });
+  settle_through(delivery_tag_, Outcome::recovered);
   connection_.touch(*this);
 }
 
@@ -70,7 +85,7 @@ void Channel::on(const method::BasicRecover& m) {
                             PeerError::connection(reply::not_implemented, "requeue=false"));
   }
   recover();
-  connection_.send(number, method::BasicRecoverOk{});
+  send_after_chores(method::BasicRecoverOk{});
 }
 
 void Channel::on(const method::BasicRecoverAsync& m) {

@@ -47,25 +47,30 @@ void Channel::check_timeouts(SteadyTime now) {
 }
 
 void ConnectionImpl::watch_timeouts(const Channel& c, const UnackedRun& run) {
-  const auto at = c.timeout_of(run);
-  if (!at || (timeouts_.scheduled() && timeouts_at_ <= *at)) return;
-  timeouts_at_ = *at;
-  shard().timers().schedule(timeouts_, *at);
+  if (const auto at = c.timeout_of(run)) check_timeouts_by(*at);
+}
+
+void ConnectionImpl::check_timeouts_by(SteadyTime at) {
+  if (timeouts_.scheduled() && timeouts_at_ <= at) return;
+  timeouts_at_ = at;
+  shard().timers().schedule(timeouts_, at);
 }
 
 /// Looks at what is out, closes what is due, and comes back for the next; at most once a second.
 void ConnectionImpl::check_timeouts() {
-  const SteadyTime now = shard().steady_now();
-  std::optional<SteadyTime> next;
-  channels_.for_each([&](Channel& c) {
-    if (c.open() && &c != committer_) c.check_timeouts(now);
-    if (!c.open()) return;
-    const auto at = c.next_timeout();
-    if (at && (!next || *at < *next)) next = at;
+  constexpr size_t kRunsPerStep = 128;
+  start_chore([this, numbers = channels_.numbers()](int64_t& steps) mutable {
+    const SteadyTime now = shard().steady_now();
+    for (; !numbers.empty() && steps > 0; numbers.pop_back(), --steps) {
+      Channel* c = channel(numbers.back());
+      if (!c || !c->open()) continue;
+      steps -= static_cast<int64_t>(c->unacked_.run_count() / kRunsPerStep);
+      if (c != committer_) c->check_timeouts(now);
+      const auto at = c->open() ? c->next_timeout() : std::nullopt;
+      if (at) check_timeouts_by(std::max(*at, now.plus_ms(1'000)));
+    }
+    return numbers.empty();
   });
-  if (!next) return;
-  timeouts_at_ = std::max(*next, now.plus_ms(1'000));
-  shard().timers().schedule(timeouts_, timeouts_at_);
 }
 
 }  // namespace tarry

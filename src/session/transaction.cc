@@ -1,3 +1,4 @@
+#include <unordered_set>
 #include <utility>
 
 #include "session/channel.h"
@@ -85,7 +86,7 @@ void Channel::on(const method::TxCommit&) {
 
 void Channel::commit_slice() {
   HeldPublishes& held = tx_->publishes;
-  for (uint64_t bytes = 0; bytes < kCommitSliceBytes;) {
+  for (uint64_t bytes = 0; bytes < kCommitSliceBytes && !connection_.has_chores();) {
     const auto next = held.take();
     tx_->update_charge();
     if (!next && held.count() == 0) {
@@ -143,7 +144,7 @@ void ConnectionImpl::set_committer(Channel* c) {
 
 bool ConnectionImpl::may_commit_more() const {
   // Returned messages must not pile up for a client that does not read them.
-  return !held_up_ &&
+  return !held_up_ && !has_chores() &&
          (ending() || port_.outbound().appended() <= unread_from() + unread_bytes_max());
 }
 
@@ -163,38 +164,49 @@ void Channel::continue_commit() {
             " publishes were refused by their queues, so the acknowledgements were not applied"),
         method_id::tx_commit);
   }
+  commit_settlements();
+}
+
+void Channel::commit_settlements() {
+  struct Progress {
+    std::vector<Transaction::Settlement> settlements;
+    std::vector<std::shared_ptr<QueueHandle>> queues;
+    std::unordered_set<const QueueHandle*> known;
+    size_t settled = 0, asked = 0;
+  };
+  const auto work = std::make_shared<Progress>();
+  work->settlements = tx_->take_settlements();
   tx_->syncing = true;
-  std::vector<Transaction::Settlement> settlements;
-  settlements.swap(tx_->settlements);
-  tx_->settled_deliveries = 0;
-  tx_->word_bytes = 0;
-  tx_->update_charge();
-  std::vector<std::shared_ptr<QueueHandle>> queues;
-  for (const auto& s : settlements) {
-    if (s.word) {
-      send_word(s.run, *s.word);
-    } else {
-      give_back(s.run, s.outcome);
+  tx_->syncs_left = 1;  // for the chore itself
+  connection_.start_chore([this, work](int64_t& steps) {
+    constexpr uint32_t kMessagesPerStep = 16;
+    for (; work->settled < work->settlements.size(); ++work->settled) {
+      if (steps <= 0) return false;
+      const Transaction::Settlement& s = work->settlements[work->settled];
+      s.word ? send_word(s.run, *s.word) : give_back(s.run, s.outcome);
+      const auto& queue = s.run.queue->handle;
+      if (work->known.insert(queue.get()).second) work->queues.push_back(queue);
+      connection_.queues().release(*s.run.queue);
+      steps -= 1 + (s.outcome == Outcome::ack ? 0 : s.run.count() / kMessagesPerStep);
     }
-    if (std::find(queues.begin(), queues.end(), s.run.queue->handle) == queues.end()) {
-      queues.push_back(s.run.queue->handle);
+    connection_.queues().flush();
+    for (; work->asked < work->queues.size(); ++work->asked, --steps) {
+      if (steps <= 0) return false;
+      ++tx_->syncs_left;
+      // A queue that is gone has nothing left to be durable, so an error counts too.
+      const uint64_t token =
+          connection_.expect_reply(*this, false, [](Channel* channel, const QueueReply&) {
+            if (channel) channel->note_synced();
+          });
+      work->queues[work->asked]->sync(connection_.requester(), token);
     }
-    connection_.queues().release(*s.run.queue);
-  }
-  connection_.queues().flush();
-  tx_->syncs_left = queues.size();
-  if (queues.empty()) return commit_done();
-  for (const auto& queue : queues) {
-    const uint64_t token =
-        connection_.expect_reply(*this, false, [](Channel* channel, const QueueReply&) {
-          // A queue that is gone has nothing left to be durable.
-          if (channel && channel->tx_ && channel->tx_->syncs_left > 0 &&
-              --channel->tx_->syncs_left == 0) {
-            channel->commit_done();
-          }
-        });
-    queue->sync(connection_.requester(), token);
-  }
+    if (connection_.open_channel(number, serial)) note_synced();
+    return true;
+  });
+}
+
+void Channel::note_synced() {
+  if (--tx_->syncs_left == 0) commit_done();
 }
 
 void Channel::commit_done() {
@@ -210,19 +222,16 @@ void Channel::on(const method::TxRollback&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   (void)std::exchange(tx_->publishes, {});  // an assignment would keep the buffers
-  // The consumer timeout has not watched these deliveries while they were settled.
-  for (const auto& s : tx_->settlements) connection_.watch_timeouts(*this, s.run);
-  rollback_settlements();
-  connection_.touch(*this);
-  connection_.send(number, method::TxRollbackOk{});
-}
-
-/// They become unacknowledged again, at their place.
-void Channel::rollback_settlements() {
-  for (const auto& s : std::exchange(tx_->settlements, {})) unacked_.put_back(s.run);
-  tx_->settled_deliveries = 0;
-  tx_->word_bytes = 0;
-  tx_->update_charge();
+  connection_.start_chore([this, left = tx_->take_settlements()](int64_t& steps) mutable {
+    for (; !left.empty() && steps > 0; left.pop_back(), --steps) {
+      // The consumer timeout has not watched these deliveries while they were settled.
+      connection_.watch_timeouts(*this, left.back().run);
+      unacked_.put_back(left.back().run);
+    }
+    connection_.touch(*this);
+    return left.empty();
+  });
+  send_after_chores(method::TxRollbackOk{});
 }
 
 }  // namespace tarry

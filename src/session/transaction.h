@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "session/held_publishes.h"
@@ -29,6 +30,12 @@ struct Transaction {
     return settlements.capacity() * sizeof(Settlement) + word_bytes;
   }
   void update_charge() { charge.set(publishes.memory_bytes() + settlement_bytes()); }
+  std::vector<Settlement> take_settlements() {
+    std::vector<Settlement> taken = std::exchange(settlements, {});
+    settled_deliveries = word_bytes = 0;
+    update_charge();
+    return taken;
+  }
 
   // While tx.commit waits:
   bool committing = false;   // from tx.commit to commit-ok

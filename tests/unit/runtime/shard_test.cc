@@ -14,6 +14,7 @@
 
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
@@ -336,6 +337,43 @@ TEST(Shard, AHookThatAlwaysComesBackDoesNotStopTheShard) {
   EXPECT_GE(first, 1);
   shard.run_turn_for_test();
   EXPECT_GT(calls, first);
+}
+
+TEST(Shard, SlicesWaitUntilAnotherShardHasRunTheirMail) {
+  ManualClock clock;
+  Shard sender(ShardId(0), clock);
+  Shard receiver(ShardId(1), clock);
+  int64_t sent = 0, received = 0;
+  sender.post([&] {
+    repeat_in_slices(sender, 1, [&] {
+      receiver.post([&] { ++received; });
+      return ++sent < 10 * kSliceSteps;
+    });
+  });
+  while (received < 10 * kSliceSteps) {
+    ASSERT_TRUE(sender.run_turn_for_test());
+    while (sender.run_turn_for_test()) {
+    }
+    ASSERT_LE(sent - received, 2 * kSliceSteps);
+    receiver.run_turn_for_test();
+  }
+}
+
+TEST(Shard, ACrowdOfTimersIsSpreadOverTurnsAndKeepsItsOrder) {
+  ManualClock clock;
+  Shard shard(ShardId(0), clock);
+  std::vector<std::unique_ptr<Timer>> timers;
+  int fired = 0;
+  for (int i = 0; i < 1000; ++i) {
+    timers.push_back(std::make_unique<Timer>([&fired, i] { EXPECT_EQ(fired++, i); }));
+    shard.timers().schedule(*timers.back(), clock.steady_now().plus_ms(1 + i / 7));
+  }
+  clock.advance_ms(1000);
+  shard.run_turn_for_test();
+  EXPECT_LT(fired, 500);
+  while (shard.run_turn_for_test()) {
+  }
+  EXPECT_EQ(fired, 1000);
 }
 
 TEST(Shard, AHookThatIsDestroyedLeaves) {

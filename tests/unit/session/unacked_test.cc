@@ -42,7 +42,7 @@ TEST(Unacked, OneOutOfTheMiddleSplitsTheRun) {
   EXPECT_TRUE(u.contains(2));
   EXPECT_TRUE(u.contains(4));
   std::vector<std::pair<uint32_t, uint32_t>> parts;
-  u.take_all([&](const UnackedRun& run, bool) {
+  u.take_through(UINT64_MAX, [&](const UnackedRun& run, bool) {
     parts.push_back({run.settle.run.first.ordinal, run.count()});
   });
   EXPECT_EQ(parts, (std::vector<std::pair<uint32_t, uint32_t>>{{1, 2}, {4, 2}}));
@@ -111,13 +111,27 @@ TEST(Unacked, AgreesWithAModelOverRandomOrders) {
       ASSERT_EQ(u.count(), model.size()) << "seed " << seed;
       ASSERT_GE(entries, 0);
     }
-    u.take_all([&](const UnackedRun& run, bool whole) {
+    u.take_through(UINT64_MAX, [&](const UnackedRun& run, bool whole) {
       entries -= whole;
       take(run);
     });
     ASSERT_TRUE(model.empty());
     ASSERT_EQ(entries, 0) << "a use of a queue would leak";
   }
+}
+
+TEST(Unacked, ASplitFarFromTheEndKeepsTheOrder) {
+  Unacked u;
+  for (uint32_t tag = 1; tag <= 9; ++tag) u.push(one(tag, tag));
+  for (uint32_t tag = 10; tag < 200; ++tag) u.push(one(tag, 2 * tag));
+  for (const uint64_t tag : {3, 6}) ASSERT_TRUE(u.take_one(tag, [](const UnackedRun&, int) {}));
+  EXPECT_FALSE(u.contains(6));
+  std::vector<std::pair<uint64_t, uint32_t>> parts;
+  for (const uint64_t tag : {7, 10}) {
+    u.take_through(
+        tag, [&](const UnackedRun& run, bool) { parts.emplace_back(run.first_tag, run.count()); });
+  }
+  EXPECT_EQ(parts, (decltype(parts){{1, 2}, {4, 2}, {7, 1}, {8, 2}, {10, 1}}));
 }
 
 }  // namespace

@@ -1,0 +1,98 @@
+#include "session/channel_ending.h"
+
+#include <algorithm>
+
+#include "session/connection_impl.h"
+
+namespace tarry {
+namespace {
+
+// These include what the queue does. The second cancel may delete it.
+constexpr int64_t kCancelSteps = 2, kDeletingCancelSteps = 8;
+
+}  // namespace
+
+/// All consumers go first, so that nothing that goes back is delivered to these channels again.
+bool ChannelEnding::operator()(int64_t& steps) {
+  for (; without_consumers_ < channels_.size(); ++without_consumers_, --steps) {
+    if (steps <= 0 || !end_consumers(*channels_[without_consumers_], steps)) return false;
+  }
+  for (; without_deliveries_ < channels_.size(); ++without_deliveries_, --steps) {
+    if (steps <= 0 || !give_back(*channels_[without_deliveries_], steps)) return false;
+  }
+  connection_.queues().flush();
+  for (; !cancelled_last_.empty(); cancelled_last_.pop_back(), steps -= kDeletingCancelSteps) {
+    if (steps <= 0) return false;
+    if (ChannelConsumer* consumer = connection_.find_consumer(cancelled_last_.back()))
+      cancel(*consumer);
+  }
+  // After close-ok, other clients must find the messages back in their queues. A shard runs our
+  // commands in order, so the answer of one queue is true for all queues of its shard.
+  for (const auto& queue : remote_) {
+    ++farewell_->left;
+    const uint64_t token = connection_.expect_reply(
+        [farewell = farewell_](const QueueReply&) { farewell->one_left(); });
+    queue->stat(false, connection_.requester(), token);
+  }
+  return true;
+}
+
+bool ChannelEnding::end_consumers(Channel& channel, int64_t& steps) {
+  channel.stop();
+  for (; !channel.consumers_.empty(); steps -= kCancelSteps) {
+    if (steps <= 0) return false;
+    ChannelConsumer& consumer = *channel.consumers_.begin()->second;
+    channel.end_consumer(consumer);
+    if (consumer.queue.handle->identity.auto_delete) {
+      cancelled_last_.push_back(consumer.id);
+    } else {
+      cancel(consumer);
+    }
+  }
+  return true;
+}
+
+/// The connection keeps the consumer until the queue has answered.
+void ChannelEnding::cancel(ChannelConsumer& consumer) {
+  if (farewell_) {
+    consumer.farewell = farewell_;
+    ++farewell_->left;
+  }
+  const uint64_t token =
+      connection_.expect_reply([id = consumer.id, connection = &connection_](const QueueReply&) {
+        connection->drop_consumer(id);
+      });
+  consumer.queue.handle->cancel(consumer.id, connection_.requester(), token);
+}
+
+bool ChannelEnding::give_back(Channel& channel, int64_t& steps) {
+  connection_.touch(channel);
+  if (channel.tx_) {
+    for (auto& held = channel.tx_->settlements; !held.empty(); held.pop_back(), --steps) {
+      if (steps <= 0) return false;
+      channel.unacked_.put_back(held.back().run);
+    }
+    channel.tx_.reset();
+  }
+  const uint64_t reached = channel.unacked_.reach(channel.delivery_tag_, true, steps);
+  channel.unacked_.take_through(reached, [&](const UnackedRun& run, bool whole) {
+    note_queue(run.queue->handle);
+    const auto timeout = channel.timed_out_at_ ? channel.timeout_of(run) : std::nullopt;
+    const bool timed_out = timeout && *timeout <= *channel.timed_out_at_;
+    channel.give_back(run, timed_out ? Outcome::timed_out : Outcome::channel_closed);
+    if (whole) connection_.queues().release(*run.queue);
+  });
+  // The channel may leave the connection's list before the turn ends, and the totals of closed
+  // channels are taken from its figures then.
+  channel.publish_figures();
+  return channel.unacked_.count() == 0;
+}
+
+void ChannelEnding::note_queue(const std::shared_ptr<QueueHandle>& queue) {
+  const Shard* shard = &queue->shard();
+  if (!farewell_ || shard == &connection_.shard()) return;
+  const auto is_there = [shard](const auto& other) { return &other->shard() == shard; };
+  if (std::ranges::none_of(remote_, is_there)) remote_.push_back(queue);
+}
+
+}  // namespace tarry

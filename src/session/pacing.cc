@@ -1,0 +1,98 @@
+// Keeps one connection, or a crowd of them, from making a turn long (docs/flow-control.md).
+#include <utility>
+
+#include "session/connection_impl.h"
+
+namespace tarry {
+namespace {
+
+// The first method of a turn also pays for the socket calls.
+constexpr int64_t kMethodSteps = 4, kFirstMethodSteps = 12;
+// An established connection may do this much in a turn although the shard has no room.
+constexpr int64_t kLightSteps = 64;
+// A client that reconnects sends about this many methods before it gets to work.
+constexpr uint32_t kNewcomerMethods = 16;
+
+bool is_goodbye(uint32_t method) {
+  return method == method_id::connection_close || method == method_id::connection_close_ok ||
+         method == method_id::channel_close;
+}
+
+}  // namespace
+
+void ConnectionImpl::spend(int64_t steps) {
+  turn_steps_ += steps;
+  shard().spend(steps);
+}
+
+// -- Methods
+
+bool ConnectionImpl::admit_method() {
+  if (std::exchange(turn_number_, shard().turn_number()) != shard().turn_number()) turn_steps_ = 0;
+  const bool newcomer = methods_taken_ < kNewcomerMethods && !publisher_;
+  int64_t most = kSliceSteps;
+  if (!served_ && !shard().has_room()) most = newcomer || is_goodbye(method_) ? 0 : kLightSteps;
+  if (turn_steps_ >= most) {
+    join_line();
+    return false;
+  }
+  spend(turn_steps_ == 0 ? kFirstMethodSteps : kMethodSteps);
+  if (newcomer) ++methods_taken_;
+  return true;
+}
+
+void ConnectionImpl::join_line() {
+  if (std::exchange(in_line_, true)) return;
+  begin_wait();
+  shard().note_postponed();
+  shard().post_slice([home = &home_, id = id_] {
+    if (ConnectionImpl* connection = find(*home, id)) connection->leave_line();
+  });
+}
+
+void ConnectionImpl::leave_line() {
+  in_line_ = false;
+  served_ = true;
+  turn_steps_ = 0;
+  end_wait();
+  if (peer_lost_) return continue_ending();
+  port_.offer_input();
+}
+
+// -- Chores
+
+void ConnectionImpl::start_chore(Chore chore) {
+  chores_.push_back(std::move(chore));
+  if (chores_.size() == 1) run_chores(kSliceSteps);
+}
+
+void ConnectionImpl::after_chores(const std::function<void()>& then) {
+  if (chores_.empty()) return then();
+  chores_.emplace_back([then](int64_t&) {
+    then();
+    return true;
+  });
+}
+
+/// A chore stays in the list while it runs, so one that it starts is only appended.
+void ConnectionImpl::run_chores(int64_t steps) {
+  const int64_t allowed = steps;
+  while (!chores_.empty() && chores_.front()(steps)) chores_.pop_front();
+  spend(allowed - steps);
+  queues_.flush();
+  flush_later();
+  if (chores_.empty()) {
+    if (!std::exchange(waits_for_chores_, false)) return;
+    if (committer_) touch(*committer_);
+    return end_wait();
+  }
+  if (!std::exchange(waits_for_chores_, true)) {
+    begin_wait();
+    update_reading();
+  }
+  shard().post_slice([home = &home_, id = id_] {
+    if (ConnectionImpl* connection = find(*home, id)) connection->run_chores(kSliceSteps);
+  });
+}
+
+}  // namespace tarry
