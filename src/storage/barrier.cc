@@ -199,14 +199,17 @@ void Barrier::apply(BarrierLink& link, Submission& submission) {
 
 FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream) {
   const LogStream::Range range = stream.unwritten_range();
+  // A start removes all transient files, so their names need no sync.
+  std::set<std::string> never_synced;
+  std::set<std::string>& directories = files.durable ? link.directories : never_synced;
   bool created = false;
   FileError error = stream.write(created);
   if (missing(error)) {
-    error = make_directories(files_, options_.data_dir, files.directory(), link.directories);
+    error = make_directories(files_, options_.data_dir, files.directory(), directories);
     if (error) return error;
     error = stream.write(created);
   }
-  if (created) link.directories.insert(files.directory());
+  if (created) directories.insert(files.directory());
   if (!error) note_file_write(files, &stream == &files.acks(), range);
   return error;
 }

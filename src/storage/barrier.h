@@ -47,6 +47,7 @@ struct Submission {
   uint64_t epoch = 0;    // 0: only a part of what the shard has
   bool sync = false;     // somebody waits
   bool durable = false;  // owes a sync at level fsync
+  bool new_spill_file = false;  // It gives a transient log its file.
   std::vector<BarrierCall> calls;
 };
 

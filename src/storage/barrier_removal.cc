@@ -9,6 +9,7 @@ namespace tarry {
 namespace {
 
 constexpr uint64_t kSyncedForPoolMax = uint64_t{1} << 20;
+constexpr uint32_t kUnlinksPerRound = 2;
 
 JournalRecord removal_of(const SegmentFiles& files) {
   return {.kind = JournalKind::remove_segment,
@@ -35,6 +36,8 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
     journal_.append(removal_of(*files));
     return mark_unsynced(link);
   }
+  if (!files->durable && unlinks_in_round_ >= kUnlinksPerRound)
+    return files->records().unlink_later(*options_.pool);  // A transient segment has no ack log.
   const bool has_acks = files->acks().on_disk() || files->journaled;
   FileError error = has_acks ? files->acks().retire() : FileError{};
   const bool marked = has_acks && !error;
@@ -61,7 +64,6 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
 
 /// Confirms wait for the round, so it leaves large files and mass removals to another thread.
 FileError Barrier::unlink(LogStream& stream) {
-  constexpr uint32_t kUnlinksPerRound = 2;
   constexpr uint64_t kUnlinkedBytesMax = uint64_t{1} << 20;
   const bool is_slow = stream.end() > kUnlinkedBytesMax || ++unlinks_in_round_ > kUnlinksPerRound;
   return stream.unlink_all(is_slow ? options_.pool.get() : nullptr);

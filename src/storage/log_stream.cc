@@ -226,6 +226,12 @@ FileError LogStream::unlink_all(SegmentPool* discard_to) {
   return first_error;
 }
 
+void LogStream::unlink_later(SegmentPool& pool) {
+  cached_.clear();
+  for (uint32_t part = 0; part <= parts_.back().index; ++part)
+    pool.unlink_later(part_name(base_, header_.ack_log, part));
+}
+
 LogStream::Reader LogStream::reader(uint64_t offset) {
   std::lock_guard lock(mutex_);
   size_t i = parts_.size() - 1;

@@ -99,6 +99,8 @@ class LogStream {
   /// Unlinks all parts, last what retire() renamed. Missing ones are fine. `discard_to` may
   /// take the files and unlink them later.
   [[nodiscard]] FileError unlink_all(SegmentPool* discard_to = nullptr);
+  /// Leaves all parts to SegmentPool::unlink_later().
+  void unlink_later(SegmentPool& pool);
   bool on_disk() const { return on_disk_; }
   /// Any thread, as reading.
   bool single_part() {

@@ -56,6 +56,14 @@ bool SegmentPool::discard(const std::string& path) {
   return true;
 }
 
+void SegmentPool::unlink_later(std::string path) {
+  aside_([this, path = std::move(path)] {
+    const FileError error = files_.unlink(path);
+    if (error && error != boost::system::errc::no_such_file_or_directory)
+      log_for("storage")->warn("could not unlink {}: {}", path, error.message());
+  });
+}
+
 /// Each task unlinks one file, so that other work on the same thread does not wait for all of them.
 void SegmentPool::unlink_next_discarded() {
   std::unique_lock lock(mutex_);

@@ -35,6 +35,9 @@ class SegmentPool {
   /// Moves a file into the pool's directory and unlinks it on the other thread, because freeing its
   /// blocks can take many milliseconds. Returns false if the caller has to unlink it.
   bool discard(const std::string& path);
+  /// Unlinks a file on the other thread. Its name must never be used again, and a start must remove
+  /// it if it is still there.
+  void unlink_later(std::string path);
   /// No start will find the file under its old name.
   void prepare(const std::string& name);
   /// Gives a file the name `path`; false: there is none.

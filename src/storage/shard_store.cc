@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <utility>
 
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
@@ -14,6 +15,8 @@ constexpr int64_t kHandOverMs = 20;
 constexpr int64_t kLazyMs = 200;
 constexpr size_t kTicksPerTurn = 512;
 constexpr size_t kSpillsAtOnce = 128;
+// Confirms wait while the barrier makes a directory and a file, which takes about 0.2 ms.
+constexpr size_t kNewSpillFilesMax = 8;
 constexpr uint64_t kRestingBytesMin = 32u << 10;
 
 }  // namespace
@@ -43,6 +46,7 @@ ShardStore::ShardStore(Store& store, Shard& shard)
 
 ShardStore::~ShardStore() {
   *alive_ = nullptr;
+  note_behind_with_spills(false);
   if (!dirty_.empty() || !calls_.empty()) submit(true);
   impl().barrier->detach(link_);
   // Reads on their way post to the shard, which may end right after this.
@@ -149,8 +153,10 @@ bool ShardStore::memory_short() const {
 }
 
 bool ShardStore::disk_is_behind() const {
-  return store_.impl().unsynced_bytes.load(std::memory_order_relaxed) >
-         std::min(store_.options().tail_memory_bytes, store_.impl().barrier->backlog_bytes_max());
+  const Store::Impl& all = store_.impl();
+  const bool spills_wait = all.shards_behind_with_spills.load(std::memory_order_relaxed) > 0;
+  return (spills_wait ? all.tail_bytes : all.unsynced_bytes).load(std::memory_order_relaxed) >
+         std::min(store_.options().tail_memory_bytes, all.barrier->backlog_bytes_max());
 }
 
 std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
@@ -195,10 +201,16 @@ void ShardStore::submit(bool sync) {
   send(std::move(submission));
 }
 
-void ShardStore::submit_some(LogState& log) {
+void ShardStore::submit_some(LogState& log, bool new_spill_file) {
   auto submission = std::make_unique<Submission>();
   submission->durable = log.hand_over(*submission);
-  if (!submission->calls.empty()) send(std::move(submission));
+  if (submission->calls.empty()) return;
+  if (new_spill_file) {
+    submission->new_spill_file = true;
+    // Submissions come back in order, and the next spills must not wait for a lazy sync.
+    submission->sync = ++new_spill_files_ == kNewSpillFilesMax;
+  }
+  send(std::move(submission));
 }
 
 void ShardStore::hand_over_now(LogState& log) { submit_some(log); }
@@ -232,10 +244,11 @@ void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
       }
     }
     passed_ = std::max(passed_, submission->epoch);
+    if (submission->new_spill_file) --new_spill_files_;
   }
   if (sync_outstanding_ && passed_ >= submitted_sync_) sync_outstanding_ = false;
   run_waiters();
-  if (!waiters_.empty()) wake();
+  if (!waiters_.empty() || behind_with_spills_) wake();
 }
 
 void ShardStore::run_waiters() {
@@ -252,10 +265,18 @@ void ShardStore::sweep_logs() {
 
 /// Writes out what may stay in memory only while there is plenty of it.
 void ShardStore::relieve_memory() {
-  for (LogState* log : spillable_.take(kSpillsAtOnce)) {
-    submit_some(*log);
-    list_sweep(*log);
+  const size_t count = std::min(spillable_.size(), kSpillsAtOnce);
+  for (size_t n = 0; n < count && new_spill_files_ < kNewSpillFilesMax; ++n) {
+    LogState& log = *spillable_.take(1).front();
+    submit_some(log,
+                !log.options.durable && !log.segments.empty() && !log.segments.back()->has_files);
+    list_sweep(log);
   }
+}
+
+void ShardStore::note_behind_with_spills(bool behind) {
+  if (std::exchange(behind_with_spills_, behind) == behind) return;
+  behind ? ++impl().shards_behind_with_spills : --impl().shards_behind_with_spills;
 }
 
 void ShardStore::on_turn_end() {
@@ -267,7 +288,9 @@ void ShardStore::on_turn_end() {
     if (log->urgent) submit_some(*log);
   }
   // The sweeps that follow each slice bring this function back for the next one.
-  if (spillable_.in_pass() || (!spillable_.empty() && memory_short())) relieve_memory();
+  const bool spills = !spillable_.empty() && memory_short();
+  if (spills) relieve_memory();
+  note_behind_with_spills(spills && !spillable_.empty() && new_spill_files_ >= kNewSpillFilesMax);
   age_due_ |= memory_short();  // disk_is_behind() counts only what was handed over
   bool waited_for = !waiters_.empty() && !sync_outstanding_;
   if (waited_for || (age_due_ && (!dirty_.empty() || !calls_.empty()))) submit(waited_for);

@@ -71,12 +71,13 @@ class ShardStore : public TurnHook {
   friend struct ShardStoreTest;
   void wake() { shard_.at_turn_end(TurnStage::storage, *this); }
   void submit(bool sync);
-  void submit_some(LogState& log);
+  void submit_some(LogState& log, bool new_spill_file = false);
   void send(std::unique_ptr<Submission> submission);
   void take_back(std::vector<std::unique_ptr<Submission>> done);
   void run_waiters();
   void sweep_logs();
   void relieve_memory();
+  void note_behind_with_spills(bool behind);
   void on_age_timer();
   void on_lazy_timer();
   void arm_timers();
@@ -101,6 +102,8 @@ class ShardStore : public TurnHook {
   std::unordered_set<LogState*> resting_;
   std::vector<BarrierCall> calls_;  // removals and the like
   bool calls_durable_ = false;
+  size_t new_spill_files_ = 0;  // that the barrier has not given back yet
+  bool behind_with_spills_ = false;
 
   Ticket epoch_ = 1, passed_ = 0, submitted_sync_ = 0;
   bool owes_ = false;

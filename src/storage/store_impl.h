@@ -87,6 +87,8 @@ struct Store::Impl {
   std::atomic<uint64_t> tail_bytes{0};
   /// Of them, records that the barrier has and that are not durable yet.
   std::atomic<uint64_t> unsynced_bytes{0};
+  /// The shards that have more logs to spill than they may hand over.
+  std::atomic<uint32_t> shards_behind_with_spills{0};
   /// Above every segment number of a log that was destroyed: its names may still be on the way out.
   std::atomic<uint32_t> segment_floor{0};
   uint64_t journal_damage = 0;  // the number of findings at the start

@@ -40,6 +40,11 @@ def filled_queues(message_bytes: int, trial: Trial, size: int) -> None:
     expect_queues(trial, 0)
 
 
+def count_segment_files(trial: Trial) -> int:
+    folders = os.walk(os.path.join(trial.broker.dir, "data", "queues"))
+    return sum(name.endswith(".seg") for _, _, names in folders for name in names)
+
+
 def long_queue(trial: Trial, size: int) -> None:
     client = trial.connect()
     client.call_all([declare_queue("q", DURABLE)])
@@ -47,7 +52,7 @@ def long_queue(trial: Trial, size: int) -> None:
         fill(trial.connect(), ["q"], size, 1000, trial.workers)
         with trial.step(label):
             client.call_all([request])
-            until(lambda: trial.broker.disk_mib() < 100 + size / 10_000, "the disk space is not given back")
+            until(lambda: count_segment_files(trial) <= 2 * trial.workers + 1, "the segments are not removed")
     expect_queues(trial, 0)
 
 

@@ -1,6 +1,7 @@
 // Work for many logs, segments or definitions is done in slices, and nobody waits for removals.
 #include <future>
 
+#include "storage/chunk.h"
 #include "storage/journal_index.h"
 #include "storage/rocks_stores.h"
 #include "unit/storage/log_fixture.h"
@@ -59,6 +60,30 @@ TEST_F(MassChanges, IdleLogsAreVisitedInSlicesAndMayCloseMeanwhile) {
     if (!logs_[i]) continue;
     ASSERT_EQ(visits[i], 1) << i;
   }
+}
+
+TEST_F(MassChanges, TransientLogsGetTheirFilesAFewAtATime) {
+  constexpr size_t kLogs = 200;
+  options_.tail_memory_bytes = kLogs / 2 * ChunkPool::kSmallest;
+  start();
+  const auto spilled = [&] {
+    return std::ranges::count_if(logs_, [](const auto& log) { return log->disk_bytes() > 0; });
+  };
+  open_logs_with_a_record(kLogs, false);
+  turn();
+  EXPECT_TRUE(store_shard_->disk_is_behind());
+  commit();
+  EXPECT_LE(spilled(), 16);
+  for (int tick = 0; tick < 40; ++tick) {
+    clock_.advance_ms(200);
+    settle_down();
+  }
+  EXPECT_FALSE(store_shard_->disk_is_behind());
+  EXPECT_LE(store_->impl().tail_bytes, options_.tail_memory_bytes);
+  for (const auto& log : logs_) log->destroy();
+  settle_down();
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(dir_))
+    EXPECT_NE(entry.path().extension(), ".seg");
 }
 
 TEST_F(MassChanges, ALongQueueLosesItsSegmentsAFewAtATimeAfterAPurge) {
