@@ -1,6 +1,7 @@
 #pragma once
 
 #include <atomic>
+#include <boost/unordered/unordered_flat_map.hpp>
 #include <functional>
 #include <map>
 #include <memory>
@@ -35,6 +36,10 @@ struct NameHash {
 };
 template <class T>
 using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
+/// Its elements move when it grows. That takes a tenth of the time of a map with nodes, whose
+/// growth at 100,000 elements is felt by every client that waits for the lock.
+template <class T>
+using FlatByName = boost::unordered_flat_map<std::string, T, NameHash, std::equal_to<>>;
 
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
@@ -86,14 +91,14 @@ struct Vhost {
   bool deleted = false;  // Its content may still await removal, but no lookup finds it.
   QueueNumbers past;  // counters of queues that are gone
   const std::shared_ptr<ExchangeFigures> default_exchange = std::make_shared<ExchangeFigures>();
-  ByName<std::unique_ptr<Exchange>> exchanges;  // without the default one
+  FlatByName<std::unique_ptr<Exchange>> exchanges;  // without the default one
   std::map<std::string_view, Exchange*> exchanges_by_name;
   /// For each exchange that is the destination of bindings, the exchanges that they come from.
   ByName<std::set<std::string>> exchange_sources;
-  ByName<std::shared_ptr<QueueEntry>> queues;
+  FlatByName<std::shared_ptr<QueueEntry>> queues;
   std::map<std::string_view, QueueEntry*> queues_by_name;
   QueueIndex queue_index;
-  std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> by_id;
+  boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
   size_t holding_queues = 0, abandoned_queues = 0;
   Reservations reserved_queue_names, reserved_exchange_names;

@@ -1,8 +1,8 @@
 #pragma once
 
+#include <boost/unordered/unordered_flat_map.hpp>
 #include <mutex>
 #include <string_view>
-#include <unordered_map>
 #include <vector>
 
 #include "tarrymq/storage/definition_store.h"
@@ -22,7 +22,7 @@ class UnstoredKeys {
 
  private:
   mutable std::mutex mutex_;
-  std::unordered_map<size_t, size_t> changes_by_hash_;
+  boost::unordered_flat_map<size_t, size_t> changes_by_hash_;
 };
 
 }  // namespace tarry

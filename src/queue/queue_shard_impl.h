@@ -1,6 +1,7 @@
 #pragma once
 
 #include <atomic>
+#include <boost/unordered/unordered_flat_set.hpp>
 #include <memory>
 #include <mutex>
 #include <unordered_map>
@@ -46,7 +47,7 @@ struct QueueShard::Impl {
   // Every actor that lives here, so that they can be closed before the store is. create() may run
   // on any thread.
   std::mutex actors_mutex;
-  std::unordered_set<QueueActor*> actors;  // guarded by actors_mutex
+  boost::unordered_flat_set<QueueActor*> actors;  // guarded by actors_mutex
   // False once this shard's queue module is closed: actors end where they are.
   const std::shared_ptr<std::atomic<bool>> open = std::make_shared<std::atomic<bool>>(true);
 };
