@@ -110,11 +110,15 @@ uint64_t RemoteBatch::publish(const std::shared_ptr<QueueActor>& actor,
                              .hops = request.hops,
                              .persistent = request.persistent,
                              .has_delivery_count = request.has_delivery_count};
+  const size_t actors_before = kept_.size();
   QueueActor* const kept = keep(actor);
   if (request.header.data() != last_header_ || !share_last_publish(kept, fields, request))
     pack_publish(kept, fields, request);
   if (request.origin) return 0;  // BackgroundWork limits moves
-  const uint64_t weight = kPublishOverheadBytes + payload_bytes(request);
+  uint64_t weight = kPublishOverheadBytes + payload_bytes(request);
+  // The first message for a queue costs more, because the queue is rarely in the CPU's caches.
+  constexpr uint64_t kFirstForQueueBytes = 512;
+  if (actors_before > 0 && kept_.size() > actors_before) weight += kFirstForQueueBytes;
   published_bytes_ += weight;
   return weight;
 }

@@ -187,6 +187,7 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
                                vhost.name() + "' is internal: clients cannot publish to it"));
     return nullptr;
   }
+  const QueueHandle* before = asked_targets_.empty() ? nullptr : asked_targets_.front().get();
   asked_targets_.clear();
   auto routed =
       vhost.route(connection_.login(), names.exchange, names.routing_key, &view, asked_targets_);
@@ -194,6 +195,10 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
     connection_.fail(this, routed.error());
     return nullptr;
   }
+  // A queue that is not in the CPU's caches takes as long as copying this much.
+  constexpr uint64_t kOtherQueueBytes = 4096;
+  if (counts && !asked_targets_.empty() && asked_targets_.front().get() != before)
+    connection_.note_copies(kOtherQueueBytes);
   routed_ = {routed->held, routed->nowhere, routed->deduplicates};
   if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = routed->figures;
   if (routed->cacheable && !extra_keys) {
