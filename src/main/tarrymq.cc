@@ -1,5 +1,6 @@
 // The daemon: settings to a running process.
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -56,6 +57,16 @@ void raise_descriptor_limit() {
   }
 }
 
+/// Linux doubles the table of descriptors on demand, and in a process with threads that stops the
+/// caller for tens of milliseconds. The caller would be a worker that accepts a crowd of clients.
+void grow_descriptor_table() {
+  constexpr rlim_t kPreparedMax = 65'536;
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+  const auto highest = static_cast<int>(std::min(limit.rlim_cur, kPreparedMax) - 1);
+  if (const int copy = ::fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, highest); copy >= 0) ::close(copy);
+}
+
 // "" or what is wrong with the settings.
 std::string set_up_logs(const Settings& settings) {
   set_log_json(settings.log_format == "json");
@@ -97,6 +108,7 @@ int run(const CommandLine& command_line) {
   if (const std::string error = set_up_logs(*settings); !error.empty())
     return fail(kExitRefused, error);
   raise_descriptor_limit();
+  grow_descriptor_table();
   const ServiceManager manager = ServiceManager::from_environment();
 
   auto daemon = Daemon::start(*settings);

@@ -11,7 +11,8 @@
 namespace tarry {
 namespace {
 
-constexpr int kAcceptsPerTurn = 64;
+constexpr int kAcceptsPerTurn = 32;
+constexpr int64_t kAcceptSteps = kSliceSteps / kAcceptsPerTurn;  // with the work of its own shard
 constexpr int64_t kFirstBackOffMs = 50;
 constexpr int64_t kLongestBackOffMs = 1'000;
 
@@ -53,6 +54,7 @@ void Acceptor::accept_some() {
     int fd = ::accept4(acceptor_.native_handle(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd >= 0) {
       back_off_ms_ = 0;
+      shard_.spend(kAcceptSteps);
       on_socket_(fd);
       continue;
     }
@@ -68,7 +70,10 @@ void Acceptor::accept_some() {
         break;
     }
   }
-  wait();
+  // The line waits for the other shards, so new sockets do not pile up in their mail.
+  shard_.post_slice([weak = weak_from_this()] {
+    if (const auto self = weak.lock(); self && !self->stopped_) self->accept_some();
+  });
 }
 
 bool Acceptor::client_waits() {
