@@ -65,9 +65,11 @@ class AbandonedQueues {
 
 void abandon_exclusive_queues(Core& core, const std::shared_ptr<Vhost>& vhost, ConnectionId owner) {
   // Most connections have none, and need not wait for the readers of the registry.
-  if (const std::shared_lock reading(core.registry.mutex); !vhost->exclusive.contains(owner))
+  if (const std::shared_lock reading(core.registry.mutex);
+      !vhost->exclusive.contains(owner) && !vhost->waiting_owners.contains(owner))
     return;
   Removal::Lock lock(core.registry.mutex);
+  vhost->waiting_owners.erase(owner);
   vhost->abandon_queues_of(owner);
   const auto queues = std::make_shared<AbandonedQueues>(core, vhost);
   if (queues->remove_slice(owner, core.sliced.slice_of_turn(), lock)) return;
@@ -75,6 +77,17 @@ void abandon_exclusive_queues(Core& core, const std::shared_ptr<Vhost>& vhost, C
     Removal::Lock again(core.registry.mutex);
     return queues->remove_slice(owner, slice, again);
   });
+}
+
+Task unless_owner_ends(Core& core, const std::shared_ptr<Vhost>& vhost, ConnectionId owner,
+                       Task declare, Task refuse) {
+  vhost->waiting_owners.insert(owner);
+  return [&core, vhost, owner, declare = std::move(declare), refuse = std::move(refuse)]() mutable {
+    Removal::Lock lock(core.registry.mutex);
+    const bool is_open = !vhost->waiting_owners.extract(owner).empty();
+    lock.unlock();
+    is_open ? declare() : refuse();
+  };
 }
 
 void remove_abandoned_queue(Core& core, const std::shared_ptr<Vhost>& vhost, QueueEntry& entry,

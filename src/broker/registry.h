@@ -100,6 +100,8 @@ struct Vhost {
   QueueIndex queue_index;
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
+  /// The open connections whose declaration of an exclusive queue waits for a reserved name.
+  std::multiset<ConnectionId> waiting_owners;
   size_t holding_queues = 0, abandoned_queues = 0;
   Reservations reserved_queue_names, reserved_exchange_names;
   std::map<std::string, Rights, std::less<>> rights;  // by user

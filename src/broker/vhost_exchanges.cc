@@ -356,11 +356,7 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   }
   for (QueueId id : walked.queues) {
     auto it = vhost_->by_id.find(id);
-    if (it == vhost_->by_id.end()) continue;
-    const QueueIdentity& queue = it->second->identity;
-    if (queue.exclusive && vhost_->abandoned_queues > 0 && !vhost_->find_queue(queue.name))
-      continue;
-    targets.push_back(it->second);
+    if (it != vhost_->by_id.end()) targets.push_back(it->second);
   }
   Routed routed{walked.cacheable && more_keys.empty(), std::move(figures), walked.held, false,
                 walked.deduplicates};

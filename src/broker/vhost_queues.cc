@@ -247,8 +247,16 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
     remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);
     return declare_queue_unchecked(actor, std::move(declare), std::move(answer));
   }
-  if (vhost_->reserved_queue_names.contains(declare.name))
-    return vhost_->reserved_queue_names.wait_for(declare.name, back_on_this_shard(again()));
+  if (vhost_->reserved_queue_names.contains(declare.name)) {
+    Task retry = again();
+    if (declare.exclusive) {
+      retry =
+          unless_owner_ends(core_, vhost_, actor.connection, std::move(retry),
+                            [answer, error = no_queue(declare.name, name())] { answer(error); });
+    }
+    return vhost_->reserved_queue_names.wait_for(declare.name,
+                                                 back_on_this_shard(std::move(retry)));
+  }
   const int64_t limit = vhost_->limit("max-queues");
   const size_t counted = vhost_->queues.size() - vhost_->holding_queues - vhost_->abandoned_queues;
   if (limit >= 0 && counted >= static_cast<uint64_t>(limit)) {

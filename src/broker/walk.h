@@ -20,8 +20,20 @@ class VhostWalk final : public RouteLookup {
   QueueId find_queue(std::string_view name) override {
     if (is_internal_queue_name(name)) return {};
     auto it = vhost_.queues.find(name);
-    if (it != vhost_.queues.end()) return vhost_.deleted ? QueueId{} : it->second->handle->id;
+    if (it != vhost_.queues.end())
+      return vhost_.deleted || vhost_.is_abandoned(*it->second) ? QueueId{}
+                                                                : it->second->handle->id;
     return has_line_end(name) ? find_queue(without_line_ends(name)) : QueueId{};
+  }
+  void drop_deleted(std::vector<QueueId>& queues) override {
+    if (vhost_.abandoned_queues == 0 && vhost_.reserved_queue_names.empty()) return;
+    std::erase_if(queues, [this](QueueId id) {
+      const auto found = vhost_.by_id.find(id);
+      if (found == vhost_.by_id.end()) return true;
+      // An exclusive queue keeps its id until it has sent its last dead letters.
+      const QueueIdentity& queue = found->second->identity;
+      return queue.exclusive && find_queue(queue.name) != id;
+    });
   }
 
  private:

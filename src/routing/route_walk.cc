@@ -67,13 +67,14 @@ bool waits_first(const Exchange& exchange, const RouteQuery& query, Walk& walk, 
   return true;
 }
 
-void visit(const Exchange& exchange, const RouteQuery& query, const RoutedMessage& message,
-           Walk& walk, RouteResult& out) {
+void visit(RouteLookup& lookup, const Exchange& exchange, const RouteQuery& query,
+           const RoutedMessage& message, Walk& walk, RouteResult& out) {
   if (!exchange.cacheable()) out.cacheable = false;
   if (exchange.delays() && waits_first(exchange, query, walk, out)) return;
   RouteMatches& matches = walk.matches;
   matches.clear();
   exchange.match(message, matches);
+  lookup.drop_deleted(matches.queues);
   out.queues.insert(out.queues.end(), matches.queues.begin(), matches.queues.end());
   if (matches.exchanges.empty() && !matches.queues.empty()) return;
   if (walk.seen.empty()) walk.seen.insert(exchange.name());
@@ -101,7 +102,7 @@ void walk_route(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) 
       return;
     }
     out.deduplicates = first->deduplicates();
-    visit(*first, query, message, walk, out);
+    visit(lookup, *first, query, message, walk, out);
   }
   while (!walk.waiting.empty()) {
     const std::string name = std::move(walk.waiting.back());
@@ -109,7 +110,7 @@ void walk_route(RouteLookup& lookup, const RouteQuery& query, RouteResult& out) 
     if (name.empty()) {
       visit_default(lookup, message, out);
     } else if (const Exchange* exchange = lookup.find_exchange(name)) {
-      visit(*exchange, query, message, walk, out);
+      visit(lookup, *exchange, query, message, walk, out);
     }
   }
   if (!std::is_sorted(out.queues.begin(), out.queues.end()))

@@ -260,6 +260,44 @@ TEST_F(SlicedChange, TheQueuesOfAnEndedConnectionAreGoneAtOnce) {
   EXPECT_EQ(api().exchange("/", "amq.fanout").value().bindings, 0U);
 }
 
+TEST_F(SlicedChange, ABindingToADeletedQueueDoesNotHideTheAlternateExchange) {
+  Json with_alternate = exchange("x");
+  with_alternate["arguments"] = {{"alternate-exchange", "amq.fanout"}};
+  import({{"exchanges", Json::array({with_alternate})},
+          {"queues", Json::array({queue("rest")})},
+          { "bindings",
+            Json::array({binding("amq.fanout", "rest", "")}) }});
+  Json bindings;
+  for (size_t n = 0; n < kBindings; ++n) bindings.push_back(binding("x", "q", std::to_string(n)));
+  import({{"queues", Json::array({queue("q")})}, { "bindings", bindings }});
+  const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
+  api().delete_queue(guest_, "/", "q", false, false, succeeds());
+  interrupt([&] { return !api().queue("/", "q"); },
+            [&] {
+              std::vector<std::shared_ptr<QueueHandle>> targets;
+              for (size_t n = 0; n < kBindings; ++n)
+                EXPECT_TRUE(vhost->route(guest_, "x", std::to_string(n), nullptr, targets));
+              EXPECT_EQ(targets.size(), kBindings);
+            });
+}
+
+TEST_F(SlicedChange, AConnectionThatEndsWhileItWaitsForANameLeavesNoQueue) {
+  bind_many();
+  const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
+  api().delete_queue(guest_, "/", "q", false, false, succeeds());
+  int code = 0;
+  const auto declare_and_end = [&] {
+    vhost->declare_queue(
+        {&guest_, ConnectionId{7}, {}}, {"q", false, false, true, false, {}},
+        [&](const auto& result, Stored) { code = result ? 200 : result.error().code; });
+    vhost->connection_closed(ConnectionId{7});
+  };
+  interrupt([&] { return !api().queue("/", "q"); },
+            [&] { run_as_shard(machine_->shard(1), declare_and_end); });
+  EXPECT_EQ(code, 404);
+  EXPECT_FALSE(api().queue("/", "q"));
+}
+
 TEST_F(SlicedChange, NoQueueGetsOnlySomeOfTheImportedPolicies) {
   machine_->declare("work");
   machine_->publish("work");

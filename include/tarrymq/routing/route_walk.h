@@ -23,6 +23,8 @@ class RouteLookup {
   /// The queue that the default exchange leads to; 0 if there is none or it may not be reached
   /// (amq.retry-, retry-rules 20).
   virtual QueueId find_queue(std::string_view name) = 0;
+  /// Takes out the queues that have been deleted but still have bindings.
+  virtual void drop_deleted(std::vector<QueueId>& /*queues*/) {}
 };
 
 struct RouteQuery {
