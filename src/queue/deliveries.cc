@@ -117,7 +117,7 @@ void Deliveries::end() {
 // -- A pass
 
 void Deliveries::deliver() {
-  if (in_line_) return;
+  if (in_line_ && !expiry_.has_ttl_zero()) return;
   run_pass();
   if (consumers_.channel_limited_count() > 0) tend_credit();
 }
@@ -134,7 +134,7 @@ void Deliveries::run_pass() {
       consumers_.set_aside(*consumer);  // note_arrived() brings it back.
       continue;
     }
-    if (served_.size() >= kConsumersPerPass) [[unlikely]] {
+    if (served_.size() >= kConsumersPerPass && !expiry_.has_ttl_zero()) [[unlikely]] {
       wait_in_line();
       break;
     }

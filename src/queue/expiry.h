@@ -62,6 +62,8 @@ class Expiry {
 
   /// Kills what has expired. A message with a TTL of 0 is kept while a consumer can take it.
   void expire(bool consumer_can_take);
+  /// Returns true if a message may expire unless this turn delivers it.
+  bool has_ttl_zero() const { return has_ttl_zero_ || queue_.ttl_ms() == 0; }
   /// Returns true, once, after expire() has found a postponed retry that expires before it is due.
   bool take_postponed_expiry() { return std::exchange(postponed_expires_, false); }
   /// Asks for a turn at the next expiry.
