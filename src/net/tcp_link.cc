@@ -15,6 +15,8 @@ using boost::asio::ip::tcp;
 // How long a peer may take to read our last bytes, and to close its side afterwards.
 constexpr int64_t kFlushMs = 5'000;
 constexpr int64_t kDrainMs = 2'000;
+// How long input that has been read may wait for its turn after the peer has gone.
+constexpr int64_t kLastInputMs = 500;
 constexpr int64_t kSocketCloseSteps = 8;
 
 bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
@@ -213,7 +215,14 @@ void TcpLink::send() {
   ByteSpan bytes = outbound_.unsent();
   if (!bytes.empty() && !waiting_writable_) {
     ssize_t n = write(bytes);
-    if (n < 0 && !would_block(errno)) return finish();
+    if (n < 0 && !would_block(errno)) {
+      if (state_ != State::open || reading_ || pending_.empty()) return finish();
+      // The peer's last input is waiting for its turn, and it may hold acknowledgements.
+      if (!close_timer_.scheduled())
+        links_.shard().timers().schedule(close_timer_,
+                                         links_.shard().steady_now().plus_ms(kLastInputMs));
+      return;
+    }
     if (n > 0) {
       outbound_.consume(static_cast<size_t>(n));
       connection_->on_sent();

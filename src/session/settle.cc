@@ -84,8 +84,9 @@ void Channel::on(const method::BasicRecover& m) {
     return connection_.fail(nullptr,
                             PeerError::connection(reply::not_implemented, "requeue=false"));
   }
+  // Clients take this answer as the boundary between old deliveries and redeliveries.
+  connection_.send(number, method::BasicRecoverOk{});
   recover();
-  send_after_chores(method::BasicRecoverOk{});
 }
 
 void Channel::on(const method::BasicRecoverAsync& m) {

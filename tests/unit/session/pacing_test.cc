@@ -158,13 +158,14 @@ TEST_F(Pacing, AnAutoDeleteQueueHasItsDeliveriesBackBeforeItsConsumerGoes) {
   EXPECT_EQ(queue().order.back(), "cancel");
 }
 
-TEST_F(Pacing, RecoverOkComesAfterAllSlices) {
+TEST_F(Pacing, RecoverOkComesBeforeAnyRedelivery) {
   consume_many(1, 1);
   deliver_scattered(4 * kMany);
   say(1, method::BasicRecover{true});
   offer_in_one_turn();
   EXPECT_LT(settled_as(Outcome::recovered), 4 * kMany);
-  while (nothing_was_sent()) ASSERT_TRUE(shard.run_turn_for_test());
+  EXPECT_FALSE(nothing_was_sent());
+  finish_turns();
   EXPECT_EQ(settled_as(Outcome::recovered), 4 * kMany);
   expect(1, method_id::basic_recover_ok);
 }
