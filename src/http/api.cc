@@ -1,6 +1,7 @@
 #include "http/api.h"
 
 #include <boost/beast/core/string.hpp>
+#include <ctime>
 
 #include "http/controllers/common.h"
 
@@ -160,9 +161,16 @@ void ManagementApi::admit(Request& head, Admitted done) {
 
 void ManagementApi::sample() {
   constexpr int64_t kPauseFactor = 100;
+  // A round also waits for other readers and for writers, which is no reason for a longer pause.
+  const auto cpu_ns = [] {
+    timespec time{};
+    ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
+  };
   const SteadyTime began = stats_now();
+  const int64_t cpu_before_ns = cpu_ns();
   sample_everything(context_, began);
-  next_sample_ns_ = began.ns + kPauseFactor * (stats_now().ns - began.ns);
+  next_sample_ns_ = began.ns + kPauseFactor * (cpu_ns() - cpu_before_ns);
 }
 
 void ManagementApi::sample_in_background() {

@@ -35,6 +35,13 @@ void serve_until_stopped(asio::io_context& io) {
     }
   }
 }
+
+/// Once a server's thread has ended, its workers and the stopping thread may all delete
+/// connections.
+std::recursive_mutex& after_stop_mutex() {
+  static std::recursive_mutex mutex;
+  return mutex;
+}
 }  // namespace
 
 void Core::post(std::function<void()> work) {
@@ -51,8 +58,9 @@ void Core::dispose(HttpConnection* connection) {
         delete connection;
       });
     }
-    connections.erase(connection);
   }
+  const std::lock_guard lock(after_stop_mutex());
+  connections.erase(connection);
   delete connection;
 }
 
@@ -225,6 +233,7 @@ void Transport::stop() {
   if (!impl_->thread.joinable()) return;
   impl_->core->post([impl = impl_.get()] { impl->stop_on_thread(); });
   impl_->thread.join();
+  const std::lock_guard lock(after_stop_mutex());
   impl_->core->close();
   impl_->core->io.restart();
   (void)impl_->core->io.poll();  // what was posted meanwhile lets go of its connection
