@@ -60,6 +60,8 @@ struct Pattern::Compiled {
   std::unique_ptr<const RE2> linear;
   std::optional<BacktrackingRegex> backtracking;
   std::string quoted, prefix;
+  std::string relaxed;  // of a backtracking expression: the same without lookarounds
+  bool utf8 = false, ignore_case = false;
   mutable std::atomic<uint64_t> times_out_of_steps{0};
 };
 
@@ -77,8 +79,12 @@ Result<Pattern, std::string> Pattern::compile(const std::string& text, Case lett
     auto regex = BacktrackingRegex::compile(text, {utf8, ignore_case});
     if (!regex) return "invalid regular expression " + compiled->quoted + ": " + regex.error();
     compiled->backtracking = std::move(*regex);
+    compiled->relaxed = without_lookarounds(text);
+    compiled->utf8 = utf8;
+    compiled->ignore_case = ignore_case;
   }
-  if (!ignore_case) compiled->prefix = literal_prefix(text);
+  if (!ignore_case)
+    compiled->prefix = literal_prefix(compiled->relaxed.empty() ? text : compiled->relaxed);
   pattern.compiled_ = std::move(compiled);
   return pattern;
 }
@@ -118,7 +124,12 @@ std::string_view Pattern::prefix() const {
 std::vector<Pattern::Clue> Pattern::clues() const {
   if (!compiled_) return {};
   std::vector<Clue> found;
-  if (compiled_->linear) found = required_literals(*compiled_->linear);
+  if (compiled_->linear) {
+    found = required_literals(*compiled_->linear);
+  } else if (const auto relaxed =
+                 compile_linear(compiled_->relaxed, compiled_->utf8, compiled_->ignore_case)) {
+    found = required_literals(*relaxed);
+  }
   if (!prefix().empty()) found.push_back({as_in_clues(prefix())});
   return found;
 }

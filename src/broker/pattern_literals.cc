@@ -60,13 +60,53 @@ std::string dependable_part(std::string_view atom, bool utf8) {
   return Pattern::as_in_clues(longest);
 }
 
+constexpr std::string_view kEmptyGroup = "(?:)";
+
+/// Returns the length of the character, escape or class at the start of `rest`.
+size_t token_bytes(std::string_view rest) {
+  if (rest.front() == '\\') return std::min<size_t>(2, rest.size());
+  if (rest.front() != '[') return 1;
+  size_t at = rest.starts_with("[^") ? 2 : 1;
+  // A bracket that comes first belongs to the class.
+  for (const size_t first = at; at < rest.size() && (at == first || rest[at] != ']');)
+    at += rest[at] == '\\' ? 2 : 1;
+  return std::min(at + 1, rest.size());
+}
+
 }  // namespace
+
+std::string without_lookarounds(std::string_view expression) {
+  for (const std::string_view unusual :
+       {"#", "\\Q", "\\c", "(*", "(?(", "(?C", "[:", "\\v", "{,", " "}) {
+    if (expression.find(unusual) != std::string_view::npos) return {};
+  }
+  std::string relaxed;
+  int depth_in_lookaround = 0;
+  for (std::string_view rest = expression; !rest.empty();) {
+    const std::string_view token = rest.substr(0, token_bytes(rest));
+    // A number may be a backreference for PCRE2 and a character for RE2.
+    if (token.size() == 2 && token[0] == '\\' && token[1] >= '0' && token[1] <= '9') return {};
+    if (depth_in_lookaround > 0) {
+      if (token == "(") ++depth_in_lookaround;
+      if (token == ")") --depth_in_lookaround;
+    } else if (rest.starts_with("(?=") || rest.starts_with("(?!") || rest.starts_with("(?<=") ||
+               rest.starts_with("(?<!")) {
+      depth_in_lookaround = 1;
+      relaxed += kEmptyGroup;
+    } else {
+      relaxed += token;
+    }
+    rest.remove_prefix(token.size());
+  }
+  return relaxed;
+}
 
 std::string literal_prefix(std::string_view expression) {
   if (!expression.starts_with('^') || may_have_top_level_choice(expression)) return {};
   constexpr std::string_view kSpecial = R"(\^$.|?*+()[]{})";
   std::string prefix;
   std::string_view rest = expression.substr(1);
+  while (rest.starts_with(kEmptyGroup)) rest.remove_prefix(kEmptyGroup.size());
   while (!rest.empty()) {
     if (rest.size() > 1 && rest[0] == '\\' && is_ascii_punctuation(rest[1]))
       rest.remove_prefix(1);

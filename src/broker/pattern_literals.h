@@ -18,6 +18,11 @@ namespace tarry {
 /// empty if there is none, and also if the expression is too unusual to be sure.
 std::string literal_prefix(std::string_view expression);
 
+/// Puts an empty group in the place of each lookahead and lookbehind, so that the result matches at
+/// least the same names. Returns the empty text if the expression is too unusual to be sure, or if
+/// RE2 might read it differently from PCRE2.
+std::string without_lookarounds(std::string_view expression);
+
 /// Returns the clues that RE2's own analysis finds.
 std::vector<Pattern::Clue> required_literals(const re2::RE2& expression);
 

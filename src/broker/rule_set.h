@@ -92,16 +92,18 @@ class RuleSet {
   };
   using Ranked = std::set<Shared, ByRank>;
 
-  /// Returns the clue that the fewest rules are filed under so far.
+  /// Returns the clue with the text that the fewest rules are filed under so far. Of several, it
+  /// takes the one with the fewest rules under all its texts.
   const Pattern::Clue& rarest_clue(const Rule& rule) const {
     static const Pattern::Clue in_every_name{""};
     const Pattern::Clue* rarest = &in_every_name;
-    size_t fewest = SIZE_MAX;
+    std::pair<size_t, size_t> fewest{SIZE_MAX, SIZE_MAX};
     for (const Pattern::Clue& clue : rule.clues) {
-      size_t count = 0;
+      std::pair<size_t, size_t> count{SIZE_MAX, 0};
       for (const std::string& text : clue) {
-        if (const auto filed = by_text_.find(text); filed != by_text_.end())
-          count += filed->second.size();
+        const auto filed = by_text_.find(text);
+        const size_t rules = filed == by_text_.end() ? 0 : filed->second.size();
+        count = {std::min(count.first, rules), count.second + rules};
       }
       if (count >= fewest) continue;
       fewest = count;

@@ -30,6 +30,7 @@ TEST(RuleSet, APatternNamesItsPrefix) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {R"(^orders\.)", "orders."}, {"^orders.*", "orders"}, {"^orders$", "orders"},
       {"^orders?", "order"},       {"^ab{0,2}", "a"},       {"orders", ""},
+      {"^(?!amq)ab.", "ab"},       {"^(?![)]a)b.", "b"},    {"^(?!a)|b", ""},
       {R"(^t\.(a|b)$)", "t."},     {"^a|^b", ""},           {"^a[(]|b", ""},
       {R"(^t7\.(?!tmp))", "t7."},  {"^ab(?#note)*", "a"},   {"(?i)^ab", ""},
       {"^a\u00e9*", "a"},          {R"(^a\d+)", "a"},       {R"(^a\(|b)", ""}};
@@ -42,9 +43,10 @@ TEST(RuleSet, ChoosesTheSameRuleAsTryingEveryPattern) {
   // The last two are the Kelvin sign and the long s, which match k and s if case is ignored.
   const std::vector<std::string> letters = {"a", "b",      "A",      "k",      "s",     "ab",
                                             "-", "\u00e9", "\u00c9", "\u212a", "\u017f"};
-  std::vector<std::string> tokens = {"^",     "$",     ".",     "*",    "+",    "?",    "|",
-                                     "(",     ")",     "(a|b)", "[ab]", "[^a]", "(?i)", "(?!b)",
-                                     "(?=a)", "{0,2}", "\\.",   "\\Q",  "\\E",  "(?#)", "\\xe9"};
+  std::vector<std::string> tokens = {"^",      "$",     ".",     "*",    "+",    "?",    "|",
+                                     "(",      ")",     "(a|b)", "[ab]", "[^a]", "(?i)", "(?!b)",
+                                     "(?=a)",  "{0,2}", "\\.",   "\\Q",  "\\E",  "(?#)", "(?!",
+                                     "(?<!a)", "[)]",   "[]a]",  "\\xe9"};
   for (int copy = 0; copy < 3; ++copy) tokens.insert(tokens.end(), letters.begin(), letters.end());
   for (unsigned seed = 1; seed <= 20; ++seed) {
     std::mt19937 random(seed);
@@ -86,6 +88,9 @@ TEST(RuleSet, TriesOnlyAFewOfManyPatterns) {
       {R"(^shop\.[a-z]+\.(a#|b#)$)", "shop.orders.b#"},
       {R"((?i)^Team#\.)", "TEAM#.orders"},
       {R"(^t#\.(?!tmp))", "t#.orders"},
+      {R"(^(?!amq\.)t#\.)", "t#.orders"},
+      {R"((?<!tmp)[.]t#$)", "orders.t#"},
+      {R"(^q.*(-#|foo)$)", "q-#"},
       {"^\u0437\u0430\u043a\u0430\u0437-#$", "\u0437\u0430\u043a\u0430\u0437-#"}};
   const auto numbered = [](std::string text, int number) {
     for (size_t at = 0; (at = text.find('#')) != std::string::npos;)
