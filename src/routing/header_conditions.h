@@ -22,8 +22,8 @@ class HeaderConditions {
   /// Values that match the same headers have the same `kind` and `bytes`.
   template <class Bytes>
   struct Test {
-    const Names::Entry* name;
-    char kind;
+    const Names::Entry* name = nullptr;
+    char kind = 0;
     Bytes bytes;
   };
   struct Probe : Test<std::string_view> {

@@ -88,7 +88,7 @@ CASES = [
     Case("transient queues", partial(queues, 0), 1500, 100_000),
     Case("max-queues", limited_queues, 5000, 100_000),
     Case("exclusive queues", partial(owned_queues, EXCLUSIVE), 6000, 50_000),
-    Case("auto-delete queues", partial(owned_queues, AUTO_DELETE), 10_000, 50_000),
+    Case("auto-delete queues", partial(owned_queues, AUTO_DELETE), 6000, 50_000),
     Case("consumers", consumers, 12_000, 50_000),
     Case("a vhost with exchanges and queues", full_vhost, 4000, 20_000),
 ]

@@ -10,10 +10,11 @@ namespace tarry {
 namespace {
 
 class MassChanges : public LogTest {
+ public:
+  ~MassChanges() override { logs_.clear(); }
+
  protected:
   static constexpr uint64_t kLongQueueSegments = 40;
-
-  ~MassChanges() override { logs_.clear(); }
 
   void open_logs_with_a_record(size_t count, bool durable) {
     RecordParts parts;
