@@ -1,8 +1,10 @@
 #include "broker/sliced_work.h"
 
+#include <memory>
 #include <utility>
 
 #include "broker/core.h"
+#include "broker/desk.h"
 #include "broker/in_force.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard.h"
@@ -31,7 +33,17 @@ void SlicedWork::run_slice() {
   }
   core_.shards[0]->spend(kSliceSteps * static_cast<int64_t>(Slice::kSteps - slice.left()) /
                          static_cast<int64_t>(Slice::kSteps));
-  after_mail(core_, [this] { core_.shards[0]->post_slice([this] { run_slice(); }); });
+  const auto go_on = [this, called = std::make_shared<bool>(false)] {
+    if (std::exchange(*called, true)) return;
+    after_mail(core_, [this] { core_.shards[0]->post_slice([this] { run_slice(); }); });
+  };
+  if (jobs_.empty()) return go_on();
+  // A job can change definitions faster than the store writes them, and other clients' declarations
+  // would wait behind that. The wait has a limit, because a deletion must go on if the disk is
+  // full.
+  constexpr uint32_t kStoreWaitMs = 4;
+  core_.when_durable(go_on);
+  core_.desks[0]->run_later(kStoreWaitMs, go_on);
 }
 
 Slice& SlicedWork::slice_of_turn() {
