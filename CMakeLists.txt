@@ -32,7 +32,8 @@ tarry_module(broker MODULES runtime amqp storage routing retry queue session net
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)
 tarry_module(http MODULES runtime amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
 set_target_properties(tarry_http PROPERTIES UNITY_BUILD_BATCH_SIZE 9)  # Beast's and JSON's headers take longer than these do
-tarry_program(tarrymq DIR src/main MODULES broker net http LINK CLI11::CLI11)
+tarry_module(cluster MODULES runtime storage LINK nlohmann_json::nlohmann_json OpenSSL::SSL isal::isal)
+tarry_program(tarrymq DIR src/main MODULES broker net http cluster LINK CLI11::CLI11)
 add_subdirectory(tools)
 include(cmake/install.cmake)
 

@@ -38,7 +38,7 @@ function(tarry_tests target dir)
   gtest_discover_tests(${target} PROPERTIES LABELS ${T_LABEL} TIMEOUT 120 DISCOVERY_TIMEOUT 60)
 endfunction()
 
-foreach(module runtime amqp storage routing retry queue session net broker http)
+foreach(module runtime amqp storage routing retry queue session net broker http cluster)
   tarry_tests(${module}_test unit/${module} LABEL unit MODULES ${module})
 endforeach()
 target_sources(session_test PRIVATE unit/session/fake_queues.cc)

@@ -1,0 +1,86 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tarrymq/runtime/result.h"
+
+// What operators see of a cluster and can ask of it. The cluster module implements this port, and
+// the HTTP API uses it.
+
+namespace tarry {
+
+enum class NodeRole : uint8_t {
+  waiting,  // It knows no leader that it can reach.
+  follower,
+  leader,
+};
+
+struct ClusterMember {
+  std::string name;
+  bool running = false;  // It holds its lease, or the leader hears from it.
+  NodeRole role = NodeRole::waiting;
+  bool in_sync = false;
+  std::string address;                      // "host:port" of its cluster port
+  std::string version;                      // of its program
+  uint32_t format_min = 0, format_max = 0;  // the formats that it can read and write
+  /// The epoch of the last leader whose data it held completely, and the broker time of that.
+  uint64_t data_epoch = 0, data_time_ms = 0;
+  // Only the leader knows the rest.
+  bool connected = false;
+  uint64_t lag_bytes = 0;
+  int64_t lag_ms = 0;
+  uint64_t copied_bytes = 0, bytes_to_copy = 0;
+  std::string trouble;
+};
+
+struct ClusterStatus {
+  std::string cluster, node;
+  NodeRole role = NodeRole::waiting;  // of this node
+  uint64_t epoch = 0;
+  std::string leader;  // "" if there is none
+  uint32_t min_in_sync = 1;
+  uint32_t format = 0;      // that the leader may write
+  bool confirming = false;  // This node leads, and enough nodes are in sync.
+  std::string waiting_for;  // says in a sentence why there is no leader or no confirm, or is ""
+  bool coordinator_reachable = false;
+  std::string coordinator_error;
+  std::optional<int64_t> lease_age_ms;  // since the last renewal of this node's lease
+  uint64_t leader_changes = 0;          // that this process has seen
+  std::vector<ClusterMember> members;   // by name, this node included
+};
+
+/// Any thread may call it, and no call blocks.
+class ClusterControl {
+ public:
+  struct Refusal {
+    enum class Kind : uint8_t { not_found, conflict, unavailable };
+    Kind kind = Kind::conflict;
+    std::string text;
+  };
+  /// Runs once on any thread, within about 30 s, with a sentence that says what was done.
+  using Done = std::function<void(Result<std::string, Refusal>)>;
+
+  virtual ~ClusterControl() = default;
+  virtual ClusterStatus status() const = 0;
+  /// Compares a text with the cluster's secret in constant time.
+  virtual bool is_secret(std::string_view text) const = 0;
+
+  /// Gives the lead to a node that is in sync, or to any such node if `node` is "". `done` runs
+  /// just before the leader closes its clients, so that the answer can still be sent.
+  virtual void hand_over(std::string node, Done done) = 0;
+  /// Removes a node that is not running from the cluster.
+  virtual void forget(std::string node, Done done) = 0;
+  /// Raises the format to the highest one that all members know.
+  virtual void finish_upgrade(Done done) = 0;
+  /// Makes the running node with the newest data the only one in sync, for a cluster that cannot
+  /// recover by itself. Without `accept_loss` it changes nothing, and its refusal says what it
+  /// would do and what may be lost.
+  virtual void recover(bool accept_loss, Done done) = 0;
+};
+
+}  // namespace tarry
