@@ -1,0 +1,31 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+
+#include "tarrymq/cluster/coordinator.h"
+#include "tarrymq/runtime/result.h"
+
+namespace tarry {
+
+struct EtcdOptions {
+  /// URLs with commas between them. The default port is 2379. The default scheme is https if
+  /// `ca_file` is set, and otherwise http.
+  std::string endpoints;
+  std::string cluster_name;    // The keys are below /tarrymq/<cluster_name>/.
+  std::string user, password;  // Without a user, it does not log in.
+  std::string ca_file;         // "" trusts the system's certificate authorities.
+  /// After this time without an answer, a call also asks the next endpoint. A transaction that has
+  /// been sent fails after twice this time, and any other request after three times this time.
+  int64_t patience_ms = 1'000;
+};
+
+/// Returns a coordinator that uses etcd's JSON gateway. It does not connect yet, so an error means
+/// a bad setting; it is a line for the operator. All callbacks run on the coordinator's one thread,
+/// so they must neither block nor destroy it. The process must ignore SIGPIPE.
+///
+/// revoke() succeeds if the lease has already ended.
+Result<std::unique_ptr<Coordinator>, std::string> open_etcd(const EtcdOptions& options);
+
+}  // namespace tarry
