@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/networks.h"
 
@@ -107,6 +108,7 @@ std::string networks_fault(const char* name, const std::string& value) {
 /// What is wrong with settings that are right one by one.
 std::string wrong_together(const Settings& s) {
   if (auto line = clashing_ports(s); !line.empty()) return line;
+  if (auto line = cluster_settings_fault(s); !line.empty()) return line;
   const char* listener = s.amqps_port != 0   ? "amqps_port"
                          : s.https_port != 0 ? "https_port"
                                              : nullptr;

@@ -54,7 +54,8 @@ const SettingRow kRows[] = {
      .max = 65535},
     {.name = "tls_cert",
      .unit = "",
-     .text = "PEM file with the server certificate for amqps_port and https_port, followed by its "
+     .text = "PEM file with the server certificate for amqps_port, https_port and cluster_tls, "
+             "followed by its "
              "intermediate certificates.",
      .field = &S::tls_cert,
      .default_text = "",
@@ -111,7 +112,8 @@ const SettingRow kRows[] = {
      .needs_restart = false},
     {.name = "tls_ca",
      .unit = "",
-     .text = "PEM file with the CA certificates that are trusted to sign client certificates.",
+     .text = "PEM file with the CA certificates that are trusted to sign the certificates of "
+             "clients and, with cluster_tls, of the other nodes.",
      .field = &S::tls_ca,
      .default_text = "",
      .needs_restart = false,
@@ -158,9 +160,10 @@ const SettingRow kRows[] = {
      .needs_restart = false},
     {.name = "log_levels",
      .unit = "",
-     .text = "Log levels that override log_level for single categories, for example "
-             "net=debug,http=warning. The categories are broker, http, invariant, main, net, "
-             "queue, session, storage and tls.",
+     .text =
+         "Log levels that override log_level for single categories, for example "
+         "net=debug,http=warning. The categories are broker, cluster, http, invariant, main, net, "
+         "queue, session, storage and tls.",
      .field = &S::log_levels,
      .default_text = "",
      .needs_restart = false,
@@ -334,6 +337,105 @@ const SettingRow kRows[] = {
      .text = "Whether default_user may log in only from this machine.",
      .field = &S::default_user_loopback_only,
      .default_text = "true"},
+    {.name = "etcd_endpoints",
+     .unit = "",
+     .text = "URLs of the etcd members that coordinate the cluster, separated by commas (for "
+             "example http://10.0.0.1:2379,http://10.0.0.2:2379). Empty means that the broker runs "
+             "as a single node.",
+     .field = &S::etcd_endpoints,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "etcd_user",
+     .unit = "",
+     .text = "User that logs in to etcd. Empty means that etcd needs no login.",
+     .field = &S::etcd_user,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "etcd_password_file",
+     .unit = "",
+     .text = "File that holds the password of etcd_user.",
+     .field = &S::etcd_password_file,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "etcd_ca_file",
+     .unit = "",
+     .text = "PEM file with the CA certificates that are trusted for the https URLs in "
+             "etcd_endpoints. Empty means the system's CA certificates.",
+     .field = &S::etcd_ca_file,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "cluster_name",
+     .unit = "",
+     .text = "Name of the cluster, which must be the same on all its nodes. Clusters with "
+             "different names can share one etcd.",
+     .field = &S::cluster_name,
+     .default_text = "tarrymq"},
+    {.name = "cluster_node",
+     .unit = "",
+     .text = "Name of this node, which must be unique in the cluster and stay the same across "
+             "restarts. Empty means the host name.",
+     .field = &S::cluster_node,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "cluster_bind",
+     .unit = "",
+     .text = "HOST:PORT on which this node listens for the other nodes. Empty means port 25672 at "
+             "the address in bind.",
+     .field = &S::cluster_bind,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "cluster_advertise",
+     .unit = "",
+     .text = "HOST:PORT at which the other nodes reach this node. Empty means cluster_bind, with "
+             "the host name in place of 0.0.0.0 or ::.",
+     .field = &S::cluster_advertise,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "cluster_secret_file",
+     .unit = "",
+     .text = "File that holds the secret with which the nodes authenticate each other, as one line "
+             "of text. A cluster requires it, and it must be the same on all nodes.",
+     .field = &S::cluster_secret_file,
+     .default_text = "",
+     .may_be_empty = true},
+    {.name = "cluster_tls",
+     .unit = "",
+     .text = "Whether the connections between the nodes use TLS, with tls_cert, tls_key and "
+             "tls_ca. It must be "
+             "the same on all nodes.",
+     .field = &S::cluster_tls,
+     .default_text = "false"},
+    {.name = "cluster_min_in_sync",
+     .unit = "nodes",
+     .text = "Minimum number of nodes, including the leader, that must have a message on disk "
+             "before it is confirmed. With fewer nodes in sync, publishers wait. 0 means 2 once "
+             "the cluster has three or more members, and otherwise 1.",
+     .field = &S::cluster_min_in_sync,
+     .default_text = "0",
+     .max = 5},
+    {.name = "cluster_lease_seconds",
+     .unit = "s",
+     .text = "Duration of the leader's lease in etcd. If the leader's machine fails, another node "
+             "takes over after about this time.",
+     .field = &S::cluster_lease_seconds,
+     .default_text = "5",
+     .min = 2,
+     .max = 300},
+    {.name = "cluster_follower_timeout_ms",
+     .unit = "ms",
+     .text = "How long confirms wait for a silent or lagging follower before the leader removes it "
+             "from the in-sync set.",
+     .field = &S::cluster_follower_timeout_ms,
+     .default_text = "3000",
+     .min = 500,
+     .max = 600'000},
+    {.name = "cluster_copy_rate",
+     .unit = "bytes/s",
+     .text = "Maximum rate at which the leader copies stored data to a follower that is catching "
+             "up. 0 means no limit.",
+     .field = &S::cluster_copy_rate,
+     .default_text = "0",
+     .max = kTiB},
 };
 
 }  // namespace

@@ -29,6 +29,12 @@ struct Settings {
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes;
   bool default_user_loopback_only;
+  // cluster_settings.h parses these and fills in their defaults.
+  std::string cluster_name, cluster_node, cluster_bind, cluster_advertise, cluster_secret_file;
+  std::string etcd_endpoints, etcd_user, etcd_password_file, etcd_ca_file;
+  uint64_t cluster_min_in_sync, cluster_lease_seconds, cluster_follower_timeout_ms,
+      cluster_copy_rate;
+  bool cluster_tls;
 };
 
 /// The declaration of one setting; all else (flags, TOML keys, environment names, `--help`, the
@@ -65,7 +71,7 @@ struct SettingLayer {
 
 /// Defaults, then each layer over those before it: file, environment, flags. Errors: an unknown
 /// name (with the nearest known one), a bad value, two listeners on one port, a listener with TLS
-/// without a certificate.
+/// without a certificate, cluster settings that are incomplete or contradict each other.
 Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> layers);
 
 /// Names of those that differ and are read at the start alone, for who asks for a reload.
