@@ -33,6 +33,8 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"(PUT|POST|DELETE) /api/(vhost|user)-limits/.*", "administrator"),
     (r"\w+ /api/operator-policies/{vhost}/{name}", "administrator"),
     (r"PUT /api/cluster-name", "administrator"),
+    (r"(POST|DELETE) /api/cluster/.*", "administrator"),
+    (r"GET /api/cluster", "monitoring"),
     (r"PUT /api/feature-flags/.*", "administrator"),
     (r"POST /api/(rebalance/queues|backup|drain|queues/{vhost}/{name}/actions)", "administrator"),
     (r"GET /api/auth/hash_password/{password}", "administrator"),

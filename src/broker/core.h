@@ -12,12 +12,12 @@
 #include <vector>
 
 #include "broker/login_book.h"
-#include "broker/login_guard.h"
 #include "broker/registry.h"
 #include "broker/sliced_work.h"
 #include "broker/slow_hashes.h"
 #include "broker/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
+#include "tarrymq/broker/login_guard.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/task.h"

@@ -3,7 +3,11 @@
 #include <boost/beast/core/string.hpp>
 #include <ctime>
 
+#include "http/cluster_view.h"
+#include "http/controllers/cluster.h"
 #include "http/controllers/common.h"
+#include "http/secret_login.h"
+#include "tarrymq/http/management_server.h"
 
 namespace tarry::http {
 namespace {
@@ -77,11 +81,22 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
 
 }  // namespace
 
-ManagementApi::ManagementApi(Management& broker, ProcessOperations* process)
-    : context_{broker, {}, broker.node_overview().node, process} {
+Context::Context(Management& management, const HttpSettings& settings)
+    : broker(management),
+      node(settings.cluster == nullptr ? management.node_overview().node
+                                       : api_node_name(settings.cluster->status().node)),
+      process(settings.process),
+      cluster(settings.cluster) {}
+
+ManagementApi::~ManagementApi() = default;
+
+ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
+    : context_(broker, settings) {
+  if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
   add_node_routes(router_, context_);
+  add_cluster_routes(router_, context_.cluster);
   add_health_routes(router_, context_);
   add_vhost_routes(router_, context_);
   add_exchange_routes(router_, context_);
@@ -132,6 +147,8 @@ void ManagementApi::admit(Request& head, Admitted done) {
   }
   const Access access = match.route->access;
   if (access == Access::anyone) return done(std::nullopt, {});
+  if (secret_login_ && is_cluster_route(*match.route) && has_bearer_token(head))
+    return secret_login_->admit(head, done);
   auto credentials = basic_credentials(head.authorization);
   if (!credentials) return done(unauthorised(head), {});
   const bool loopback = head.peer_loopback;

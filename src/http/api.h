@@ -11,20 +11,31 @@
 #include "tarrymq/broker/management.h"
 #include "tarrymq/broker/process_operations.h"
 
+namespace tarry {
+class ClusterControl;
+struct HttpSettings;
+}  // namespace tarry
+
 namespace tarry::http {
+
+class SecretLogin;
 
 /// What every controller has at hand. The server's thread and the workers share it.
 struct Context {
+  Context(Management& management, const HttpSettings& settings);
+
   Management& broker;
   HistoryBook history;
-  std::string node = "tarrymq@localhost";
+  std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker
+  ClusterControl* cluster = nullptr;     // null on a single node
 };
 
 /// The management API: the table of routes, and who may pass.
 class ManagementApi final : public Api {
  public:
-  explicit ManagementApi(Management& broker, ProcessOperations* process = nullptr);
+  ManagementApi(Management& broker, const HttpSettings& settings);
+  ~ManagementApi() override;
   void admit(Request& head, Admitted done) override;
   void serve(std::shared_ptr<Request> request, Responder responder) override;
   /// Records a round of the history.
@@ -38,6 +49,7 @@ class ManagementApi final : public Api {
  private:
   Context context_;
   Router router_;
+  std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
   std::atomic<int64_t> next_sample_ns_{0};
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.

@@ -114,23 +114,26 @@ HttpConnection::HttpConnection(asio::ip::tcp::socket socket, std::shared_ptr<Cor
 }
 
 void HttpConnection::begin(asio::ip::tcp::socket socket, std::shared_ptr<Core> core,
-                           const TlsContext* tls) {
+                           const TlsContext* tls, const PassedClient* passed) {
   auto* made = new HttpConnection(std::move(socket), core, tls);
   core->connections.insert(made);
   const std::shared_ptr<HttpConnection> connection(
       made, [core](HttpConnection* gone) { core->dispose(gone); });
-  connection->start();
+  connection->start(passed);
 }
 
-void HttpConnection::start() {
+void HttpConnection::start(const PassedClient* passed) {
   keeps_us_waiting();
   error_code gone;  // gone already: no address, not loopback
-  const auto peer = stream_.socket().remote_endpoint(gone);
+  const auto peer = passed == nullptr ? stream_.socket().remote_endpoint(gone).address()
+                                      : asio::ip::make_address(passed->peer_address, gone);
+  if (passed != nullptr) via_node_ = passed->via_node;
   if (gone) return begin_http();
-  peer_host_ = unmapped(peer.address()).to_string();
-  peer_loopback_ = unmapped(peer.address()).is_loopback();
+  peer_host_ = unmapped(peer).to_string();
+  peer_loopback_ = unmapped(peer).is_loopback();
   const Networks* sources = core_->settings.proxy_sources;
-  if (sources == nullptr || !sources->contains(peer.address())) return begin_http();
+  // The node that accepted a passed client has already read its PROXY header.
+  if (passed != nullptr || sources == nullptr || !sources->contains(peer)) return begin_http();
   stream_.expires_after(Milliseconds(core_->settings.header_timeout_ms));
   read_proxy_header();
 }
@@ -249,7 +252,7 @@ void HttpConnection::on_head(error_code ec) {
     return respond(Response::bad_request(why));
   }
   auto& message = parser_->get();
-  keep_alive_ = message.keep_alive() && !core_->stopping;
+  keep_alive_ = message.keep_alive() && core_->settings.keep_alive && !core_->stopping;
   head_only_ = message.method() == bhttp::verb::head;
   if (const char* what = ambiguity_of(message)) {
     keep_alive_ = false;
@@ -283,6 +286,7 @@ void HttpConnection::on_head(error_code ec) {
   request_->scope_vhost = field(message, "X-Vhost");
   request_->peer_host = peer_host_;
   request_->peer_loopback = peer_loopback_;
+  request_->via_node = via_node_;
   stream_.expires_never();
   core_->api.admit(
       *request_, [self = shared_from_this()](std::optional<Response> refusal, Caller caller) {
@@ -378,7 +382,18 @@ void HttpConnection::on_body(error_code ec) {
   core_->api.serve(request_, Responder(std::make_shared<Reply>(shared_from_this())));
 }
 
+void HttpConnection::respond_after_delay(Response response) {
+  keeps_us_waiting();  // so that it makes room for a new connection if there are too many
+  delay_.emplace(core_->io, Milliseconds(std::exchange(response.delay_ms, 0)));
+  delay_->async_wait(
+      [self = shared_from_this(), delayed = std::move(response)](error_code ec) mutable {
+        if (!ec) self->respond(std::move(delayed));
+      });
+}
+
 void HttpConnection::respond(Response response) {
+  if (response.delay_ms > 0 && stream_.socket().is_open())
+    return respond_after_delay(std::move(response));
   request_.reset();
   release_body();
   keeps_us_waiting();

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/steady_timer.hpp>
 #include <boost/beast/core/flat_buffer.hpp>
 #include <boost/beast/http/empty_body.hpp>
 #include <boost/beast/http/message.hpp>
@@ -22,9 +23,9 @@ namespace tarry::http {
 /// thread. Kept alive by its pending operation, or by the responder that owes the answer.
 class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
  public:
-  /// `tls`: null without.
+  /// `tls` is null without TLS, and `passed` is null if this server has accepted the client itself.
   static void begin(boost::asio::ip::tcp::socket socket, std::shared_ptr<Core> core,
-                    const TlsContext* tls);
+                    const TlsContext* tls, const PassedClient* passed);
   ~HttpConnection();
 
   /// Closes now if nothing is being answered, else behind the answer.
@@ -36,7 +37,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
                  const TlsContext* tls);
   struct Reply;  // the Responder's sink
 
-  void start();
+  void start(const PassedClient* passed);
   void read_proxy_header();
   void begin_http();
   void shake_hands();
@@ -52,6 +53,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void send_continue();
   void refuse_malformed(boost::system::error_code ec);
   void respond(Response response);
+  void respond_after_delay(Response response);
   void write_piece(boost::system::error_code ec);
   void on_written(boost::system::error_code ec);
   void close_gently();
@@ -74,6 +76,8 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   boost::beast::http::response<boost::beast::http::empty_body> continue_;
   std::list<HttpConnection*>::iterator place_;  // in Core::waited_for; its end: none
   std::string peer_host_;                       // the client's, by what its proxy says
+  std::string via_node_;
+  std::optional<boost::asio::steady_timer> delay_;  // of a response
   uint64_t reserved_ = 0;
   bool peer_loopback_ = false;
   bool head_only_ = false;

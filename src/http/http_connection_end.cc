@@ -23,6 +23,7 @@ void HttpConnection::abort() {
   error_code ignored;  // closing what is closed is no news
   (void)stream_.socket().shutdown(asio::ip::tcp::socket::shutdown_both, ignored);
   stream_.close();
+  if (delay_) delay_->cancel();
 }
 
 void HttpConnection::keeps_us_waiting() {

@@ -10,8 +10,7 @@ namespace {
 /// Nothing but figures, to anyone.
 class MetricsApi final : public http::Api {
  public:
-  explicit MetricsApi(Management& broker)
-      : context_{broker, {}, broker.node_overview().node, nullptr} {
+  MetricsApi(Management& broker, const HttpSettings& settings) : context_(broker, settings) {
     http::add_metrics_routes(router_, context_, http::Access::anyone);
   }
   void admit(http::Request& head, Admitted done) override {
@@ -48,7 +47,7 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
 
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
     HttpSettings settings, Management& management) {
-  auto api = std::make_unique<http::ManagementApi>(management, settings.process);
+  auto api = std::make_unique<http::ManagementApi>(management, settings);
   api->sample();
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
@@ -60,7 +59,7 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
 
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start_metrics(
     HttpSettings settings, Management& management) {
-  auto api = std::make_unique<MetricsApi>(management);
+  auto api = std::make_unique<MetricsApi>(management, settings);
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
   auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport)});
@@ -69,6 +68,8 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start_m
 
 uint16_t ManagementServer::port() const { return impl_->transport->port(); }
 uint16_t ManagementServer::tls_port() const { return impl_->transport->tls_port(); }
+
+void ManagementServer::adopt(PassedClient client) { impl_->transport->adopt(std::move(client)); }
 
 void ManagementServer::stop() {
   impl_->transport->stop();

@@ -44,6 +44,7 @@ struct Request {
       scope_vhost;  // header fields: ..., X-Reason, X-Vhost
   std::string peer_host;
   bool peer_loopback = false;
+  std::string via_node;       // the follower that passed the connection on, or ""
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;
   std::string body;
@@ -70,6 +71,7 @@ struct Response {
   std::string body;
   std::vector<std::pair<std::string, std::string>> headers;
   LongBody long_body{};  // It takes the place of `body` if it has a function.
+  uint32_t delay_ms = 0;  // The connection waits this long before it sends the answer.
 
   static Response json(const Json& value, int status = 200);
   static Response no_content() { return {204, "", "", {}}; }

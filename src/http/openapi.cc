@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "http/controllers/cluster.h"
 #include "http/controllers/common.h"
 
 namespace tarry::http {
@@ -58,9 +59,9 @@ Json response_of(const std::string& status) {
       {"201", "Created"},
       {"202", "Started"},
       {"204", "Success, with no content"},
-      {"409", "Already running"},
+      {"409", "Already running, or not possible in the current state"},
       {"412", "Protected from deletion"},
-      {"503", "The check failed, or an alarm is on"}};
+      {"503", "The check failed, an alarm is on, or the cluster is unavailable"}};
   const auto text = kTexts.find(status);
   Json out{{"description", text == kTexts.end() ? status : text->second}};
   if (status == "200" || status == "202" || status == "503") {
@@ -108,36 +109,42 @@ std::string operation_key(Method method, std::string_view path) {
 }
 
 Json openapi_document(std::string_view version, const Router& router) {
-  std::map<std::string, Access> there;
+  std::map<std::string, const Route*> there;
   for (const Route& route : router.routes())
-    there.emplace(operation_key(route.method, route.text), route.access);
+    there.emplace(operation_key(route.method, route.text), &route);
   Json paths = Json::object();
   for (const ApiOperation& operation : api_operations()) {
     const auto route = there.find(operation_key(operation.method, operation.path));
     if (route == there.end()) continue;
     Json described = operation_json(operation);
-    if (route->second == Access::anyone) described["security"] = Json::array();
+    if (route->second->access == Access::anyone) described["security"] = Json::array();
+    if (is_cluster_route(*route->second)) {
+      described["security"] =
+          Json::array({{{"basic", Json::array()}}, {{"cluster_secret", Json::array()}}});
+    }
     paths[operation.path][lower_name(operation.method)] = std::move(described);
   }
   const Json error{
       {"type", "object"},
       {"properties", {{"error", {{"type", "string"}}}, {"reason", {{"type", "string"}}}}}};
-  return Json{
-      {"openapi", "3.1.0"},
-      {"info",
-       {{"title", "TarryMQ HTTP API"},
-        {"version", version},
-        {"description",
-         "A single-node API compatible with RabbitMQ's management API, with additional endpoints "
-         "for retries. Names in a path are percent-encoded, so the vhost / is written %2F."}}},
-      {"paths", std::move(paths)},
-      {"security", Json::array({{{"basic", Json::array()}}})},
-      {"components",
-       {{"securitySchemes", {{"basic", {{"type", "http"}, {"scheme", "basic"}}}}},
-        {"responses",
-         {{"Error",
-           {{"description", "An error and its reason"},
-            {"content", {{"application/json", {{"schema", error}}}}}}}}}}}};
+  return Json{{"openapi", "3.1.0"},
+              {"info",
+               {{"title", "TarryMQ HTTP API"},
+                {"version", version},
+                {"description",
+                 "An API compatible with RabbitMQ's management API, with additional endpoints "
+                 "for retries and clusters. Names in a path are percent-encoded, so the vhost / is "
+                 "written %2F."}}},
+              {"paths", std::move(paths)},
+              {"security", Json::array({{{"basic", Json::array()}}})},
+              {"components",
+               {{"securitySchemes",
+                 {{"basic", {{"type", "http"}, {"scheme", "basic"}}},
+                  {"cluster_secret", {{"type", "http"}, {"scheme", "bearer"}}}}},
+                {"responses",
+                 {{"Error",
+                   {{"description", "An error and its reason"},
+                    {"content", {{"application/json", {{"schema", error}}}}}}}}}}}};
 }
 
 void add_openapi_routes(Router& router, Context& context) {

@@ -1,5 +1,8 @@
 #include "http/transport.h"
 
+#include <unistd.h>
+
+#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/v6_only.hpp>
 #include <boost/asio/post.hpp>
@@ -20,8 +23,7 @@ using boost::system::error_code;
 
 namespace {
 constexpr auto kAcceptPause =
-    std::chrono::milliseconds(100);  // after a failed accept (out of descriptors)
-constexpr auto kStopPatience = std::chrono::seconds(2);
+    std::chrono::milliseconds(100);                   // after a failed accept (out of descriptors)
 constexpr auto kSayAgain = std::chrono::seconds(10);  // that there are too many
 
 /// Beast and the JSON library report some bad input by throwing. Unwinding releases the connection
@@ -42,6 +44,18 @@ std::recursive_mutex& after_stop_mutex() {
   static std::recursive_mutex mutex;
   return mutex;
 }
+
+/// Closes a passed client's socket unless a connection has taken it, even if the work that was to
+/// do so is dropped at a stop.
+struct ClientInTransit {
+  explicit ClientInTransit(PassedClient passed) : client(std::move(passed)) {}
+  ClientInTransit(const ClientInTransit&) = delete;
+  ClientInTransit& operator=(const ClientInTransit&) = delete;
+  ~ClientInTransit() {
+    if (client.socket >= 0) ::close(client.socket);
+  }
+  PassedClient client;
+};
 }  // namespace
 
 void Core::post(std::function<void()> work) {
@@ -80,18 +94,24 @@ struct Transport::Impl {
   };
 
   Impl(const HttpSettings& settings, Api& api)
-      : core(std::make_shared<Core>(settings, api)), patience(core->io), tick(core->io) {}
+      : core(std::make_shared<Core>(settings, api)),
+        until_stop(core->io.get_executor()),
+        patience(core->io),
+        tick(core->io) {}
 
   /// `port`: 0 for any free one, which it becomes.
   Result<void, std::string> listen(const std::string& address, uint16_t& port,
                                    const TlsContext* tls);
   void accept(Listener& listener);
+  void adopt(PassedClient& client);
   bool make_room();
+  void start_thread();
   void stop_on_thread();
   void wait_for_tick(std::chrono::milliseconds interval, const std::function<void()>& work);
   void wait_for_connections(std::chrono::steady_clock::time_point deadline);
 
   std::shared_ptr<Core> core;
+  asio::executor_work_guard<asio::io_context::executor_type> until_stop;
   asio::steady_timer patience;
   asio::steady_timer tick;
   std::chrono::steady_clock::time_point next_tick;
@@ -139,14 +159,36 @@ void Transport::Impl::accept(Listener& listener) {
     }
     listener.failing = false;
     accept(listener);  // first, so that an exception below does not end accepting
-    if (core->connections.size() < core->settings.connections_max || make_room())
-      HttpConnection::begin(std::move(socket), core, listener.tls);
+    if (make_room()) HttpConnection::begin(std::move(socket), core, listener.tls, nullptr);
   });
+}
+
+void Transport::Impl::adopt(PassedClient& client) {
+  const TlsContext* tls = client.port == ClientPort::https ? core->settings.tls : nullptr;
+  if (client.port == ClientPort::https && tls == nullptr) {
+    log_for("http")->warn(
+        "{} refused: it connected to the https_port of {}, but this node has none",
+        client.peer_address, client.via_node.empty() ? "another node" : client.via_node);
+    return;
+  }
+  if (core->stopping || !make_room()) return;
+  tcp::socket socket(core->io);
+  error_code ec;
+  // The protocol matters only for the socket's own addresses, which are not the client's.
+  (void)socket.assign(tcp::v4(), client.socket, ec);
+  if (ec) return log_for("http")->warn("cannot serve {}: {}", client.peer_address, ec.message());
+  client.socket = -1;
+  HttpConnection::begin(std::move(socket), core, tls, &client);
+}
+
+void Transport::Impl::start_thread() {
+  thread = std::thread([shared = core] { serve_until_stopped(shared->io); });
 }
 
 /// Those who let us wait shall not shut out those who would be served at once. False: there are
 /// none, and the new connection is the one too many.
 bool Transport::Impl::make_room() {
+  if (core->connections.size() < core->settings.connections_max) return true;
   count_limit_hit(Limit::http_connections);
   const bool any = !core->waited_for.empty();
   if (any) core->waited_for.front()->abort();
@@ -172,6 +214,7 @@ void Transport::Impl::wait_for_tick(std::chrono::milliseconds interval,
 
 void Transport::Impl::stop_on_thread() {
   core->stopping = true;
+  until_stop.reset();
   tick.cancel();
   error_code ignored;  // a listener that is closed already is what we want
   for (auto& listener : listeners) {
@@ -181,7 +224,8 @@ void Transport::Impl::stop_on_thread() {
   const std::vector<HttpConnection*> now(core->connections.begin(), core->connections.end());
   for (HttpConnection* connection : now) connection->finish();
   core->handshakes.let_all_go();
-  wait_for_connections(std::chrono::steady_clock::now() + kStopPatience);
+  wait_for_connections(std::chrono::steady_clock::now() +
+                       std::chrono::milliseconds(core->settings.stop_patience_ms));
 }
 
 void Transport::Impl::wait_for_connections(std::chrono::steady_clock::time_point deadline) {
@@ -213,11 +257,23 @@ Result<std::unique_ptr<Transport>, std::string> Transport::start(const HttpSetti
   }
   if (impl->listeners.empty()) return std::string("HTTP: no address to listen on");
   for (auto& listener : impl->listeners) impl->accept(*listener);
-  impl->thread = std::thread([core = impl->core] { serve_until_stopped(core->io); });
+  impl->start_thread();
+  return std::unique_ptr<Transport>(new Transport(std::move(impl)));
+}
+
+std::unique_ptr<Transport> Transport::start_without_listeners(const HttpSettings& settings,
+                                                              Api& api) {
+  auto impl = std::make_unique<Impl>(settings, api);
+  impl->start_thread();
   return std::unique_ptr<Transport>(new Transport(std::move(impl)));
 }
 
 Transport::~Transport() { stop(); }
+
+void Transport::adopt(PassedClient client) {
+  impl_->core->post([impl = impl_.get(), held = std::make_shared<ClientInTransit>(
+                                             std::move(client))] { impl->adopt(held->client); });
+}
 
 void Transport::every(uint32_t ms, std::function<void()> work) {
   impl_->core->post([impl = impl_.get(), ms, work = std::move(work)] {

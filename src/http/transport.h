@@ -15,7 +15,11 @@ class Transport {
   /// `api` outlives the transport, and is called on its thread alone.
   static Result<std::unique_ptr<Transport>, std::string> start(const HttpSettings& settings,
                                                                Api& api);
+  /// Starts a transport that only serves adopted clients.
+  static std::unique_ptr<Transport> start_without_listeners(const HttpSettings& settings, Api& api);
   ~Transport();  // stops
+  /// Any thread may call it. It closes the socket if it cannot serve the client.
+  void adopt(PassedClient client);
   uint16_t port() const;
   uint16_t tls_port() const;
   void stop();

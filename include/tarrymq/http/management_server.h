@@ -5,12 +5,14 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/tls.h"
 
 namespace tarry {
 
 class Broker;
+class ClusterControl;
 class Management;
 class Networks;
 class ProcessOperations;
@@ -35,6 +37,11 @@ struct HttpSettings {
   uint32_t connections_max = 1024;          // more: who lets it wait the longest is closed
   uint32_t sample_interval_ms = 5'000;      // between two points of rates and charts
   ProcessOperations* process = nullptr;     // backup, drain; outlives the server. Null: none
+  uint32_t stop_patience_ms = 2'000;        // for the requests that are being answered at a stop
+  bool keep_alive = true;             // If it is false, each connection ends after one request.
+  ClusterControl* cluster = nullptr;  // It is null on a single node, and outlives the server.
+  // The settings of these names also apply to wrong guesses of the cluster's secret.
+  uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;
 };
 
 /// The HTTP management API (RabbitMQ's paths and fields, and our own beside them) on a thread of
@@ -57,7 +64,11 @@ class ManagementServer {
 
   uint16_t port() const;
   uint16_t tls_port() const;  // 0: none
-  /// No new requests; those being answered get two seconds. Blocks until the thread has ended.
+  /// Serves a client that another node has accepted on its http_port or https_port. Any thread may
+  /// call it, and it does not block. It closes the socket if the server has stopped, or if the
+  /// client needs TLS and the server has none.
+  void adopt(PassedClient client);
+  /// No new requests; those being answered get stop_patience_ms. Blocks until the thread has ended.
   /// Idempotent. To be called while the broker still runs.
   void stop();
 

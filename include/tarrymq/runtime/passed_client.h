@@ -19,6 +19,7 @@ struct PassedClient {
   ClientPort port = ClientPort::amqp;
   std::string peer_address, local_address;  // as the node saw them to which the client connected
   uint16_t peer_port = 0, local_port = 0;
+  std::string via_node{};  // the name of that node, or "" if it is this one
 };
 
 }  // namespace tarry

@@ -3,6 +3,7 @@
 #include <array>
 #include <string>
 
+#include "http/cluster_view.h"
 #include "http/controllers/client_metrics.h"
 #include "http/controllers/cluster_name.h"
 #include "http/controllers/common.h"
@@ -55,15 +56,11 @@ void put_identity(MetricsText& out, Context& context, const OverviewInfo& info,
              {"product_version", info.version}});
   out.gauge("rabbitmq_identity_info", "The names of the node, the cluster and the route, as labels",
             1,
-            {{"rabbitmq_node", info.node},
+            {{"rabbitmq_node", context.node},
              {"rabbitmq_cluster", cluster},
-             {"rabbitmq_cluster_permanent_id", info.cluster_name},
+             {"rabbitmq_cluster_permanent_id", default_cluster_name(context, info)},
              {"rabbitmq_endpoint", endpoint}});
-  if (selection.detailed()) return;
-  out.gauge("tarrymq_build_info", "The version of TarryMQ, as a label", 1,
-            {{"version", info.version}});
-  out.gauge("tarrymq_identity_info", "The names of the node and the cluster, as labels", 1,
-            {{"node", info.node}, {"cluster", cluster}});
+  if (!selection.detailed()) put_own_identity(out, info.version, context.node, cluster);
 }
 
 void put_churn(const TwoNameWriter& out, const OverviewInfo& info) {
@@ -226,6 +223,7 @@ void put_broker_metrics(MetricsText& out, Context& context, const OverviewInfo& 
   put_alarms(TwoNameWriter(out, selection), info, node);
   put_own_metrics(out, info, node);
   put_global(out, context.broker, info);
+  if (context.cluster != nullptr) put_cluster_metrics(out, context.cluster->status());
 }
 
 void add_login_source_series(Management& broker, const MetricSelection& selection,

@@ -1,4 +1,4 @@
-// Routes that RabbitMQ's tools call and that have trivial answers on a single node.
+// Routes that RabbitMQ's tools call and that have trivial answers here.
 #include "http/controllers/common.h"
 
 namespace tarry::http {

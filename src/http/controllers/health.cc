@@ -1,10 +1,11 @@
 // Health checks: 200 {"status": "ok"}, or 503 with a reason.
+#include "http/controllers/health.h"
+
 #include <charconv>
 
 #include "http/controllers/common.h"
 
 namespace tarry::http {
-namespace {
 
 Response healthy() { return Response::json(Json{{"status", "ok"}}); }
 
@@ -14,15 +15,17 @@ Response unhealthy(Json details, std::string_view reason) {
   return Response::json(details, 503);
 }
 
+namespace {
+
 Response alarms(Context& context) {
   const OverviewInfo info = context.broker.node_overview();
   Json list = Json::array();
   if (info.disk_alarm)
     list.push_back(
-        Json{{"node", info.node}, {"resource", "disk"}, {"reason", info.disk_alarm_reason}});
-  if (info.memory_alarm) list.push_back(Json{{"node", info.node}, {"resource", "memory"}});
+        Json{{"node", context.node}, {"resource", "disk"}, {"reason", info.disk_alarm_reason}});
+  if (info.memory_alarm) list.push_back(Json{{"node", context.node}, {"resource", "memory"}});
   if (!info.read_alarm.empty())
-    list.push_back(Json{{"node", info.node}, {"resource", "read"}, {"reason", info.read_alarm}});
+    list.push_back(Json{{"node", context.node}, {"resource", "read"}, {"reason", info.read_alarm}});
   if (list.empty()) return healthy();
   return unhealthy(Json{{"alarms", std::move(list)}}, "There are alarms in effect in the broker");
 }
@@ -67,8 +70,9 @@ Response below_connection_limit(Context& context, const Request&) {
   return unhealthy(Json::object(), "node connection limit is reached (connections_max)");
 }
 
-/// Passes if there is an AMQP listener with room for a connection, and no alarm blocks publishers.
+/// Passes if there is an AMQP listener with room for a connection, and nothing blocks publishers.
 Response ready_to_serve(Context& context, const Request& request) {
+  if (auto failed = cannot_confirm(context)) return std::move(*failed);
   const OverviewInfo info = context.broker.node_overview();
   const bool amqp =
       std::any_of(info.listeners.begin(), info.listeners.end(), [](const ListenerInfo& listener) {
@@ -154,22 +158,24 @@ Response certificate_expiration(Context& context, const Request& request) {
 
 void add_health_routes(Router& router, Context& context) {
   const std::string base = "/api/health/checks/";
-  for (const char* name : {"alarms", "local-alarms"}) {
-    router.add_direct(Method::get, base + name, Access::management,
-                      [&context](const Request&) { return alarms(context); });
-  }
+  add_cluster_health_routes(router, context);
+  router.add_direct(Method::get, base + "alarms", Access::management,
+                    [&context](const Request&) { return alarms(context); });
+  router.add_direct(Method::get, base + "local-alarms", Access::management,
+                    [&context](const Request& request) {
+                      return follower_alarms(context, request).value_or(alarms(context));
+                    });
   for (const char* old : {"/api/healthchecks/node",
                           "/api/healthchecks/node/{node}"}) {  // RabbitMQ 3's one check for all
-    router.add_direct(Method::get, old, Access::management,
-                      [&context](const Request&) { return alarms(context); });
+    router.add_direct(Method::get, old, Access::management, [&context](const Request&) {
+      return cannot_confirm(context).value_or(alarms(context));
+    });
   }
-  // True of a single node that answers at all: its vhosts are up, and there is nobody to lose a
-  // quorum with.
+  // These hold whenever a broker answers: its vhosts are up, and it leads all queues.
   for (const char* name :
-       {"virtual-hosts", "node-is-quorum-critical", "metadata-store/initialized",
-        "metadata-store/initialized/with-data", "quorum-queues-without-elected-leaders/all-vhosts",
-        "quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}",
-        "node-is-mirror-sync-critical"}) {
+       {"virtual-hosts", "metadata-store/initialized", "metadata-store/initialized/with-data",
+        "quorum-queues-without-elected-leaders/all-vhosts",
+        "quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}"}) {
     router.add_direct(Method::get, base + name, Access::management,
                       [](const Request&) { return healthy(); });
   }
@@ -183,16 +189,15 @@ void add_health_routes(Router& router, Context& context) {
   }
   router.add_direct(Method::get, base + "certificate-expiration/{within}/{unit}",
                     Access::management, bound(context, certificate_expiration));
-  // As on RabbitMQ, these four need no login, so that load balancers and Kubernetes can call them.
-  router.add_direct(Method::get, base + "reached-target-cluster-size", Access::anyone,
-                    [](const Request&) { return healthy(); });
+  // As on RabbitMQ, these three need no login, so that load balancers and Kubernetes can call them.
   router.add_direct(Method::get, base + "below-node-connection-limit", Access::anyone,
                     bound(context, below_connection_limit));
   router.add_direct(
       Method::get, base + "is-in-service", Access::anyone, [&context](const Request&) {
         const bool draining =
             context.process != nullptr && context.process->drain().phase != DrainState::Phase::none;
-        return draining ? unhealthy(Json::object(), "the broker is being drained") : healthy();
+        return draining ? unhealthy(Json::object(), "the broker is being drained")
+                        : cannot_confirm(context).value_or(healthy());
       });
   router.add_direct(Method::get, base + "ready-to-serve-clients", Access::anyone,
                     bound(context, ready_to_serve));
@@ -209,7 +214,7 @@ void add_health_routes(Router& router, Context& context) {
         if (auto refusal = vhost_refusal(context, request, request.capture(0), false)) {
           return std::move(*refusal);
         }
-        return healthy();
+        return cannot_confirm(context).value_or(healthy());
       });
 }
 

@@ -1,12 +1,14 @@
 // Counts of login attempts.
 #include "http/controllers/common.h"
+#include "http/controllers/nodes.h"
 
 namespace tarry::http {
 namespace {
 
 Response list(Context& context, const Request& request, bool by_source) {
-  if (request.capture(0) != context.node) return Response::not_found();
+  if (!is_known_node(context, request.capture(0))) return Response::not_found();
   Json out = Json::array();
+  if (request.capture(0) != context.node) return Response::json(out);  // Followers check no logins.
   for (const LoginAttempts& attempts : context.broker.login_attempts(by_source)) {
     Json one{{"protocol", attempts.protocol},
              {"auth_attempts", attempts.succeeded + attempts.failed},
@@ -23,8 +25,8 @@ Response list(Context& context, const Request& request, bool by_source) {
 
 /// Both lists begin anew, whichever is named, as in RabbitMQ.
 Response forget(Context& context, const Request& request) {
-  if (request.capture(0) != context.node) return Response::not_found();
-  context.broker.forget_login_attempts();
+  if (!is_known_node(context, request.capture(0))) return Response::not_found();
+  if (request.capture(0) == context.node) context.broker.forget_login_attempts();
   return Response::no_content();
 }
 

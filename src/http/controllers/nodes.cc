@@ -1,8 +1,11 @@
-// The one node.
+// This node and the other members of its cluster.
+#include "http/controllers/nodes.h"
+
 #include <unistd.h>
 
 #include <thread>
 
+#include "http/cluster_view.h"
 #include "http/controllers/common.h"
 #include "http/controllers/exchange_types.h"
 #include "http/node_figures.h"
@@ -17,13 +20,17 @@ Json enabled(std::initializer_list<const char*> names) {
   return out;
 }
 
+Json applications_json(const std::string& version) {
+  return Json::array({{{"name", "tarrymq"}, {"description", "TarryMQ"}, {"version", version}}});
+}
+
 Json node_json(Context& context, const StatsRange& range) {
   const OverviewInfo info = context.broker.overview({});
   const NodeFigures f = node_figures(context);
   const auto view = context.history.look(kNodeThing, node_values(context), stats_now());
   const auto all = context.history.look(kOverviewThing, overview_values(info), stats_now());
   Json out{
-      {"name", info.node},
+      {"name", context.node},
       {"type", "disc"},
       {"running", true},
       {"uptime", info.uptime_ms},
@@ -56,12 +63,13 @@ Json node_json(Context& context, const StatsRange& range) {
       {"net_ticktime", 60},
       {"partitions", Json::array()},
       {"cluster_links", Json::array()},
-      {"applications",
-       Json::array({{{"name", "tarrymq"}, {"description", "TarryMQ"}, {"version", info.version}}})},
+      {"applications", applications_json(info.version)},
       {"auth_mechanisms", enabled({"PLAIN", "AMQPLAIN"})},
       {"exchange_types", exchange_types_json()},
       {"contexts", Json::array()},
       {"enabled_plugins", Json::array({"rabbitmq_management"})}};
+  if (context.cluster != nullptr)
+    out.update(Json{{"role", "leader"}, {"in_sync", true}, {"has_figures", true}});
   out["mem_used_details"] = details_json(view, kMemUsed, range.node_stats);
   out["fd_used_details"] = details_json(view, kFdUsed, range.node_stats);
   out["sockets_used_details"] = details_json(view, kSocketsUsed, range.node_stats);
@@ -115,41 +123,93 @@ Json memory_json(Context& context) {
   return Json{{"memory", std::move(parts)}};
 }
 
-Response node_or_404(Context& context, const Request& request,
-                     Response (*make)(Context&, const Request&)) {
-  // Checks that were written for RabbitMQ put "rabbit@" before a host's name: there is one node
-  // that they can mean.
-  const bool meant =
-      request.capture(0) == context.node || request.capture(0).starts_with("rabbit@");
-  return meant ? make(context, request) : Response::not_found();
+/// A follower runs no broker, so the measurements of one are left out, as RabbitMQ leaves them out
+/// for a node that is down. rabbitmqadmin refuses a list without the numbers that are 0 here.
+Json follower_json(const ClusterMember& member) {
+  Json out{{"name", api_node_name(member.name)},
+           {"type", "disc"},
+           {"running", member.running},
+           {"role", role_name(member.role)},
+           {"in_sync", member.in_sync},
+           {"has_figures", false},
+           {"being_drained", false},
+           {"mem_alarm", false},
+           {"disk_free_alarm", false},
+           {"os_pid", "0"},
+           {"rates_mode", "none"},
+           {"partitions", Json::array()},
+           {"cluster_links", Json::array()},
+           {"contexts", Json::array()},
+           {"applications", applications_json(member.version)},
+           {"enabled_plugins", Json::array({"rabbitmq_management"})}};
+  for (const char* unknown : {"uptime", "processors", "run_queue", "fd_total", "sockets_total",
+                              "proc_total", "mem_limit", "disk_free_limit"}) {
+    out[unknown] = 0;
+  }
+  return out;
+}
+
+/// The node that answers comes first, because many scripts read only the first of the list.
+Response list_nodes(Context& context, const Request& request) {
+  return with_range(request, [&](const StatsRange& range) {
+    std::vector<Json> nodes;
+    nodes.push_back(node_json(context, range));
+    const ClusterStatus status =
+        context.cluster == nullptr ? ClusterStatus{} : context.cluster->status();
+    for (const ClusterMember& member : status.members) {
+      if (member.name != status.node) nodes.push_back(follower_json(member));
+    }
+    return list_response(request, nodes);
+  });
+}
+
+struct NamedNode {
+  bool is_this_node = false;
+  std::optional<ClusterMember> follower{};
+};
+
+/// Checks that were written for RabbitMQ put "rabbit@" before a host's name. Without a cluster
+/// there is only one node that they can mean.
+NamedNode named_node(const Context& context, const std::string& name) {
+  if (context.cluster == nullptr) return {name == context.node || name.starts_with("rabbit@")};
+  const ClusterStatus status = context.cluster->status();
+  if (member_name(name) == status.node) return {true};
+  const ClusterMember* member = find_member(status, name);
+  return member == nullptr ? NamedNode{} : NamedNode{false, *member};
+}
+
+Response get_node(Context& context, const Request& request) {
+  const NamedNode node = named_node(context, request.capture(0));
+  if (!node.is_this_node && !node.follower) return Response::not_found();
+  return with_range(request, [&](const StatsRange& range) {
+    return object_response(request, [&](const Fields&) {
+      return node.follower ? follower_json(*node.follower) : node_json(context, range);
+    });
+  });
+}
+
+Response get_node_memory(Context& context, const Request& request) {
+  const NamedNode node = named_node(context, request.capture(0));
+  // Collectors ask this of every listed node, and expect an object or nothing.
+  if (node.follower) return Response::json(Json{{"memory", nullptr}});
+  return node.is_this_node ? Response::json(memory_json(context)) : Response::not_found();
 }
 
 }  // namespace
 
+bool is_known_node(const Context& context, const std::string& name) {
+  if (name == context.node) return true;
+  return context.cluster != nullptr && name == api_node_name(member_name(name)) &&
+         named_node(context, name).follower.has_value();
+}
+
 void add_node_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/nodes", Access::monitoring, Work::listing,
-                    [&context](const Request& request) {
-                      return with_range(request, [&](const StatsRange& range) {
-                        return list_response(request, std::vector<Json>{node_json(context, range)});
-                      });
-                    });
-  router.add_direct(
-      Method::get, "/api/nodes/{name}", Access::monitoring, Work::listing,
-      [&context](const Request& request) {
-        return node_or_404(
-            context, request, +[](Context& c, const Request& r) {
-              return with_range(r, [&](const StatsRange& range) {
-                return object_response(r, [&](const Fields&) { return node_json(c, range); });
-              });
-            });
-      });
+                    bound(context, list_nodes));
+  router.add_direct(Method::get, "/api/nodes/{name}", Access::monitoring, Work::listing,
+                    bound(context, get_node));
   router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring, Work::listing,
-                    [&context](const Request& request) {
-                      return node_or_404(
-                          context, request, +[](Context& c, const Request&) {
-                            return Response::json(memory_json(c));
-                          });
-                    });
+                    bound(context, get_node_memory));
 }
 
 }  // namespace tarry::http

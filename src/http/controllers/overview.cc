@@ -24,10 +24,10 @@ Json alarms_json(const OverviewInfo& info) {
               {"memory_alarm", info.memory_alarm}};
 }
 
-Json listeners_json(const OverviewInfo& info) {
+Json listeners_json(const Context& context, const OverviewInfo& info) {
   Json out = Json::array();
   for (const ListenerInfo& listener : info.listeners) {
-    out.push_back(Json{{"node", info.node},
+    out.push_back(Json{{"node", context.node},
                        {"protocol", listener.protocol},
                        {"ip_address", listener.address},
                        {"port", listener.port}});
@@ -66,7 +66,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
            {"erlang_version", ""},  // tools that list versions take none for a fault
            {"erlang_full_version", ""},
            {"cluster_name", cluster_name(context, info)},
-           {"node", info.node},
+           {"node", context.node},
            {"uptime", info.uptime_ms},
            {"rates_mode", "basic"},
            {"statistics_db_event_queue", 0},
@@ -83,7 +83,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
              {"queues", info.queues},
              {"consumers", info.consumers}}},
            {"queue_totals", std::move(totals)},
-           {"listeners", listeners_json(info)},
+           {"listeners", listeners_json(context, info)},
            {"contexts", Json::array()},
            {"tags", Json::array()}};
   out.update(alarms_json(info));

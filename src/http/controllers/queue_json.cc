@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "http/cluster_view.h"
 #include "http/controllers/common.h"
 
 namespace tarry::http {
@@ -151,8 +152,13 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("node", context.node);
   if (queue.type == QueueType::quorum) {
     out.put("leader", context.node);
-    out.put("members", Json::array({context.node}));
-    out.put("online", Json::array({context.node}));
+    const auto members = [&context](bool only_running) {
+      return context.cluster == nullptr
+                 ? Json::array({context.node})
+                 : member_names_json(context.cluster->status(), only_running);
+    };
+    out.lazy("members", [&] { return members(false); });
+    out.lazy("online", [&] { return members(true); });
   }
   out.put_name_or_null("policy", queue.policy);
   out.put_name_or_null("operator_policy", queue.operator_policy);

@@ -1,9 +1,20 @@
 // Virtual hosts.
+#include "http/cluster_view.h"
 #include "http/controllers/common.h"
+#include "http/controllers/nodes.h"
 #include "http/controllers/queue_json.h"
 
 namespace tarry::http {
 namespace {
+
+Json vhost_states_json(const Context& context) {
+  Json states{{context.node, "running"}};
+  if (context.cluster == nullptr) return states;
+  const ClusterStatus status = context.cluster->status();
+  for (const ClusterMember& member : status.members)
+    states[api_node_name(member.name)] = member.running ? "running" : "nodedown";
+  return states;
+}
 
 Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
                 const StatsRange& range) {
@@ -18,7 +29,7 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   out.put("default_queue_type", type);
   out.put("tracing", false);
   out.put("protected_from_deletion", vhost.protected_from_deletion);
-  out.put("cluster_state", Json{{context.node, "running"}});
+  out.lazy("cluster_state", [&] { return vhost_states_json(context); });
   out.put("queues", vhost.queues);
   const auto values = queue_values(vhost.totals);
   const auto view = context.history.look(vhost_thing(vhost.name), values, stats_now());
@@ -116,11 +127,11 @@ void add_vhost_routes(Router& router, Context& context) {
                  set_protection(context, request, responder, on);
                });
   }
-  // There is one node, and its vhosts run.
+  // Vhosts always run, so there is nothing to start.
   router.add_direct(Method::post, "/api/vhosts/{vhost}/start/{node}", Access::administrator,
                     [&context](const Request& request) {
                       const bool known = vhost_exists(context, request.capture(0)) &&
-                                         request.capture(1) == context.node;
+                                         is_known_node(context, request.capture(1));
                       return known ? Response::no_content() : Response::not_found();
                     });
 }

@@ -1,4 +1,4 @@
-#include "broker/login_guard.h"
+#include "tarrymq/broker/login_guard.h"
 
 #include <gtest/gtest.h>
 

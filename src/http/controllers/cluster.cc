@@ -1,0 +1,83 @@
+// The status of a cluster, and the commands of its operators.
+#include "http/controllers/cluster.h"
+
+#include "http/cluster_view.h"
+#include "http/controllers/common.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::http {
+namespace {
+
+/// Returns the function that logs the outcome of a command and answers the request with it.
+ClusterControl::Done cluster_answer(const Request& request, Responder responder) {
+  const std::string who = request.caller.user.empty() ? "a caller with the cluster secret"
+                                                      : "user '" + request.caller.user + "'";
+  return [asked_by = who + " from " + request.peer_host, responder = std::move(responder)](
+             const Result<std::string, ClusterControl::Refusal>& result) {
+    if (result) {
+      log_for("http")->info("cluster command of {}: {}", asked_by, *result);
+      return responder.send(Response::json(Json{{"message", *result}}));
+    }
+    using Kind = ClusterControl::Refusal::Kind;
+    const auto [kind, text] = result.error();
+    responder.send(kind == Kind::not_found  ? Response::error(404, "Object Not Found", text)
+                   : kind == Kind::conflict ? Response::error(409, "conflict", text)
+                                            : Response::error(503, "unavailable", text));
+  };
+}
+
+void hand_over_lead(ClusterControl& cluster, const Request& request, Responder responder) {
+  const auto body = body_object(request);
+  if (!body) return responder.send(body.error());
+  BodyReader reader(*body);
+  const std::string node = reader.text("node");
+  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  cluster.hand_over(member_name(node), cluster_answer(request, std::move(responder)));
+}
+
+void forget_member(ClusterControl& cluster, const Request& request, Responder responder) {
+  cluster.forget(member_name(request.capture(0)), cluster_answer(request, std::move(responder)));
+}
+
+void finish_cluster_upgrade(ClusterControl& cluster, const Request& request, Responder responder) {
+  if (const auto body = body_object(request); !body) return responder.send(body.error());
+  cluster.finish_upgrade(cluster_answer(request, std::move(responder)));
+}
+
+void recover_cluster(ClusterControl& cluster, const Request& request, Responder responder) {
+  const auto body = body_object(request);
+  if (!body) return responder.send(body.error());
+  BodyReader reader(*body);
+  const bool accept_loss = reader.flag("accept_loss", false);
+  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  cluster.recover(accept_loss, cluster_answer(request, std::move(responder)));
+}
+
+}  // namespace
+
+void add_cluster_routes(Router& router, ClusterControl* cluster) {
+  router.add_direct(Method::get, "/api/cluster", Access::monitoring, [cluster](const Request&) {
+    return Response::json(cluster == nullptr
+                              ? Json{{"clustered", false}, {"members", Json::array()}}
+                              : cluster_json(cluster->status()));
+  });
+  const auto add_command = [&router, cluster](Method method, const char* path, auto command) {
+    router.add(method, path, Access::administrator,
+               [cluster, command](const std::shared_ptr<Request>& request, Responder responder) {
+                 if (cluster != nullptr) return command(*cluster, *request, std::move(responder));
+                 responder.send(Response::error(
+                     409, "conflict",
+                     "this broker runs as a single node, because etcd_endpoints is not set"));
+               });
+  };
+  add_command(Method::post, "/api/cluster/hand-over", hand_over_lead);
+  add_command(Method::del, "/api/cluster/nodes/{name}", forget_member);
+  add_command(Method::post, "/api/cluster/finish-upgrade", finish_cluster_upgrade);
+  add_command(Method::post, "/api/cluster/recover", recover_cluster);
+}
+
+bool is_cluster_route(const Route& route) {
+  return route.text == "/api/cluster" || route.text.starts_with("/api/cluster/");
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,95 @@
+// The health checks of a cluster and its members.
+#include <algorithm>
+
+#include "http/cluster_view.h"
+#include "http/controllers/health.h"
+
+namespace tarry::http {
+namespace {
+
+/// A check is about the node that the parameter `node` names, or else about the node to which the
+/// client has connected.
+std::string checked_node(const ClusterStatus& status, const Request& request) {
+  const std::string* named = request.query_value("node");
+  if (named != nullptr && !named->empty()) return member_name(*named);
+  return request.via_node.empty() ? status.node : request.via_node;
+}
+
+/// A node that has only just started may pass clients on before the leader lists it.
+bool names_no_member(const ClusterStatus& status, const Request& request, const std::string& node) {
+  return node != status.node && node != request.via_node && find_member(status, node) == nullptr;
+}
+
+/// Fails if fewer than `needed` running nodes would be in sync without the checked one. Like
+/// RabbitMQ's check, it passes for the only member, which could otherwise never be stopped.
+Response node_is_critical(const ClusterStatus& status, const Request& request, uint32_t needed) {
+  const std::string node = checked_node(status, request);
+  if (names_no_member(status, request, node)) return Response::not_found();
+  const ClusterMember* member = find_member(status, node);
+  if (member == nullptr || !member->in_sync || status.members.size() == 1) return healthy();
+  const auto others = std::ranges::count_if(status.members, [&](const ClusterMember& other) {
+    return other.name != node && other.in_sync && other.running &&
+           (other.connected || other.name == status.node);
+  });
+  if (others >= needed) return healthy();
+  // RabbitMQ's tools expect a list of queues. All queues have the same replicas here.
+  const Json all_queues{{"name", "(all queues)"},
+                        {"readable_name", "all queues of cluster '" + status.cluster + "'"},
+                        {"virtual_host", "(all vhosts)"},
+                        {"type", "quorum"}};
+  return unhealthy(Json{{"node", api_node_name(node)}, {"queues", Json::array({all_queues})}},
+                   "without node " + node + ", the number of running nodes in sync would be " +
+                       std::to_string(others) + ", but must be at least " + std::to_string(needed));
+}
+
+Response all_members_run(const ClusterStatus& status) {
+  const auto running = std::ranges::count_if(status.members, &ClusterMember::running);
+  if (static_cast<size_t>(running) == status.members.size()) return healthy();
+  return unhealthy(Json::object(), "not all members are running (" + std::to_string(running) +
+                                       " of " + std::to_string(status.members.size()) + ")");
+}
+
+}  // namespace
+
+std::optional<Response> cannot_confirm(const Context& context) {
+  if (context.cluster == nullptr) return std::nullopt;
+  const std::string why = why_not_confirming(context.cluster->status());
+  if (why.empty()) return std::nullopt;
+  return unhealthy(Json::object(), why);
+}
+
+std::optional<Response> follower_alarms(const Context& context, const Request& request) {
+  if (context.cluster == nullptr) return std::nullopt;
+  const ClusterStatus status = context.cluster->status();
+  const std::string node = checked_node(status, request);
+  if (node == status.node) return std::nullopt;
+  if (names_no_member(status, request, node)) return Response::not_found();
+  const ClusterMember* member = find_member(status, node);
+  if (member == nullptr || member->trouble.empty()) return healthy();
+  const Json alarm{
+      {"node", api_node_name(node)}, {"resource", "replication"}, {"reason", member->trouble}};
+  return unhealthy(Json{{"alarms", Json::array({alarm})}},
+                   "There are alarms in effect on the node");
+}
+
+void add_cluster_health_routes(Router& router, Context& context) {
+  const auto add_check = [&router, &context](const std::string& name, Access access, auto check) {
+    router.add_direct(
+        Method::get, "/api/health/checks/" + name, access,
+        [&context, check](const Request& request) {
+          return context.cluster == nullptr ? healthy() : check(context.cluster->status(), request);
+        });
+  };
+  add_check("node-is-quorum-critical", Access::management,
+            [](const ClusterStatus& status, const Request& request) {
+              return node_is_critical(status, request, status.min_in_sync);
+            });
+  add_check("node-is-mirror-sync-critical", Access::management,
+            [](const ClusterStatus& status, const Request& request) {
+              return node_is_critical(status, request, 1);
+            });
+  add_check("reached-target-cluster-size", Access::anyone,
+            [](const ClusterStatus& status, const Request&) { return all_members_run(status); });
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,21 @@
+#pragma once
+
+#include <optional>
+
+#include "http/api.h"
+
+// The answers of all health checks, and what they check in a cluster.
+namespace tarry::http {
+
+Response healthy();
+/// Returns 503 with the reason added to `details`.
+Response unhealthy(Json details, std::string_view reason);
+
+/// Returns the answer of a failed check if the broker leads a cluster that cannot confirm messages.
+std::optional<Response> cannot_confirm(const Context& context);
+/// Answers the check of local alarms if the request is about a follower.
+std::optional<Response> follower_alarms(const Context& context, const Request& request);
+/// Adds the checks that can fail only in a cluster.
+void add_cluster_health_routes(Router& router, Context& context);
+
+}  // namespace tarry::http
