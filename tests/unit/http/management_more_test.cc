@@ -388,7 +388,7 @@ TEST_F(ManagementMore, LogLinesAreReadFromWhereOneLeftOff) {
 
 TEST(OpenApi, DescribesEachRouteAndNoOther) {
   FakeManagement broker;
-  const http::ManagementApi api(broker);
+  const http::ManagementApi api(broker, HttpSettings{});
   std::set<std::string> routes, described;
   for (const http::Route& route : api.routes()) {
     const bool page = !route.text.starts_with("/api") && !route.text.starts_with("/metrics");
