@@ -3,7 +3,7 @@
  *   DISK_SHIM_SPARE if it is set, files that have this text in their path are not on the bad disk
  *   DISK_SHIM_WORD  a file of one byte, shared with the test, that says what is wrong at present:
  *     '0' nothing   'F' no room: writes fail with ENOSPC   'E' EIO on writes   'Y' EIO on syncs
- *     'S' a sync takes 2 s   'M' EMFILE on open
+ *     'S' a sync takes 2 s   'H' syncs hang until the word changes   'M' EMFILE on open
  *     'R' EIO on reads of segments, ack logs and the journal   'D' EIO on reads of their directories
  *     'A' EIO on all reads
  *     'W' EIO on writes to RocksDB's write-ahead log
@@ -75,6 +75,7 @@ static int write_fails(int fd) {
 }
 
 static int sync_fails(int fd) {
+  while (now() == 'H' && on_bad_disk(fd)) nanosleep(&(struct timespec){0, 20000000}, NULL);
   char w = now();
   if ((w != 'Y' && w != 'S') || !on_bad_disk(fd)) return 0;
   if (w == 'S') {

@@ -1,0 +1,212 @@
+"""Cases in which a disk is full, slow, new, copied or damaged, or loses power."""
+import os
+import random
+import shutil
+import time
+from pathlib import Path
+
+from broker_cases import check
+from clients import Messages, publisher
+from harness import Cluster, in_sync
+from ledger_load import LARGE_MESSAGE_BYTES
+from servers import Node
+from steps import LONG_TIMEOUT_MS, check_that_it_waits, end_level, recover, under_load
+
+MIB = 1 << 20
+
+
+def form_on_faulty_disks(cluster: Cluster, follower_timeout_ms: int = 3000) -> list[Node]:
+    for node in cluster.prepare(cluster_follower_timeout_ms=follower_timeout_ms):
+        node.allow_disk_faults()
+    return cluster.start()
+
+
+def row_18_a_follower_with_a_slow_disk_is_dropped(cluster: Cluster) -> None:
+    leader, slow, _ = form_on_faulty_disks(cluster, follower_timeout_ms=1000)
+    messages, log_start = Messages(), leader.log_path.stat().st_size
+    slow.set_disk_fault("S")
+    cluster.wait_for(lambda: messages.add(leader, 1) and leader.metrics().get("in_sync_nodes") == 2, "it is dropped")
+    cluster.wait_until_dropped(slow)
+    cluster.wait_for(lambda: slow.name in leader.log(log_start), "the leader's log names the follower")
+    slow.set_disk_fault("0")
+    end_level(cluster, messages)
+
+
+def row_20_a_follower_with_a_full_disk_says_so_and_goes_on_by_itself(cluster: Cluster) -> None:
+    leader, full, _ = form_on_faulty_disks(cluster)
+    full.set_disk_fault("F")
+    messages = Messages().add(leader)
+    cluster.wait_for_member(full, lambda member: member["trouble"] and member["connected"] and not member["in_sync"],
+                            "is connected, out of sync and in trouble")
+    Messages("large", 100_000).add(leader, 5)
+    full.set_disk_fault("0")
+    end_level(cluster, messages)
+    cluster.wait_for_member(full, lambda member: not member["trouble"], "is out of trouble")
+
+
+def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
+    old, *others = form_on_faulty_disks(cluster)
+    messages = Messages().add(old)
+    with publisher(old) as client:
+        old.set_disk_fault("H")
+        messages.sent += 1
+        client.send(messages.queue, messages.body(messages.sent - 1))
+        messages.add(cluster.leader(among=others))
+        client.wait_for_end_without_confirm()
+    old.set_disk_fault("0")
+    end_level(cluster, messages)
+
+
+def row_23_a_follower_whose_syncs_failed_stores_the_bytes_again(cluster: Cluster) -> None:
+    leader, failing, _ = form_on_faulty_disks(cluster)
+    failing.set_disk_fault("Y")
+    small, large = Messages().add(leader), Messages("large", 100_000).add(leader, 5)
+    cluster.wait_until_dropped(failing)
+    failing.set_disk_fault("0")
+    cluster.compare_stores()
+    cluster.hand_over(failing)
+    large.verify(failing)
+    end_level(cluster, small)
+
+
+def row_28_confirms_do_not_wait_for_a_new_follower_whose_copy_is_limited(cluster: Cluster) -> None:
+    rate = 50_000   # The copy would take longer than the case may.
+    slow, fast, new = cluster.prepare(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    slow.cluster_settings["cluster_copy_rate"] = rate
+    cluster.start(slow)
+    cluster.start(fast)
+    backlog, messages = Messages("backlog", 100_000).add(slow, 200), Messages()
+    began = time.monotonic()
+    new.start()
+    cluster.wait_for_member(new, lambda member: member["copied_bytes"] > 0, "gets its copy")
+    for _ in range(10):
+        messages.add(slow)
+    member = cluster.wait_for_member(new, bool, "is listed")
+    allowed = rate * (time.monotonic() - began) + 4 * MIB
+    check(not member["in_sync"] and member["bytes_to_copy"] > 0 and member["copied_bytes"] < allowed,
+          f"the copy is not limited: {member}")
+    cluster.hand_over(fast)
+    cluster.compare_stores()
+    cluster.hand_over(new)
+    backlog.verify(new)
+    messages.verify(new)
+
+
+def row_29_a_copy_goes_on_where_it_was_interrupted(cluster: Cluster) -> None:
+    leader, new = cluster.prepare(size=2, cluster_copy_rate=12 * MIB)
+    cluster.start(leader)
+    backlog = Messages("backlog", 128 << 10)
+    for _ in range(10):
+        backlog.add(leader, 48)
+    size = backlog.sent * backlog.body_bytes
+    new.start()
+    cluster.wait_for_member(new, lambda member: member["copied_bytes"] > 0.8 * size, "has most of its copy")
+    new.kill()
+    cluster.start()
+    copied = cluster.wait_for_member(new, bool, "is listed")["copied_bytes"]
+    check(copied < 1.5 * size, f"{copied} bytes were copied for a backlog of {size}")
+    cluster.compare_stores()
+
+
+def row_32_all_nodes_lose_power_under_load(cluster: Cluster) -> None:
+    chance = random.Random()
+    for node in cluster.prepare(large_message_bytes=LARGE_MESSAGE_BYTES):
+        node.allow_power_cuts()
+    cluster.start()
+    with under_load(cluster):
+        for node in chance.sample(cluster.nodes, 3):
+            node.kill()
+        cluster.etcd.kill()
+        for node in cluster.nodes:
+            node.reboot(chance)
+        cluster.etcd.start()
+        for node in chance.sample(cluster.nodes, 3):
+            node.start()
+
+
+def row_33_at_durability_os_a_node_does_not_lead_by_itself_after_a_power_cut(cluster: Cluster) -> None:
+    cluster.network.require()   # A node gets another boot id in a mount namespace.
+    for node in cluster.prepare(durability="os"):
+        node.allow_power_cuts()
+    messages = Messages().add(cluster.start()[0])
+    cluster.kill_nodes()
+    messages.verify(cluster.start()[0])   # Without a boot, the kernel still has everything.
+    cluster.kill_nodes()
+    for node in cluster.nodes:
+        node.reboot(random.Random())
+        node.start()
+    for node in cluster.nodes:
+        check_that_it_waits(cluster, node)
+    recover(cluster, cluster.nodes[0])
+    end_level(cluster, Messages("later"))
+
+
+def row_34_a_node_with_an_empty_disk_is_not_in_sync(cluster: Cluster) -> None:
+    emptied, second, _ = cluster.form()
+    messages = Messages().add(emptied)
+    cluster.kill_nodes()
+    emptied.empty_disk()
+    emptied.start()
+    check_that_it_waits(cluster, emptied)
+    check(cluster.start(second)[0] is second, "the empty node leads")
+    cluster.hand_over(emptied)
+    end_level(cluster, messages)
+
+
+def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
+    nodes = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS, cluster_lease_seconds=10)
+    messages, epoch = Messages().add(nodes[0]), cluster.epoch()
+    twins = {original: cluster.add_node() for original in nodes[:2]}
+    for original, twin in twins.items():
+        original.pause()
+        shutil.copytree(original.data, twin.data)
+        original.resume()
+        twin.cluster_settings["cluster_node"] = original.name
+        twin.launch()
+    for original, twin in twins.items():
+        status = twin.wait_for_exit()
+        check(status > 0 and original.name in twin.log().splitlines()[-1], f"the twin ended with {status}")
+        cluster.nodes.remove(twin)
+    check(cluster.epoch() == epoch, "there was an election")
+    end_level(cluster, messages)
+
+
+def files_with(node: Node, content: bytes) -> list[Path]:
+    return [path for path in node.data.rglob("*") if path.is_file() and content in path.read_bytes()]
+
+
+def row_36_a_rotten_message_is_never_served_and_its_whole_copy_is_kept(cluster: Cluster) -> None:
+    old, rotten, whole = cluster.form()
+    messages = Messages("backlog", 100_000).add(old, 30)
+    victim = messages.body(3)
+    cluster.compare_stores()
+    path, *_ = files_with(rotten, victim)
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), b"!", file.read().index(victim) + 50_000)
+    cluster.hand_over(rotten)
+    missing = messages.confirmed - set(messages.read(rotten))
+    check(missing <= {3}, f"the messages {missing} are lost")
+    if missing:
+        cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
+    Messages().add(rotten)
+    cluster.wait_until_in_sync()
+    check(files_with(whole, victim), "the follower has given up its whole copy")
+
+
+def row_46_a_broker_with_data_of_its_own_refuses_to_join(cluster: Cluster) -> None:
+    leader, follower, loner = cluster.prepare()
+    cluster.start(leader, follower)
+    messages = Messages().add(leader)
+    loner.start(alone=True)
+    own = Messages("own").add(loner)
+    loner.stop()
+    status, output = loner.run_to_end()
+    check(status == 2 and "--set-data-aside" in output, f"it ended with {status}: {output}")
+    loner.start(alone=True)
+    own.verify(loner)
+    loner.stop()
+    status, output = loner.run_to_end("--set-data-aside")
+    check(status == 0 and files_with(loner, own.body(0)), f"its data was not set aside: {output}")
+    end_level(cluster, messages)
+    check(len(in_sync(cluster.status())) == 3, "it has not joined")
+    check("own" not in [queue["name"] for queue in loner.get("queues")], "its own queue is in the cluster")

@@ -1,0 +1,215 @@
+#!/usr/bin/python3
+"""Measures a cluster on one machine. It checks nothing, and is not part of tools/test.
+
+    tests/cluster/measure.py --broker build/release/tarrymq [PART...]
+
+    failover   the time from a fault to the next confirm: a killed leader, a lost machine, a hand-over
+    queues     the same for a killed leader with --queues queues that each hold a message
+    join       a new follower takes --gigabytes under load: the copy's rate and the longest confirm
+    speed      T1, T2, T3 and L1 of tools/bench without a cluster, and with 0, 1 and 2 followers
+
+All processes share the machine's cores and its disk. The CPU time for each message therefore says more about separate
+machines than the rate does. It is the user and system time of a node's process, divided by the messages.
+"""
+import argparse
+import contextlib
+import json
+import os
+import statistics
+import subprocess
+import sys
+import time
+from typing import Any, Callable, Iterator, Optional
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
+from broker_cases import Skip  # noqa: E402
+from clients import Messages, next_confirm, publisher  # noqa: E402
+from harness import Cluster, in_sync, temporary_cluster  # noqa: E402
+from network import Network, isolate  # noqa: E402
+from servers import ENVIRONMENT, Node  # noqa: E402
+from wire import short, table  # noqa: E402
+
+PATIENCE_S = 3600
+DURABLE = ["--persistent", "--durable"]
+ACKED = ["--ack-batch", "100", "--prefetch", "1000"]
+SCENARIOS = {"T1": ["throughput", "--size", "16"],
+             "T2": ["throughput", "--size", "16", *DURABLE, *ACKED],
+             "T3": ["throughput", "--size", "1024", *DURABLE, "--confirm-window", "1000", *ACKED],
+             "L1": ["confirm-latency", "--size", "16", *DURABLE]}
+
+
+def start_perf(node: Node, prefix: str, *words: object) -> "subprocess.Popen[str]":
+    uri = f"amqp://guest:guest@{node.host.address}:{node.amqp_port}/%2F"
+    return subprocess.Popen(["setpriv", "--pdeathsig", "KILL", str(node.binary.with_name("tarrymqperf")), "--uri", uri,
+                             "--json-only", "--queue-prefix", prefix, *map(str, words)],
+                            env=ENVIRONMENT, stdout=subprocess.PIPE, text=True)
+
+
+def result_of(perf: "subprocess.Popen[str]") -> Any:
+    return json.loads(perf.communicate()[0].splitlines()[-1])
+
+
+@contextlib.contextmanager
+def killed_leader(cluster: Cluster, leader: Node) -> Iterator[float]:
+    began = time.monotonic()
+    leader.kill()
+    yield began
+
+
+@contextlib.contextmanager
+def lost_machine(cluster: Cluster, leader: Node) -> Iterator[float]:
+    with cluster.network.unplug(leader.host), killed_leader(cluster, leader) as began:
+        yield began
+
+
+@contextlib.contextmanager
+def lost_machine_with_the_leader_of_etcd(cluster: Cluster, leader: Node) -> Iterator[float]:
+    member = cluster.etcd.leader()
+    with cluster.network.unplug(member.host), lost_machine(cluster, leader) as began:
+        member.kill()
+        yield began
+
+
+@contextlib.contextmanager
+def hand_over(cluster: Cluster, leader: Node) -> Iterator[float]:
+    with publisher(leader) as client:
+        began = time.monotonic()
+        leader.request("POST", "cluster/hand-over", {})
+        client.wait_for_end_without_confirm()
+    yield began
+
+
+Outage = Callable[[Cluster, Node], contextlib.AbstractContextManager[float]]
+
+
+def time_outages(cluster: Cluster, outage: Outage, rounds: int, remark: str = "") -> None:
+    seconds, title = [], outage.__name__.replace("_", " ") + remark
+    for _ in range(rounds):
+        cluster.etcd.start()
+        leader = cluster.start()[0]
+        next_confirm([leader], cluster.check_alive)
+        try:
+            with outage(cluster, leader) as began:
+                seconds.append(next_confirm(cluster.others(leader), cluster.check_alive, PATIENCE_S) - began)
+        except Skip as why:
+            print(f"{title}: {why}")
+            return
+    print(f"{title}: median {statistics.median(seconds):.2f} s, maximum {max(seconds):.2f} s of {rounds}", flush=True)
+
+
+def failover(network: Network, options: argparse.Namespace) -> None:
+    with temporary_cluster(options.broker, network) as cluster:
+        Messages().add(cluster.form(etcd_size=3)[0], 1000)
+        for outage in killed_leader, hand_over, lost_machine, lost_machine_with_the_leader_of_etcd:
+            time_outages(cluster, outage, options.rounds)
+
+
+def queues(network: Network, options: argparse.Namespace) -> None:
+    with temporary_cluster(options.broker, network) as cluster, publisher(cluster.form()[0]) as client:
+        for first in range(0, options.queues, 1000):
+            names = [f"queue{number}" for number in range(first, min(first + 1000, options.queues))]
+            for name in names:
+                client.method(1, 50, 10, b"\0\0" + short(name) + b"\x12" + table(None), flush=False)   # no-wait
+            for name in names:
+                client.send(name, bytes(100))
+            client.wait_for_confirms()
+        for outage in killed_leader, hand_over:
+            time_outages(cluster, outage, options.rounds, f" with {options.queues:,} queues")
+
+
+def join(network: Network, options: argparse.Namespace) -> None:
+    def load(name: str, seconds: float) -> "subprocess.Popen[str]":
+        return start_perf(leader, name, *SCENARIOS["T3"], "--rate", options.join_load, "--seconds", seconds)
+
+    with temporary_cluster(options.broker, network) as cluster:
+        leader, follower, new = cluster.prepare(cluster_copy_rate=options.copy_rate)
+        cluster.start(leader)
+        cluster.start(follower)
+        backlog = Messages("backlog", 64 << 10)
+        with publisher(leader) as client:
+            while backlog.sent * backlog.body_bytes < options.gigabytes * 1e9:
+                backlog.add_on(client, 200)
+        cluster.wait_until_in_sync()
+        before = result_of(load("before", options.seconds))
+        during: list[Any] = []
+        perf, began = load("during", options.seconds), time.monotonic()
+        new.launch()
+        while not ((status := cluster.status([leader])) and new.name in in_sync(status)):
+            cluster.check_alive()
+            time.sleep(0.1)
+            if perf.poll() is not None:
+                during.append(result_of(perf))
+                perf = load("during", options.seconds)
+        seconds = time.monotonic() - began
+        during.append(result_of(perf))
+        print(f"a new follower took {options.gigabytes:g} GB in {seconds:.1f} s, "
+              f"{options.gigabytes * 1000 / seconds:.0f} MB/s")
+        for title, results in ("before", [before]), ("meanwhile", during):
+            rate = statistics.mean(result["received_per_s"] for result in results)
+            p99, longest = (max(result[f"confirm_{key}_us"] for result in results) / 1000 for key in ("p99", "max"))
+            print(f"  {title}: {rate:,.0f} messages/s, confirm p99 {p99:.1f} ms, longest {longest:.1f} ms", flush=True)
+
+
+def run_scenarios(network: Network, options: argparse.Namespace, followers: Optional[int]) -> dict[str, list[float]]:
+    """Returns for each scenario its rate or p50, and the microseconds of CPU for a message on leader and followers."""
+    figures = {}
+    with temporary_cluster(options.broker, network) as cluster:
+        nodes = cluster.prepare(size=1 + (followers or 0))
+        if followers is None:
+            nodes[0].start(alone=True)
+        else:
+            nodes = cluster.start()
+        for name in options.scenarios.split(","):
+            before = [node.cpu_seconds() for node in nodes]
+            result = result_of(start_perf(nodes[0], name, *SCENARIOS[name], "--seconds", options.seconds))
+            status = followers and cluster.status()
+            if status and len(in_sync(status)) < len(nodes):
+                print(f"  A follower fell out of sync in {name}, so this round's figure is too good.")
+            if followers is not None:
+                cluster.wait_until_in_sync()
+            count = result.get("received") or result["confirmed"]
+            figures[name] = [result["p50_us" if name == "L1" else "received_per_s"]] + [
+                (node.cpu_seconds() - cpu) * 1e6 / count for node, cpu in zip(nodes, before)]
+    return figures
+
+
+def speed(network: Network, options: argparse.Namespace) -> None:
+    setups = {"no cluster": None, "0 followers": 0, "1 follower": 1, "2 followers": 2}
+    rounds = [{title: run_scenarios(network, options, followers) for title, followers in setups.items()}
+              for _ in range(options.rounds)]
+    print("| Scenario | Nodes | Messages/s, or p50 in µs | Ratio | Leader's CPU µs | Ratio | Followers' CPU µs |")
+    print("|---|---|---:|---:|---:|---:|---:|")
+    for name in options.scenarios.split(","):
+        medians = {title: [statistics.median(column) for column in zip(*(each[title][name] for each in rounds))]
+                   for title in setups}
+        alone = medians["no cluster"]
+        for title, (figure, cpu, *others) in medians.items():
+            print(f"| {name} | {title} | {figure:,.0f} | {figure / alone[0]:.2f} | {cpu:.3f} | {cpu / alone[1]:.2f} | "
+                  f"{', '.join(f'{each:.3f}' for each in others)} |", flush=True)
+
+
+PARTS = {part.__name__: part for part in (failover, queues, join, speed)}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("parts", nargs="*", metavar="PART", default=list(PARTS))
+    parser.add_argument("--broker", required=True, help="tarrymqperf must be beside it")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=3, help="the length of one run of tarrymqperf")
+    parser.add_argument("--scenarios", default=",".join(SCENARIOS))
+    parser.add_argument("--queues", type=int, default=100_000)
+    parser.add_argument("--gigabytes", type=float, default=2)
+    parser.add_argument("--join-load", type=int, default=0, help="messages/s of T3 during the copy; 0 is full speed")
+    parser.add_argument("--copy-rate", type=int, default=0, help="the setting cluster_copy_rate")
+    options = parser.parse_args()
+    if unknown := set(options.parts) - set(PARTS) | set(options.scenarios.split(",")) - set(SCENARIOS):
+        parser.error(f"there is no {', '.join(sorted(unknown))}")
+    isolate()
+    network = Network()
+    for part in options.parts:
+        PARTS[part](network, options)
+
+
+if __name__ == "__main__":
+    main()
