@@ -23,11 +23,12 @@ bool not_yet(ssize_t n) {
 
 }  // namespace
 
-Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& kind)
+Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& kind,
+                   Connection::Peer peer)
     : links_(links),
       kind_(kind),
       socket_(std::move(socket)),
-      peer_(peer_of(socket_)),
+      peer_(std::move(peer)),
       deadline_([this] {
         if (state_ == State::ending) return finish();
         refuse("the handshake did not finish within handshake_timeout_ms");
@@ -35,14 +36,14 @@ Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& k
 
 Greeting::~Greeting() = default;
 
-void Greeting::start() {
+void Greeting::start(bool passed) {
   links_.shard().timers().schedule(
       deadline_, links_.shard().steady_now().plus_ms(links_.settings().handshake_timeout_ms));
   if (kind_.proxy_sources == nullptr || kind_.proxy_sources->empty()) return begin_tls();
   boost::system::error_code ec;
   const auto from = socket_.remote_endpoint(ec);
-  state_ = !ec && kind_.proxy_sources->contains(from.address()) ? State::proxy_header
-                                                                : State::looking_for_proxy;
+  const bool trusted = !passed && !ec && kind_.proxy_sources->contains(from.address());
+  state_ = trusted ? State::proxy_header : State::looking_for_proxy;
   wait(GreetedSocket::wait_read);
 }
 

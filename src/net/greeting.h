@@ -15,9 +15,11 @@ namespace tarry {
 /// and by a wait in flight.
 class Greeting final : public std::enable_shared_from_this<Greeting> {
  public:
-  Greeting(LinkShard& links, boost::asio::ip::tcp::socket socket, const ListenerKind& kind);
+  Greeting(LinkShard& links, boost::asio::ip::tcp::socket socket, const ListenerKind& kind,
+           Connection::Peer peer);
   ~Greeting();
-  void start();
+  /// If another node `passed` the client on, that node has already read any PROXY header.
+  void start(bool passed);
   /// If that is what it waits for: its turn has come (LinkShard::may_shake_hands).
   void go_on_with_tls();
   /// Closes at once.

@@ -39,7 +39,7 @@ LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& l
 
 LinkShard::~LinkShard() { abort_all(); }
 
-void LinkShard::adopt(int fd, const ListenerKind& kind) {
+void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection::Peer> passed) {
   using boost::asio::ip::tcp;
   sockaddr_storage address{};
   socklen_t length = sizeof address;
@@ -58,13 +58,12 @@ void LinkShard::adopt(int fd, const ListenerKind& kind) {
     open_links_.fetch_sub(1, std::memory_order_relaxed);
     return;
   }
-  if (kind.tls == nullptr && (kind.proxy_sources == nullptr || kind.proxy_sources->empty())) {
-    Connection::Peer peer = peer_of(socket);
+  Connection::Peer peer = passed ? *passed : peer_of(socket);
+  if (kind.tls == nullptr && (kind.proxy_sources == nullptr || kind.proxy_sources->empty()))
     return begin(std::move(socket), std::move(peer), nullptr);
-  }
-  auto greeting = std::make_shared<Greeting>(*this, std::move(socket), kind);
+  auto greeting = std::make_shared<Greeting>(*this, std::move(socket), kind, std::move(peer));
   greetings_.emplace(greeting.get(), greeting);
-  greeting->start();
+  greeting->start(passed.has_value());
 }
 
 void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,

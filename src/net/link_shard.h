@@ -4,6 +4,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <unordered_map>
 #include <vector>
 
@@ -49,7 +50,8 @@ class LinkShard {
   ~LinkShard();
 
   /// Takes a connected socket over, which counts among `open_links` already. On the shard.
-  void adopt(int fd, const ListenerKind& kind);
+  /// `passed` describes a client that connected to another node.
+  void adopt(int fd, const ListenerKind& kind, std::optional<Connection::Peer> passed);
   /// AMQP begins.
   void begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
              std::unique_ptr<TlsSession> tls);

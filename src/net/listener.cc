@@ -1,11 +1,15 @@
 #include "tarrymq/net/listener.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/ip/v6_only.hpp>
+#include <deque>
+#include <optional>
 
 #include "net/acceptor.h"
 #include "net/link_shard.h"
@@ -30,6 +34,18 @@ struct SocketInMail {
   }
 };
 
+Connection::Peer peer_of_passed(const PassedClient& client) {
+  Connection::Peer peer;
+  peer.host = client.peer_address;
+  peer.port = client.peer_port;
+  peer.local_host = client.local_address;
+  peer.local_port = client.local_port;
+  boost::system::error_code ec;
+  const auto address = boost::asio::ip::make_address(client.peer_address, ec);
+  peer.loopback = !ec && unmapped(address).is_loopback();
+  return peer;
+}
+
 Result<tcp::acceptor> listen_on(boost::asio::io_context& io, const ListenAddress& address) {
   boost::system::error_code ec;
   auto host =
@@ -38,6 +54,8 @@ Result<tcp::acceptor> listen_on(boost::asio::io_context& io, const ListenAddress
   tcp::acceptor acceptor(io);
   acceptor.open(host.is_v6() ? tcp::v6() : tcp::v4(), ec);
   if (ec) return ec;
+  // A leader that steps down executes its program anew, and then has to bind the port again.
+  (void)::fcntl(acceptor.native_handle(), F_SETFD, FD_CLOEXEC);
   acceptor.set_option(boost::asio::socket_base::reuse_address(true), ec);
   if (ec) return ec;
   if (host.is_v6()) acceptor.set_option(boost::asio::ip::v6_only(true), ec);
@@ -65,6 +83,17 @@ struct AmqpListener::Impl {
   std::atomic<size_t> connections_max{SIZE_MAX};
   SteadyTime said_full{};  // the accepting shard's: when a refusal was last logged
 
+  /// A client of another node. It waits here while a blocked publisher is closed to make room.
+  struct Passed {
+    SocketInMail socket;
+    const ListenerKind* kind = nullptr;
+    Connection::Peer peer;
+  };
+  // These belong to the accepting shard.
+  std::deque<Passed> passed;
+  Timer room_made{[this] { admit_passed(); }};
+  bool accepting = true;
+
   Shard& first() { return shards.front()->shard(); }
 
   /// AMQP has no word for it before its header: the socket is closed.
@@ -85,16 +114,25 @@ struct AmqpListener::Impl {
            connections_max.load(std::memory_order_relaxed);
   }
 
-  void hand_out(int fd, const ListenerKind* kind) {
+  void admit_passed() {
+    for (; !passed.empty(); passed.pop_front()) {
+      if (full() && stopped.close_one())
+        return first().timers().schedule(room_made, first().steady_now().plus_ms(1));
+      Passed& next = passed.front();
+      hand_out(std::exchange(next.socket.fd, -1), next.kind, std::move(next.peer));
+    }
+  }
+
+  void hand_out(int fd, const ListenerKind* kind, std::optional<Connection::Peer> peer = {}) {
     if (full()) return refuse(fd);
     // Here and not where it arrives, or a burst would be let in while its first sockets are on
     // their way.
     const size_t count = open_links.fetch_add(1, std::memory_order_relaxed) + 1;
     limit_socket_buffers(fd, connection_memory.limit, count);
     LinkShard* to = shards[next_shard++ % shards.size()].get();
-    if (&to->shard() == Shard::current()) return to->adopt(fd, *kind);
-    to->shard().post([to, kind, socket = SocketInMail(fd)]() mutable {
-      to->adopt(std::exchange(socket.fd, -1), *kind);
+    if (&to->shard() == Shard::current()) return to->adopt(fd, *kind, std::move(peer));
+    to->shard().post([to, kind, socket = SocketInMail(fd), peer = std::move(peer)]() mutable {
+      to->adopt(std::exchange(socket.fd, -1), *kind, std::move(peer));
     });
   }
 };
@@ -140,7 +178,27 @@ void AmqpListener::start() {
   for (auto& acceptor : impl_->acceptors) impl_->first().post([acceptor] { acceptor->start(); });
 }
 
+void AmqpListener::adopt(PassedClient client) {
+  SocketInMail socket(client.socket);
+  if (client.port != ClientPort::amqp && client.port != ClientPort::amqps) return;
+  const bool tls = client.port == ClientPort::amqps;
+  const auto kind = std::find_if(impl_->kinds.begin(), impl_->kinds.end(),
+                                 [&](const auto& one) { return (one->tls != nullptr) == tls; });
+  if (kind == impl_->kinds.end()) return;
+  Impl::Passed passed{std::move(socket), kind->get(), peer_of_passed(client)};
+  impl_->first().post([impl = impl_.get(), passed = std::move(passed)]() mutable {
+    if (!impl->accepting) return;
+    impl->passed.push_back(std::move(passed));
+    if (impl->passed.size() == 1) impl->admit_passed();
+  });
+}
+
 void AmqpListener::stop() {
+  impl_->first().post([impl = impl_.get()] {
+    impl->accepting = false;
+    impl->room_made.cancel();
+    impl->passed.clear();
+  });
   for (auto& acceptor : impl_->acceptors) impl_->first().post([acceptor] { acceptor->stop(); });
 }
 

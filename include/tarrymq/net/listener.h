@@ -8,6 +8,7 @@
 
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/networks.h"
+#include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/tls.h"
 #include "tarrymq/session/connection.h"
@@ -48,6 +49,9 @@ class AmqpListener {
   void set_connections_max(size_t count);
   /// Takes connections from here on; those who knocked since open() have waited. Any thread, once.
   void start();
+  /// Treats a client of another node as if it had connected to the same port here. It closes the
+  /// socket if there is no such port, or after stop(). Any thread may call it after start().
+  void adopt(PassedClient client);
   /// No new connections from here on, nor after a start() to come; those that are open stay. Any
   /// thread.
   void stop();
