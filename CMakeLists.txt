@@ -17,7 +17,7 @@ include(cmake/dependencies.cmake)
 include(cmake/modules.cmake)
 
 # These bring the whole of a library's implementation: they stand alone in a unity build.
-set_source_files_properties(src/runtime/asio_impl.cc src/http/asio_ssl_impl.cc src/http/beast_impl.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(src/runtime/asio_impl.cc src/http/asio_ssl_impl.cc src/runtime/beast_impl.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # The modules, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
 tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads OpenSSL::SSL)
