@@ -17,6 +17,7 @@ class NodeCredentials;
 
 struct ClientFrontOptions {
   std::shared_ptr<const NodeCredentials> credentials;  // from TcpNetwork::credentials()
+  std::string node;  // this node's name, which the leader gets as PassedClient::via_node
   std::string bind;                                    // as the setting
   /// The ports to listen on. Leave out those that are turned off, because 0 takes any free port.
   std::map<ClientPort, uint16_t> ports;

@@ -1,0 +1,39 @@
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <vector>
+
+#include "cluster/transport/descriptor.h"
+#include "cluster/transport/event_loop.h"
+#include "cluster/transport/name_lookup.h"
+#include "tarrymq/cluster/link.h"
+
+namespace tarry::transport {
+
+/// Resolves a host and tries its addresses in order, each for `timeout_ms`. The cause of a failure
+/// is `refused` only if every address that this machine has a route to has refused.
+class Connector {
+ public:
+  using Done = std::function<void(Result<Descriptor, LinkEnd>)>;
+  Connector(EventLoop& loop, const HostPort& where, int64_t timeout_ms, Done done);
+
+ private:
+  void try_next_address();
+  void on_answer(int error);
+  void finish(Result<Descriptor, LinkEnd> result);
+
+  EventLoop& loop_;
+  const int64_t timeout_ms_;
+  Done done_;
+  std::optional<NameLookup> lookup_;
+  std::vector<SocketAddress> addresses_;
+  size_t next_ = 0;
+  Descriptor socket_;
+  std::optional<SocketWatch> watch_;
+  Alarm deadline_;
+  int error_ = 0;        // of the attempts that left this machine
+  int local_error_ = 0;  // of the others
+};
+
+}  // namespace tarry::transport

@@ -1,0 +1,134 @@
+#include "tarrymq/cluster/etcd.h"
+
+#include <algorithm>
+#include <map>
+
+#include "cluster/transport/etcd_call.h"
+#include "cluster/transport/etcd_watch.h"
+
+namespace tarry::transport {
+namespace {
+
+class EtcdCoordinator final : public Coordinator {
+ public:
+  EtcdCoordinator(std::unique_ptr<EventLoop> loop, const EtcdOptions& options,
+                  const std::vector<EtcdEndpoint>& endpoints, TlsContext::Made tls)
+      : loop_(std::move(loop)),
+        prefix_("/tarrymq/" + options.cluster_name + "/"),
+        members_(*loop_, options, endpoints, std::move(tls)) {}
+
+  ~EtcdCoordinator() override { loop_->stop(); }
+
+  void read(Done<Snapshot> done) override {
+    call<Snapshot>(
+        {"/v3/kv/range", etcd_range_request(prefix_), true, {}},
+        [this](std::string_view answer) { return etcd_snapshot_in(answer, prefix_); },
+        std::move(done));
+  }
+
+  void transact(Transaction transaction, Done<Outcome> done) override {
+    call<Outcome>(
+        {"/v3/kv/txn", etcd_transaction_request(transaction, prefix_), false, {}},
+        [this](std::string_view answer) { return etcd_outcome_in(answer, prefix_); },
+        std::move(done));
+  }
+
+  // If two members grant a lease, the unused one has no keys and expires.
+  void grant(int64_t seconds, Done<Lease> done) override {
+    call<Lease>(
+        {"/v3/lease/grant", etcd_grant_request(seconds), true, {}},
+        [](std::string_view answer) {
+          const auto lease = etcd_lease_in(answer);
+          return lease && lease->id != 0 && lease->seconds > 0 ? lease : std::nullopt;
+        },
+        std::move(done));
+  }
+
+  void renew(int64_t lease, Done<Lease> done) override {
+    call<Lease>({"/v3/lease/keepalive", etcd_lease_request(lease), true, {}}, etcd_lease_in,
+                [done = std::move(done)](Result<Lease, Failure> renewed) {
+                  if (!renewed || renewed->seconds > 0) return done(std::move(renewed));
+                  done(Failure{Failure::Kind::lease_gone, "the lease in etcd has expired"});
+                });
+  }
+
+  void revoke(int64_t lease, Done<void> done) override {
+    call<Lease>({"/v3/lease/revoke", etcd_lease_request(lease), true, {}}, etcd_lease_in,
+                [done = std::move(done)](const Result<Lease, Failure>& revoked) {
+                  if (revoked || revoked.error().kind == Failure::Kind::lease_gone) return done({});
+                  done(revoked.error());
+                });
+  }
+
+  void watch(std::function<void()> changed) override {
+    loop_->post([this, changed = std::move(changed)] {
+      watchers_.push_back(changed);
+      if (watch_) return;
+      watch_.emplace(members_, prefix_, [this] {
+        for (const auto& watcher : watchers_) watcher();
+      });
+    });
+  }
+
+ private:
+  template <class T>
+  void call(EtcdQuestion question, std::function<std::optional<T>(std::string_view)> parse,
+            Done<T> done) {
+    const auto value = std::make_shared<std::optional<T>>();
+    begin_call(
+        std::move(question),
+        [value, parse = std::move(parse)](std::string_view answer) {
+          *value = parse(answer);
+          return value->has_value();
+        },
+        [value, done = std::move(done)](std::optional<Failure> failure) {
+          failure ? done(std::move(*failure)) : done(std::move(**value));
+        });
+  }
+
+  void begin_call(EtcdQuestion question, EtcdCall::Reader reader, EtcdCall::Done done) {
+    loop_->post([this, question = std::move(question), reader = std::move(reader),
+                 done = std::move(done)]() mutable {
+      const uint64_t id = next_id_++;
+      calls_.try_emplace(id, members_, std::move(question), std::move(reader),
+                         [this, id, finish = std::move(done)](std::optional<Failure> failure) {
+                           calls_.erase(id);
+                           finish(std::move(failure));
+                         });
+    });
+  }
+
+  const std::unique_ptr<EventLoop> loop_;
+  const std::string prefix_;
+
+  // The rest belongs to the loop.
+  EtcdMembers members_;
+  uint64_t next_id_ = 0;
+  std::map<uint64_t, EtcdCall> calls_;
+  std::vector<std::function<void()>> watchers_;
+  std::optional<EtcdWatch> watch_;
+};
+
+}  // namespace
+}  // namespace tarry::transport
+
+namespace tarry {
+
+Result<std::unique_ptr<Coordinator>, std::string> open_etcd(const EtcdOptions& options) {
+  const auto endpoints =
+      transport::parse_etcd_endpoints(options.endpoints, !options.ca_file.empty());
+  if (!endpoints) return endpoints.error();
+  TlsContext::Made tls;
+  if (!options.ca_file.empty() || std::any_of(endpoints->begin(), endpoints->end(),
+                                              [](const auto& one) { return one.https; })) {
+    auto opened = transport::open_etcd_tls(options.ca_file);
+    if (!opened) return opened.error();
+    tls = std::move(*opened);
+  }
+  auto loop = transport::EventLoop::start("tarry-etcd");
+  if (!loop) return loop.error();
+  return std::unique_ptr<Coordinator>(std::make_unique<transport::EtcdCoordinator>(
+      std::move(*loop), options, *endpoints, std::move(tls)));
+}
+
+}  // namespace tarry

@@ -1,0 +1,69 @@
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "cluster/transport/connector.h"
+#include "cluster/transport/etcd_endpoint.h"
+#include "cluster/transport/socket_stream.h"
+#include "tarrymq/runtime/tls.h"
+
+namespace tarry::transport {
+
+/// Returns the TLS context for etcd. Without `ca_file` it trusts the system's authorities.
+Result<TlsContext::Made, std::string> open_etcd_tls(const std::string& ca_file);
+
+/// An HTTP/1.1 connection to a member of etcd, for one request at a time. It connects when the
+/// first request is made. Its owner limits the time, and destroys it after a failure.
+class EtcdConnection {
+ public:
+  struct Answer {
+    unsigned status = 0;
+    std::string body;
+  };
+  struct Post {
+    std::string path, token, body;
+    std::function<void(Result<Answer, std::string>)> done;
+    /// If it is set, it gets the lines of a successful answer as they arrive. It returns false to
+    /// end the request, and must not destroy the connection.
+    std::function<bool(std::string_view)> on_line;
+  };
+
+  EtcdConnection(EventLoop& loop, EtcdEndpoint endpoint, TlsContext::Made tls,
+                 int64_t connect_timeout_ms);
+  ~EtcdConnection();
+
+  void post(Post request);
+  /// Reports whether it has begun to write the latest request.
+  bool may_have_sent() const { return may_have_sent_; }
+  /// Reports whether the last answer was complete and the server still keeps the connection open.
+  bool is_reusable();
+
+ private:
+  struct Parser;
+
+  void on_connected(Descriptor socket);
+  void go_on_with_tls();
+  void write_request();
+  void read_answer();
+  /// These return "" or what is wrong.
+  std::string parse_received();
+  std::string pass_lines();
+  void finish(Result<Answer, std::string> result);
+
+  EventLoop& loop_;
+  const EtcdEndpoint endpoint_;
+  const TlsContext::Made tls_;
+  const int64_t connect_timeout_ms_;
+  std::optional<Connector> connector_;
+  SocketStream stream_;
+  std::optional<SocketWatch> watch_;
+  Post request_;
+  std::string unsent_, received_;
+  std::unique_ptr<Parser> parser_;
+  bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false;
+};
+
+}  // namespace tarry::transport

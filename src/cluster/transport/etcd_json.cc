@@ -1,0 +1,196 @@
+#include "cluster/transport/etcd_json.h"
+
+#include <openssl/evp.h>
+
+#include <algorithm>
+#include <charconv>
+#include <nlohmann/json.hpp>
+
+#include "cluster/transport/texts.h"
+
+namespace tarry::transport {
+namespace {
+
+using EtcdJson = nlohmann::json;
+
+std::string etcd_base64(std::string_view bytes) {
+  std::string text((bytes.size() + 2) / 3 * 4 + 1, '\0');
+  const int size = EVP_EncodeBlock(reinterpret_cast<unsigned char*>(text.data()),
+                                   reinterpret_cast<const unsigned char*>(bytes.data()),
+                                   static_cast<int>(bytes.size()));
+  text.resize(static_cast<size_t>(size));
+  return text;
+}
+
+std::optional<std::string> etcd_bytes(std::string_view text) {
+  std::string bytes(text.size(), '\0');
+  const int size = EVP_DecodeBlock(reinterpret_cast<unsigned char*>(bytes.data()),
+                                   reinterpret_cast<const unsigned char*>(text.data()),
+                                   static_cast<int>(text.size()));
+  const int padding = text.ends_with("==") ? 2 : text.ends_with('=') ? 1 : 0;
+  if (size < padding) return std::nullopt;
+  bytes.resize(static_cast<size_t>(size - padding));
+  return bytes;
+}
+
+EtcdJson parse_etcd_json(std::string_view text) { return EtcdJson::parse(text, nullptr, false); }
+
+std::string etcd_json_text(const EtcdJson& value) {
+  return value.dump(-1, ' ', false, EtcdJson::error_handler_t::replace);
+}
+
+// The gateway leaves out every field that is false, 0 or empty.
+
+const EtcdJson& etcd_field(const EtcdJson& object, const char* name) {
+  static const EtcdJson kMissingField;
+  const auto found = object.find(name);
+  return found == object.end() ? kMissingField : *found;
+}
+
+std::string etcd_string(const EtcdJson& object, const char* name) {
+  const EtcdJson& value = etcd_field(object, name);
+  return value.is_string() ? value.get<std::string>() : std::string();
+}
+
+int64_t etcd_number(const EtcdJson& object, const char* name) {
+  if (const EtcdJson& value = etcd_field(object, name); value.is_number_integer())
+    return value.get<int64_t>();
+  const std::string digits = etcd_string(object, name);
+  int64_t number = 0;
+  std::from_chars(digits.data(), digits.data() + digits.size(), number);
+  return number;
+}
+
+bool etcd_flag(const EtcdJson& object, const char* name) {
+  const EtcdJson& value = etcd_field(object, name);
+  return value.is_boolean() && value.get<bool>();
+}
+
+EtcdJson etcd_key_range(const std::string& prefix) {
+  std::string end = prefix;
+  ++end.back();
+  return {{"key", etcd_base64(prefix)}, {"range_end", etcd_base64(end)}};
+}
+
+std::optional<Coordinator::Snapshot> etcd_snapshot_of(const EtcdJson& answer, const EtcdJson& range,
+                                                      const std::string& prefix) {
+  Coordinator::Snapshot snapshot;
+  snapshot.revision = etcd_number(etcd_field(answer, "header"), "revision");
+  if (snapshot.revision <= 0 || !range.is_object()) return std::nullopt;
+  for (const EtcdJson& pair : etcd_field(range, "kvs")) {
+    const auto key = etcd_bytes(etcd_string(pair, "key"));
+    auto value = etcd_bytes(etcd_string(pair, "value"));
+    if (!key || !value || !key->starts_with(prefix)) return std::nullopt;
+    snapshot.entries[key->substr(prefix.size())] = {
+        std::move(*value), etcd_number(pair, "mod_revision"), etcd_number(pair, "lease")};
+  }
+  return snapshot;
+}
+
+}  // namespace
+
+// Some versions of etcd give these errors the code "unknown", so their texts count too.
+bool EtcdError::needs_login() const {
+  return code == Code::unauthenticated || says("invalid auth token") ||
+         says("user name is empty") || says("revision of auth store is old") ||
+         says("revision in header is old");
+}
+
+bool EtcdError::is_refusal() const {
+  return code == Code::invalid_argument || code == Code::permission_denied ||
+         code == Code::failed_precondition || needs_login() || says("permission denied") ||
+         says("lease TTL");
+}
+
+std::optional<EtcdError> etcd_error_in(std::string_view answer) {
+  constexpr int64_t kLastGrpcCode = 16;
+  const EtcdJson whole = parse_etcd_json(answer);
+  const EtcdJson& error = etcd_field(whole, "error").is_object() ? whole.at("error") : whole;
+  const int64_t code = std::max(etcd_number(error, "code"), etcd_number(error, "grpc_code"));
+  if (code <= 0 || code > kLastGrpcCode) return std::nullopt;
+  const std::string message = etcd_string(error, "message");
+  return EtcdError{static_cast<EtcdError::Code>(code),
+                   printable(message.empty() ? etcd_string(error, "error") : message)};
+}
+
+std::string etcd_login_request(const std::string& user, const std::string& password) {
+  return etcd_json_text({{"name", user}, {"password", password}});
+}
+
+std::optional<std::string> etcd_token_in(std::string_view answer) {
+  std::string token = etcd_string(parse_etcd_json(answer), "token");
+  const auto fits_in_header = [](char c) { return c > ' ' && c <= '~'; };
+  if (token.empty() || !std::all_of(token.begin(), token.end(), fits_in_header))
+    return std::nullopt;
+  return token;
+}
+
+std::string etcd_range_request(const std::string& prefix) {
+  return etcd_json_text(etcd_key_range(prefix));
+}
+
+std::optional<Coordinator::Snapshot> etcd_snapshot_in(std::string_view answer,
+                                                      const std::string& prefix) {
+  const EtcdJson range = parse_etcd_json(answer);
+  return etcd_snapshot_of(range, range, prefix);
+}
+
+std::string etcd_transaction_request(const Coordinator::Transaction& transaction,
+                                     const std::string& prefix) {
+  EtcdJson compare = EtcdJson::array(), success = EtcdJson::array(), read;
+  for (const auto& [key, revision] : transaction.expected) {
+    compare.push_back({{"key", etcd_base64(prefix + key)},
+                       {"target", "MOD"},
+                       {"result", "EQUAL"},
+                       {"mod_revision", std::to_string(revision)}});
+  }
+  for (const auto& put : transaction.puts) {
+    success.emplace_back()["request_put"] = {{"key", etcd_base64(prefix + put.key)},
+                                             {"value", etcd_base64(put.value)},
+                                             {"lease", std::to_string(put.lease)}};
+  }
+  for (const std::string& key : transaction.erases)
+    success.emplace_back()["request_delete_range"]["key"] = etcd_base64(prefix + key);
+  read["request_range"] = etcd_key_range(prefix);
+  success.push_back(read);
+  return etcd_json_text(
+      {{"compare", compare}, {"success", success}, {"failure", EtcdJson::array({read})}});
+}
+
+std::optional<Coordinator::Outcome> etcd_outcome_in(std::string_view answer,
+                                                    const std::string& prefix) {
+  const EtcdJson whole = parse_etcd_json(answer);
+  const EtcdJson& responses = etcd_field(whole, "responses");
+  if (!responses.is_array() || responses.empty()) return std::nullopt;
+  auto after = etcd_snapshot_of(whole, etcd_field(responses.back(), "response_range"), prefix);
+  if (!after) return std::nullopt;
+  return Coordinator::Outcome{etcd_flag(whole, "succeeded"), std::move(*after)};
+}
+
+std::string etcd_grant_request(int64_t seconds) {
+  return R"({"TTL":")" + std::to_string(seconds) + R"("})";
+}
+
+std::string etcd_lease_request(int64_t lease) {
+  return R"({"ID":")" + std::to_string(lease) + R"("})";
+}
+
+std::optional<Coordinator::Lease> etcd_lease_in(std::string_view answer) {
+  const EtcdJson whole = parse_etcd_json(answer);
+  const EtcdJson& lease = whole.contains("result") ? whole.at("result") : whole;
+  if (!etcd_field(lease, "header").is_object()) return std::nullopt;
+  return Coordinator::Lease{etcd_number(lease, "ID"),
+                            std::max<int64_t>(etcd_number(lease, "TTL"), 0)};
+}
+
+std::string etcd_watch_request(const std::string& prefix) {
+  return R"({"create_request":)" + etcd_range_request(prefix) + "}";
+}
+
+bool etcd_watch_continues(std::string_view line) {
+  const EtcdJson whole = parse_etcd_json(line);
+  const EtcdJson& result = etcd_field(whole, "result");
+  return result.is_object() && !etcd_flag(result, "canceled");
+}
+
+}  // namespace tarry::transport

@@ -1,0 +1,57 @@
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "cluster/transport/etcd_connection.h"
+#include "tarrymq/cluster/etcd.h"
+
+namespace tarry::transport {
+
+/// What the requests to etcd share: which member to ask first, idle connections, and tokens. It
+/// belongs to its loop.
+class EtcdMembers {
+ public:
+  EtcdMembers(EventLoop& loop, EtcdOptions options, const std::vector<EtcdEndpoint>& endpoints,
+              TlsContext::Made tls);
+
+  EventLoop& loop() { return loop_; }
+  const EtcdOptions& options() const { return options_; }
+  size_t count() const { return members_.size(); }
+  std::string url(size_t member) const { return members_[member].endpoint.url(); }
+  size_t preferred() const { return preferred_; }
+
+  /// Notes that a member has failed or is slow. New requests then begin with the next one.
+  void suspect(size_t member);
+  void on_suspicion(std::function<void(size_t)> told) { on_suspicion_ = std::move(told); }
+
+  std::unique_ptr<EtcdConnection> new_connection(size_t member);
+  /// Returns null if no connection has answered within the last `idle_ms_max`.
+  std::unique_ptr<EtcdConnection> take_idle(size_t member, int64_t idle_ms_max);
+  void keep(size_t member, std::unique_ptr<EtcdConnection> connection);
+
+  /// It is empty until the next login, and "" if etcd has no authentication.
+  std::optional<std::string>& token(size_t member) { return members_[member].token; }
+
+ private:
+  struct Idle {
+    std::unique_ptr<EtcdConnection> connection;
+    int64_t since_ms = 0;
+  };
+  struct Member {
+    EtcdEndpoint endpoint;
+    std::optional<std::string> token;
+    std::vector<Idle> idle;  // the oldest first
+  };
+
+  EventLoop& loop_;
+  const EtcdOptions options_;
+  const TlsContext::Made tls_;
+  std::vector<Member> members_;
+  size_t preferred_ = 0;
+  std::function<void(size_t)> on_suspicion_;
+};
+
+}  // namespace tarry::transport

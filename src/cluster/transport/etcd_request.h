@@ -1,0 +1,48 @@
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "cluster/transport/etcd_json.h"
+#include "cluster/transport/etcd_members.h"
+
+namespace tarry::transport {
+
+struct EtcdQuestion {
+  std::string path, body;
+  /// False for a transaction, which must not reach etcd twice.
+  bool repeatable = true;
+  /// It is set for a stream, as in EtcdConnection::Post.
+  std::function<bool(std::string_view)> on_line;
+};
+
+/// Asks one member of etcd, and logs in there if necessary. Its owner limits the time.
+class EtcdRequest {
+ public:
+  using Done = std::function<void(Result<std::string, EtcdError>)>;
+  /// `members` and `question` must outlive it.
+  EtcdRequest(EtcdMembers& members, size_t member, const EtcdQuestion& question, Done done);
+
+  /// Reports whether etcd may have got the question and not rejected it.
+  bool may_have_arrived() const {
+    return asking_ && (!connection_ || connection_->may_have_sent());
+  }
+
+ private:
+  void send();
+  void on_answer(Result<EtcdConnection::Answer, std::string> answer);
+  void on_login(Result<std::string, EtcdError> answer);
+  void finish(Result<std::string, EtcdError> result);
+
+  EtcdMembers& members_;
+  const size_t member_;
+  const EtcdQuestion& question_;
+  Done done_;
+  std::unique_ptr<EtcdConnection> connection_;
+  bool reused_ = false;  // The connection has been idle, so the server may have just closed it.
+  bool asking_ = false;  // Otherwise it is logging in.
+  bool rejected_once_ = false;
+};
+
+}  // namespace tarry::transport

@@ -1,0 +1,35 @@
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "cluster/transport/descriptor.h"
+#include "cluster/transport/event_loop.h"
+#include "cluster/transport/socket_address.h"
+#include "cluster/transport/throttled_log.h"
+
+namespace tarry::transport {
+
+/// Binds the first address of the host that it can. The error names only the cause.
+Result<Descriptor, std::string> open_port(const HostPort& where, bool ipv6_only);
+
+/// Accepts connections on a listening socket. `on_socket` must not destroy it.
+class PortListener {
+ public:
+  PortListener(EventLoop& loop, Descriptor socket, std::function<void(Descriptor)> on_socket);
+  /// Accepts all connections that wait in the kernel, which closing the port would reset.
+  void accept_backlog();
+
+ private:
+  /// Returns 0 if more may be waiting, and otherwise the error that stopped it.
+  int accept_up_to(int count);
+  void accept_and_wait();
+
+  Descriptor socket_;
+  SocketWatch watch_;
+  Alarm pause_;
+  std::function<void(Descriptor)> on_socket_;
+  ThrottledLog log_;
+};
+
+}  // namespace tarry::transport

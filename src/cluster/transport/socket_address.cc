@@ -1,0 +1,110 @@
+#include "cluster/transport/socket_address.h"
+
+#include <arpa/inet.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <cstring>
+
+#include "cluster/transport/texts.h"
+
+namespace tarry::transport {
+namespace {
+
+bool may_be_in_host(char c) {
+  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+         std::string_view(".-_:%").find(c) != std::string_view::npos;
+}
+
+HostPort end_of_socket(int socket, int (*ask)(int, sockaddr*, socklen_t*)) {
+  sockaddr_storage storage{};
+  socklen_t size = sizeof storage;
+  if (ask(socket, reinterpret_cast<sockaddr*>(&storage), &size) != 0) return {};
+  std::array<char, INET6_ADDRSTRLEN> text{};
+  if (storage.ss_family == AF_INET) {
+    sockaddr_in v4{};
+    std::memcpy(&v4, &storage, sizeof v4);
+    ::inet_ntop(AF_INET, &v4.sin_addr, text.data(), text.size());
+    return {text.data(), ntohs(v4.sin_port)};
+  }
+  if (storage.ss_family != AF_INET6) return {};
+  sockaddr_in6 v6{};
+  std::memcpy(&v6, &storage, sizeof v6);
+  if (IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr)) {
+    ::inet_ntop(AF_INET, &v6.sin6_addr.s6_addr[12], text.data(), text.size());
+  } else {
+    ::inet_ntop(AF_INET6, &v6.sin6_addr, text.data(), text.size());
+  }
+  return {text.data(), ntohs(v6.sin6_port)};
+}
+
+}  // namespace
+
+std::optional<HostPort> HostPort::parse(std::string_view text,
+                                        std::optional<uint16_t> default_port) {
+  std::string_view name = text, rest;
+  if (text.starts_with('[')) {
+    const size_t close = text.find(']');
+    if (close == std::string_view::npos) return std::nullopt;
+    name = text.substr(1, close - 1);
+    rest = text.substr(close + 1);
+  } else if (std::count(text.begin(), text.end(), ':') == 1) {
+    name = text.substr(0, text.find(':'));
+    rest = text.substr(name.size());
+  }
+  if (name.empty() || !std::all_of(name.begin(), name.end(), may_be_in_host)) return std::nullopt;
+  HostPort parsed{std::string(name), default_port.value_or(0)};
+  if (name.find(':') != std::string_view::npos && !resolve(parsed, true)) return std::nullopt;
+  if (rest.empty()) return default_port ? std::optional(parsed) : std::nullopt;
+  const char* const last = rest.data() + rest.size();
+  const auto [end, error] = std::from_chars(rest.data() + 1, last, parsed.port);
+  if (rest.front() != ':' || error != std::errc() || end != last) return std::nullopt;
+  return parsed;
+}
+
+std::string HostPort::text() const {
+  const bool v6 = host.find(':') != std::string::npos;
+  return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
+}
+
+SocketAddresses resolve(const HostPort& where, bool numeric) {
+  addrinfo hints{};
+  hints.ai_flags = AI_NUMERICSERV | (numeric ? AI_NUMERICHOST : 0);
+  hints.ai_socktype = SOCK_STREAM;
+  addrinfo* found = nullptr;
+  const std::string service = std::to_string(where.port);
+  if (const int error = ::getaddrinfo(where.host.c_str(), service.c_str(), &hints, &found)) {
+    const std::string cause = error == EAI_SYSTEM ? error_text(errno) : ::gai_strerror(error);
+    return "cannot resolve the host name: " + cause;
+  }
+  std::vector<SocketAddress> addresses;
+  for (const addrinfo* one = found; one != nullptr; one = one->ai_next) {
+    SocketAddress& address = addresses.emplace_back();
+    address.size = one->ai_addrlen;
+    std::memcpy(&address.storage, one->ai_addr, one->ai_addrlen);
+  }
+  ::freeaddrinfo(found);
+  return {boost::system::in_place_value, std::move(addresses)};
+}
+
+HostPort local_end(int socket) { return end_of_socket(socket, ::getsockname); }
+HostPort remote_end(int socket) { return end_of_socket(socket, ::getpeername); }
+
+void tune_connection(int socket, int silence_s) {
+  constexpr int kKeepAliveProbes = 3;
+  // The connection also works without these options.
+  const auto set = [socket](int level, int option, int value) {
+    (void)::setsockopt(socket, level, option, &value, sizeof value);
+  };
+  set(IPPROTO_TCP, TCP_NODELAY, 1);
+  set(SOL_SOCKET, SO_KEEPALIVE, 1);
+  set(IPPROTO_TCP, TCP_KEEPIDLE, std::max(1, silence_s / 2));
+  set(IPPROTO_TCP, TCP_KEEPINTVL, std::max(1, silence_s / 2 / kKeepAliveProbes));
+  set(IPPROTO_TCP, TCP_KEEPCNT, kKeepAliveProbes);
+}
+
+}  // namespace tarry::transport

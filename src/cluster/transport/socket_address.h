@@ -1,0 +1,47 @@
+#pragma once
+
+#include <sys/socket.h>
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tarrymq/runtime/result.h"
+
+namespace tarry::transport {
+
+/// A host's name or numeric address, without brackets, and a port.
+struct HostPort {
+  std::string host;
+  uint16_t port = 0;
+
+  /// Parses "host:port" or "[IPv6 address]:port". The port may be missing if there is a default.
+  static std::optional<HostPort> parse(std::string_view text,
+                                       std::optional<uint16_t> default_port = {});
+  std::string text() const;
+  bool operator==(const HostPort&) const = default;
+};
+
+struct SocketAddress {
+  sockaddr_storage storage{};
+  socklen_t size = 0;
+
+  const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&storage); }
+};
+
+using SocketAddresses = Result<std::vector<SocketAddress>, std::string>;
+
+/// Looks a host up, which may block for seconds. With `numeric`, it fails for a name instead.
+SocketAddresses resolve(const HostPort& where, bool numeric);
+
+/// These return an empty host if the socket has no such end. An IPv4 address that came over an IPv6
+/// socket is given as IPv4.
+HostPort local_end(int socket);
+HostPort remote_end(int socket);
+
+/// Turns off Nagle's algorithm, and lets the kernel notice a dead peer after about `silence_s`.
+void tune_connection(int socket, int silence_s);
+
+}  // namespace tarry::transport

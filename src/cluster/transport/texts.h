@@ -1,0 +1,20 @@
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <system_error>
+
+namespace tarry::transport {
+
+/// Describes a value of errno.
+inline std::string error_text(int error) { return std::generic_category().message(error); }
+
+/// Makes a peer's text short and harmless enough for a log line.
+inline std::string printable(std::string_view text) {
+  constexpr size_t kBytesMax = 200;
+  std::string out(text.substr(0, kBytesMax));
+  for (char& c : out) c = c < ' ' || c > '~' ? '?' : c;
+  return text.size() > kBytesMax ? out + "..." : out;
+}
+
+}  // namespace tarry::transport

@@ -1,0 +1,20 @@
+#pragma once
+
+#include <cstdint>
+#include <set>
+#include <string>
+
+namespace tarry::transport {
+
+/// Logs warnings that a peer can cause at any rate. It writes a few different lines in each period,
+/// and each of them once. It belongs to one thread.
+class ThrottledLog {
+ public:
+  void warn(const std::string& line);
+
+ private:
+  int64_t period_end_ms_ = 0;
+  std::set<std::string> written_;
+};
+
+}  // namespace tarry::transport
