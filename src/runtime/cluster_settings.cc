@@ -204,12 +204,9 @@ std::optional<SettingError> missing_cluster_setting(const Settings& s) {
     return cluster_setting_error(s.etcd_user.empty() ? "etcd_user" : "etcd_password_file", "",
                                  "etcd_user and etcd_password_file must be set together");
   }
-  for (const auto& [name, path] :
-       {std::pair{"tls_cert", &s.tls_cert}, {"tls_key", &s.tls_key}, {"tls_ca", &s.tls_ca}}) {
-    if (s.cluster_tls && path->empty()) {
-      return cluster_setting_error(name, "",
-                                   "cluster_tls needs tls_cert, tls_key and tls_ca (PEM files)");
-    }
+  if (s.cluster_tls && (s.tls_cert.empty() || s.tls_key.empty())) {
+    return cluster_setting_error(s.tls_cert.empty() ? "tls_cert" : "tls_key", "",
+                                 "cluster_tls needs a certificate and its key (PEM files)");
   }
   return std::nullopt;
 }

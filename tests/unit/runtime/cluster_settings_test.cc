@@ -127,8 +127,9 @@ TEST_F(ClusterSettingsTest, IncompleteSettingsNameWhatIsMissing) {
   EXPECT_THAT(error({{"etcd_user", "u"}}), StartsWith("bad setting etcd_password_file"));
   EXPECT_THAT(error({{"etcd_password_file", "p"}}), StartsWith("bad setting etcd_user"));
   EXPECT_THAT(error({{"etcd_ca_file", "ca.pem"}}), HasSubstr("begins with https://"));
-  EXPECT_THAT(error({{"cluster_tls", "true"}, {"tls_cert", "c"}, {"tls_key", "k"}}),
-              StartsWith("bad setting tls_ca"));
+  EXPECT_THAT(error({{"cluster_tls", "true"}, {"tls_cert", "c"}}),
+              StartsWith("bad setting tls_key"));
+  EXPECT_EQ(error({{"cluster_tls", "true"}, {"tls_cert", "c"}, {"tls_key", "k"}}), "no error");
 }
 
 TEST_F(ClusterSettingsTest, ASecretIsTheSameHoweverItWasSaved) {
