@@ -150,7 +150,7 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
           }};
 }
 
-/// There is only one node, so it leads every queue.
+/// The node that serves clients leads every queue.
 MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queues,
                                const MetricSelection& selection) {
   return {selection.rabbitmq_prefix() + "queue_info", "The type of the queue, as a label",

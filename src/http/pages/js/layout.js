@@ -21,6 +21,7 @@ const MENU = [
   ['policies', 'Policies', 'p'],
   ['users', 'Users', 'u', (can) => can.administrator],
   ['vhosts', 'Vhosts', 'v'],
+  ['cluster', 'Cluster', 't', (can) => can.monitoring],
   ['logs', 'Logs', 'l', (can) => can.monitoring],
 ];
 const menu_of = (can) => MENU.filter(([, , , shown]) => !shown || shown(can));
@@ -116,6 +117,15 @@ function Alarm() {
   return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">Details</a></p>`;
 }
 
+/** A cluster that cannot confirm stops publishers just as an alarm does. */
+function ClusterAlarm() {
+  const [single, set_single] = useState(false);
+  const { data } = useLive(may().monitoring && !single ? 'cluster' : null);
+  useEffect(() => { if (data?.clustered === false) set_single(true); }, [data]);
+  if (!data?.clustered || data.confirming) return null;
+  return html`<p class="problem bar" role="alert">The cluster cannot confirm messages, so publishers wait. <a href="#/cluster">Details</a></p>`;
+}
+
 /** The pages that list what is in vhosts, by the first part of their address. */
 const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'dead-letters', 'policies'];
 
@@ -147,7 +157,7 @@ export function Layout({ children }) {
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} />`}${parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
     </div>
     <${Dialogs} />`;
 }

@@ -6,6 +6,7 @@ import { Empty } from './parts.js';
 import { route } from './route.js';
 import { useStore } from './use.js';
 import { Channels } from '../views/channels.js';
+import { Cluster } from '../views/cluster.js';
 import { Connection } from '../views/connection.js';
 import { Connections } from '../views/connections.js';
 import { Consumers } from '../views/consumers.js';
@@ -35,6 +36,7 @@ const PAGES = {
   policies: ['Policies', Policies],
   users: ['Users', Users],
   vhosts: ['Vhosts', Vhosts],
+  cluster: ['Cluster', Cluster],
   logs: ['Logs', Logs],
 };
 
