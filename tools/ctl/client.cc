@@ -150,7 +150,10 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   set(CURLOPT_ERRORBUFFER, trouble);
   set(CURLOPT_URL, url.c_str());
   set(CURLOPT_CUSTOMREQUEST, method.c_str());
-  if (!target_.user.empty()) {
+  if (!target_.cluster_secret.empty()) {
+    set(CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
+    set(CURLOPT_XOAUTH2_BEARER, target_.cluster_secret.c_str());
+  } else if (!target_.user.empty()) {
     set(CURLOPT_HTTPAUTH, CURLAUTH_BASIC);
     set(CURLOPT_USERNAME, target_.user.c_str());
     set(CURLOPT_PASSWORD, target_.password.c_str());
@@ -194,6 +197,11 @@ Answer Client::try_call(const std::string& method, const std::string& path,
 
 void Client::fail(const std::string& method, const std::string& path, const Answer& answer) const {
   const std::string reason = reason_in(answer);
+  if (answer.status == 401 && !target_.cluster_secret.empty()) {
+    throw Failure{kExitForbidden,
+                  "the broker refused the secret; --secret-file must have the content of its "
+                  "cluster_secret_file"};
+  }
   if (answer.status == 401) {
     throw Failure{kExitForbidden, "login failed for user '" + target_.user +
                                       "'; check --user, --password and --uri"};

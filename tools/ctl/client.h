@@ -39,6 +39,7 @@ struct Answer {
 /// Where the broker's HTTP API is, and as whom.
 struct Target {
   std::string scheme = "http", host = "127.0.0.1", user = "guest", password = "guest", ca_file;
+  std::string cluster_secret;  // If it is set, it takes the place of the user and the password.
   int port = 15672;
   int timeout_s = 60;
   bool insecure = false;

@@ -17,7 +17,7 @@ namespace ctl {
 class Session {
  public:
   Target target;
-  std::string uri;
+  std::string uri, secret_file;
   std::string format_word = "table";
   bool quiet = false, yes = false, no_truncate = false;
 
@@ -100,6 +100,7 @@ void add_retry_rule_commands(CLI::App& app, Session& session);
 void add_redrive_commands(CLI::App& app, Session& session);
 void add_migrate_commands(CLI::App& app, Session& session);
 void add_process_commands(CLI::App& app, Session& session);
+void add_cluster_commands(CLI::App& app, Session& session);
 void add_completion_command(CLI::App& app);
 
 }  // namespace ctl

@@ -9,7 +9,8 @@ namespace {
 
 // Options before the command that take a value, which is no command then.
 constexpr const char* kWithValue =
-    "-H|-P|-u|-p|-f|--uri|--hostname|--port|--user|--password|--cacert|--vhost|--format|--timeout";
+    "-H|-P|-u|-p|-f|--uri|--hostname|--port|--user|--password|--secret-file|--cacert|--vhost|--"
+    "format|--timeout";
 
 std::vector<const CLI::App*> commands_of(const CLI::App& app) {
   return app.get_subcommands([](const CLI::App*) { return true; });
@@ -40,12 +41,21 @@ std::string quotable(const std::string& text) {
   return out;
 }
 
+/// Returns what may follow a command: its options, and its own commands with theirs.
+std::string words_after(const CLI::App& command) {
+  std::string out = options_of(command);
+  for (const CLI::App* inner : commands_of(command)) {
+    out += " " + inner->get_name() + options_of(*inner);
+  }
+  return out;
+}
+
 /// "    NAME) words=... ;;" for each command with options.
 std::string cases_of(const CLI::App& app, const std::string& assignment_begin,
                      const std::string& assignment_end) {
   std::string out;
   for (const CLI::App* command : commands_of(app)) {
-    const std::string options = options_of(*command);
+    const std::string options = words_after(*command);
     if (options.empty()) continue;
     out += "    " + names_of(*command, "|") + ") " + assignment_begin + options.substr(1) +
            assignment_end + " ;;\n";
@@ -133,8 +143,14 @@ std::string fish_script(const CLI::App& app) {
   for (const CLI::App* command : commands_of(app)) {
     out += "complete -c tarrymqctl -n __fish_use_subcommand -f -a " + command->get_name() +
            " -d '" + quotable(command->get_description()) + "'\n";
-    out +=
-        fish_options(*command, " -n '__fish_seen_subcommand_from " + names_of(*command, " ") + "'");
+    const std::string seen = " -n '__fish_seen_subcommand_from " + names_of(*command, " ") + "'";
+    out += fish_options(*command, seen);
+    for (const CLI::App* inner : commands_of(*command)) {
+      out += "complete -c tarrymqctl" + seen + " -f -a " + inner->get_name() + " -d '" +
+             quotable(inner->get_description()) + "'\n";
+      out +=
+          fish_options(*inner, " -n '__fish_seen_subcommand_from " + names_of(*inner, " ") + "'");
+    }
   }
   return out;
 }

@@ -34,6 +34,11 @@ void add_options(CLI::App& app, ctl::Session& session) {
       ->check(CLI::Range(1, 65535));
   app.add_option("-u,--user", session.target.user, "User name");
   app.add_option("--password", session.target.password, "Password")->envname("TARRYMQCTL_PASSWORD");
+  app.add_option(
+         "--secret-file", session.secret_file,
+         "File with the cluster's secret, which the cluster commands then use instead of a login")
+      ->envname("TARRYMQCTL_SECRET_FILE")
+      ->check(ctl::not_empty());
   app.add_option("--cacert", session.target.ca_file,
                  "PEM file with the CA certificates to trust for https");
   app.add_flag("--insecure", session.target.insecure,
@@ -51,7 +56,8 @@ void add_options(CLI::App& app, ctl::Session& session) {
   app.add_flag("-y,--yes", session.yes, "Do not ask before acting on many connections or messages");
   app.add_flag("--no-truncate", session.no_truncate,
                "Do not cut long texts in lists to the width of the terminal");
-  app.add_option("--timeout", session.target.timeout_s, "Seconds to wait for each response")
+  app.add_option("--timeout", session.target.timeout_s,
+                 "Seconds to wait for each response, or for a cluster to reach the requested state")
       ->check(CLI::Range(1, 86400))
       ->capture_default_str();
 }
@@ -110,7 +116,8 @@ std::string unknown_command(const CLI::App& app, const std::string& word) {
   }
   const std::string nearest = ctl::nearest_name(word, names);
   return "unknown command '" + word + "'; " +
-         (nearest.empty() ? "tarrymqctl --help lists all commands"
+         (nearest.empty() ? (app.get_parent() == nullptr ? "" : "tarrymqctl ") + app.get_name() +
+                                " --help lists all commands"
                           : "did you mean '" + nearest + "'?");
 }
 
@@ -121,12 +128,17 @@ std::string misspelling(const CLI::App& app) {
   const std::vector<CLI::App*> chosen = app.get_subcommands();
   for (const CLI::App* command : chosen) {
     for (const CLI::Option* option : command->get_options()) options.push_back(option);
+    for (const CLI::App* inner : command->get_subcommands()) {
+      for (const CLI::Option* option : inner->get_options()) options.push_back(option);
+    }
   }
   std::vector<std::string> names;
   for (const CLI::Option* option : options)
     names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
+  const CLI::App& group = chosen.empty() ? app : *chosen.front();
+  const bool lacks_command = !all_commands(group).empty() && group.get_subcommands().empty();
   for (const std::string& word : app.remaining()) {
-    if (chosen.empty() && !word.starts_with('-')) return unknown_command(app, word);
+    if (lacks_command && !word.starts_with('-')) return unknown_command(group, word);
     if (!word.starts_with("--")) continue;
     const std::string name = word.substr(0, word.find('='));
     const std::string nearest = ctl::nearest_name(name.substr(2), names);
@@ -165,6 +177,7 @@ int main(int argc, char** argv) {
   ctl::add_redrive_commands(app, session);
   ctl::add_migrate_commands(app, session);
   ctl::add_process_commands(app, session);
+  ctl::add_cluster_commands(app, session);
   ctl::add_connection_commands(app, session);
   ctl::add_user_commands(app, session);
   ctl::add_vhost_commands(app, session);

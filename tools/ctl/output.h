@@ -22,6 +22,8 @@ bool has_path(const Json& object, const std::string& path);
 uint64_t number_at(const Json& object, const std::string& path);
 /// Returns words such as "1 queue" or "2 queues".
 std::string counted(uint64_t count, const std::string& noun);
+/// Returns a size such as "1.5 MB".
+std::string in_units(uint64_t bytes);
 /// Replaces the milliseconds in an object's own fields that end in "_at" with texts such as
 /// 2026-01-31T12:00:00Z. Nested objects hold the users' data and stay as they are.
 void spell_out_times(Json& object);

@@ -1,6 +1,7 @@
 // How the broker is, and its health checks.
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <iostream>
 #include <thread>
@@ -11,16 +12,6 @@ namespace ctl {
 namespace {
 
 constexpr const char* kStatusGroup = "Status";
-
-std::string in_units(uint64_t bytes) {
-  static constexpr const char* kUnits[] = {"B", "KB", "MB", "GB", "TB"};
-  double value = static_cast<double>(bytes);
-  size_t unit = 0;
-  while (value >= 1000 && unit < 4) value /= 1000, ++unit;
-  char text[32];
-  std::snprintf(text, sizeof text, unit == 0 ? "%.0f %s" : "%.1f %s", value, kUnits[unit]);
-  return text;
-}
 
 std::string in_days(uint64_t ms) {
   const uint64_t s = ms / 1000;
@@ -43,6 +34,14 @@ void status(Session& session) {
   };
   line("Broker", overview.value("product_name", "") + " " + overview.value("product_version", "") +
                      ", " + overview.value("node", ""));
+  if (node.contains("role")) {
+    const Json members = nodes.json();
+    const auto in_sync = std::count_if(members.begin(), members.end(), [](const Json& member) {
+      return member.value("in_sync", false);
+    });
+    line("Cluster", cell(at_path(overview, "cluster_name")) + ", " + std::to_string(in_sync) +
+                        " of " + counted(members.size(), "node") + " in sync");
+  }
   line("Up for", in_days(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
     line("Listener", listener.value("protocol", "") + " " + listener.value("ip_address", "") + ":" +
@@ -162,15 +161,18 @@ void add_check(CLI::App& app, Session& session) {
           const uint64_t limit = options->argument == 0 ? 60'000 : options->argument;
           return health_check(session, base + "retries-on-time/" + std::to_string(limit));
         }
+        if (options->what == "quorum")
+          return health_check(session, base + "node-is-quorum-critical");
         health_check(session, base + (options->what == "alive"   ? "is-in-service"
                                       : options->what == "ready" ? "ready-to-serve-clients"
                                                                  : "alarms"));
       });
   check
       ->add_option("what", options->what,
-                   "Check to run; port takes a port number, and retries takes a limit in ms")
+                   "Check to run; port takes a port number, retries takes a limit in ms, and "
+                   "quorum passes if the cluster can go on without this node")
       ->required()
-      ->check(one_of({"alive", "ready", "alarms", "port", "retries"}));
+      ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
   check->add_option("argument", options->argument,
                     "For port, the port that must have a listener. For retries, how many ms a due "
                     "message may be late (default 60000)");

@@ -1,0 +1,101 @@
+#include "ctl/cluster_report.h"
+
+#include <algorithm>
+#include <iostream>
+
+#include "ctl/display_text.h"
+
+namespace ctl {
+namespace {
+
+bool comes_from_leader(const Json& status) { return status.value("role", "") == "leader"; }
+
+bool lacks_link_to_leader(const Json& status, const Json& member) {
+  return comes_from_leader(status) && member.value("name", "") != status.value("node", "") &&
+         !member.value("connected", false);
+}
+
+std::string member_progress(const Json& status, const Json& member) {
+  if (is_in_sync(status, member)) return "in sync";
+  if (!member.value("running", false)) return "down";
+  if (!comes_from_leader(status)) return "not in sync";
+  if (lacks_link_to_leader(status, member)) return "not connected";
+  const uint64_t copied = number_at(member, "copied_bytes"),
+                 all = number_at(member, "bytes_to_copy");
+  return copied < all ? "copying, " + in_units(copied) + " of " + in_units(all) : "catching up";
+}
+
+Json member_row(const Json& status, const Json& member) {
+  Json row = member;
+  if (!member.value("running", false)) row["role"] = "-";
+  row["in_sync"] = member.value("in_sync", false) ? "yes" : "no";
+  row["state"] = member_state(status, member);
+  const bool lags = member.value("connected", false) && member.value("role", "") != "leader";
+  row["lag"] = lags ? in_units(number_at(member, "lag_bytes")) + ", " +
+                          std::to_string(number_at(member, "lag_ms")) + " ms"
+                    : "-";
+  const uint64_t data_ms = number_at(member, "data_time_ms");
+  row["data_at"] = data_ms == 0 ? Json("-") : Json(data_ms);
+  spell_out_times(row);
+  return row;
+}
+
+void print_cluster_summary(const Json& status) {
+  const auto line = [](const std::string& name, const std::string& value) {
+    std::cout << name << std::string(13 - name.size(), ' ') << printable(value) << "\n";
+  };
+  const Json members = at_path(status, "members");
+  const auto in_set = std::count_if(members.begin(), members.end(),
+                                    [](const Json& one) { return one.value("in_sync", false); });
+  const std::string leader = status.value("leader", ""), why = status.value("waiting_for", "");
+  const std::string etcd_error = status.value("coordinator_error", "");
+  line("Cluster", status.value("cluster", ""));
+  if (!comes_from_leader(status)) line("As seen by", status.value("node", ""));
+  line("Leader", leader.empty() ? "none" : leader);
+  line("Epoch", cell(at_path(status, "epoch")));
+  line("Confirming", status.value("confirming", false) ? "yes" : why.empty() ? "no" : "no: " + why);
+  line("In sync", std::to_string(in_set) + " of " + counted(members.size(), "node") + ", " +
+                      cell(at_path(status, "min_in_sync")) + " needed");
+  line("etcd", (status.value("coordinator_reachable", false) ? "reachable" : "not reachable") +
+                   (etcd_error.empty() ? "" : ": " + etcd_error));
+  const bool all_newer =
+      !members.empty() && std::all_of(members.begin(), members.end(), [&](const Json& one) {
+        return number_at(one, "format_max") > number_at(status, "format");
+      });
+  if (number_at(status, "format") == 0) return;
+  line("Data format", cell(at_path(status, "format")) +
+                          (all_newer ? "; cluster finish-upgrade would raise it" : ""));
+}
+
+}  // namespace
+
+bool is_in_sync(const Json& status, const Json& member) {
+  return member.value("in_sync", false) && member.value("running", false) &&
+         !lacks_link_to_leader(status, member);
+}
+
+std::string member_state(const Json& status, const Json& member) {
+  const std::string trouble = member.value("trouble", "");
+  return member_progress(status, member) + (trouble.empty() ? "" : " (" + trouble + ")");
+}
+
+void print_cluster_status(const Session& session, const Json& status) {
+  if (session.format() == Format::json) return print_object(status, Format::json);
+  if (!status.value("clustered", false)) {
+    std::cout << kSingleNodeText << "\n";
+    return;
+  }
+  print_cluster_summary(status);
+  std::cout << std::endl;
+  Json rows = Json::array();
+  for (const Json& member : at_path(status, "members")) rows.push_back(member_row(status, member));
+  // Without a leader, the age of each node's data tells what a recovery would keep.
+  std::vector<std::string> columns{"name", "role", "in_sync", "address", "version"};
+  if (comes_from_leader(status))
+    columns.insert(columns.end(), {"lag", "state"});
+  else
+    columns.insert(columns.end(), {"data_epoch", "data_at", "state"});
+  print_rows(rows, columns, Format::table, !session.quiet);
+}
+
+}  // namespace ctl
