@@ -14,7 +14,7 @@ COPY --from=build /src/build/release/tarrymq_*.deb /tmp/
 RUN apt-get update && apt-get install -y --no-install-recommends /tmp/tarrymq_*.deb && rm -rf /var/lib/apt/lists/* /tmp/tarrymq_*.deb
 USER tarrymq
 VOLUME /var/lib/tarrymq
-EXPOSE 5672 5671 15672 15692
+EXPOSE 5672 5671 15672 15692 25672
 # Clients reach a container from other addresses, so the default user may log in from anywhere.
 # Always set TARRYMQ_DEFAULT_PASSWORD.
 ENV TARRYMQ_DATA_DIR=/var/lib/tarrymq TARRYMQ_BIND=0.0.0.0 TARRYMQ_METRICS_PORT=15692 TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY=false
