@@ -107,7 +107,7 @@ def status_without_a_leader_needs_the_secret(rig: Rig) -> None:
         check("No such file" in err, err)
         secret.write_bytes("the secret\r\n".encode("utf-16"))
         out = rig.run(*played.options, "cluster", "status", "--secret-file", str(secret))[0]
-        check("no: waiting for node c" in out and "2023-11-14T22:13:20Z" in out, out)
+        check("no. waiting for node c" in out and "2023-11-14T22:13:20Z" in out, out)
         rig.run(*played.options, "--secret-file", str(secret), "cluster_status")
         err = rig.run(*played.options, "cluster", "--secret-file", str(secret), "status", status=FORBIDDEN)[1]
         check("refused the secret" in err and played.logins == {"Bearer the secret"}, f"{err} {played.logins}")
@@ -118,7 +118,7 @@ def hand_over_waits_until_the_new_leader_serves(rig: Rig) -> None:
         with playing(status(c=COPYING), status(c=COPYING), status(), reply, status(), HANG_UP, NO_LEADER,
                      status("c", 2, confirming=False), status("c", 2)) as played:
             out = rig.run(*played.options, "cluster", "hand-over", "tarrymq@c")[0]
-        check(out == "node c leads in epoch 2\n", out)
+        check(out == "Node c leads in epoch 2.\n", out)
         check(played.commands == [("POST", "/api/cluster/hand-over", {"node": "c"})], played.commands)
 
 
@@ -131,13 +131,13 @@ def hand_over_reports_any_other_outcome(rig: Rig) -> None:
     for words, winner in ((["c"], "b"), ([], "a")):
         with playing(status(), DONE, status(winner, 2)) as played:
             err = rig.run(*played.options, "cluster", "hand-over", *words, status=REFUSED)[1]
-            check(f"node {winner} leads in epoch 2" in err, err)
+            check(f"Node {winner} leads in epoch 2" in err, err)
 
 
 def await_in_sync_rides_out_a_change_of_leader(rig: Rig) -> None:
     with playing(HANG_UP, status(c=COPYING), NO_LEADER, STUCK, status("b", 2, c={"connected": False}),
                  status("b", 2)) as played:
-        check(rig.run(*played.options, "cluster", "await-in-sync")[0] == "nodes in sync: 3 of 3\n", "no summary")
+        check(rig.run(*played.options, "cluster", "await-in-sync")[0] == "Nodes in sync: 3 of 3.\n", "no summary")
     with playing(status(c=COPYING)) as played:
         rig.run(*played.options, "cluster", "await-in-sync", "--nodes", "2")
         err = rig.run(*played.options, "cluster", "await-in-sync", "--timeout", "1", status=UNREACHABLE)[1]
@@ -150,7 +150,7 @@ def recover_changes_nothing_without_consent(rig: Rig) -> None:
     check("after noon" in out and "--accept-loss" in err and played.commands[0][2] == {}, out + err)
     with playing(STUCK, DONE, STUCK, status("b", 2, confirming=False, waiting_for="too few")) as played:
         out = rig.run(*played.options, "cluster", "recover", "--accept-loss")[0]
-    check("node b leads" in out and "too few" in out and played.commands[0][2] == {"accept_loss": True}, out)
+    check("Node b leads" in out and "too few" in out and played.commands[0][2] == {"accept_loss": True}, out)
 
 
 def forget_and_finish_upgrade_print_the_answer(rig: Rig) -> None:

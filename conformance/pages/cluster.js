@@ -56,9 +56,9 @@ check('the cluster page shows each member and asks before a hand-over', async (w
 });
 
 check('every page says when the cluster cannot confirm', async (world) => {
-  const stuck = { ...STATUS, confirming: false, waiting_for: 'waiting for node mq4', coordinator_reachable: false, coordinator_error: 'connection refused' };
+  const stuck = { ...STATUS, confirming: false, waiting_for: 'Confirms wait for mq4.', coordinator_reachable: false, coordinator_error: 'connection refused' };
   const { page, troubles } = await cluster_page(world, 'watcher', stuck, { size: 'narrow', scheme: 'dark' });
-  await page.getByText('publishers wait: waiting for node mq4').waitFor();
+  await page.getByText('publishers wait. Confirms wait for mq4.').waitFor();
   await page.getByText('connection refused').waitFor();
   equal(await page.getByRole('button', { name: 'Hand over' }).count(), 0, 'buttons of a user who may only watch');
   await shoot(page, 'cluster-narrow-dark');

@@ -70,10 +70,10 @@ const char* role_name(NodeRole role) {
 std::string why_not_confirming(const ClusterStatus& status) {
   if (status.confirming) return "";
   if (!status.waiting_for.empty()) return status.waiting_for;
-  if (status.role == NodeRole::leader) return "too few nodes are in sync to confirm messages";
-  return status.leader.empty()
-             ? "the cluster has no leader"
-             : "node " + status.node + " does not lead the cluster; the leader is " + status.leader;
+  if (status.role == NodeRole::leader) return "Too few nodes are in sync to confirm messages.";
+  return status.leader.empty() ? "The cluster has no leader."
+                               : "Node " + status.node + " cannot pass clients on to the leader " +
+                                     status.leader + ".";
 }
 
 Json cluster_json(const ClusterStatus& status) {

@@ -61,7 +61,7 @@ class StandbyApi final : public http::Api {
     http::Response response = http::Response::json(
         http::Json{{"error", "no_leader"},
                    {"status", "failed"},
-                   {"reason", why.empty() ? "this node is just taking the lead" : why}},
+                   {"reason", why.empty() ? "This node is just taking the lead." : why}},
         503);
     response.headers.emplace_back("Retry-After", "1");
     return response;

@@ -104,8 +104,8 @@ class ClusterCalls {
     const bool needs_secret =
         body.value("error", "") == "no_leader" && target_.cluster_secret.empty();
     return body.value("reason", "") +
-           (needs_secret ? " (without a leader, a node answers only with --secret-file FILE, the "
-                           "file that cluster_secret_file names)"
+           (needs_secret ? " Without a leader, the cluster commands need --secret-file with the "
+                           "file that cluster_secret_file names."
                          : "");
   }
 
@@ -129,21 +129,21 @@ std::string missing_leader(const Json& status, bool must_confirm) {
   if (status.value("role", "") == "leader" && (!must_confirm || status.value("confirming", false)))
     return "";
   const std::string why = status.value("waiting_for", "");
-  return why.empty() ? "no leader serves clients yet" : why;
+  return why.empty() ? "No leader serves clients yet." : why;
 }
 
 Json await_next_leader(const ClusterCalls& calls, const Json& before, bool must_confirm) {
   return calls.await([&](const Json& status) {
     const bool old = number_at(status, "epoch") <= number_at(before, "epoch");
     return old && status.value("role", "") == "leader"
-               ? "node " + status.value("leader", "") + " still leads"
+               ? "Node " + status.value("leader", "") + " still leads."
                : missing_leader(status, must_confirm);
   });
 }
 
 std::string leader_sentence(const Json& status) {
-  return "node " + status.value("leader", "") + " leads in epoch " +
-         std::to_string(number_at(status, "epoch"));
+  return "Node " + status.value("leader", "") + " leads in epoch " +
+         std::to_string(number_at(status, "epoch")) + ".";
 }
 
 void hand_over_lead(const Session& session, std::string node) {
@@ -163,18 +163,18 @@ void hand_over_lead(const Session& session, std::string node) {
     if (session.format() == Format::table)
       session.say("waiting until node " + node + " is in sync");
     before = calls.await([&](const Json& status) {
-      return catching_up(status) ? "node " + node + " is not in sync"
+      return catching_up(status) ? "Node " + node + " is not in sync."
                                  : missing_leader(status, false);
     });
   }
   if (before.value("role", "") == "leader" && before.value("leader", "") == node)
-    return print_cluster_outcome(session, "node " + node + " already leads", before);
+    return print_cluster_outcome(session, "Node " + node + " already leads.", before);
   (void)calls.post_change_of_leader(path("cluster/hand-over"),
                                     node.empty() ? Json::object() : Json{{"node", node}});
   const Json after = await_next_leader(calls, before, true);
   const std::string leader = after.value("leader", "");
   if (node.empty() ? leader == before.value("leader", "") : leader != node)
-    throw Failure{kExitRefused, "the hand-over did not go as planned: " + leader_sentence(after)};
+    throw Failure{kExitRefused, "the hand-over did not go as planned. " + leader_sentence(after)};
   print_cluster_outcome(session, leader_sentence(after), after);
 }
 
@@ -193,11 +193,11 @@ void await_nodes_in_sync(const Session& session, size_t nodes) {
         others += "; " + member.value("name", "") + ": " + member_state(status, member);
     }
     const size_t wanted = nodes == 0 ? members.size() : nodes;
-    summary = "nodes in sync: " + std::to_string(in_sync) + " of " +
+    summary = "Nodes in sync: " + std::to_string(in_sync) + " of " +
               std::to_string(std::max(wanted, members.size()));
-    return in_sync < wanted ? summary + others : missing_leader(status, true);
+    return in_sync < wanted ? summary + others + "." : missing_leader(status, true);
   });
-  print_cluster_outcome(session, summary, after);
+  print_cluster_outcome(session, summary + ".", after);
 }
 
 void recover_from_loss(const Session& session, bool accept_loss) {
@@ -223,10 +223,8 @@ void recover_from_loss(const Session& session, bool accept_loss) {
                          ? calls.await([](const Json& now) { return missing_leader(now, false); })
                          : await_next_leader(calls, before, false);
   const std::string why_not = missing_leader(after, true);
-  print_cluster_outcome(
-      session,
-      leader_sentence(after) + (why_not.empty() ? "" : ", but cannot confirm yet: " + why_not),
-      after);
+  print_cluster_outcome(session, leader_sentence(after) + (why_not.empty() ? "" : " " + why_not),
+                        after);
 }
 
 void run_cluster_command(const Session& session, const std::string& method,

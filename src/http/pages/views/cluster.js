@@ -48,7 +48,7 @@ function Status({ status, again }) {
   const in_sync = status.members.filter((m) => m.in_sync).length;
   const all_newer = status.members.every((m) => m.format_max > status.format);
   return html`
-    ${!status.confirming && html`<p class="problem" role="alert">The cluster cannot confirm messages, so publishers wait${status.waiting_for ? `: ${status.waiting_for}` : '.'}</p>`}
+    ${!status.confirming && html`<p class="problem" role="alert">The cluster cannot confirm messages, so publishers wait. ${status.waiting_for}</p>`}
     ${!status.coordinator_reachable && html`<p class="problem" role="alert">The leader cannot reach etcd. Until it can, a node that fails can be neither replaced nor left out.</p>`}
     <${Figures}>
       <${Figure} label="Leader" value=${status.leader || DASH} note=${`epoch ${count(status.epoch)}`} />
