@@ -159,3 +159,43 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The backlog of {{ or $labels.queue $labels.instance }} has reached {{ $value }} messages and is growing."
+
+  # A single node has none of these metrics. The rules expect that the job scrapes the metrics_port of every node of one
+  # cluster. If it covers several clusters, add a label that tells them apart to each "by (job)".
+  - name: tarrymq-cluster
+    rules:
+      - alert: TarryMQClusterNotConfirming
+        expr: max by (job) (tarrymq_cluster_confirming) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster cannot confirm messages, because it has no leader or too few nodes are in sync."
+
+      - alert: TarryMQClusterNodeNotInSync
+        expr: max by (job, node) (tarrymq_cluster_follower_in_sync) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} is not in sync, so it cannot take over from the leader."
+
+      # A follower that is still copying lags by design, and no confirm waits for it.
+      - alert: TarryMQClusterFollowerSlow
+        expr: tarrymq_cluster_follower_lag_seconds > 1 and tarrymq_cluster_follower_in_sync == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} lags by more than a second and delays all confirms."
+
+      - alert: TarryMQClusterEtcdUnreachable
+        expr: tarrymq_cluster_etcd_reachable == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The node at {{ $labels.instance }} cannot reach etcd, which every failover needs."
+
+      # A rolling upgrade of three nodes takes up to three elections.
+      - alert: TarryMQClusterLeaderUnstable
+        expr: max by (job) (tarrymq_cluster_epoch) - max by (job) (tarrymq_cluster_epoch offset 30m) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has elected a leader {{ $value }} times in 30 minutes."

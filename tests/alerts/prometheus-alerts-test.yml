@@ -239,3 +239,58 @@ tests:
       - eval_time: 65m
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQBacklogGrowing", alertstate="firing", queue="orders"}', value: 1}]
+
+  # A follower never confirms, and the lead moves once before it is lost.
+  - name: TarryMQClusterNotConfirming
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_confirming{job="tarrymq", instance="a"}', values: 1x10 0x50}
+      - {series: 'tarrymq_cluster_confirming{job="tarrymq", instance="b"}', values: 0x10 1x19 0x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterNotConfirming", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterNodeNotInSync
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="b"}', values: 1x30 0x30}
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="c"}', values: 1x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 42m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterNodeNotInSync", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterFollowerSlow
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_follower_lag_seconds{job="tarrymq", instance="a", node="b"}', values: 0x30 2x30}
+      - {series: 'tarrymq_cluster_follower_in_sync{job="tarrymq", instance="a", node="b"}', values: 1x61}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 37m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterFollowerSlow", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterEtcdUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_etcd_reachable{job="tarrymq", instance="a"}', values: 1x30 0x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 34m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterEtcdUnreachable", alertstate="firing"}', value: 1}]
+
+  # Three elections are tolerated.
+  - name: TarryMQClusterLeaderUnstable
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_epoch{job="tarrymq", instance="a"}', values: 5x30 6 7 8 8 9x10}
+    promql_expr_test:
+      - {eval_time: 34m, expr: ALERTS, exp_samples: []}
+      - eval_time: 35m
+        expr: sum without (job, instance, node, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterLeaderUnstable", alertstate="firing"}', value: 1}]
