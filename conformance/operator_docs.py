@@ -37,11 +37,12 @@ from report import Report, check  # noqa: E402
 PAGES = {
     name: Path(ROOT, "docs", name + ".md").read_text()
     for name in ("configuration", "limits", "security", "http-api", "command-line", "monitoring", "operations",
-                 "compatibility")
+                 "compatibility", "clustering")
 }
 RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()
-# http_tools.py runs the curl lines of http-api.md. The other two pages have no examples.
+# http_tools.py runs the curl lines of http-api.md, and cluster_docs.py the examples of clustering.md.
+# The other two pages have no examples.
 PAGES_WITH_EXAMPLES = ("configuration", "security", "command-line", "monitoring", "operations")
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
@@ -248,7 +249,10 @@ def code_of(text: str) -> list[str]:
 
 # prometheus.py checks the names in this last section of monitoring.md, many of which need traffic or do not exist.
 RABBITMQ_METRICS = "\n## RabbitMQ's dashboards and alert rules"
-CODE = [piece for text in PAGES.values() for piece in code_of(text.partition(RABBITMQ_METRICS)[0])]
+# cluster_docs.py checks the fields and metrics in these sections, which only the nodes of a cluster have.
+CLUSTER_SECTION = re.compile(r"^### Clusters$.*?(?=^## )", re.M | re.S)
+CODE = [piece for text in PAGES.values()
+        for piece in code_of(CLUSTER_SECTION.sub("", text.partition(RABBITMQ_METRICS)[0]))]
 
 
 def require_known(what: str, named: set[str], known: set[str]) -> None:
@@ -272,6 +276,7 @@ def commands_exist(site: Site) -> None:
 def flags_exist(site: Site) -> None:
     calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqperf retry", "tarrymqctl"]
     calls += ["tarrymqctl " + command for command in commands_of(site) if any(command in piece for piece in CODE)]
+    calls += ["tarrymqctl cluster await-in-sync", "tarrymqctl cluster recover"]
     helps = site.shell("\n".join(call + " --help" for call in calls))
     ours = "\n".join(piece for piece in CODE if piece.startswith(("--", "tarrymq")))
     flag = r"(?<![\w-])--[a-z][a-z-]*"
@@ -291,7 +296,7 @@ def settings_and_fields_exist(site: Site) -> None:
     metrics = {word for word in words if word.startswith("tarrymq_")}
     require_known("unknown names", words - metrics, set(re.findall(r"\w+", output)) | OTHER_NAMES)
     settings = re.findall(r"^(\w+) = ", output, re.M)
-    variables = {"TARRYMQ_" + name.upper() for name in [*settings, "config", "password"]}
+    variables = {"TARRYMQ_" + name.upper() for name in [*settings, "config", "password", "secret"]}
     require_known("unknown variables", set(re.findall(r"\bTARRYMQ_\w+", "\n".join(CODE))), variables)
 
 
@@ -312,7 +317,7 @@ def routes_exist(site: Site) -> None:
 
 
 def metrics_exist(site: Site) -> None:
-    named = set(re.findall(r"\b(?:tarrymq_[a-z]|rabbitmq_(?!version))[a-z_]+", "\n".join([*CODE, RULES])))
+    named = set(re.findall(r"\b(?:tarrymq_(?!cluster_)[a-z]|rabbitmq_(?!version))[a-z_]+", "\n".join([*CODE, RULES])))
     named.remove("tarrymq_tls_certificate_expiry_timestamp_seconds")  # It needs TLS, so prometheus.py checks it.
     # A queue's series of dropped messages appears with its first drop.
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
