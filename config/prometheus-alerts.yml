@@ -171,6 +171,13 @@ groups:
         annotations:
           summary: "The cluster cannot confirm messages, because it has no leader or too few nodes are in sync."
 
+      - alert: TarryMQClusterNeedsRecovery
+        expr: tarrymq_cluster_waiting == 1 and tarrymq_cluster_confirming == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader at {{ $labels.instance }} still confirms, but etcd has lost the state that a failover needs."
+
       - alert: TarryMQClusterNodeNotInSync
         expr: max by (job, node) (tarrymq_cluster_follower_in_sync) == 0
         for: 10m

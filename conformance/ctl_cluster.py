@@ -107,7 +107,7 @@ def status_without_a_leader_needs_the_secret(rig: Rig) -> None:
         check("No such file" in err, err)
         secret.write_bytes("the secret\r\n".encode("utf-16"))
         out = rig.run(*played.options, "cluster", "status", "--secret-file", str(secret))[0]
-        check("no. waiting for node c" in out and "2023-11-14T22:13:20Z" in out, out)
+        check("Problem      waiting for node c" in out and "2023-11-14T22:13:20Z" in out, out)
         rig.run(*played.options, "--secret-file", str(secret), "cluster_status")
         err = rig.run(*played.options, "cluster", "--secret-file", str(secret), "status", status=FORBIDDEN)[1]
         check("refused the secret" in err and played.logins == {"Bearer the secret"}, f"{err} {played.logins}")
@@ -148,9 +148,9 @@ def recover_changes_nothing_without_consent(rig: Rig) -> None:
     with playing(STUCK, (409, {"reason": "messages after noon may be lost"})) as played:
         out, err = rig.run(*played.options, "cluster", "recover", status=REFUSED)
     check("after noon" in out and "--accept-loss" in err and played.commands[0][2] == {}, out + err)
-    with playing(STUCK, DONE, STUCK, status("b", 2, confirming=False, waiting_for="too few")) as played:
+    with playing(STUCK, DONE, STUCK, status(waiting_for="etcd has lost the state"), status("b", 2)) as played:
         out = rig.run(*played.options, "cluster", "recover", "--accept-loss")[0]
-    check("Node b leads" in out and "too few" in out and played.commands[0][2] == {"accept_loss": True}, out)
+    check("Node b leads" in out and played.commands[0][2] == {"accept_loss": True}, out)
 
 
 def forget_and_finish_upgrade_print_the_answer(rig: Rig) -> None:

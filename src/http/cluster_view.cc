@@ -111,6 +111,8 @@ void put_cluster_metrics(MetricsText& out, const ClusterStatus& status) {
             status.min_in_sync);
   out.gauge("tarrymq_cluster_confirming", "1 if this node leads and enough nodes are in sync",
             status.confirming ? 1 : 0);
+  out.gauge("tarrymq_cluster_waiting", "1 if this node waits for other nodes, etcd or an operator",
+            status.waiting_for.empty() ? 0 : 1);
   out.counter("tarrymq_cluster_leader_changes_total",
               "Changes of leader that this process has seen",
               static_cast<double>(status.leader_changes));

@@ -252,6 +252,17 @@ tests:
         expr: sum without (job, instance, node, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterNotConfirming", alertstate="firing"}', value: 1}]
 
+  - name: TarryMQClusterNeedsRecovery
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_confirming{job="tarrymq", instance="a"}', values: 1x61}
+      - {series: 'tarrymq_cluster_waiting{job="tarrymq", instance="a"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 34m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterNeedsRecovery", alertstate="firing"}', value: 1}]
+
   - name: TarryMQClusterNodeNotInSync
     interval: 1m
     input_series:

@@ -125,20 +125,10 @@ void print_cluster_outcome(const Session& session, const std::string& message,
   print_object(out, Format::json);
 }
 
-std::string missing_leader(const Json& status, bool must_confirm) {
-  if (status.value("role", "") == "leader" && (!must_confirm || status.value("confirming", false)))
-    return "";
+std::string missing_leader(const Json& status) {
+  if (status.value("role", "") == "leader" && status.value("confirming", false)) return "";
   const std::string why = status.value("waiting_for", "");
   return why.empty() ? "No leader serves clients yet." : why;
-}
-
-Json await_next_leader(const ClusterCalls& calls, const Json& before, bool must_confirm) {
-  return calls.await([&](const Json& status) {
-    const bool old = number_at(status, "epoch") <= number_at(before, "epoch");
-    return old && status.value("role", "") == "leader"
-               ? "Node " + status.value("leader", "") + " still leads."
-               : missing_leader(status, must_confirm);
-  });
 }
 
 std::string leader_sentence(const Json& status) {
@@ -163,15 +153,18 @@ void hand_over_lead(const Session& session, std::string node) {
     if (session.format() == Format::table)
       session.say("waiting until node " + node + " is in sync");
     before = calls.await([&](const Json& status) {
-      return catching_up(status) ? "Node " + node + " is not in sync."
-                                 : missing_leader(status, false);
+      return catching_up(status) ? "Node " + node + " is not in sync." : missing_leader(status);
     });
   }
   if (before.value("role", "") == "leader" && before.value("leader", "") == node)
     return print_cluster_outcome(session, "Node " + node + " already leads.", before);
   (void)calls.post_change_of_leader(path("cluster/hand-over"),
                                     node.empty() ? Json::object() : Json{{"node", node}});
-  const Json after = await_next_leader(calls, before, true);
+  const Json after = calls.await([&before](const Json& status) {
+    const bool old = status.value("role", "") == "leader" &&
+                     number_at(status, "epoch") <= number_at(before, "epoch");
+    return old ? "Node " + status.value("leader", "") + " still leads." : missing_leader(status);
+  });
   const std::string leader = after.value("leader", "");
   if (node.empty() ? leader == before.value("leader", "") : leader != node)
     throw Failure{kExitRefused, "the hand-over did not go as planned. " + leader_sentence(after)};
@@ -182,7 +175,7 @@ void hand_over_lead(const Session& session, std::string node) {
 void await_nodes_in_sync(const Session& session, size_t nodes) {
   std::string summary;
   const Json after = ClusterCalls(session).await([&](const Json& status) {
-    if (status.value("role", "") != "leader") return missing_leader(status, true);
+    if (status.value("role", "") != "leader") return missing_leader(status);
     const Json members = at_path(status, "members");
     size_t in_sync = 0;
     std::string others;
@@ -195,7 +188,7 @@ void await_nodes_in_sync(const Session& session, size_t nodes) {
     const size_t wanted = nodes == 0 ? members.size() : nodes;
     summary = "Nodes in sync: " + std::to_string(in_sync) + " of " +
               std::to_string(std::max(wanted, members.size()));
-    return in_sync < wanted ? summary + others + "." : missing_leader(status, true);
+    return in_sync < wanted ? summary + others + "." : missing_leader(status);
   });
   print_cluster_outcome(session, summary + ".", after);
 }
@@ -203,7 +196,7 @@ void await_nodes_in_sync(const Session& session, size_t nodes) {
 void recover_from_loss(const Session& session, bool accept_loss) {
   const ClusterCalls calls(session);
   const std::string route = path("cluster/recover");
-  const Json before = ClusterCalls::require_cluster(calls.call("GET", kClusterPath));
+  (void)ClusterCalls::require_cluster(calls.call("GET", kClusterPath));
   if (!accept_loss) {
     const Answer answer = calls.try_call("POST", route, Json::object());
     const std::string text = answer.status == 409
@@ -218,13 +211,12 @@ void recover_from_loss(const Session& session, bool accept_loss) {
   const Json answer = calls.post_change_of_leader(route, Json{{"accept_loss", true}});
   if (answer.is_object() && session.format() == Format::table)
     session.say(answer.value("message", ""));
-  // A leader that was already there may have recovered without an election.
-  const Json after = answer.is_object()
-                         ? calls.await([](const Json& now) { return missing_leader(now, false); })
-                         : await_next_leader(calls, before, false);
-  const std::string why_not = missing_leader(after, true);
-  print_cluster_outcome(session, leader_sentence(after) + (why_not.empty() ? "" : " " + why_not),
-                        after);
+  // A leader whose state etcd has lost keeps confirming, but it still says what it waits for.
+  const Json after = calls.await([](const Json& status) {
+    const std::string why = status.value("waiting_for", "");
+    return why.empty() ? missing_leader(status) : why;
+  });
+  print_cluster_outcome(session, leader_sentence(after), after);
 }
 
 void run_cluster_command(const Session& session, const std::string& method,

@@ -53,7 +53,8 @@ void print_cluster_summary(const Json& status) {
   if (!comes_from_leader(status)) line("As seen by", status.value("node", ""));
   line("Leader", leader.empty() ? "none" : leader);
   line("Epoch", cell(at_path(status, "epoch")));
-  line("Confirming", status.value("confirming", false) ? "yes" : why.empty() ? "no" : "no. " + why);
+  line("Confirming", status.value("confirming", false) ? "yes" : "no");
+  if (!why.empty()) line("Problem", why);
   line("In sync", std::to_string(in_set) + " of " + counted(members.size(), "node") + ", " +
                       cell(at_path(status, "min_in_sync")) + " needed");
   line("etcd", (status.value("coordinator_reachable", false) ? "reachable" : "not reachable") +

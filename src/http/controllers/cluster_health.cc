@@ -31,15 +31,21 @@ Response node_is_critical(const ClusterStatus& status, const Request& request, u
     return other.name != node && other.in_sync && other.running &&
            (other.connected || other.name == status.node);
   });
-  if (others >= needed) return healthy();
+  // Without its state in etcd, the cluster can neither elect a leader nor leave a node out.
+  const std::string why =
+      others < needed
+          ? "without node " + node + ", the number of running nodes in sync would be " +
+                std::to_string(others) + ", but must be at least " + std::to_string(needed)
+      : status.coordinator_reachable
+          ? status.waiting_for
+          : "the cluster cannot go on without node " + node + " while etcd is not reachable";
+  if (why.empty()) return healthy();
   // RabbitMQ's tools expect a list of queues. All queues have the same replicas here.
   const Json all_queues{{"name", "(all queues)"},
                         {"readable_name", "all queues of cluster '" + status.cluster + "'"},
                         {"virtual_host", "(all vhosts)"},
                         {"type", "quorum"}};
-  return unhealthy(Json{{"node", api_node_name(node)}, {"queues", Json::array({all_queues})}},
-                   "without node " + node + ", the number of running nodes in sync would be " +
-                       std::to_string(others) + ", but must be at least " + std::to_string(needed));
+  return unhealthy(Json{{"node", api_node_name(node)}, {"queues", Json::array({all_queues})}}, why);
 }
 
 Response all_members_run(const ClusterStatus& status) {

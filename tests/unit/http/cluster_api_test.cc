@@ -325,6 +325,18 @@ TEST_F(ClusterHttp, ANodeIsCriticalIfTooFewStayInSyncWithoutIt) {
   EXPECT_EQ(check("node-is-mirror-sync-critical"), 503);
 }
 
+TEST_F(ClusterHttp, EveryNodeInSyncIsCriticalWhileEtcdIsAwayOrHasLostTheState) {
+  cluster.change([](ClusterStatus& status) { status.coordinator_reachable = false; });
+  EXPECT_EQ(check("node-is-quorum-critical", "a"), 503);
+  cluster.change([](ClusterStatus& status) {
+    status.coordinator_reachable = true;
+    status.waiting_for = "etcd has lost the state";
+  });
+  EXPECT_EQ(check("node-is-quorum-critical", "a"), 503);
+  EXPECT_EQ(check("ready-to-serve-clients", "a"), 200);
+  EXPECT_THAT(call("GET", "/metrics").body, HasSubstr("\ntarrymq_cluster_waiting 1\n"));
+}
+
 TEST_F(ClusterHttp, LocalAlarmsAreThoseOfTheNodeThatTheClientChose) {
   broker.overview_info.memory_alarm = true;
   cluster.change([](ClusterStatus& status) { status.members[2].trouble = "its disk is full"; });

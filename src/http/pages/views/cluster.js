@@ -49,6 +49,7 @@ function Status({ status, again }) {
   const all_newer = status.members.every((m) => m.format_max > status.format);
   return html`
     ${!status.confirming && html`<p class="problem" role="alert">The cluster cannot confirm messages, so publishers wait. ${status.waiting_for}</p>`}
+    ${status.confirming && status.waiting_for && html`<p class="problem" role="alert">${status.waiting_for}</p>`}
     ${!status.coordinator_reachable && html`<p class="problem" role="alert">The leader cannot reach etcd. Until it can, a node that fails can be neither replaced nor left out.</p>`}
     <${Figures}>
       <${Figure} label="Leader" value=${status.leader || DASH} note=${`epoch ${count(status.epoch)}`} />
