@@ -1,5 +1,7 @@
 #include "cluster/transport/etcd_call.h"
 
+#include <algorithm>
+
 namespace tarry::transport {
 
 EtcdCall::EtcdCall(EtcdMembers& members, EtcdQuestion question, Reader reader, Done done)
@@ -7,16 +9,33 @@ EtcdCall::EtcdCall(EtcdMembers& members, EtcdQuestion question, Reader reader, D
       question_(std::move(question)),
       reader_(std::move(reader)),
       done_(std::move(done)),
-      first_member_(members.preferred()) {
+      first_member_(members.preferred()),
+      failures_(members.count()),
+      repeat_(members.loop()) {
   ask_next_member();
+  if (question_.repeatable) ask_failed_members_later();
 }
 
-void EtcdCall::ask_next_member() {
-  const size_t member = (first_member_ + asked_++) % members_.count();
+EtcdCall::Attempt& EtcdCall::ask(size_t member) {
   const auto attempt = attempts_.emplace(attempts_.end(), members_.loop(), member);
   attempt->alarm.set(members_.options().patience_ms, [this, attempt] { on_slow(attempt); });
   attempt->request.emplace(members_, member, question_,
                            [this, attempt](auto answer) { on_answer(attempt, std::move(answer)); });
+  return *attempt;
+}
+
+void EtcdCall::ask_next_member() { ask((first_member_ + asked_++) % members_.count()); }
+
+void EtcdCall::ask_failed_members_later() {
+  constexpr int64_t kRepeatsPerPatience = 5;
+  repeat_.set(std::max<int64_t>(members_.options().patience_ms / kRepeatsPerPatience, 1), [this] {
+    for (size_t member = 0; member < members_.count(); ++member) {
+      const auto is_its = [member](const Attempt& attempt) { return attempt.member == member; };
+      if (!failures_[member].empty() && std::none_of(attempts_.begin(), attempts_.end(), is_its))
+        ask(member).repeated = true;
+    }
+    ask_failed_members_later();
+  });
 }
 
 void EtcdCall::on_slow(Attempts::iterator attempt) {
@@ -28,6 +47,7 @@ void EtcdCall::on_slow(Attempts::iterator attempt) {
   if (!question_.repeatable && others_left && !attempt->request->may_have_arrived())
     return give_up(attempt, silent_for(patience_ms));
   members_.suspect(attempt->member);
+  attempt->slow = true;
   const int64_t more_ms = question_.repeatable ? 2 * patience_ms : patience_ms;
   attempt->alarm.set(
       more_ms, [this, attempt, why = silent_for(patience_ms + more_ms)] { give_up(attempt, why); });
@@ -37,8 +57,10 @@ void EtcdCall::on_slow(Attempts::iterator attempt) {
 void EtcdCall::on_answer(Attempts::iterator attempt, Result<std::string, EtcdError> answer) {
   using Kind = Coordinator::Failure::Kind;
   if (answer) {
-    return reader_(*answer) ? finish(std::nullopt)
-                            : give_up(attempt, "the answer does not come from etcd's JSON gateway");
+    if (!reader_(*answer))
+      return give_up(attempt, "the answer does not come from etcd's JSON gateway");
+    if (!attempt->slow) members_.prefer(attempt->member);
+    return finish(std::nullopt);
   }
   const EtcdError error = answer.error();
   const std::string text = members_.url(attempt->member) + ": " + error.text;
@@ -50,16 +72,22 @@ void EtcdCall::on_answer(Attempts::iterator attempt, Result<std::string, EtcdErr
 }
 
 void EtcdCall::give_up(Attempts::iterator attempt, const std::string& why) {
-  failures_ += (failures_.empty() ? "" : "; ") + members_.url(attempt->member) + ": " + why;
+  failures_[attempt->member] = members_.url(attempt->member) + ": " + why;
   members_.suspect(attempt->member);
   const bool may_go_on = question_.repeatable || !attempt->request->may_have_arrived();
   attempts_.erase(attempt);
   if (may_go_on && asked_ < members_.count()) return ask_next_member();
-  if (attempts_.empty())
-    finish(Coordinator::Failure{Coordinator::Failure::Kind::unknown, failures_});
+  const auto is_repeated = [](const Attempt& other) { return other.repeated; };
+  if (!std::all_of(attempts_.begin(), attempts_.end(), is_repeated)) return;
+  std::string text;
+  for (const std::string& failure : failures_) {
+    if (!failure.empty()) text += (text.empty() ? "" : "; ") + failure;
+  }
+  finish(Coordinator::Failure{Coordinator::Failure::Kind::unknown, text});
 }
 
 void EtcdCall::finish(std::optional<Coordinator::Failure> failure) {
+  repeat_.cancel();
   attempts_.clear();
   std::exchange(done_, nullptr)(std::move(failure));
 }

@@ -3,6 +3,7 @@
 #include <functional>
 #include <list>
 #include <optional>
+#include <vector>
 
 #include "cluster/transport/etcd_request.h"
 
@@ -10,6 +11,9 @@ namespace tarry::transport {
 
 /// Gets the answer to one question from any member of etcd. It asks the next member when one fails
 /// or is slow. It still listens to the slow one, so that an etcd that is slow everywhere works too.
+/// Meanwhile it asks those again that have failed: when etcd's leader dies, that member is silent,
+/// and the others fail only until they have elected a new one.
+///
 /// A question that is not repeatable goes to another member only if it has not been sent.
 class EtcdCall {
  public:
@@ -24,12 +28,16 @@ class EtcdCall {
   struct Attempt {
     Attempt(EventLoop& loop, size_t asked) : member(asked), alarm(loop) {}
     size_t member = 0;
+    bool repeated = false;  // The call does not wait for it.
+    bool slow = false;
     Alarm alarm;
     std::optional<EtcdRequest> request;
   };
   using Attempts = std::list<Attempt>;
 
+  Attempt& ask(size_t member);
   void ask_next_member();
+  void ask_failed_members_later();
   void on_slow(Attempts::iterator attempt);
   void on_answer(Attempts::iterator attempt, Result<std::string, EtcdError> answer);
   void give_up(Attempts::iterator attempt, const std::string& why);
@@ -42,7 +50,8 @@ class EtcdCall {
   const size_t first_member_;
   size_t asked_ = 0;
   Attempts attempts_;
-  std::string failures_;
+  std::vector<std::string> failures_;  // the latest of each member
+  Alarm repeat_;
 };
 
 }  // namespace tarry::transport

@@ -22,6 +22,7 @@ class EtcdMembers {
   size_t count() const { return members_.size(); }
   std::string url(size_t member) const { return members_[member].endpoint.url(); }
   size_t preferred() const { return preferred_; }
+  void prefer(size_t member) { preferred_ = member; }
 
   /// Notes that a member has failed or is slow. New requests then begin with the next one.
   void suspect(size_t member);
