@@ -17,8 +17,7 @@ int connect_error(int socket) {
   if (error != 0 || local_end(socket) != remote_end(socket)) return error;
   // TCP has connected the socket to itself, which can happen when nothing listens on a local port.
   // A reset frees that port at once.
-  const linger reset{1, 0};
-  (void)::setsockopt(socket, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+  reset_on_close(socket);
   return ECONNREFUSED;
 }
 

@@ -1,5 +1,7 @@
 #include "cluster/transport/relay.h"
 
+#include "cluster/transport/socket_address.h"
+
 namespace tarry::transport {
 namespace {
 
@@ -66,6 +68,8 @@ ByteSpan Relay::deliver(Side& to, ByteSpan bytes) {
 void Relay::end_when_idle() {
   idle_.set(kRelayLingerMs, [this, seen_ms = active_ms_] {
     if (active_ms_ != seen_ms) return end_when_idle();
+    // A server that does not read, as during an alarm, would never see an orderly end.
+    reset_on_close(server_.stream.socket());
     std::exchange(done_, nullptr)();
   });
 }

@@ -107,4 +107,9 @@ void tune_connection(int socket, int silence_s) {
   set(IPPROTO_TCP, TCP_KEEPCNT, kKeepAliveProbes);
 }
 
+void reset_on_close(int socket) {
+  const linger at_once{1, 0};
+  (void)::setsockopt(socket, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+}
+
 }  // namespace tarry::transport

@@ -43,5 +43,7 @@ HostPort remote_end(int socket);
 
 /// Turns off Nagle's algorithm, and lets the kernel notice a dead peer after about `silence_s`.
 void tune_connection(int socket, int silence_s);
+/// Makes close() reset the connection and drop the bytes that are not sent yet.
+void reset_on_close(int socket);
 
 }  // namespace tarry::transport
