@@ -22,11 +22,14 @@ namespace tarry::testing {
 
 /// A certificate that has signed itself, and its key, in one file each; gone with this.
 struct CertificateFiles {
-  CertificateFiles() {
+  /// An RSA key takes a large part of a second to make.
+  enum class Key : uint8_t { rsa, elliptic };
+
+  explicit CertificateFiles(Key kind = Key::rsa) {
     std::string pattern = std::filesystem::temp_directory_path() / "tarrymq-tls-XXXXXX";
     folder = ::mkdtemp(pattern.data());
-    const std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)> pair(EVP_RSA_gen(2048),
-                                                                   EVP_PKEY_free);
+    const std::unique_ptr<EVP_PKEY, decltype(&EVP_PKEY_free)> pair(
+        kind == Key::rsa ? EVP_RSA_gen(2048) : EVP_EC_gen("P-256"), EVP_PKEY_free);
     const std::unique_ptr<X509, decltype(&X509_free)> made(X509_new(), X509_free);
     ASN1_INTEGER_set(X509_get_serialNumber(made.get()), 1);
     X509_gmtime_adj(X509_getm_notBefore(made.get()), 0);

@@ -23,6 +23,7 @@ constexpr int kDeadlineMs = 20'000;  // far more than needed; a test that needs 
 class Client {
  public:
   Client() : fd_(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {}
+  explicit Client(int fd) : fd_(fd) {}
   ~Client() { close(); }
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;
@@ -192,6 +193,13 @@ class Net : public ::testing::Test {
       if (!ok) std::this_thread::yield();
     }
     return ok;
+  }
+  /// Returns the client's end of a connection that another node has passed on through a tunnel.
+  int pass(ClientPort which, const std::string& from) {
+    int ends[2] = {-1, -1};
+    EXPECT_EQ(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends), 0);
+    listener->adopt({ends[1], which, from, "192.0.2.1", 50'000, 5672});
+    return ends[0];
   }
   FakeQueue& queue() { return fake(*access->vhost->queues.at("q")); }
 
@@ -421,6 +429,52 @@ TEST_F(Net, AfterStopNobodyComesInButWhoIsInStays) {
   EXPECT_FALSE(late.connect(port));
   client.say(1, method::BasicQos{});
   EXPECT_EQ(client.next().id(), method_id::basic_qos_ok);
+}
+
+TEST_F(Net, APassedClientHasTheAddressesThatTheOtherNodeSaw) {
+  start(1);
+  Client client(pass(ClientPort::amqp, "192.0.2.7"));
+  client.open();
+  const ConnectionInfo info = list.all().at(0)->info;
+  EXPECT_EQ(info.peer_host, "192.0.2.7");
+  EXPECT_EQ(info.peer_port, 50'000);
+  EXPECT_EQ(info.local_host, "192.0.2.1");
+  EXPECT_EQ(info.local_port, 5672);
+}
+
+TEST_F(Net, APassedClientIsLocalOnlyIfItWasLocalToTheOtherNode) {
+  static struct : RefusingAccess {
+    void log_in(std::string, std::string, LoginOrigin from,
+                std::function<void(std::unique_ptr<Login>)> done) override {
+      loopback = from.loopback;
+      done(nullptr);
+    }
+    std::atomic<int> loopback{-1};
+  } origins;  // It has to outlive the fixture's listener.
+  start(1, &origins);
+  for (const auto& [from, loopback] : {std::pair{"192.0.2.7", 0}, {"::1", 1}, {"", 0}}) {
+    Client client(pass(ClientPort::amqp, from));
+    client.open("wrong");
+    ASSERT_TRUE(eventually([&] { return origins.loopback >= 0; }));
+    EXPECT_EQ(origins.loopback.exchange(-1), loopback) << from;
+  }
+}
+
+TEST_F(Net, APassedClientIsClosedWhereADirectOneWouldNotGetIn) {
+  start(1);
+  const auto is_closed = [&](ClientPort which) {
+    Client client(pass(which, "192.0.2.7"));
+    client.send(kProtocolHeader);
+    return !client.quiet_for(kDeadlineMs) && !client.receive();
+  };
+  EXPECT_TRUE(is_closed(ClientPort::amqps));
+  listener->set_connections_max(1);
+  Client first(pass(ClientPort::amqp, "192.0.2.7"));
+  first.open();
+  EXPECT_TRUE(is_closed(ClientPort::amqp));
+  listener->set_connections_max(2);
+  listener->stop();
+  EXPECT_TRUE(is_closed(ClientPort::amqp));
 }
 
 TEST_F(Net, WhoComesBeforeTheStartWaits) {
