@@ -241,9 +241,14 @@ std::string own_host_name() {
   return ::gethostname(name, sizeof name - 1) == 0 ? name : "";
 }
 
+/// GCC would also accept a bare string as a SettingError, and then refuses to choose.
+Result<std::string, SettingError> setting_value(std::string text) {
+  return Result<std::string, SettingError>(boost::system::in_place_value, std::move(text));
+}
+
 /// Prefers IPv4, so that "localhost" means the same as the default of `bind`.
 Result<std::string, SettingError> resolve_bind_host(const HostAndPort& bind) {
-  if (numeric_host(bind.host)) return bind.host;
+  if (numeric_host(bind.host)) return setting_value(bind.host);
   addrinfo* found = nullptr;
   int error = ::getaddrinfo(bind.host.c_str(), nullptr, nullptr, &found);
   char text[NI_MAXHOST] = {};
@@ -255,7 +260,7 @@ Result<std::string, SettingError> resolve_bind_host(const HostAndPort& bind) {
                           NI_NUMERICHOST);
     ::freeaddrinfo(found);
   }
-  if (error == 0) return std::string(text);
+  if (error == 0) return setting_value(text);
   return cluster_setting_error(
       "cluster_bind", bind.text(),
       "cannot find the address of " + bind.host + ": " + ::gai_strerror(error));
@@ -264,7 +269,7 @@ Result<std::string, SettingError> resolve_bind_host(const HostAndPort& bind) {
 Result<std::string, SettingError> read_secret_setting(const char* name, const std::string& path) {
   auto secret = read_secret_file(path);
   if (!secret) return cluster_setting_error(name, path, secret.error().cause);
-  return std::move(*secret);
+  return setting_value(std::move(*secret));
 }
 
 void warn_of_likely_mistakes(const ClusterSettings& read, const ClusterAddresses& addresses) {
