@@ -11,6 +11,7 @@
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -38,10 +39,15 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
   }
+  // A new leader may be the only node that has the definitions that it finds. Answers about them
+  // wait as if they were written now.
+  if (is_replicated(store))
+    definitions.write({}, back_here({}, unstored_.add({.puts = {}, .erases = {""}})));
 }
 
 Core::~Core() {
-  if (!stop_timed_out)
+  // A leader whose start was refused would wait for followers that it never had.
+  if (!stop_timed_out && !is_replicated(store))
     wait_for_writes(std::chrono::steady_clock::now() +
                     std::chrono::milliseconds(options.stop_timeout_ms));
   {

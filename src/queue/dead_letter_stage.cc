@@ -347,13 +347,15 @@ bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
     lane.log->settle({position, 1});
     return false;
   }
+  // The ticket waits until the followers of a new leader have the copies too.
   push_dying({.lane = lane.number,
               .run = {position, 1},
               .reason = logged ? logged->reason : DeathReason::rejected,
               .delivery_count = logged ? logged->delivery_count : 0,
               .holders = std::move(holders),
               .guessed = !logged,
-              .logged = logged.has_value()});
+              .logged = logged.has_value(),
+              .ticket = queue_.store.ticket()});
   queue_.schedule();
   return true;
 }

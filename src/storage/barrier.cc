@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "storage/change_log.h"
 #include "storage/make_directories.h"
 #include "storage/out_of_room.h"
 #include "storage/read_alarm.h"
@@ -45,7 +46,7 @@ Barrier::Barrier(FileSystem& files, Options options)
       cleaner_(files, journal_,
                {.data_dir = options_.data_dir,
                 .durability = options_.durability,
-                .pauses = !options_.manual}) {
+                .pauses = options_.cleaner_pauses}) {
   journal_link_.wants_room = [] {};
   links_.push_back(&journal_link_);
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });
@@ -93,6 +94,7 @@ bool Barrier::run(Task task) {
 }
 
 void Barrier::detach(BarrierLink& link) {
+  if (footers_wait_) write_waiting_footers(kDetachPatience);
   if (options_.manual) {
     run_round(true);
   } else {
@@ -120,6 +122,7 @@ void Barrier::detach(BarrierLink& link) {
     for (auto& files : *list) files->drop();
   }
   link.outstanding.clear();
+  if (changes_ != nullptr) changes_->gate().cancel(&link);
 }
 
 void Barrier::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {
@@ -129,10 +132,11 @@ void Barrier::on_disk_alarm(std::function<void(bool, const std::string&)> listen
 
 bool Barrier::wait_for_work() {
   std::unique_lock lock(mutex_);
-  bool lazy = std::any_of(links_.begin(), links_.end(),
-                          [](const BarrierLink* l) { return l->anything_unsynced || l->failing; });
+  const bool lazy = std::ranges::any_of(links_, [](const BarrierLink* link) {
+    return link->anything_unsynced || link->failing || !link->unwritten.empty();
+  });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
-  if (cleaning_due()) return !stopping_;
+  if (cleaning_due() || (flush_wanted() && !any_failing_)) return !stopping_;
   wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
@@ -168,33 +172,48 @@ void Barrier::each_second() {
 
 void Barrier::apply(BarrierLink& link, Submission& submission) {
   for (BarrierCall& call : submission.calls) {
-    SegmentFiles& files = *call.files;
-    switch (call.kind) {
-      case BarrierCall::Kind::records:
-        call.final_end = files.add_records(call.offset, call.bytes, call.elided);
-        bytes_since_check_ += call.bytes.size();
-        break;
-      case BarrierCall::Kind::dead:
-        files.add_dead(call.offset, call.dead_bytes, call.ordinals);
-        break;
-      case BarrierCall::Kind::events:
-        files.add_events(*call.events);
-        bytes_since_check_ += call.events->size();
-        break;
-      case BarrierCall::Kind::seal:
-        files.seal(call.offset);
-        break;
-      case BarrierCall::Kind::remove:
-        remove(link, call.files, call.recycle);
-        break;
-    }
-    bool unwritten = files.records().unwritten() || files.acks().unwritten();
-    if (unwritten && !files.listed_unwritten) {
-      files.listed_unwritten = true;
-      link.unwritten.push_back(call.files);
+    if (changes_ != nullptr && call.files->durable) {
+      apply_and_ship(link, call);
+    } else {
+      apply(link, call);
     }
   }
   link.sync_wanted |= submission.sync;
+}
+
+void Barrier::apply(BarrierLink& link, BarrierCall& call) {
+  SegmentFiles& files = *call.files;
+  bytes_since_check_ += call.bytes.size();
+  switch (call.kind) {
+    case BarrierCall::Kind::records:
+      call.final_end = files.add_records(call.offset, call.bytes, call.elided);
+      break;
+    case BarrierCall::Kind::dead:
+      files.add_dead(call.offset, call.dead_bytes, call.ordinals);
+      break;
+    case BarrierCall::Kind::events:
+      files.add_events(*call.events);
+      bytes_since_check_ += call.events->size();
+      break;
+    case BarrierCall::Kind::seal:
+      add_footer(link, call, files.end_records(call.offset));
+      break;
+    case BarrierCall::Kind::remove:
+      remove(link, call.files, call.recycle);
+      break;
+    case BarrierCall::Kind::copied_records:
+      files.records().add(call.offset, call.bytes);
+      break;
+    case BarrierCall::Kind::copied_events:
+      files.acks().add(call.offset, call.bytes);
+      break;
+    case BarrierCall::Kind::copied_footer:
+      add_footer(link, call, std::move(*call.events));
+      break;
+  }
+  const bool unwritten = files.records().unwritten() || files.acks().unwritten();
+  if (unwritten && !std::exchange(files.listed_unwritten, true))
+    link.unwritten.push_back(call.files);
 }
 
 FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream) {
@@ -368,7 +387,9 @@ void Barrier::publish(BarrierLink& link, bool synced) {
     done.push_back(std::move(link.outstanding.front()));
     link.outstanding.pop_front();
   }
-  if (!done.empty()) link.done(std::move(done));
+  if (done.empty()) return;
+  if (changes_ != nullptr) return publish_when_passed(link, std::move(done));
+  link.done(std::move(done));
 }
 
 void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry) {
@@ -442,24 +463,31 @@ bool Barrier::run_round(bool lazily_too) {
     if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
   }
   unlinks_in_round_ = 0;
+  if (changes_ != nullptr) round_began_.store(steady_clock::now(), std::memory_order_relaxed);
   for (Incoming& item : batch) {
     if (item.link) {
       apply(*item.link, *item.submission);
-      item.link->outstanding.push_back(std::move(item.submission));
+      item.applied = item.link->outstanding.emplace_back(std::move(item.submission)).get();
     } else {
       item.task();
     }
   }
+  if (changes_ != nullptr) ship_round(batch);
   drop_given_up(links);
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
   write_links(links, may_retry);
   const bool cleans = cleaning_due();
-  const std::vector<BarrierLink*> synced = sync_links(links, cleans, lazily_too);
+  const std::vector<BarrierLink*> synced = sync_links(links, cleans || flush_wanted(), lazily_too);
   update_failures(links, may_retry);
   for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
   if (cleans && synced.size() == links.size()) {
     clean_journal();
     update_failures(links, true);
+  }
+  if (footers_wait_) {
+    if (synced.size() == links.size()) advance_flushes();
+    for (BarrierLink* link : links) release_footers(*link);
+    round_began_.store({}, std::memory_order_relaxed);
   }
   {
     std::lock_guard lock(mutex_);

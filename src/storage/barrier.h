@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
@@ -24,10 +25,22 @@ namespace tarry {
 
 struct Chunk;
 class Barrier;
+class ChangeLog;
 
 /// One thing for the barrier to do to a segment.
 struct BarrierCall {
-  enum class Kind : uint8_t { records, dead, events, seal, remove };
+  /// A follower makes the copied kinds. It keeps their bytes, as the leader wrote them, in
+  /// `events`.
+  enum class Kind : uint8_t {
+    records,
+    dead,
+    events,
+    seal,
+    remove,
+    copied_records,
+    copied_events,
+    copied_footer,
+  };
   Kind kind{};
   std::shared_ptr<SegmentFiles> files;
   uint32_t offset = 0;             // records, dead: where; seal: where the records end
@@ -48,12 +61,14 @@ struct Submission {
   bool sync = false;     // somebody waits
   bool durable = false;  // owes a sync at level fsync
   bool new_spill_file = false;  // It gives a transient log its file.
+  uint64_t position = 0;        // On a leader, it goes back only when this has passed.
   std::vector<BarrierCall> calls;
 };
 
 /// A shard as the barrier knows it.
 struct BarrierLink {
-  /// Called on the barrier's thread with what has become durable, in order; posts it to the shard.
+  /// Gets what has become durable, in order, and posts it to the shard. The barrier's thread calls
+  /// it, or on a leader the thread that receives the last acknowledgement.
   std::function<void(std::vector<std::unique_ptr<Submission>>)> done;
   /// Called on the barrier's thread about once a second while the disk alarm is on.
   std::function<void()> wants_room;
@@ -77,6 +92,15 @@ struct BarrierLink {
   bool anything_unsynced = false, sync_wanted = false, failing = false;
   bool out_of_room = false;  // the last failure was a full disk
   uint64_t failures = 0;  // in a row
+
+  struct Footer {
+    std::shared_ptr<SegmentFiles> files;
+    uint32_t offset = 0;
+    std::vector<std::byte> bytes;
+  };
+  std::vector<Footer> footers;  // They wait until their records are durable.
+  uint64_t position = 1;        // of its last change on a leader, or else of what the start found
+  bool has_shipped = false;     // in this round
 };
 
 /// Group commit: one thread writes what the shards hand over, syncs what somebody waits for, and
@@ -85,7 +109,8 @@ struct BarrierLink {
 /// memory and is tried again in a new file, while its waiters wait.
 ///
 /// barrier.cc has the rounds, barrier_alarm.cc the disk alarm, barrier_journal.cc the use of the
-/// journal, and barrier_removal.cc the removal of segments.
+/// journal, barrier_removal.cc the removal of segments, and barrier_replication.cc what only the
+/// nodes of a cluster need.
 class Barrier {
  public:
   struct Options {
@@ -98,7 +123,8 @@ class Barrier {
     size_t files_max = 0;
     JournalSizes journal;
     std::function<void()> each_second;  // called on the barrier's thread
-    bool manual = false;  // tests: no thread, the test calls run_round()
+    bool manual = false;                // It has no thread. A follower or a test calls run_round().
+    bool cleaner_pauses = true;
   };
   Barrier(FileSystem& files, Options options);
   ~Barrier();
@@ -150,6 +176,14 @@ class Barrier {
   /// Makes the journal forget a queue. `removed` runs on the barrier's thread once that is durable.
   void remove_queue(QueueId id, Task removed);
 
+  /// Makes this the barrier of a leader, or with null that of a follower. Call it before any link
+  /// is attached.
+  void replicate(ChangeLog* changes);
+  /// Runs `task` on the barrier's thread once all that was submitted before can be read back.
+  void when_readable(Task task);
+  /// On a leader, it returns for how long the present round has been running, or 0.
+  int64_t round_age_ms() const;
+
   // -- The barrier's thread, or a test
 
   /// One round. `lazily_too`: also syncs what nobody waits for. Returns true if anything was done.
@@ -167,11 +201,21 @@ class Barrier {
     BarrierLink* link = nullptr;
     std::unique_ptr<Submission> submission;
     Task task;
+    Submission* applied = nullptr;
   };
   void thread_main();
   void run_last_rounds();
   bool wait_for_work();
   void apply(BarrierLink& link, Submission& submission);
+  void apply(BarrierLink& link, BarrierCall& call);
+  void apply_and_ship(BarrierLink& link, BarrierCall& call);
+  void ship_round(const std::vector<Incoming>& batch);
+  void publish_when_passed(BarrierLink& link, std::vector<std::unique_ptr<Submission>> done);
+  void add_footer(BarrierLink& link, const BarrierCall& call, std::vector<std::byte> footer);
+  void release_footers(BarrierLink& link);
+  void write_waiting_footers(std::chrono::milliseconds patience);
+  bool flush_wanted() const { return !flushes_[0].empty() || !flushes_[1].empty(); }
+  void advance_flushes();
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
   void drop_given_up(const std::vector<BarrierLink*>& links);
   void prepare_retry(BarrierLink& link);
@@ -214,6 +258,11 @@ class Barrier {
   /// Removed segments whose `.gone` mark stays until the journal has forgotten them.
   std::vector<std::shared_ptr<SegmentFiles>> forgetting_;
   std::set<uint64_t> given_up_;  // the queues that this round's tasks have given up
+
+  ChangeLog* changes_ = nullptr;  // only on a leader
+  bool footers_wait_ = false;
+  std::array<std::vector<Task>, 2> flushes_;  // by the number of rounds that they have seen
+  std::atomic<std::chrono::steady_clock::time_point> round_began_{};
 
   std::mutex mutex_;  // guards this group
   std::condition_variable wake_, round_over_;

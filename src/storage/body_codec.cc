@@ -32,6 +32,11 @@ std::string BodyReference::name() const {
 
 uint64_t BodyReference::file_bytes() const { return size + blocks_in(size) * kBodyChecksumBytes; }
 
+uint32_t body_size_in_file(uint64_t file_bytes) {
+  const uint64_t checksums = (file_bytes + kStoredBlockBytes - 1) / kStoredBlockBytes;
+  return static_cast<uint32_t>(file_bytes - std::min(file_bytes, checksums * kBodyChecksumBytes));
+}
+
 std::optional<uint64_t> parse_body_name(const std::string& name) {
   uint64_t id = 0;
   const char* end = name.data() + name.size();

@@ -33,6 +33,9 @@ struct BodyReference {
   uint64_t file_bytes() const;
 };
 
+/// Returns the size of the body in a file of this size.
+uint32_t body_size_in_file(uint64_t file_bytes);
+
 /// The id in the name of a file in the bodies directory, or nothing for any other name.
 std::optional<uint64_t> parse_body_name(const std::string& name);
 

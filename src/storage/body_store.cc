@@ -4,6 +4,7 @@
 #include <random>
 #include <utility>
 
+#include "storage/change_log.h"
 #include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random_seed.h"
@@ -32,7 +33,9 @@ std::shared_ptr<StoredBody> BodyStore::open(BodyReference reference) {
   std::lock_guard lock(mutex_);
   std::weak_ptr<StoredBody>& known = by_id_[reference.id];
   auto body = known.lock();
-  if (!body) known = body = std::make_shared<StoredBody>(shared_from_this(), reference);
+  if (body) return body;
+  known = body = std::make_shared<StoredBody>(shared_from_this(), reference);
+  if (changes != nullptr && reference.persistent()) changes->found_body(reference);
   return body;
 }
 
@@ -114,6 +117,7 @@ void BodyStore::forget(const StoredBody& body) {
   if (known == by_id_.end() || !known->second.expired()) return;  // open() has replaced it
   by_id_.erase(known);
   if (closed_ || (body.recovered() && !references_known_)) return;
+  if (changes != nullptr && body.reference().persistent()) changes->body_removed(body.reference());
   options_.on_remover([this, id] { unlink(id, true); });
 }
 

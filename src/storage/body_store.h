@@ -12,6 +12,8 @@
 
 namespace tarry {
 
+class ChangeLog;
+
 /// The body files of a data directory. Records of any number of queues share one file, so routing,
 /// dead-lettering and redriving copy nothing. A file is unlinked when its StoredBody ends. No count
 /// is stored: a start finds the references in the segments and removes the other files.
@@ -52,6 +54,9 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   void retry_unlinks();
   /// No file is unlinked after this, so the pinned ones stay for the next start.
   void close();
+
+  /// A leader sets it before any body exists. It lives until the threads of the store have ended.
+  ChangeLog* changes = nullptr;
 
   // -- For StoredBody
 

@@ -11,6 +11,7 @@
 
 namespace tarry {
 
+class Journal;
 class LogState;
 
 /// Gives back the disk space of a sealed segment's gone records (log_compact.cc). Made by the
@@ -19,6 +20,9 @@ class LogState;
 class Compaction {
  public:
   explicit Compaction(FileSystem& files_of_store) : store_files(files_of_store) {}
+  void aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_end);
+  /// At durability `os`, a power cut could forget the events that say "gone", but keep the holes.
+  void sync_events_first(const Journal& journal);
   /// Bytes given back; 0 if it was not worth it. Store's thread.
   Result<uint64_t> punch();
 

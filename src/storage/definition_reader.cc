@@ -1,5 +1,6 @@
 #include "storage/definition_reader.h"
 
+#include "storage/definition_changes.h"
 #include "storage/record_codec.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
@@ -61,6 +62,21 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
   if (!it->status().ok()) return definitions_read_failure(directory, it->status());
   stored.fingerprint = std::to_string(count) + "-" + std::to_string(sum);
   return stored;
+}
+
+Result<void, RocksFailure> visit_replicated_definitions(
+    RocksDb& open, const std::function<void(std::string_view key, std::string_view value)>& visit,
+    const std::function<void()>& on_begun) {
+  rocksdb::ReadOptions once;
+  once.fill_cache = false;
+  const std::unique_ptr<rocksdb::Iterator> it(open.db->NewIterator(once));
+  on_begun();
+  for (it->SeekToFirst(); it->Valid(); it->Next()) {
+    if (is_replicated_key(it->key().ToStringView()))
+      visit(it->key().ToStringView(), it->value().ToStringView());
+  }
+  if (!it->status().ok()) return definitions_read_failure(open.db->GetName(), it->status());
+  return {};
 }
 
 Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options) {

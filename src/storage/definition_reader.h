@@ -21,8 +21,6 @@ inline constexpr std::string_view kFormat = "m/format", kWritten = "m/written",
 /// The version also stands for the data directory, which may have a journal from version 3 on.
 inline constexpr std::string_view kDefinitionsFormat = "3", kFirstDefinitionsFormat = "1";
 
-using DefinitionList = std::vector<std::pair<std::string, std::string>>;
-
 /// The whole content of the definitions' database.
 struct StoredDefinitions {
   DefinitionList all;  // in key order, without the prefix
@@ -38,6 +36,12 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
 /// Reads a database that nobody has open, changes no file, and compares it with
 /// `options.fingerprint`. A database that does not exist is empty.
 Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options);
+
+/// Visits the keys that all nodes of a cluster share, in order. `on_begun` runs as soon as later
+/// writes no longer affect the result.
+Result<void, RocksFailure> visit_replicated_definitions(
+    RocksDb& open, const std::function<void(std::string_view key, std::string_view value)>& visit,
+    const std::function<void()>& on_begun = [] {});
 
 /// Words the refusal of something that this version does not know. `bytes` is its stored name.
 RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,

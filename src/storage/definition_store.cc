@@ -50,6 +50,7 @@ struct PendingWrite {
   DefinitionBatch batch;
   Task done;
   Task if_out_of_room = {};
+  bool local = false;  // `done` does not wait for followers.
 };
 
 /// What the store and its tasks share: a task may run after the store is gone.
@@ -77,6 +78,8 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   bool created() const { return created_; }
   std::string fingerprint();
   std::string checkpoint(const std::string& directory);
+  Result<DefinitionList, std::string> snapshot();
+  void skip_queue_ids(uint64_t first);
 
  private:
   // These need db_mutex_. The first two return "" or an error line.
@@ -85,6 +88,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   DefinitionList read_written();
 
   bool write_group();
+  void run_waiters(std::deque<PendingWrite>& written, uint64_t ids_until);
   void report_out_of_room();
   void schedule();
   void want_ids();
@@ -105,6 +109,7 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   uint64_t next_id_ = 1;
   uint64_t ids_until_ = 1;   // first id that is not reserved
   bool ids_wanted_ = false;  // the next group reserves a block
+  bool ids_passing_ = false;  // A block is written, but may be used only when it has passed.
   std::vector<Task> id_waiters_;
   std::mutex writer_;       // held while a group is written: the store thread, or close()
   uint32_t failures_ = 0;   // in a row; guarded by writer_
@@ -223,22 +228,35 @@ bool DefinitionState::write_group() {
     options_.on_written(batch.Data());
   }
   std::deque<PendingWrite> written;
-  std::vector<Task> have_ids;
   {
     std::lock_guard lock(mutex_);
     marked_written_ = marked_written_ || mark;
     written.swap(writing_);
     if (ids_until > 0) {
-      ids_until_ = ids_until;
       ids_wanted_ = false;
-      have_ids.swap(id_waiters_);
+      ids_passing_ = true;
     }
+  }
+  for (auto& one : written) {
+    if (one.local) std::exchange(one.done, {})();
+  }
+  options_.when_passed([self = shared_from_this(), written = std::move(written),
+                        ids_until]() mutable { self->run_waiters(written, ids_until); });
+  return true;
+}
+
+void DefinitionState::run_waiters(std::deque<PendingWrite>& written, uint64_t ids_until) {
+  std::vector<Task> have_ids;
+  if (ids_until > 0) {
+    std::lock_guard lock(mutex_);
+    ids_until_ = ids_until;
+    ids_passing_ = false;
+    have_ids.swap(id_waiters_);
   }
   for (auto& one : written) {
     if (one.done) one.done();
   }
   for (auto& then : have_ids) then();
-  return true;
 }
 
 /// The caller holds writer_.
@@ -307,6 +325,23 @@ std::string DefinitionState::checkpoint(const std::string& directory) {
   return "cannot copy the definitions: " + status.ToString();
 }
 
+Result<DefinitionList, std::string> DefinitionState::snapshot() {
+  std::unique_lock db_lock(db_mutex_);
+  const std::shared_ptr<RocksDb> db = db_;
+  if (!db) return std::string("the definitions cannot be read while their writes fail");
+  DefinitionList all;
+  const auto read = visit_replicated_definitions(
+      *db, [&](std::string_view key, std::string_view value) { all.emplace_back(key, value); },
+      [&] { db_lock.unlock(); });
+  if (!read) return read.error().text;
+  return all;
+}
+
+void DefinitionState::skip_queue_ids(uint64_t first) {
+  std::lock_guard lock(mutex_);
+  next_id_ = ids_until_ = std::max(next_id_, first);
+}
+
 void DefinitionState::close() {
   std::lock_guard writer(writer_);
   {
@@ -373,7 +408,7 @@ std::optional<std::string> DefinitionState::read(std::string_view key) {
 
 /// Under the mutex.
 void DefinitionState::want_ids() {
-  if (ids_wanted_) return;
+  if (ids_wanted_ || ids_passing_) return;
   ids_wanted_ = true;
   schedule();
 }
@@ -414,11 +449,12 @@ class RocksDefinitionStore final : public DefinitionStore {
       bool done = false;
     };
     auto signal = std::make_shared<Signal>();
-    write(std::move(batch), [signal] {
+    const auto done = [signal] {
       std::lock_guard lock(signal->mutex);
       signal->done = true;
       signal->changed.notify_all();
-    });
+    };
+    state_->enqueue({.batch = std::move(batch), .done = done, .local = true});
     std::unique_lock lock(signal->mutex);
     signal->changed.wait(lock, [&] { return signal->done; });
   }
@@ -445,6 +481,8 @@ Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& opti
   stores.begin_writing = [state] { return state->begin_writing(); };
   stores.fingerprint = [state] { return state->fingerprint(); };
   stores.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };
+  stores.snapshot = [state] { return state->snapshot(); };
+  stores.skip_queue_ids = [state](uint64_t first) { state->skip_queue_ids(first); };
   stores.definitions = std::make_unique<RocksDefinitionStore>(std::move(state));
   return stores;
 }

@@ -11,6 +11,7 @@
 // the process dies in between, the next run reports those settled records as damaged.
 #include <algorithm>
 
+#include "storage/change_log.h"
 #include "storage/compaction.h"
 #include "storage/log_state.h"
 #include "storage/out_of_room.h"
@@ -71,7 +72,32 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
   return ranges;
 }
 
+/// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
+Result<uint64_t> punch_unless_copied(Store::Impl& store, Compaction& work) {
+  ChangeLog* changes = work.files->durable ? store.changes.get() : nullptr;
+  if (store.backup_running || (changes != nullptr && !changes->begin_punch(*work.files)))
+    return uint64_t{0};
+  auto punched = work.punch();
+  if (changes != nullptr)
+    changes->end_punch(*work.files,
+                       punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
+  return punched;
+}
+
 }  // namespace
+
+void Compaction::aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_end) {
+  files = std::move(sealed);
+  segment = files->key().number;
+  end = records_end;
+  path = LogStream::part_name(segment_base_name(files->directory(), segment), false, 0);
+}
+
+void Compaction::sync_events_first(const Journal& journal) {
+  LogStream& acks = files->acks();
+  if (acks.on_disk()) sync_first.push_back(acks.path());
+  if (acks.in_journal()) sync_first.push_back(journal.last_path());
+}
 
 Result<uint64_t> Compaction::punch() {
   for (const std::string& ack_path : sync_first) {
@@ -150,9 +176,7 @@ bool LogState::compact(Segment& segment) {
     begun.running = true;
     Shard& shard = shard_.shard();
     shard_.store().on_store_thread([work = segment.compaction, &shard, &impl = shard_.impl()] {
-      // A backup that began meanwhile copies these bytes; it is set on this thread, so none begins
-      // before the end of this.
-      auto punched = impl.backup_running ? Result<uint64_t>(uint64_t{0}) : work->punch();
+      auto punched = punch_unless_copied(impl, *work);
       shard.post([work, punched] {
         if (work->log) work->log->compacted(*work, punched);
       });
@@ -169,19 +193,10 @@ bool LogState::compact(Segment& segment) {
   }
   auto work = std::make_shared<Compaction>(shard_.impl().files);
   work->log = this;
-  work->files = segment.files;
-  work->segment = segment.number;
-  work->end = segment.end;
+  work->aim_at(segment.files, segment.end);
   work->ticket = shard_.ticket();
-  const std::string base = segment_base_name(options.directory, segment.number);
-  work->path = LogStream::part_name(base, false, 0);
-  // Level os: what is "gone" may be in the kernel alone, which a power cut would forget, and the
-  // holes not.
-  if (shard_.store().options().durability == Durability::os) {
-    LogStream& acks = segment.files->acks();
-    if (acks.on_disk()) work->sync_first.push_back(acks.path());
-    if (acks.in_journal()) work->sync_first.push_back(shard_.impl().barrier->journal().last_path());
-  }
+  if (shard_.store().options().durability == Durability::os)
+    work->sync_events_first(shard_.impl().barrier->journal());
   work->gone = gone_runs(segment);
   segment.compaction = std::move(work);
   return true;

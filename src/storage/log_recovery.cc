@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "storage/change_log.h"
 #include "storage/record_scanner.h"
 #include "storage/store_impl.h"
 #include "storage/unknown_content.h"
@@ -22,6 +23,7 @@ FileError LogState::recover(std::string& why) {
   const FileError error = recovery.run();
   if (!error) shard_.impl().repair(std::move(recovery.repairs));
   if (damaged > 0) shard_.impl().bodies->doubt_references();
+  if (damaged > 0 && shard_.impl().changes) shard_.impl().changes->found_damage(options.queue_id);
   why = recovery.failure;
   return error;
 }
@@ -115,7 +117,21 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.found_notes = segment.notes;
   segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
+  if (shard_.impl().changes && segment.count > 0) tell_followers(opening);
   return {};
+}
+
+void LogRecovery::tell_followers(const Opening& opening) {
+  const Segment& segment = *opening.segment;
+  SegmentExtent extent{
+      .incarnation = segment.files->incarnation(), .records_end = segment.end, .sealed = true};
+  if (!opening.acks.empty()) {
+    extent.acks_end = segment.events_offset;
+    extent.acks_digest =
+        extend_digest(0, ByteSpan(opening.acks).first(extent.acks_end).subspan(kFileHeaderBytes));
+  }
+  shard_.impl().changes->found_segment(segment.files, extent,
+                                       kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
 }
 
 /// Sets `opening.sealed` if the segment ends with a whole trailer.

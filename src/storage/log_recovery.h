@@ -98,6 +98,7 @@ class LogRecovery {
 
   Result<std::vector<std::byte>> read_all(Stream& stream);
   [[nodiscard]] FileError recover_segment(uint32_t number, const Found& found);
+  void tell_followers(const Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);
   /// The segment ends in something that is no whole record: a torn tail, unless it was stopped

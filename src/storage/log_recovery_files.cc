@@ -1,7 +1,6 @@
 // Which files a log has at start, whether their headers can be believed, and what is kept aside.
 #include <algorithm>
 #include <array>
-#include <cstdlib>
 #include <utility>
 
 #include "storage/log_recovery.h"
@@ -17,36 +16,11 @@ bool not_there(const FileError& error) {
   return error == boost::system::errc::no_such_file_or_directory;
 }
 
-struct FileName {
-  uint32_t number = 0, part = 0;
-  bool ack_log = false, retired = false, known = false;
-};
-
-/// NNNNNNNN[.part].seg or .ack, NNNNNNNN.gone; anything else that begins with a number keeps that
-/// number from being used again.
-std::optional<FileName> parse_name(const std::string& name) {
-  FileName out;
-  if (name.size() < 8) return {};
-  const std::string digits = name.substr(0, 8);
-  char* end = nullptr;
-  out.number = static_cast<uint32_t>(std::strtoul(digits.c_str(), &end, 16));
-  if (*end) return {};
-  std::string rest = name.substr(8);
-  if (rest.size() > 4 && rest[0] == '.') {
-    out.part = static_cast<uint32_t>(std::strtoul(rest.c_str() + 1, &end, 10));
-    if (end != rest.c_str() + 1) rest = end;
-  }
-  out.ack_log = rest == ".ack";
-  out.retired = rest == ".gone";
-  out.known = out.ack_log || out.retired || rest == ".seg";
-  return out;
-}
-
 /// Segment numbers start above the clock, so that a number whose files are long gone, or never
 /// were, is not given again (docs/crash-safety.md): half seconds since 2025.
-uint32_t number_from_clock(const Clock& clock) {
+uint32_t number_from_clock(WallTime now) {
   constexpr int64_t k2025 = 1'735'689'600;
-  int64_t halves = clock.system_now().ns / 500'000'000 - 2 * k2025;
+  int64_t halves = now.ns / 500'000'000 - 2 * k2025;
   return halves < 1 ? 1 : static_cast<uint32_t>(std::min<int64_t>(halves, UINT32_MAX / 2));
 }
 
@@ -90,11 +64,17 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
 }
 
 FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
-  log_.next_number_ = std::max({number_from_clock(shard_.shard().clock()),
-                                shard_.impl().segment_floor.load(), log_.next_number_});
+  // An earlier leader may have used numbers of which this node has never heard.
+  constexpr uint32_t kNumbersBetweenLeaders = 1000;
+  const Clock& clock = shard_.shard().clock();
+  const bool leads = shard_.impl().changes != nullptr;
+  const uint32_t gap = leads ? kNumbersBetweenLeaders : 0;
+  const WallTime now = leads ? std::max(clock.system_now(), clock.wall_now()) : clock.system_now();
+  log_.next_number_ = std::max(
+      {number_from_clock(now) + gap, shard_.impl().segment_floor.load(), log_.next_number_});
   if (log_.options.durable) {
     for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
-      log_.next_number_ = std::max(log_.next_number_, segment.number + 1);
+      log_.next_number_ = std::max(log_.next_number_, segment.number + 1 + gap);
       found[segment.number].journal = std::move(segment);
     }
   }
@@ -106,9 +86,9 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   if (!entries) return cannot_read(log_.options.directory, entries.error());
   report_vanished(*entries);
   for (const DirectoryEntry& entry : *entries) {
-    auto name = parse_name(entry.name);
+    auto name = SegmentFileName::parse(entry.name);
     if (!name) continue;
-    log_.next_number_ = std::max(log_.next_number_, name->number + 1);
+    log_.next_number_ = std::max(log_.next_number_, name->number + 1 + gap);
     if (entry.name.ends_with(".damaged")) shard_.impl().bodies->doubt_references();
     if (entry.name.ends_with(".damaged") && !shard_.impl().writing) {
       log_for("storage")->warn(

@@ -43,12 +43,27 @@ class LogStream {
 
   /// Its file may be one that was written before, and go to the pool in the end. Before use.
   void use_pool(std::shared_ptr<SegmentPool> pool) { pool_ = std::move(pool); }
+  bool uses_pool() const { return pool_ != nullptr; }
+  const FileHeader& header() const { return header_; }
 
   // -- Writing
 
   /// `bytes` must live until they are durable (clear_durable) or dropped.
   void add(uint64_t offset, ByteSpan bytes);
   void add_owned(uint64_t offset, std::vector<std::byte> bytes);
+  /// Calls `visit(offset, bytes, owned)` for what was added from `from` on and is not written yet.
+  template <class Visit>
+  void visit_added(uint64_t from, Visit visit) const {
+    size_t i = pieces_.size();
+    while (i > unwritten_from_ && pieces_[i - 1].offset + pieces_[i - 1].bytes > from) --i;
+    for (; i < pieces_.size(); ++i) {
+      const Piece& piece = pieces_[i];
+      const bool owned = !piece.owned.empty();
+      const uint64_t known = from > piece.offset ? from - piece.offset : 0;
+      const ByteSpan bytes(owned ? piece.owned.data() : piece.data, piece.bytes);
+      visit(piece.offset + known, bytes.subspan(known), owned);
+    }
+  }
   bool unwritten() const { return unwritten_from_ < pieces_.size(); }
   bool unsynced() const { return unsynced_; }
   /// Writes what was added. `created` is set if a file was made.
@@ -64,6 +79,12 @@ class LogStream {
   void write_to(Journal& journal, bool segment_has_file);
   /// Makes the journal forget the bytes from the stream's end on.
   void cut_in(Journal& journal);
+  // A follower corrects its copy with the next two. They require that all that was added is
+  // durable.
+  /// Replaces bytes with one journal record, so that a crash leaves the old ones or the new ones.
+  void overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes);
+  /// Ends the stream at `offset`. The files are cut durably, and the journal with its next commit.
+  [[nodiscard]] FileError cut(uint64_t offset, Journal& journal);
   /// Writes the journal's bytes to the files, and adds those to `written` for their sync. `created`
   /// is set if their directory needs a sync too. Requires that nothing else waits for a sync.
   [[nodiscard]] FileError write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,

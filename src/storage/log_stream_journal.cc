@@ -47,6 +47,44 @@ void LogStream::write_to(Journal& journal, bool segment_has_file) {
 
 void LogStream::cut_in(Journal& journal) { journal.append(journal_record(durable_end_)); }
 
+void LogStream::overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes) {
+  JournalRecord record = journal_record(offset);
+  record.copy = true;  // Unlike a write, a copy leaves the bytes behind it alone.
+  in_journal_.store(true, std::memory_order_release);
+  journal.append(record, {&bytes, 1});
+}
+
+FileError LogStream::cut(uint64_t offset, Journal& journal) {
+  cached_.clear();
+  size_t kept = parts_.size();
+  while (kept > 1 && parts_[kept - 1].start > offset) --kept;
+  // The void bytes of this part would count again once the later parts are gone.
+  if (const Part& last = parts_[kept - 1]; last.on_disk) {
+    const auto file =
+        files_.open(part_name(base_, header_.ack_log, last.index), FileSystem::Open::write);
+    if (!file) return file.error();
+    const auto size = (*file)->size();
+    if (!size) return size.error();
+    if (*size > offset) {
+      if (FileError error = (*file)->truncate(offset)) return error;
+      if (FileError error = (*file)->sync_data()) return error;
+    }
+  }
+  while (parts_.size() > kept) {
+    FileError error = files_.unlink(part_name(base_, header_.ack_log, parts_.back().index));
+    if (!error) error = files_.sync_directory(base_.substr(0, base_.rfind('/')));
+    if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+    const std::lock_guard lock(mutex_);
+    parts_.pop_back();
+  }
+  if (std::exchange(written_over_, false)) pool_->forget_end(part_name(base_, header_.ack_log, 0));
+  part_created_ = parts_.back().on_disk;
+  ends_here_ = false;
+  end_ = durable_end_ = offset;
+  if (in_journal()) cut_in(journal);
+  return {};
+}
+
 FileError LogStream::write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
                                 std::vector<std::shared_ptr<File>>& written, bool& created) {
   parts_written_back_.clear();

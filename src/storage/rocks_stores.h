@@ -4,6 +4,8 @@
 #include <functional>
 #include <memory>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/task.h"
@@ -37,7 +39,16 @@ struct RocksOptions {
   /// Gets each group of changes as RocksDB encodes it, after it was written and before any of its
   /// waiters run.
   std::function<void(std::string)> on_written = [](const std::string&) {};
+  /// Gets a task that runs the waiters of a group. A leader runs it on the store thread once the
+  /// groups so far have passed.
+  std::function<void(Task)> when_passed = [](Task waiters) { waiters(); };
 };
+
+using DefinitionList = std::vector<std::pair<std::string, std::string>>;
+/// Returns the keys that all nodes share, as the database has them at one instant, or an error
+/// line. That instant follows the calls of on_written() for all that it includes. Any thread may
+/// call it.
+using DefinitionSnapshot = std::function<Result<DefinitionList, std::string>()>;
 
 /// Why the definitions cannot be used.
 struct RocksFailure {
@@ -61,6 +72,9 @@ struct RocksStores {
   /// with hard links where the file system has them. On the store thread, or while it waits. "", or
   /// what went wrong.
   std::function<std::string(const std::string& directory)> checkpoint;
+  DefinitionSnapshot snapshot;
+  /// Gives no queue id below this one. Call it before begin_writing().
+  std::function<void(uint64_t)> skip_queue_ids;
 };
 
 /// Reads and checks all definitions without changing a file. The due index starts empty.

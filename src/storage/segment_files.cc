@@ -1,6 +1,9 @@
 #include "storage/segment_files.h"
 
+#include <cinttypes>
 #include <cstdio>
+#include <cstdlib>
+#include <utility>
 
 #include "tarrymq/runtime/invariant.h"
 
@@ -24,6 +27,35 @@ std::string segment_base_name(const std::string& directory, uint32_t number) {
   char digits[16];
   std::snprintf(digits, sizeof digits, "/%08x", number);
   return directory + digits;
+}
+
+std::string queue_directory_name(uint64_t queue_id) {
+  char digits[20];
+  std::snprintf(digits, sizeof digits, "%016" PRIx64, queue_id);
+  return digits;
+}
+
+std::string log_directory(const std::string& data_dir, const SegmentKey& segment) {
+  return data_dir + "/queues/" + queue_directory_name(segment.queue_id) + "/" +
+         std::to_string(segment.lane);
+}
+
+std::optional<SegmentFileName> SegmentFileName::parse(const std::string& name) {
+  SegmentFileName out;
+  if (name.size() < 8) return {};
+  const std::string digits = name.substr(0, 8);
+  char* end = nullptr;
+  out.number = static_cast<uint32_t>(std::strtoul(digits.c_str(), &end, 16));
+  if (*end) return {};
+  std::string rest = name.substr(8);
+  if (rest.size() > 4 && rest[0] == '.') {
+    out.part = static_cast<uint32_t>(std::strtoul(rest.c_str() + 1, &end, 10));
+    if (end != rest.c_str() + 1) rest = end;
+  }
+  out.ack_log = rest == ".ack";
+  out.retired = rest == ".gone";
+  out.known = out.ack_log || out.retired || rest == ".seg";
+  return out;
 }
 
 SegmentFiles::SegmentFiles(FileSystem& files, const std::shared_ptr<OpenFiles>& open_files,
@@ -96,12 +128,15 @@ void SegmentFiles::add_events(std::span<std::byte> events) {
   acks_.add(acks_.end(), events);
 }
 
-void SegmentFiles::seal(uint32_t end_offset) {
-  if (dropped_) return;
+std::vector<std::byte> SegmentFiles::end_records(uint32_t end_offset) {
+  if (dropped_) return {};
   write_pending_skip();  // a scan must not take what needs no place for what is lost
-  records_.add_owned(end_offset, index_.footer(end_offset, incarnation_));
+  return std::exchange(index_, {}).footer(end_offset, incarnation_);
+}
+
+void SegmentFiles::add_footer(uint32_t offset, std::vector<std::byte> footer) {
+  records_.add_owned(offset, std::move(footer));
   records_.end_here();
-  index_ = {};
 }
 
 void SegmentFiles::start_sync() {

@@ -38,8 +38,9 @@ class SegmentFiles {
   void add_dead(uint32_t offset, uint32_t bytes, OrdinalRun ordinals);
   /// Sets the checksums in place. `events` must live until durable.
   void add_events(std::span<std::byte> events);
-  /// No more records: writes the footer.
-  void seal(uint32_t end_offset);
+  /// Says that no more records follow, and returns the footer that belongs at their end.
+  std::vector<std::byte> end_records(uint32_t end_offset);
+  void add_footer(uint32_t offset, std::vector<std::byte> footer);
   /// Calls File::start_sync() for the streams that wait for a sync.
   void start_sync();
   /// Nothing of it is written from now on.
@@ -49,6 +50,7 @@ class SegmentFiles {
   const SegmentKey& key() const { return key_; }
   uint32_t seed() const { return seed_; }
   uint64_t incarnation() const { return incarnation_; }
+  bool takes_body_files() const { return records_.header().version == kFormatVersion; }
   LogStream& records() { return records_; }
   LogStream& acks() { return acks_; }
   bool dropped() const { return dropped_; }
@@ -78,5 +80,18 @@ class SegmentFiles {
 
 /// `directory/NNNNNNNN`, in hexadecimal digits.
 std::string segment_base_name(const std::string& directory, uint32_t number);
+/// The id in 16 hexadecimal digits.
+std::string queue_directory_name(uint64_t queue_id);
+/// The directory of a durable segment.
+std::string log_directory(const std::string& data_dir, const SegmentKey& segment);
+
+/// NNNNNNNN[.part].seg, NNNNNNNN[.part].ack or NNNNNNNN.gone.
+struct SegmentFileName {
+  uint32_t number = 0, part = 0;
+  bool ack_log = false, retired = false;
+  bool known = false;  // Any other name that begins with a number only reserves that number.
+
+  static std::optional<SegmentFileName> parse(const std::string& name);
+};
 
 }  // namespace tarry

@@ -42,6 +42,8 @@ ShardStore::ShardStore(Store& store, Shard& shard)
     });
   };
   impl().barrier->attach(link_);
+  // A new leader may be the only node that has what it finds, so the first ticket covers that.
+  if (impl().changes) submit(true);
 }
 
 ShardStore::~ShardStore() {

@@ -1,11 +1,11 @@
 #include "tarrymq/storage/store.h"
 
 #include <algorithm>
-#include <cstdio>
 #include <cstdlib>
 #include <future>
 
 #include "storage/backup_target.h"
+#include "storage/change_log.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores.h"
 #include "storage/store_impl.h"
@@ -91,7 +91,6 @@ void StoreThread::thread_main() {
 namespace {
 
 constexpr char kTransient[] = "/transient";
-constexpr char kSpare[] = "/spare";
 
 }  // namespace
 
@@ -103,7 +102,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
       body_thread(is_manual),
       removal_thread(is_manual),
       remover(f, std::bind_front(&Impl::on_removal_thread, this)) {
-  pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpare, segment_bytes_max,
+  pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory, segment_bytes_max,
                                        std::bind_front(&Impl::on_removal_thread, this));
   bodies = std::make_shared<BodyStore>(
       files,
@@ -128,9 +127,12 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
     bodies->retry_unlinks();
   };
   barrier_options.manual = manual;
+  barrier_options.cleaner_pauses = !manual;
   barrier_options.journal = options.journal;
   barrier = std::make_unique<Barrier>(files, barrier_options);
 }
+
+Store::Impl::~Impl() = default;
 
 void Store::Impl::repair(Repairs wanted) {
   if (writing) {
@@ -152,53 +154,62 @@ FileError make_directory(FileSystem& files, const std::string& path) {
   return files.sync_directory(parent_directory(path));
 }
 
-/// `why`: what of it cannot be had, where that is not the directory itself.
-Result<std::unique_ptr<FileLock>> take_directory(const StoreOptions& options, FileSystem& files,
-                                                 std::string* why) {
+}  // namespace
+
+Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_dir,
+                                                      FileSystem& files, std::string* why) {
   const auto failed = [&](const char* name, FileError error) {
-    if (why) *why = options.data_dir + name + ": " + error.message();
+    if (why) *why = data_dir + name + ": " + error.message();
     return error;
   };
   // Missing folders above it are made too; only the last ones are synced one by one.
-  for (size_t slash = options.data_dir.find('/', 1); slash != std::string::npos;
-       slash = options.data_dir.find('/', slash + 1)) {
-    if (FileError error = make_directory(files, options.data_dir.substr(0, slash))) return error;
+  for (size_t slash = data_dir.find('/', 1); slash != std::string::npos;
+       slash = data_dir.find('/', slash + 1)) {
+    if (FileError error = make_directory(files, data_dir.substr(0, slash))) return error;
   }
-  if (FileError error = make_directory(files, options.data_dir)) return error;
-  auto lock = files.lock(options.data_dir + "/lock");
+  if (FileError error = make_directory(files, data_dir)) return error;
+  auto lock = files.lock(data_dir + "/lock");
   if (!lock && lock.error() == boost::system::errc::resource_unavailable_try_again) {
     return make_error_code(StoreError::locked);
   }
   if (!lock) return failed("/lock", lock.error());
   const std::string mark = std::string("/") + kIncompleteBackupName;
-  if (const auto found = files.status(options.data_dir + mark)) {
-    if (why) *why = "it is an incomplete backup (" + options.data_dir + mark + " exists)";
+  if (const auto found = files.status(data_dir + mark)) {
+    if (why) *why = "it is an incomplete backup (" + data_dir + mark + " exists)";
     return make_error_code(StoreError::damaged);
   } else if (found.error() != boost::system::errc::no_such_file_or_directory) {
     return failed(mark.c_str(), found.error());
   }
-  if (FileError error = make_directory(files, options.data_dir + "/queues"))
+  if (FileError error = make_directory(files, data_dir + "/queues"))
     return failed("/queues", error);
   // What a crashed process left in the kernel alone is made durable before anything is built on it.
-  auto probe = files.open(options.data_dir + "/lock", FileSystem::Open::write);
+  auto probe = files.open(data_dir + "/lock", FileSystem::Open::write);
   if (!probe) return probe.error();
   if (FileError error = (*probe)->sync_file_system()) return error;
   return lock;
 }
 
-}  // namespace
+void remove_leftovers(FileSystem& files, const std::string& data_dir) {
+  for (const std::string& path :
+       {data_dir + kTransient, data_dir + kSpareDirectory, data_dir + "/" + kBackupLinksName}) {
+    if (const auto removed = remove_tree(files, path); !removed)
+      log_for("storage")->warn(
+          "could not remove {}: {}; the broker will try again at the next start", path,
+          removed.error().message());
+  }
+}
 
 Store::Store() = default;
 
 Result<std::unique_ptr<Store>> open_manual_store(StoreOptions options, FileSystem& files) {
-  auto lock = take_directory(options, files, nullptr);
+  auto lock = take_data_directory(options.data_dir, files, nullptr);
   if (!lock) return lock.error();
   return Store::open_parts(std::move(options), files, std::move(*lock), true, nullptr);
 }
 
 Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& files,
                                            std::string* why) {
-  auto lock = take_directory(options, files, why);
+  auto lock = take_data_directory(options.data_dir, files, why);
   if (!lock) return lock.error();
   return open_parts(std::move(options), files, std::move(*lock), false, why);
 }
@@ -237,7 +248,18 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .read_alarm = &impl.read_alarm,
       .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
       .on_current_format = std::bind_front(&Barrier::enable_journal, impl.barrier.get()),
-      .on_written = std::bind_front(&Barrier::note_definitions, impl.barrier.get()),
+      .on_written =
+          [&impl](std::string batch) {
+            if (impl.changes) impl.changes->definitions_written(batch);
+            impl.barrier->note_definitions(std::move(batch));
+          },
+      .when_passed =
+          [&impl](Task waiters) {
+            if (!impl.changes) return waiters();
+            impl.changes->when_definitions_passed([&impl, waiters = std::move(waiters)]() mutable {
+              impl.store_thread.run(std::move(waiters));
+            });
+          },
   });
   if (!rocks) return refuse(rocks.error());
   impl.open_databases = std::move(rocks->begin_writing);
@@ -245,6 +267,8 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
   impl.due = std::move(rocks->due);
   impl.fingerprint = std::move(rocks->fingerprint);
   impl.checkpoint = std::move(rocks->checkpoint);
+  impl.snapshot_definitions = std::move(rocks->snapshot);
+  impl.skip_queue_ids = std::move(rocks->skip_queue_ids);
   return {};
 }
 
@@ -276,14 +300,7 @@ std::string Store::begin_writing() {
   Impl& impl = *impl_;
   if (impl.writing) return {};
   const std::string& data_dir = impl.options.data_dir;
-  // Nothing in these outlives a process. They go first, because the rest may need their space.
-  for (const std::string& path :
-       {data_dir + kTransient, data_dir + kSpare, data_dir + "/" + kBackupLinksName}) {
-    if (const auto removed = remove_tree(impl.files, path); !removed)
-      log_for("storage")->warn(
-          "could not remove {}: {}; the broker will try again at the next start", path,
-          removed.error().message());
-  }
+  remove_leftovers(impl.files, data_dir);  // The rest may need their space.
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
     return failure;
   if (FileError error = Inventory::remove(impl.files, data_dir))
@@ -321,6 +338,24 @@ Store::~Store() {
   }
 }
 
+ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
+  Store::Impl& impl = store.impl();
+  impl.changes =
+      std::make_unique<ChangeLog>(ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier,
+                                                   impl.snapshot_definitions, impl.manual},
+                                  options);
+  if (impl.journal_damage > 0) impl.changes->found_journal_damage();
+  impl.barrier->replicate(impl.changes.get());
+  impl.bodies->changes = impl.changes.get();
+  // A node that an operator has made the leader may have a queue's files without the reservation of
+  // its id. If they cannot be listed, the broker refuses to start.
+  const auto ids = store.queue_directories();
+  if (ids && !ids->empty() && impl.skip_queue_ids) impl.skip_queue_ids(ids->back().value + 1);
+  return *impl.changes;
+}
+
+bool is_replicated(Store& store) { return store.impl().changes != nullptr; }
+
 const StoreOptions& Store::options() const { return impl_->options; }
 FileSystem& Store::files() { return impl_->files; }
 DefinitionStore& Store::definitions() { return *impl_->definitions; }
@@ -332,22 +367,12 @@ void Store::remove_unused_bodies(bool unknown_queues) {
   impl_->bodies->remove_unused();
 }
 
-namespace {
-
-std::string hex_name(QueueId id) {
-  char name[20];
-  std::snprintf(name, sizeof name, "%016llx", static_cast<unsigned long long>(id.value));
-  return name;
-}
-
-}  // namespace
-
 std::string Store::queue_directory(QueueId id) const {
-  return impl_->options.data_dir + "/queues/" + hex_name(id);
+  return impl_->options.data_dir + "/queues/" + queue_directory_name(id.value);
 }
 
 std::string Store::transient_directory(QueueId id) const {
-  return impl_->options.data_dir + kTransient + "/" + hex_name(id);
+  return impl_->options.data_dir + kTransient + "/" + queue_directory_name(id.value);
 }
 
 std::string Store::unopened_log() {
@@ -386,6 +411,7 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
     if (!removed) return impl->remover.remove(path, {});
     // The directory goes first, because the journal may need its space.
     impl->remover.remove(path, [impl, id, removed = std::move(removed)]() mutable {
+      if (impl->changes) impl->changes->queue_removed(id.value);
       impl->barrier->remove_queue(id, [impl, removed = std::move(removed)]() mutable {
         impl->store_thread.run(std::move(removed));
       });

@@ -14,12 +14,18 @@
 #include "storage/inventory.h"
 #include "storage/read_alarm.h"
 #include "storage/repairs.h"
+#include "storage/rocks_stores.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+
+class ChangeLog;
+
+inline constexpr uint32_t kSegmentBytesMax = 16u << 20;
+inline constexpr const char* kSpareDirectory = "/spare";
 
 /// A thread that may block. Its tasks run in the order of the calls.
 class StoreThread {
@@ -45,6 +51,7 @@ class StoreThread {
 
 struct Store::Impl {
   Impl(StoreOptions o, FileSystem& f, bool manual);
+  ~Impl();
   /// Tests, before a log is opened.
   void segment_bytes(uint32_t min, uint32_t max) {
     segment_bytes_min = min;
@@ -73,13 +80,16 @@ struct Store::Impl {
   DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are
   /// empty.
-  uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = 16u << 20;
+  uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = kSegmentBytesMax;
   std::shared_ptr<SegmentPool> pool;
   std::unique_ptr<Barrier> barrier;
+  std::unique_ptr<ChangeLog> changes;  // only on a leader
   std::unique_ptr<DefinitionStore> definitions;
   std::unique_ptr<DueStore> due;
   std::function<std::string()> fingerprint;  // of the definitions; null: none are open
   std::function<std::string(const std::string&)> checkpoint;  // RocksStores::checkpoint
+  DefinitionSnapshot snapshot_definitions;
+  std::function<void(uint64_t)> skip_queue_ids;  // as in RocksStores
   /// While a backup's names exist no bytes of a file are given back (log_compact.cc). Set and
   /// cleared by backup.cc.
   std::atomic<bool> backup_running{false};
@@ -103,6 +113,13 @@ struct Store::Impl {
 /// Folder of the data directory in which a backup that is being made keeps its names; removed at
 /// open.
 inline constexpr const char* kBackupLinksName = "backup-links";
+
+/// Creates and locks a data directory, and makes durable what a crashed process left in the kernel.
+/// `why` is as for Store::open().
+Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_dir,
+                                                      FileSystem& files, std::string* why);
+/// Removes the directories in which nothing outlives a process.
+void remove_leftovers(FileSystem& files, const std::string& data_dir);
 
 /// For tests: a store without threads of its own and without RocksDB (definitions() and due() must
 /// not be asked for). The test runs the barrier's rounds (impl().barrier->run_round) and

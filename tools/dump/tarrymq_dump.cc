@@ -15,6 +15,7 @@
 #include "storage/inspect.h"
 #include "storage/journal_snapshot.h"
 #include "storage/restore.h"
+#include "storage/store_digest.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 
@@ -296,6 +297,16 @@ int run(const Wanted& wanted) {
   return totals.damage > 0 ? 1 : 0;
 }
 
+int print_digest(const std::string& data_dir) {
+  const auto print = [](const std::string& line) { std::printf("%s\n", line.c_str()); };
+  std::string failure = digest_definitions(data_dir, print);
+  if (failure.empty()) failure = digest_segments(posix_file_system(), data_dir, print);
+  if (failure.empty()) return 0;
+  Totals totals;
+  print_error(failure, totals);
+  return 2;
+}
+
 int recover(const std::string& data_dir) {
   struct stat queues {};
   if (::geteuid() == 0 && ::stat((data_dir + "/queues").c_str(), &queues) == 0 &&
@@ -351,6 +362,11 @@ int main(int argc, char** argv) {
   app.add_flag("--recover", recovering,
                "Restore *.damaged files to their queues; the broker must be stopped")
       ->excludes("--queue", "--records", "--gone", "--definitions", "--body");
+  bool digesting = false;
+  app.add_flag("--digest", digesting,
+               "Print checksums of the content, to compare the stopped nodes of a cluster")
+      ->excludes("--queue", "--records", "--gone", "--definitions", "--body", "--recover");
   CLI11_PARSE(app, argc, argv);
+  if (digesting) return print_digest(wanted.data_dir);
   return recovering ? recover(wanted.data_dir) : run(wanted);
 }

@@ -69,12 +69,23 @@ void Errands::drop_source(uint64_t token, uint8_t lane, const Position& position
 /// tells the broker who holds the copy.
 bool Errands::resume_redrive_move(const Origin& origin, std::vector<QueueId> holders) {
   if (!queue_.letter_sink()) return false;
-  OutgoingLetter out;
-  out.letter.reason = DeathReason::rejected;
-  out.letter.routing_keys = {""};
-  out.letter.origin = origin;
-  out.letter.already_in = std::move(holders);
-  out.send(queue_, begin_move(nullptr, origin.lane, {origin.segment, origin.ordinal, 0}));
+  const uint64_t token = begin_move(nullptr, origin.lane, {origin.segment, origin.ordinal, 0});
+  const auto send = [this, origin, token, holders = std::move(holders)] {
+    OutgoingLetter out;
+    out.letter.reason = DeathReason::rejected;
+    out.letter.routing_keys = {""};
+    out.letter.origin = origin;
+    out.letter.already_in = holders;
+    out.send(queue_, token);
+  };
+  // The source stays until the followers of a new leader have the copy too.
+  if (queue_.store.passed(queue_.store.ticket())) {
+    send();
+  } else {
+    queue_.store.when_durable(queue_.while_alive([this, send] {
+      if (queue_.letter_sink()) send();
+    }));
+  }
   return true;
 }
 

@@ -1,0 +1,144 @@
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "storage/ack_events.h"
+#include "storage/change_codec.h"
+#include "storage/pass_gate.h"
+#include "storage/rocks_stores.h"
+#include "storage/segment_files.h"
+#include "tarrymq/storage/replication.h"
+
+namespace tarry {
+
+class Barrier;
+class FollowerFeed;
+
+/// What a leader's store holds, as of the last change that it has sent.
+struct ChangeCatalog {
+  struct Segment {
+    std::shared_ptr<SegmentFiles> files;
+    SegmentExtent extent;
+    uint32_t footer_bytes = 0;
+    uint64_t serial = 0;   // Later segments have higher ones.
+    uint32_t readers = 0;  // comparisons that are copying it
+    bool being_punched = false;
+    bool found = false;  // It was there at the start.
+  };
+  std::map<SegmentKey, Segment> segments;
+  uint64_t last_serial = 0;
+  std::map<uint64_t, uint32_t> body_sizes;  // of the complete persistent bodies, by id
+  /// The start has found damage in these queues, or in the journal, where it may concern any queue.
+  std::set<uint64_t> damaged_queues;
+  bool journal_damaged = false;
+
+  Segment* find(const SegmentKey& key, uint64_t incarnation);
+};
+
+/// Puts all durable changes of a leader's store into one order, and gives them to the feeds of its
+/// followers (REPLICATION.md). It keeps no change after that: a follower that has missed some
+/// compares its store with the catalog. Any thread may call it, unless a function says otherwise.
+class ChangeLog final : public ChangeSource {
+ public:
+  struct Parts {
+    FileSystem& files;
+    std::string data_dir;
+    Barrier& barrier;
+    DefinitionSnapshot definitions;  // null if the store has none
+    bool manual = false;             // Feeds have no threads, and a test runs their steps.
+  };
+  ChangeLog(Parts parts, const ChangeSourceOptions& options);
+
+  std::unique_ptr<ChangeFeed> open_feed(const std::string& member,
+                                        std::shared_ptr<ChangeChannel> channel) override;
+  uint64_t wait_for(std::vector<std::string> members, bool hold) override;
+  void forget(const std::string& member) override;
+  uint64_t position() const override { return gate_.position(); }
+  uint64_t passed() const override { return gate_.passed(); }
+  FollowerProgress progress(const std::string& member) const override;
+  void hurry() override;
+  int64_t stalled_ms() const override { return gate_.stalled_ms(); }
+  int64_t disk_busy_ms() const override;
+
+  PassGate& gate() { return gate_; }
+
+  // -- The start
+
+  void found_segment(std::shared_ptr<SegmentFiles> files, const SegmentExtent& extent,
+                     uint32_t footer_bytes);
+  void found_body(BodyReference body);
+  void found_damage(uint64_t queue_id);
+  void found_journal_damage();
+
+  // -- The barrier's thread. The pointers and the bytes must live until end_round().
+
+  /// Notes what was added to a stream from `offset` on.
+  void stream_written(const std::shared_ptr<SegmentFiles>& files, bool ack_log, uint64_t offset);
+  void footer_written(const std::shared_ptr<SegmentFiles>& files, uint32_t offset, ByteSpan footer);
+  void segment_removed(const std::shared_ptr<SegmentFiles>& files);
+  /// Sends the round's changes, and returns their position, or 0 if there are none. `awaited` is
+  /// the highest earlier position that somebody has begun to wait for. With `urgent`, somebody
+  /// waits for the round's own changes.
+  uint64_t end_round(uint64_t awaited, bool urgent);
+
+  // -- The other threads of the store
+
+  void definitions_written(const std::string& batch);
+  /// Runs a task as PassGate::when_passed() does, for all definitions that were written so far.
+  void when_definitions_passed(Task task);
+  /// It blocks while an awaited follower is far behind, which slows the publisher down.
+  void body_written(BodyReference body, uint32_t offset, ByteSpan bytes);
+  void body_removed(BodyReference body);
+  void queue_removed(uint64_t queue_id);
+  /// Returns false if the segment is being copied, and must stay as it is.
+  bool begin_punch(const SegmentFiles& files);
+  /// `gone` is empty if no holes were made.
+  void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone);
+
+ private:
+  friend class FollowerFeed;
+  friend class Comparison;
+  struct RoundChange {
+    Change change;
+    ByteSpan payload;
+    const std::shared_ptr<SegmentFiles>* files = nullptr;
+  };
+  struct Member {
+    FollowerFeed* feed = nullptr;
+    uint64_t copied_bytes = 0;
+  };
+  /// Copies bytes that may be freed before the round ends.
+  ByteSpan keep_for_round(ByteSpan bytes);
+  // These need the mutex.
+  bool awaited_follower_is_behind() const;
+  void catalog_and_offer(const RoundChange& one);
+  void offer(const Change& change, ByteSpan payload, uint64_t serial = 0);
+  uint64_t send_offered(bool urgent);
+
+  const Parts parts_;
+  const ChangeSourceOptions options_;
+  PassGate gate_;
+
+  std::vector<RoundChange> round_;
+  std::deque<std::vector<std::byte>> round_bytes_;
+
+  /// Guards the rest, and all that the feeds send. It is taken before the gate's.
+  mutable std::mutex mutex_;
+  ChangeCatalog catalog_;
+  std::map<std::string, Member> members_;
+  uint64_t offered_bytes_ = 0;
+  uint64_t definitions_position_ = PassGate::kFound, urgent_position_ = 0;
+};
+
+/// Returns the head of a change to this segment.
+Change change_of(ChangeKind kind, const SegmentFiles& files, uint32_t offset = 0,
+                 uint8_t flags = 0);
+
+}  // namespace tarry

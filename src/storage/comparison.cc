@@ -1,0 +1,374 @@
+#include "storage/comparison.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "storage/barrier.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+// The barrier needs the log's mutex for each round, so a step holds it only for this much work.
+constexpr size_t kComparedSegmentsPerStep = 2048;
+constexpr int64_t kCopiedBytesPerStep = int64_t{512} << 10;
+constexpr uint64_t kBatchBytes = uint64_t{32} << 20;
+constexpr SegmentKey kBeyondAllSegments{UINT64_MAX, UINT8_MAX, UINT32_MAX};
+
+}  // namespace
+
+Comparison::Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& writer,
+                       Holdings theirs)
+    : log_(log),
+      catalog_(log.catalog_),
+      member_(std::move(member)),
+      writer_(writer),
+      theirs_(std::move(theirs)),
+      last_old_serial_(catalog_.last_serial) {}
+
+// -- Live changes
+
+void Comparison::offer(const Change& change, ByteSpan payload, uint64_t serial) {
+  const auto hold = [&](std::vector<OwnedChange>& held) {
+    held.push_back({change, {payload.begin(), payload.end()}});
+    held_bytes_ += kChangeHeadBytes + payload.size();
+  };
+  if (change.kind == ChangeKind::remove_body) {
+    live_bodies_.erase(change.body().id);
+    writer_.add(change);
+  } else if (change.kind == ChangeKind::remove_segment || change.kind == ChangeKind::remove_queue) {
+    writer_.add(change);
+  } else if (!theirs_.trouble.empty()) {
+    return;
+  } else if (change.kind == ChangeKind::body) {
+    offer_body(change, payload);
+  } else if (change.kind == ChangeKind::definitions) {
+    stage_ > Stage::definitions ? writer_.add(change, payload) : hold(held_definitions_);
+  } else if (serial > last_old_serial_ || change.segment < compared_until_) {
+    writer_.add(change, payload);
+  } else if (change.segment < batch_until_) {
+    hold(held_segments_);
+  }
+}
+
+void Comparison::offer_body(const Change& change, ByteSpan payload) {
+  const BodyReference body = change.body();
+  if (change.offset == 0) live_bodies_.insert(body.id);
+  const bool is_live_body = live_bodies_.contains(body.id);
+  if (is_live_body) writer_.add(change, payload);
+  if (change.offset + payload.size() < body.size) return;
+  // Before the bodies are listed, the list needs to know which of them the follower has got.
+  if (stage_ < Stage::bodies) return;
+  live_bodies_.erase(body.id);
+  if (!is_live_body) bodies_.push_back(body);  // It was begun before this comparison.
+}
+
+void Comparison::release(std::vector<OwnedChange>& held) {
+  for (const OwnedChange& one : held) {
+    held_bytes_ -= kChangeHeadBytes + one.payload.size();
+    if (one.change.kind == ChangeKind::definitions ||
+        catalog_.find(one.change.segment, one.change.incarnation) != nullptr)
+      writer_.add(one.change, one.payload);
+  }
+  if (!writer_.empty()) writer_.send();
+  held.clear();
+}
+
+void Comparison::end() {
+  stage_ = Stage::stopped;
+  end_batch();
+}
+
+void Comparison::end_batch() {
+  for (const SegmentKey& key : std::exchange(being_read_, {})) {
+    if (const auto found = catalog_.segments.find(key); found != catalog_.segments.end())
+      --found->second.readers;
+  }
+}
+
+// -- The steps
+
+Comparison::Step Comparison::step() {
+  std::unique_lock lock(log_.mutex_);
+  const Stage stage = stage_;
+  const bool has_bodies = !bodies_.empty();
+  lock.unlock();
+  if (is_throttled()) return Step::waiting;
+  switch (stage) {
+    case Stage::surplus:
+      return remove_surplus();
+    case Stage::estimate:
+      return estimate();
+    case Stage::definitions:
+      return compare_definitions();
+    case Stage::segments:
+      return batch_readable_ ? copy_batch() : begin_batch();
+    case Stage::bodies:
+      return has_bodies ? copy_body() : finish_bodies();
+    case Stage::live:
+      return has_bodies ? copy_body() : Step::finished;
+    case Stage::stopped:
+      break;
+  }
+  return Step::finished;
+}
+
+bool Comparison::is_throttled() {
+  return log_.options_.clock->steady_now() < throttled_until_ && !log_.gate_.waits_for(member_);
+}
+
+void Comparison::send(const std::vector<OwnedChange>& changes) {
+  constexpr int64_t kBurstMs = 20;
+  uint64_t bytes = 0;
+  for (const OwnedChange& one : changes) {
+    writer_.add(one.change, one.payload);
+    bytes += one.payload.size();
+  }
+  if (!writer_.empty()) writer_.send();
+  log_.members_[member_].copied_bytes += bytes;
+  bytes_to_copy_ -= std::min(bytes_to_copy_, bytes);
+  if (const uint64_t rate = log_.options_.copy_bytes_per_s; rate > 0) {
+    throttled_until_ =
+        std::max(throttled_until_, log_.options_.clock->steady_now().plus_ms(-kBurstMs));
+    throttled_until_.ns += static_cast<int64_t>(bytes * 1'000'000'000 / rate);
+  }
+}
+
+void Comparison::send_position() {
+  if (is_live()) writer_.send(log_.gate_.position(), true);
+}
+
+Comparison::Step Comparison::report(const std::string& failure) {
+  constexpr int64_t kWarningPauseMs = 10'000, kQuietAttemptsMs = 500;
+  // A file may have been removed just now, which the next step notices.
+  const SteadyTime now = log_.options_.clock->steady_now();
+  if (next_warning_ == SteadyTime{} || now > next_warning_.plus_ms(kWarningPauseMs)) {
+    next_warning_ = now.plus_ms(kQuietAttemptsMs);
+  } else if (now >= next_warning_) {
+    next_warning_ = now.plus_ms(kWarningPauseMs);
+    log_for("storage")->error("{}; the copy for a follower waits and will try again", failure);
+  }
+  return Step::failed;
+}
+
+uint8_t Comparison::damage_flag(uint64_t queue_id) const {
+  const bool damaged = catalog_.journal_damaged || catalog_.damaged_queues.contains(queue_id);
+  return damaged ? Change::kKeepOriginal : 0;
+}
+
+SegmentHolding Comparison::holding_of(const SegmentKey& key, uint64_t incarnation) const {
+  const auto found = theirs_.segments.find(key);
+  if (found != theirs_.segments.end() && found->second.extent.incarnation == incarnation)
+    return found->second;
+  return {};
+}
+
+/// This comes first, because the follower may need the space.
+Comparison::Step Comparison::remove_surplus() {
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  auto theirs = theirs_.segments.lower_bound(cursor_);
+  for (size_t n = 0; n < kComparedSegmentsPerStep && theirs != theirs_.segments.end(); ++n) {
+    const auto& [key, holding] = *theirs++;
+    const uint64_t incarnation = holding.extent.incarnation;
+    if (catalog_.find(key, incarnation) == nullptr)
+      writer_.add({ChangeKind::remove_segment, damage_flag(key.queue_id), key, incarnation});
+  }
+  const bool is_last = theirs == theirs_.segments.end();
+  cursor_ = is_last ? SegmentKey{} : theirs->first;
+  if (is_last) stage_ = theirs_.trouble.empty() ? Stage::estimate : Stage::bodies;
+  if (!writer_.empty()) writer_.send();
+  return Step::advanced;
+}
+
+Comparison::Step Comparison::estimate() {
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  auto ours = catalog_.segments.lower_bound(cursor_);
+  for (size_t n = 0; n < kComparedSegmentsPerStep && ours != catalog_.segments.end(); ++n) {
+    const auto& [key, segment] = *ours++;
+    if (segment.serial > last_old_serial_) continue;
+    bytes_to_copy_ += SegmentCopy::missing_bytes(
+        segment.extent, holding_of(key, segment.extent.incarnation).extent);
+  }
+  if (ours == catalog_.segments.end()) {
+    stage_ = Stage::definitions;
+  } else {
+    cursor_ = ours->first;
+  }
+  return Step::advanced;
+}
+
+std::string Comparison::list_differing_definitions() {
+  if (!log_.parts_.definitions) return {};
+  const auto all = log_.parts_.definitions();
+  if (!all) return all.error();
+  DefinitionDigests ours;
+  for (const auto& [key, value] : *all) ours.add(key, value);
+  if (ours.sums == theirs_.definitions.sums) return {};
+  std::vector<std::byte> differs(DefinitionDigests::kBuckets);
+  for (size_t i = 0; i < differs.size(); ++i)
+    differs[i] = static_cast<std::byte>(ours.sums[i] != theirs_.definitions.sums[i]);
+  definitions_.push_back({{.kind = ChangeKind::replace_buckets}, differs});
+  definitions_.push_back({{.kind = ChangeKind::definitions}});
+  for (const auto& [key, value] : *all) {
+    if (differs[DefinitionDigests::bucket_of(key)] == std::byte{0}) continue;
+    if (std::ssize(definitions_.back().payload) >= kCopiedBytesPerStep / 2)
+      definitions_.push_back({{.kind = ChangeKind::definitions}});
+    encode_definition_change(definitions_.back().payload, {key, value});
+  }
+  return {};
+}
+
+/// The held changes include some that the snapshot has already. The follower writes both in one
+/// batch, so the result is the leader's present state.
+Comparison::Step Comparison::compare_definitions() {
+  if (!definitions_listed_) {
+    if (const std::string failure = list_differing_definitions(); !failure.empty())
+      return report(failure);
+    definitions_listed_ = true;
+  }
+  std::vector<OwnedChange> piece;
+  if (!definitions_.empty()) {
+    piece.push_back(std::move(definitions_.front()));
+    definitions_.pop_front();
+  }
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  send(piece);
+  if (!definitions_.empty()) return Step::advanced;
+  release(held_definitions_);
+  send({{{.kind = ChangeKind::definitions_compared}}});
+  stage_ = Stage::segments;
+  return Step::advanced;
+}
+
+Comparison::Step Comparison::begin_batch() {
+  std::unique_lock lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  auto ours = catalog_.segments.lower_bound(compared_until_);
+  uint64_t bytes = 0;
+  size_t count = 0;
+  for (; count < kComparedSegmentsPerStep && bytes < kBatchBytes &&
+         ours != catalog_.segments.end() && !ours->second.being_punched;
+       ++count, ++ours) {
+    auto& [key, segment] = *ours;
+    const SegmentHolding holding = holding_of(key, segment.extent.incarnation);
+    if (segment.serial > last_old_serial_ || !SegmentCopy::is_needed(segment.extent, holding))
+      continue;
+    batch_.emplace_back(segment, holding, segment.found ? damage_flag(key.queue_id) : 0);
+    bytes += batch_.back().missing_bytes();
+    ++segment.readers;
+    being_read_.push_back(key);
+  }
+  const bool at_end = ours == catalog_.segments.end();
+  batch_until_ = at_end ? kBeyondAllSegments : ours->first;
+  if (batch_.empty()) {
+    compared_until_ = batch_until_;
+    if (at_end) list_missing_bodies();
+    return count > 0 || at_end ? Step::advanced : Step::waiting;
+  }
+  lock.unlock();
+  // The catalog is ahead of the files by what the barrier has not written yet.
+  batch_readable_ = std::make_shared<std::atomic<bool>>(false);
+  log_.parts_.barrier.when_readable([readable = batch_readable_] { *readable = true; });
+  return Step::advanced;
+}
+
+Comparison::Step Comparison::copy_batch() {
+  constexpr int64_t kBytesPerSegment = 1024;  // stands for the cost of its reads
+  if (!*batch_readable_) return Step::waiting;
+  std::vector<OwnedChange> changes;
+  std::string failure;
+  for (int64_t budget = kCopiedBytesPerStep; budget > 0 && !batch_.empty() && failure.empty();) {
+    failure = batch_.front().step(budget, changes);
+    budget -= kBytesPerSegment;
+    if (batch_.front().finished()) batch_.pop_front();
+  }
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  // The file of a segment that was removed meanwhile may have been written over.
+  std::erase_if(changes, [this](const OwnedChange& one) {
+    return catalog_.find(one.change.segment, one.change.incarnation) == nullptr;
+  });
+  send(changes);
+  if (!batch_.empty()) {
+    const SegmentFiles& files = batch_.front().files();
+    if (catalog_.find(files.key(), files.incarnation()) != nullptr)
+      return failure.empty() ? Step::advanced : report(failure);
+    batch_.pop_front();
+    return Step::advanced;
+  }
+  release(held_segments_);
+  end_batch();
+  compared_until_ = batch_until_;
+  batch_readable_.reset();
+  return Step::advanced;
+}
+
+void Comparison::list_missing_bodies() {
+  for (const auto& [id, size] : catalog_.body_sizes) {
+    const auto held = theirs_.body_sizes.find(id);
+    if (live_bodies_.erase(id) > 0 || (held != theirs_.body_sizes.end() && held->second == size))
+      continue;
+    bodies_.push_back({id, size});
+    bytes_to_copy_ += size;
+  }
+  stage_ = Stage::bodies;
+}
+
+Comparison::Step Comparison::copy_body() {
+  std::unique_lock lock(log_.mutex_);
+  const BodyReference body = bodies_.front();
+  lock.unlock();
+  const ChangeLog::Parts& store = log_.parts_;
+  const BodyFile::Read read =
+      read_body(store.files, store.data_dir, body, body_offset_, kCopiedBytesPerStep);
+  const bool is_lost = read.damaged || (!read.failure.empty() &&
+                                        store.files.status(store.data_dir + body.name()).error() ==
+                                            boost::system::errc::no_such_file_or_directory);
+  const ByteSpan bytes = as_bytes(read.bytes);
+  std::vector<OwnedChange> piece;
+  piece.push_back(
+      {Change::about_body(ChangeKind::body, body, body_offset_), {bytes.begin(), bytes.end()}});
+  lock.lock();
+  if (stage_ == Stage::stopped) return Step::finished;
+  if (catalog_.body_sizes.contains(body.id)) {
+    if (is_lost) {
+      log_for("storage")->error("{}; a follower does not get this body", read.failure);
+    } else if (!read.failure.empty()) {
+      return report(read.failure);
+    } else {
+      send(piece);
+      body_offset_ += static_cast<uint32_t>(bytes.size());
+      if (body_offset_ < body.size) return Step::advanced;
+    }
+  }
+  body_offset_ = 0;
+  bodies_.pop_front();
+  send_position();
+  return Step::advanced;
+}
+
+/// A body goes only when the events that have settled its messages are durable on the follower.
+Comparison::Step Comparison::finish_bodies() {
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  const bool troubled = !theirs_.trouble.empty();
+  const bool damaged = catalog_.journal_damaged || !catalog_.damaged_queues.empty();
+  bool synced = troubled;
+  for (const auto& [id, size] : theirs_.body_sizes) {
+    if (catalog_.body_sizes.contains(id)) continue;
+    if (!std::exchange(synced, true)) writer_.add({.kind = ChangeKind::sync});
+    Change removal = Change::about_body(ChangeKind::remove_body, {id, size});
+    if (damaged) removal.flags = Change::kKeepOriginal;
+    writer_.add(removal);
+  }
+  if (!troubled) writer_.add({.kind = ChangeKind::compared});
+  stage_ = troubled ? Stage::stopped : Stage::live;
+  bytes_to_copy_ = 0;
+  is_live() ? send_position() : writer_.send();
+  return Step::advanced;
+}
+
+}  // namespace tarry

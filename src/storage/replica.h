@@ -1,0 +1,70 @@
+#pragma once
+
+#include <deque>
+#include <mutex>
+#include <optional>
+
+#include "storage/replica_definitions.h"
+#include "storage/replica_scrub.h"
+
+namespace tarry {
+
+/// A follower's store. It speaks the follower's side of the protocol, and decides when to sync.
+class ReplicaStore final : public Replica {
+ public:
+  /// A manual replica is for tests. It has no thread and no definitions.
+  static Result<std::unique_ptr<Replica>, ReplicaFailure> open(const StoreOptions& options,
+                                                               FileSystem& files,
+                                                               const Clock& clock, bool manual);
+  ~ReplicaStore() override;
+
+  void follow(std::shared_ptr<ChangeChannel> leader) override;
+  void leave() override;
+  std::string receive(ByteSpan frame) override;
+  int64_t work() override;
+  Status status() const override;
+
+ private:
+  struct Mark {
+    uint64_t batch = 0, position = 0;
+  };
+  ReplicaStore(const StoreOptions& options, FileSystem& files, const Clock& clock,
+               std::unique_ptr<FileLock> lock, bool manual);
+  Result<void, ReplicaFailure> load(bool with_definitions);
+  Result<void, ReplicaFailure> check_definitions(const Inventory& inventory);
+
+  /// With `failure`, the follower is in trouble whatever its disk says now.
+  void begin_comparison(std::string failure = {});
+  HeldFrame hold(ByteSpan frame);
+  Applied apply(const Change& change, ByteSpan payload, const HeldFrame& frame);
+  Applied apply_whole(const Change& change, ByteSpan payload, const HeldFrame& frame);
+  void acknowledge();
+  bool write(SteadyTime now);
+  void watch_disk(SteadyTime now);
+  void scrub(SteadyTime now);
+
+  const Clock& clock_;
+  const std::unique_ptr<FileLock> lock_;
+  std::unique_ptr<ReplicaDisk> disk_;
+  ReplicaSegments segments_;
+  ReplicaBodies bodies_;
+  std::optional<ReplicaDefinitions> definitions_;
+  ReplicaScrub scrub_;
+
+  std::shared_ptr<ChangeChannel> leader_;
+  std::optional<ChangeFrameWriter> writer_;
+  uint32_t comparison_ = 0;
+  std::vector<std::byte> continued_;     // the payload of a change that has more to come
+  std::vector<HeldFrame> large_frames_;  // Their memory is used again.
+  uint64_t received_position_ = 0, marked_position_ = 0;
+  std::deque<Mark> marks_;
+  bool urgent_ = false;
+
+  std::optional<SteadyTime> unsynced_since_, refusing_since_;
+  SteadyTime next_second_, next_attempt_, next_comparison_, next_scrub_, next_scrub_pass_;
+
+  mutable std::mutex status_mutex_;  // guards changes of the status, and reads by other threads
+  Status status_;
+};
+
+}  // namespace tarry

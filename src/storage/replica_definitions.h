@@ -1,0 +1,45 @@
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "storage/definition_changes.h"
+#include "storage/replica_segments.h"
+#include "storage/rocks_stores.h"
+
+namespace rocksdb {
+class WriteBatch;
+}
+
+namespace tarry {
+
+struct RocksDb;
+
+/// The definitions of a follower. Functions that return a string return "" or an error line.
+class ReplicaDefinitions {
+ public:
+  /// `options` must describe a database that a start has checked, or one that does not exist yet.
+  ReplicaDefinitions(RocksOptions options, bool exists);
+  ~ReplicaDefinitions();
+
+  /// Opens the database unless it is open. It is closed after each failure.
+  std::string open();
+  /// Drops the changes that were not written. The next ones wait until end_comparison().
+  std::string begin_comparison(ChangeFrameWriter& holdings);
+  void end_comparison() { comparing_ = false; }
+  Applied apply(const Change& change, ByteSpan payload);
+  /// Makes the changes durable, all at once.
+  std::string write();
+
+ private:
+  std::string commit();
+  void begin_batch();
+
+  const RocksOptions options_;
+  bool exists_;
+  std::shared_ptr<RocksDb> db_;
+  const std::unique_ptr<rocksdb::WriteBatch> batch_;
+  bool comparing_ = false;
+};
+
+}  // namespace tarry

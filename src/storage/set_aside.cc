@@ -1,0 +1,117 @@
+#include "storage/set_aside.h"
+
+#include <algorithm>
+#include <set>
+
+#include "storage/definition_reader.h"
+#include "storage/make_directories.h"
+#include "storage/store_impl.h"
+#include "storage/stream_reader.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replication.h"
+
+namespace tarry {
+namespace {
+
+std::string originals_directory(const std::string& data_dir) {
+  return data_dir + kSetAsideDirectory + "/originals";
+}
+
+bool is_absent(const FileError& error) {
+  return error == boost::system::errc::no_such_file_or_directory;
+}
+
+FileError sync_directories(FileSystem& files, const std::set<std::string>& directories) {
+  for (const std::string& directory : directories) {
+    if (FileError error = files.sync_directory(directory)) return error;
+  }
+  return {};
+}
+
+FileError copy_stream_to(FileSystem& files, LogStream& stream, uint32_t size,
+                         const std::string& path) {
+  constexpr uint32_t kPieceBytes = uint32_t{256} << 10;
+  if (size <= kFileHeaderBytes || files.status(path)) return {};
+  const auto file = files.open(path + ".new", FileSystem::Open::create);
+  if (!file) return file.error();
+  std::vector<std::byte> bytes(kFileHeaderBytes);
+  encode_file_header(bytes.data(), stream.header());
+  StreamReader reader = stream.snapshot();
+  for (uint32_t at = 0; at < size;) {
+    const ByteSpan piece(bytes);
+    if (FileError error = (*file)->pwritev({&piece, 1}, at)) return error;
+    at += static_cast<uint32_t>(bytes.size());
+    bytes.resize(std::min(kPieceBytes, size - at));
+    if (!reader.read(bytes, at)) return reader.error();
+  }
+  if (FileError error = (*file)->sync_data()) return error;
+  return files.rename(path + ".new", path);
+}
+
+}  // namespace
+
+std::string set_segment_aside(FileSystem& files, const std::string& data_dir, SegmentFiles& segment,
+                              uint32_t records_bytes, uint32_t acks_bytes) {
+  const std::string directory = log_directory(originals_directory(data_dir), segment.key());
+  const std::string base = segment_base_name(directory, segment.key().number);
+  std::set<std::string> changed{directory};
+  FileError error = make_directories(files, data_dir, directory, changed);
+  for (const bool ack_log : {false, true}) {
+    if (error) break;
+    error = copy_stream_to(files, ack_log ? segment.acks() : segment.records(),
+                           ack_log ? acks_bytes : records_bytes,
+                           LogStream::part_name(base, ack_log, 0));
+  }
+  if (!error) error = sync_directories(files, changed);
+  if (error) return "could not copy a segment to " + directory + ": " + error.message();
+  log_for("storage")->warn(
+      "the leader has found damage in its own data, so this node keeps its copy of a segment as {}",
+      LogStream::part_name(base, false, 0));
+  return {};
+}
+
+std::string set_body_aside(FileSystem& files, const std::string& data_dir, BodyReference body) {
+  const std::string root = originals_directory(data_dir);
+  std::set<std::string> changed{root + kBodiesDirectory};
+  FileError error = make_directories(files, data_dir, root + kBodiesDirectory, changed);
+  if (!error) error = files.rename(data_dir + body.name(), root + body.name());
+  if (!error) error = sync_directories(files, changed);
+  if (!error || is_absent(error)) return {};
+  return "could not move " + data_dir + body.name() + " to " + root + ": " + error.message();
+}
+
+Result<bool> holds_broker_data(FileSystem& files, const std::string& data_dir) {
+  const auto queues = files.list(data_dir + "/queues");
+  if (!queues && !is_absent(queues.error())) return {boost::system::in_place_error, queues.error()};
+  if (queues && !queues->empty()) return true;
+  // Definitions that cannot be read are somebody's too.
+  const auto stored = read_definitions(RocksOptions{data_dir + "/" + kRocksDirectoryName});
+  return !stored || stored->ever_written;
+}
+
+Result<std::string, ReplicaFailure> set_data_aside(FileSystem& files, const std::string& data_dir) {
+  const auto failed = [&](const FileError& error) {
+    return ReplicaFailure{error,
+                          "cannot set the data of " + data_dir + " aside: " + error.message()};
+  };
+  const auto lock = take_data_directory(data_dir, files, nullptr);
+  if (!lock) return failed(lock.error());
+  std::string target;
+  for (int n = 1; target.empty() || files.status(target); ++n)
+    target = data_dir + kSetAsideDirectory + "/" + std::to_string(n);
+  std::set<std::string> changed;
+  FileError error = make_directories(files, data_dir, target, changed);
+  if (!error) error = sync_directories(files, changed);
+  // The definitions go last, so that an interrupted call leaves a directory that still has data.
+  for (const char* name :
+       {"inventory", "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
+    if (error) return failed(error);
+    error = files.rename(data_dir + "/" + name, target + "/" + name);
+    if (is_absent(error)) error = {};
+    if (!error) error = sync_directories(files, {target, data_dir});
+  }
+  if (error) return failed(error);
+  return target;
+}
+
+}  // namespace tarry
