@@ -1,0 +1,24 @@
+#pragma once
+
+#include <string>
+
+#include "tarrymq/runtime/result.h"
+#include "tarrymq/storage/file_system.h"
+
+// What a process that is not a node needs to know about a member's data directory. All calls block,
+// and all texts are lines for the operator.
+
+namespace tarry::cluster {
+
+/// Returns "" if a broker without cluster settings may use the directory, or the reason why not.
+std::string check_standalone(FileSystem& files, const std::string& data_dir);
+
+struct MembershipError {
+  std::string line;
+};
+
+/// Makes a member's directory an ordinary one with the same data, and says what it has done. It
+/// fails while a broker uses the directory.
+Result<std::string, MembershipError> leave_cluster(FileSystem& files, const std::string& data_dir);
+
+}  // namespace tarry::cluster

@@ -1,0 +1,134 @@
+#include "cluster/candidate.h"
+
+namespace tarry::cluster {
+namespace {
+
+/// An empty node waits this long for one that starts at the same time and brings data.
+constexpr int64_t kFoundingPauseMs = 200;
+constexpr int64_t kSuccessorHeadStartMs = 1000, kDamagedDelayMs = 2000, kDiskProofMs = 3000;
+
+}  // namespace
+
+std::string Candidate::found() {
+  if (!vacant_since_ms_) vacant_since_ms_ = context_.now_ms();
+  if (!member_.has_standalone_data()) {
+    for (const auto& [name, node] : session_.view().nodes) {
+      if (node.standalone_data)
+        return "This node waits for " + name + " to found the cluster with its data.";
+    }
+  }
+  if (member_.has_standalone_data() || context_.since_ms(*vacant_since_ms_) >= kFoundingPauseMs) {
+    ClusterState state;
+    state.cluster_id = context_.random_id();
+    state.in_sync[context_.options.node] = member_.durable().token;
+    state.members.insert(context_.options.node);
+    state.format = context_.options.format_max;
+    claim_lead(std::move(state));
+  }
+  return "This node is founding the cluster.";
+}
+
+std::string Candidate::campaign() {
+  const ClusterView& view = session_.view();
+  const ClusterState& state = *view.state;
+  if (!lead_is_vacant()) {
+    vacant_since_ms_.reset();
+    return "";
+  }
+  if (!vacant_since_ms_ || vacant_epoch_ != state.version.epoch) {
+    vacant_since_ms_ = context_.now_ms();
+    vacant_epoch_ = state.version.epoch;
+  }
+  const std::string& me = context_.options.node;
+  if (!state.has_in_sync(me, member_.record().token)) {
+    if (const auto others = rivals(); !others.empty())
+      return "The cluster is electing a leader among " + list_names(others) + ".";
+    std::set<std::string> awaited;
+    for (const auto& [name, token] : state.in_sync) {
+      const ClusterView::Registered* node = view.find(name);
+      if (node == nullptr || node->token == token) awaited.insert(name);
+    }
+    if (awaited.empty()) {
+      return "No node is known to hold all confirmed data. Start all nodes that are left and run "
+             "tarrymqctl cluster recover.";
+    }
+    return fmt::format(
+        "This node may lack confirmed data, so it waits for {} to lead. If that data is lost for "
+        "good, run tarrymqctl cluster recover.",
+        list_names(awaited, " or "));
+  }
+  if (!replica_.is_open()) return replica_.waiting_for();
+  const RestartNote& note = context_.options.restart;
+  if (!note.start_error.empty() && context_.since_ms(started_ms_) < note.hold_back_ms)
+    return "This node lets the others lead, because its broker did not start: " + note.start_error +
+           ".";
+  if (!member_.error().empty()) return "This node cannot lead: " + member_.error() + ".";
+  if (!lets_rivals_go_first() && disk_works()) {
+    ClusterState next = state;
+    // Confirms would wait for the old leader, unless it is back already.
+    const ClusterView::Registered* old = view.find(state.leader);
+    const bool is_back = old != nullptr && old->instance != state.version.instance &&
+                         state.has_in_sync(state.leader, old->token);
+    if (state.leader != me && !is_back &&
+        state.in_sync.size() > state.min_in_sync(context_.options.min_in_sync))
+      next.in_sync.erase(state.leader);
+    claim_lead(std::move(next));
+  }
+  return "The cluster is electing a leader.";
+}
+
+bool Candidate::lead_is_vacant() const {
+  const ClusterView& view = session_.view();
+  const ClusterView::Registered* leader = view.find(view.state->leader);
+  if (follower_.leader_gone()) return true;
+  if (view.leader_revision != 0) return false;
+  if (follower_.follows()) return follower_.leader_silent();
+  return follower_.leader_silent() || !replica_.is_open() ||
+         (leader != nullptr && leader->instance != view.state->version.instance);
+}
+
+std::set<std::string> Candidate::rivals() const {
+  const ClusterView& view = session_.view();
+  std::set<std::string> names;
+  for (const auto& [name, node] : view.nodes) {
+    if (name != context_.options.node && view.state->has_in_sync(name, node.token) &&
+        node.instance != view.state->version.instance)
+      names.insert(name);
+  }
+  return names;
+}
+
+bool Candidate::lets_rivals_go_first() const {
+  const std::string& successor = follower_.successor();
+  if (successor == context_.options.node || rivals().empty()) return false;
+  if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
+  const Replica::Status status = replica_.status();
+  const int64_t delay_ms = status.damaged || !status.trouble.empty() ? kDamagedDelayMs
+                           : successor.empty()                       ? 0
+                                                                     : kSuccessorHeadStartMs;
+  return context_.since_ms(*vacant_since_ms_) < delay_ms;
+}
+
+bool Candidate::disk_works() {
+  if (!member_.saved()) return false;
+  if (context_.since_ms(member_.saved_at_ms()) < kDiskProofMs) return true;
+  member_.touch();
+  return false;
+}
+
+void Candidate::claim_lead(ClusterState state) {
+  if (!session_.reachable() || session_.lease() == 0 || !pace_.may_send(context_.now_ms())) return;
+  const ClusterView& view = session_.view();
+  ++state.version.epoch;
+  state.version.instance = context_.instance;
+  state.leader = context_.options.node;
+  state.address = context_.options.address;
+  const LeaderRecord leader{state.leader, context_.instance, state.address, state.version.epoch};
+  Coordinator::Transaction transaction;
+  transaction.expected = {{kStateKey, view.state_revision}, {kLeaderKey, view.leader_revision}};
+  transaction.puts = {{kStateKey, encode(state), 0},
+                      {kLeaderKey, encode(leader), session_.lease()}};
+  session_.transact(std::move(transaction), pace_);
+}
+
+}  // namespace tarry::cluster

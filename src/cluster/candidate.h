@@ -1,0 +1,50 @@
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "cluster/coordinator_session.h"
+#include "cluster/follower.h"
+
+namespace tarry::cluster {
+
+/// Founds the cluster, or campaigns when it has no leader. It never evaluates an answer: a process
+/// has won when it reads a state that names its instance.
+class Candidate {
+ public:
+  Candidate(NodeContext& context, CoordinatorSession& session, MemberFile& member,
+            const LocalReplica& replica, const Follower& follower)
+      : context_(context),
+        session_(session),
+        member_(member),
+        replica_(replica),
+        follower_(follower),
+        started_ms_(context.now_ms()) {}
+
+  /// Call it while no cluster exists. Returns a sentence that says what the node waits for.
+  std::string found();
+  /// Call it while the view has a state without a fault. Returns such a sentence if the cluster has
+  /// no leader, and "" otherwise.
+  std::string campaign();
+
+ private:
+  bool lead_is_vacant() const;
+  /// Returns the other running nodes that could be elected.
+  std::set<std::string> rivals() const;
+  bool lets_rivals_go_first() const;
+  /// Reports whether the disk has just taken a write, and otherwise causes one.
+  bool disk_works();
+  void claim_lead(ClusterState state);
+
+  NodeContext& context_;
+  CoordinatorSession& session_;
+  MemberFile& member_;
+  const LocalReplica& replica_;
+  const Follower& follower_;
+  const int64_t started_ms_;
+  RequestPace pace_;
+  std::optional<int64_t> vacant_since_ms_;
+  uint64_t vacant_epoch_ = 0;
+};
+
+}  // namespace tarry::cluster

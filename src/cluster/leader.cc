@@ -1,0 +1,266 @@
+#include "cluster/leader.h"
+
+namespace tarry::cluster {
+namespace {
+
+/// A leader that achieves nothing for this long lets another node try. Each setback doubles it.
+constexpr int64_t kInVainMs = 10'000;
+constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
+constexpr int64_t kSetbacksForgivenMs = 60'000;
+constexpr uint32_t kDoublingsMax = 3;
+
+}  // namespace
+
+Leader::Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
+               LocalReplica& replica)
+    : context_(context),
+      session_(session),
+      member_(member),
+      links_(context, session.view().state->version.epoch),
+      set_(context, session, links_),
+      setbacks_(context.options.restart.setbacks),
+      backed_until_ms_(context.now_ms() + context.options.lease_seconds * 1000),
+      confirming_ms_(context.now_ms()),
+      troubled_ms_(context.now_ms()) {
+  context_.log->info("this node was elected to lead the cluster {} in epoch {}",
+                     context_.options.cluster, set_.state().version.epoch);
+  replica.close([this] { replica_closed_ = true; });
+}
+
+void Leader::step(const InSyncSet::Amendment& amend) {
+  if (quit_) return links_.step(std::nullopt);
+  set_.observe();
+  member_.note_state(set_.state());
+  if (const std::string reason = why_replaced(); !reason.empty()) return quit(reason, {});
+  links_.step(started_);
+  if (!is_backed()) return quit("neither etcd nor all nodes in sync have answered in time", {});
+  if (started_) {
+    set_.step(*started_->source, amend);
+    const WallTime now{context_.now_ns() + started_->time_ahead_ns};
+    member_.note_data(set_.state().version.epoch, now.floor_ms());
+    tell_publishers();
+  }
+  if (resigning_since_ms_) {
+    if (followers_have_everything()) hang_up();
+    return;
+  }
+  restore_key();
+  if (!started_) start_broker();
+  if (quit_) return;
+  if (const std::string reason = why_in_vain(); !reason.empty()) quit(reason, note_after_setback());
+}
+
+std::string Leader::why_replaced() const {
+  const ClusterView& view = session_.view();
+  const ClusterState& mine = set_.state();
+  if (view.state && view.state->cluster_id == mine.cluster_id &&
+      !mine.version.covers(view.state->version)) {
+    return fmt::format("epoch {} has begun", view.state->version.epoch);
+  }
+  const std::string ahead = view.node_ahead_of(mine);
+  return ahead.empty() ? "" : ahead + " has seen a later state of the cluster";
+}
+
+bool Leader::is_backed() {
+  const ClusterView& view = session_.view();
+  if (view.leader && view.leader->instance == context_.instance &&
+      view.leader_lease == session_.lease())
+    backed_until_ms_ = std::max(backed_until_ms_, session_.lease_until_ms());
+  // Only a node in sync can be elected, and one that was elected answers no pings.
+  int64_t answered_ms = context_.now_ms();
+  for (const std::string& id : set_.possible_members())
+    answered_ms = std::min(answered_ms, links_.history(id).answered_ms);
+  backed_until_ms_ =
+      std::max(backed_until_ms_, answered_ms + context_.options.lease_seconds * 1000);
+  return context_.now_ms() < backed_until_ms_;
+}
+
+/// Writes the key `leader` again after the lease was lost. The epoch stays the same.
+void Leader::restore_key() {
+  const ClusterView& view = session_.view();
+  std::string fault = set_.is_stored() ? "" : view.fault_for(member_.record());
+  if (fault != fault_ && !fault.empty()) context_.log->error("{}", fault);
+  fault_ = std::move(fault);
+  if (!session_.reachable() || session_.lease() == 0 || !set_.is_stored()) return;
+  if (view.leader_lease == session_.lease() || !key_pace_.may_send(context_.now_ms())) return;
+  const LeaderRecord record{context_.options.node, context_.instance, context_.options.address,
+                            set_.state().version.epoch};
+  Coordinator::Transaction transaction;
+  transaction.expected = {{kStateKey, set_.revision()}, {kLeaderKey, view.leader_revision}};
+  transaction.puts.push_back({kLeaderKey, encode(record), session_.lease()});
+  session_.transact(std::move(transaction), key_pace_);
+}
+
+void Leader::start_broker() {
+  if (starting_) {
+    // A start that hangs on the disk shows no other sign.
+    if (member_.saved() && context_.since_ms(member_.saved_at_ms()) > 2000) member_.touch();
+    return;
+  }
+  if (!replica_closed_) return;
+  if (member_.durable().seen.epoch != set_.state().version.epoch) {
+    if (!member_.error().empty()) broker_refused(member_.error());
+    return;
+  }
+  starting_ = true;
+  member_.release_store_lock();
+  context_.ports.host.start_broker(
+      context_.on_rules([this](const Result<NodeHost::Started, std::string>& started) {
+        if (quit_ || resigning_since_ms_) return;
+        if (!started) return broker_refused(started.error());
+        started_ = *started;
+        confirming_ms_ = context_.now_ms();
+      }));
+}
+
+void Leader::broker_refused(const std::string& error) {
+  if (set_.possible_members().empty()) {  // No other node can lead.
+    hang_up();
+    return context_.fail(error);
+  }
+  RestartNote note = note_after_setback();
+  note.start_error = error;
+  quit("its broker did not start: " + error, note);
+}
+
+std::string Leader::why_in_vain() {
+  const int64_t patience_ms = kInVainMs << std::min(setbacks_, kDoublingsMax);
+  bool another_runs = false;
+  std::string apart;  // a node in sync that runs but has not connected for a long time
+  for (const auto& [node, token] : set_.state().in_sync) {
+    if (node == context_.options.node) continue;
+    const ClusterView::Registered* entry = session_.view().find(node);
+    const bool connected = started_ && links_.served(member_id(node, token)) != nullptr;
+    const bool registered = session_.reachable() && entry != nullptr && entry->token == token;
+    another_runs = another_runs || connected || registered;
+    int64_t& since_ms = apart_since_ms_.try_emplace(node, context_.now_ms()).first->second;
+    if (connected || !registered || !started_) since_ms = context_.now_ms();
+    if (context_.since_ms(since_ms) >= patience_ms) apart = node;
+  }
+  // Without the coordinator's state no other node can be elected.
+  if (!another_runs || !fault_.empty()) return "";
+  const int64_t disk_ms = std::max(member_.busy_ms(), started_ ? source().disk_busy_ms() : 0);
+  if (disk_ms >= patience_ms) return fmt::format("its disk has not answered for {} ms", disk_ms);
+  if (set_.stuck_ms() >= patience_ms)
+    return fmt::format("it could not change the nodes in sync in etcd for {} ms", set_.stuck_ms());
+  // Publishers are blocked by then, so this does not depend on something waiting in the store.
+  if (apart.empty() || !set_.is_short()) return "";
+  return fmt::format("it cannot confirm anything, and {} runs but has not connected for {} ms",
+                     apart, patience_ms);
+}
+
+void Leader::tell_publishers() {
+  const int64_t now = context_.now_ms();
+  if (!set_.is_short() && set_.stuck_ms() == 0)
+    confirming_ms_ = now;
+  else
+    troubled_ms_ = now;
+  if (now - troubled_ms_ > kSetbacksForgivenMs) setbacks_ = 0;
+  const bool blocked = now - confirming_ms_ >= kBlockAfterMs;
+  if (blocked == blocked_) return;
+  blocked_ = blocked;
+  if (blocked)
+    context_.log->warn("publishers are blocked. {}", waiting_for());
+  else
+    context_.log->info("enough nodes are in sync again, so publishers go on");
+  context_.ports.host.block_publishers(blocked);
+}
+
+std::string Leader::waiting_for() const {
+  if (quit_) return "This node has given up the lead.";
+  if (!started_) return "This node was elected and is starting its broker.";
+  std::vector<std::string> reasons;
+  size_t working = 1;
+  for (const auto& [node, token] : set_.state().in_sync) {
+    if (node == context_.options.node) continue;
+    if (const auto laggard = set_.laggards().find(node); laggard != set_.laggards().end())
+      reasons.push_back(node + " (" + laggard->second + ")");
+    else if (links_.served(member_id(node, token)) == nullptr)
+      reasons.push_back(node + " (it is not connected)");
+    else
+      ++working;
+  }
+  if (working < set_.min_in_sync()) {
+    return fmt::format("Confirms need {} nodes in sync, but only {} {} up. They wait for {}.",
+                       set_.min_in_sync(), working, working == 1 ? "keeps" : "keep",
+                       reasons.empty() ? "another node to join" : list_names(reasons, " or "));
+  }
+  if (set_.stuck_ms() < kBlockAfterMs) return "";
+  if (!fault_.empty()) return fault_;
+  return fmt::format("Confirms wait until etcd has removed {} from the nodes in sync.",
+                     reasons.empty() ? "a node" : list_names(reasons));
+}
+
+void Leader::greet(std::shared_ptr<FeedLink> link, const ControlMessage& hello) {
+  const ClusterState& state = set_.state();
+  std::string reason;
+  if (hello.protocol_min > kLinkProtocolMax || hello.protocol_max < kLinkProtocolMin) {
+    reason = fmt::format("version {} and version {} have no cluster protocol in common",
+                         context_.options.version, hello.version);
+  } else if (hello.cluster_id != state.cluster_id) {
+    reason = "the node belongs to another cluster";
+  } else if (hello.format_min > state.format || hello.format_max < state.format) {
+    reason =
+        fmt::format("version {} cannot use the cluster's format {}", hello.version, state.format);
+  } else if (hello.node == context_.options.node) {
+    reason = "the node has the same name as the leader";
+  } else if (hello.epoch != state.version.epoch) {
+    reason = fmt::format("it leads epoch {}, not epoch {}", state.version.epoch, hello.epoch);
+    if (hello.epoch > state.version.epoch) quit(fmt::format("epoch {} has begun", hello.epoch), {});
+  } else if (quit_) {
+    reason = "it has given up the lead";
+  }
+  if (reason.empty())
+    links_.add(std::move(link), hello);
+  else
+    refuse(context_, *link, state.version.epoch, reason);
+}
+
+void Leader::hand_over(const std::string& successor) {
+  context_.log->info("this node hands the lead over to {}", successor);
+  successor_ = successor;
+  restarting_ = true;
+  context_.ports.host.restart({kHoldBackMs, 0, ""}, true);
+}
+
+void Leader::resign() {
+  resigning_since_ms_ = context_.now_ms();
+  if (serves()) started_->source->hurry();
+}
+
+bool Leader::followers_have_everything() {
+  if (!started_ || context_.since_ms(*resigning_since_ms_) >= kResignPatienceMs) return true;
+  const uint64_t position = source().position();
+  for (const FollowerLinks::Peer& peer : links_.peers()) {
+    if (links_.served(peer.id) != &peer) continue;
+    const FollowerProgress progress = source().progress(peer.id);
+    const bool counts = progress.live || set_.state().has_in_sync(peer.node, peer.token);
+    if (counts && progress.trouble.empty() && progress.acknowledged < position) {
+      context_.wake_soon();
+      return false;
+    }
+  }
+  return true;
+}
+
+RestartNote Leader::note_after_setback() const {
+  return {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1, ""};
+}
+
+void Leader::quit(const std::string& reason, const RestartNote& note) {
+  if (quit_) return;
+  context_.log->warn("this node gives up the lead because {}", reason);
+  hang_up();
+  if (!resigning_since_ms_ && !std::exchange(restarting_, true))
+    context_.ports.host.restart(note, false);
+}
+
+/// The source keeps waiting for the same members, so nothing more passes without them.
+void Leader::hang_up() {
+  quit_ = true;
+  links_.hang_up(successor_);
+  session_.end();
+  context_.wake();
+}
+
+}  // namespace tarry::cluster

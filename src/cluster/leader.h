@@ -1,0 +1,70 @@
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "cluster/in_sync_set.h"
+#include "cluster/local_replica.h"
+
+namespace tarry::cluster {
+
+/// The life of a process from its election to its end. It starts the broker, keeps the lead for as
+/// long as that is of use, and then asks the host for a restart.
+class Leader {
+ public:
+  /// The session's view must have the state that this process has won.
+  Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
+         LocalReplica& replica);
+
+  void step(const InSyncSet::Amendment& amend);
+  /// Takes a link that another node has begun with `hello`.
+  void greet(std::shared_ptr<FeedLink> link, const ControlMessage& hello);
+  /// Has the host stop the broker and restart, after which `successor` leads.
+  void hand_over(const std::string& successor);
+  /// Gives up the lead as soon as the followers have everything, or after a short time.
+  void resign();
+  /// Reports whether the lead is given up and the change source is no longer used.
+  bool has_ended() const { return quit_ && links_.peers().empty(); }
+
+  bool serves() const { return started_ && !quit_; }
+  bool is_leaving() const { return quit_ || restarting_ || resigning_since_ms_; }
+  /// Requires serves().
+  const ChangeSource& source() const { return *started_->source; }
+  const InSyncSet& set() const { return set_; }
+  const FollowerLinks& links() const { return links_; }
+  /// Says in a sentence why nothing can be confirmed, or returns "".
+  std::string waiting_for() const;
+
+ private:
+  /// Says why another process leads or may lead, or returns "".
+  std::string why_replaced() const;
+  /// Reports whether something still shows that no other node has been elected.
+  bool is_backed();
+  void restore_key();
+  void start_broker();
+  void broker_refused(const std::string& error);
+  /// Says why another node would be a better leader, or returns "".
+  std::string why_in_vain();
+  void tell_publishers();
+  bool followers_have_everything();
+  RestartNote note_after_setback() const;
+  void quit(const std::string& reason, const RestartNote& note);
+  void hang_up();
+
+  NodeContext& context_;
+  CoordinatorSession& session_;
+  MemberFile& member_;
+  FollowerLinks links_;
+  InSyncSet set_;
+  RequestPace key_pace_;
+  bool replica_closed_ = false, starting_ = false, restarting_ = false, quit_ = false;
+  bool blocked_ = false;
+  std::optional<NodeHost::Started> started_;
+  std::string successor_, fault_;
+  uint32_t setbacks_ = 0;
+  int64_t backed_until_ms_ = 0, confirming_ms_ = 0, troubled_ms_ = 0;
+  std::optional<int64_t> resigning_since_ms_;
+  std::map<std::string, int64_t> apart_since_ms_;
+};
+
+}  // namespace tarry::cluster

@@ -1,0 +1,144 @@
+#include "cluster/local_replica.h"
+
+#include "tarrymq/storage/store_error.h"
+
+namespace tarry::cluster {
+
+class LocalReplica::LeaderLink final : public PeerLink {
+ public:
+  LeaderLink(LocalReplica& owner, uint64_t number, const ControlMessage& hello)
+      : PeerLink(owner.context_, hello), owner_(owner), number_(number), epoch_(hello.epoch) {}
+
+  int64_t on_idle() override {
+    if (!following_) return PeerLink::on_idle();
+    std::lock_guard lock(owner_.mutex_);
+    return admitted() ? owner_.replica_->work() : PeerLink::on_idle();
+  }
+
+ private:
+  /// Requires the owner's lock.
+  bool admitted() const { return owner_.admitted_ == number_ && owner_.replica_; }
+
+  void on_message(const ControlMessage& message) override {
+    if (message.type != ControlMessage::Type::welcome || following_) return;
+    std::lock_guard lock(owner_.mutex_);
+    if (message.epoch != epoch_ || !admitted()) return close("it leads another epoch");
+    following_ = true;
+    owner_.followed_ = number_;
+    owner_.replica_->follow(link());
+  }
+
+  std::string on_changes(ByteSpan frame) override {
+    if (!following_) return PeerLink::on_changes(frame);
+    std::lock_guard lock(owner_.mutex_);
+    return admitted() ? owner_.replica_->receive(frame) : "this node no longer follows it";
+  }
+
+  void on_end() override {
+    if (!following_) return;
+    std::lock_guard lock(owner_.mutex_);
+    if (owner_.replica_ && owner_.followed_ == number_) owner_.replica_->leave();
+  }
+
+  LocalReplica& owner_;
+  const uint64_t number_, epoch_;
+  bool following_ = false;  // Only the link's thread uses it.
+};
+
+void LocalReplica::step(const ClusterView& view) {
+  if (busy_ || closed_ || is_open() || member_.durable().cluster_id.empty()) return;
+  if (!unusable()) return open();
+
+  // The damaged data may be all that is left, so it stays until another node serves.
+  if (!member_.saved() || !view.leader || !view.fault_for(member_.record()).empty()) return;
+  const ClusterView::Registered* leader = view.find(view.leader->node);
+  if (leader != nullptr && leader->role == NodeRole::leader && answers(*leader)) set_aside();
+}
+
+bool LocalReplica::answers(const ClusterView::Registered& leader) {
+  if (const auto answer = probe_ ? probe_->take() : std::nullopt)
+    return answer->message.instance == leader.instance;
+  if (context_.since_ms(probed_ms_) < kProbeIntervalMs) return false;
+  probed_ms_ = context_.now_ms();
+  if (probe_) probe_->close();
+  probe_ = probe(context_, leader.address);
+  return false;
+}
+
+void LocalReplica::open() {
+  using Opened = Result<const Replica*, ReplicaFailure>;
+  busy_ = true;
+  member_.release_store_lock();
+  context_.on_disk(
+      [this]() -> Opened {
+        auto opened = context_.ports.host.open_replica();
+        if (!opened) return opened.error();
+        std::lock_guard lock(mutex_);
+        replica_ = std::move(*opened);
+        return replica_.get();
+      },
+      [this](const Opened& opened) {
+        busy_ = false;
+        if (closed_) return;
+        if (opened) {
+          opened_ = *opened;
+          return;
+        }
+        const ReplicaFailure& failure = opened.error();
+        const std::string cause = failure.text.empty() ? failure.code.message() : failure.text;
+        if (failure.code != make_error_code(StoreError::damaged) || was_set_aside_) {
+          return context_.fail("cannot open the data directory " + context_.options.data_dir +
+                               ": " + cause);
+        }
+        damage_ = cause;
+        member_.take_new_token();
+        context_.log->error(
+            "this node's data is damaged: {}; the node no longer counts as in sync, and will set "
+            "the data aside and copy it again when another node leads",
+            cause);
+      });
+}
+
+void LocalReplica::set_aside() {
+  busy_ = true;
+  context_.on_disk([this] { return context_.ports.host.set_data_aside(); },
+                   [this](const Result<std::string, ReplicaFailure>& moved) {
+                     busy_ = false;
+                     if (!moved) return context_.fail(moved.error().text);
+                     context_.log->warn("the damaged data was moved to {}", *moved);
+                     damage_.clear();
+                     was_set_aside_ = true;
+                     member_.note_data(0, 0);
+                   });
+}
+
+Replica::Status LocalReplica::status() const {
+  if (opened_ != nullptr) return opened_->status();
+  return {.live = false, .damaged = unusable(), .trouble = damage_};
+}
+
+std::string LocalReplica::waiting_for() const {
+  if (!unusable()) return "This node is opening its data directory.";
+  return "This node's data is damaged (" + damage_ + "), so it waits for another node to lead.";
+}
+
+std::shared_ptr<PeerLink> LocalReplica::admit(const ControlMessage& hello) {
+  admitted_ = ++links_;
+  return std::make_shared<LeaderLink>(*this, links_, hello);
+}
+
+void LocalReplica::close(std::function<void()> done) {
+  shut_out();
+  closed_ = true;
+  opened_ = nullptr;
+  context_.on_disk(
+      [this] {
+        std::lock_guard lock(mutex_);
+        if (replica_) replica_->leave();
+        replica_.reset();
+        return true;
+      },
+      [done = std::move(done)](bool) { done(); });
+}
+
+}  // namespace tarry::cluster

@@ -1,0 +1,323 @@
+#include "tarrymq/cluster/node.h"
+
+#include <list>
+#include <mutex>
+
+#include "cluster/candidate.h"
+#include "cluster/commands.h"
+#include "cluster/registration.h"
+#include "cluster/status_report.h"
+
+namespace tarry::cluster {
+namespace {
+
+constexpr int64_t kStepIntervalMs = 100;
+/// A node logs what it waits for once that has lasted this long.
+constexpr int64_t kWaitWorthLoggingMs = 1000;
+
+class RunningNode final : public Node {
+ public:
+  RunningNode(NodeOptions options, NodePorts ports)
+      : context_(std::move(options), std::move(ports), [this] { step(); }) {}
+
+  std::string open() {
+    std::string error = member_.open();
+    if (error.empty()) publish_status("This node is starting.");
+    return error;
+  }
+
+  void start() override {
+    context_.ports.network.accept([this] {
+      auto link = std::make_shared<FeedLink>(context_);
+      context_.on_rules([this](auto guest) { guests_.push_back(std::move(guest)); })(link);
+      return link;
+    });
+    context_.ports.rules.post([this] {
+      session_.start();
+      tick();
+    });
+  }
+
+  void stop(std::function<void()> done) override {
+    on_rules([this, done = std::move(done)] {
+      stopping_ = true;
+      stopped_ = done;
+      commands_.close();
+      if (leader_)
+        leader_->resign();
+      else
+        follower_.leave();
+    });
+  }
+
+  void record_clean_stop() override { member_.record_clean_stop(); }
+
+  ClusterStatus status() const override {
+    std::lock_guard lock(status_mutex_);
+    return status_;
+  }
+  bool is_secret(std::string_view text) const override {
+    return context_.ports.host.is_secret(text);
+  }
+  void hand_over(std::string node, Done done) override {
+    on_rules([this, node, done] { commands_.hand_over(node, done); });
+  }
+  void forget(std::string node, Done done) override {
+    on_rules([this, node, done] { commands_.forget(node, done); });
+  }
+  void finish_upgrade(Done done) override {
+    on_rules([this, done] { commands_.finish_upgrade(done); });
+  }
+  void recover(bool accept_loss, Done done) override {
+    on_rules([this, accept_loss, done] { commands_.recover(accept_loss, done); });
+  }
+
+ private:
+  void on_rules(std::function<void()> task) {
+    context_.ports.rules.post([this, task = std::move(task)] {
+      task();
+      context_.wake();
+    });
+  }
+  void tick() {
+    context_.wake();
+    context_.ports.rules.post_after(kStepIntervalMs, [this] { tick(); });
+  }
+  void step();
+  std::string step_without_lead();
+  bool accept_state(const ClusterState& state);
+  void step_stop();
+  void greet_guests();
+  void route_clients();
+  NodeRole role() const;
+  NodeRecord own_record() const;
+  void publish_status(const std::string& waiting_for);
+
+  NodeContext context_;
+  MemberFile member_{context_};
+  CoordinatorSession session_{context_};
+  Registration registration_{context_, session_};
+  LocalReplica replica_{context_, member_};
+  Follower follower_{context_, member_, replica_};
+  Candidate candidate_{context_, session_, member_, replica_, follower_};
+  std::optional<Leader> leader_;
+  Commands commands_{context_, session_, member_, leader_};
+
+  std::optional<ClusterState> state_;            // the newest one that had no fault
+  std::list<std::shared_ptr<FeedLink>> guests_;  // links that have not greeted yet
+  std::string route_, waiting_for_;
+  std::optional<int64_t> unlogged_since_ms_;
+  uint64_t leader_changes_ = 0;
+  bool stopping_ = false, closing_replica_ = false, replica_closed_ = false;
+  bool has_followed_ = false;
+  std::function<void()> stopped_;
+
+  mutable std::mutex status_mutex_;
+  ClusterStatus status_;
+};
+
+void RunningNode::step() {
+  if (stopping_ && !stopped_) return;  // The change source may be gone.
+  session_.step();
+  greet_guests();
+  commands_.step();
+  std::string waiting_for = "This node is stopping.";
+  if (leader_) {
+    leader_->step([this](ClusterState& state) { commands_.amend(state); });
+    state_ = leader_->set().state();
+    waiting_for = leader_->waiting_for();
+    // Confirms go on, but the operator has to act before the next failure.
+    if (waiting_for.empty() && !leader_->set().is_stored())
+      waiting_for = session_.view().fault_for(member_.record());
+  } else if (!stopping_ && !context_.failed()) {
+    waiting_for = step_without_lead();
+  }
+  if (!stopping_ && !context_.failed()) registration_.step(own_record());
+  member_.step();
+  route_clients();
+  publish_status(waiting_for);
+  if (stopping_) step_stop();
+}
+
+/// Returns a sentence that says what the node waits for, or "".
+std::string RunningNode::step_without_lead() {
+  const ClusterView& view = session_.view();
+  if (!registration_.claimed()) {
+    follower_.hang_up();
+    replica_.step({});
+    return registration_.waiting_for();
+  }
+  const std::string fault = view.fault_for(member_.record());
+  if (fault.empty() && !view.state) return candidate_.found();
+  if (fault.empty()) {
+    if (!accept_state(*view.state)) return "This node cannot join the cluster.";
+    if (view.state->version.instance == context_.instance) {
+      follower_.hang_up();
+      leader_.emplace(context_, session_, member_, replica_);
+      context_.wake();
+      return leader_->waiting_for();
+    }
+    follower_.turn_to(*view.state);
+  }
+  // A follower stays with its leader while the coordinator is away or has lost its data.
+  replica_.step(view);
+  follower_.step();
+  has_followed_ = has_followed_ || follower_.follows();
+  const std::string vacancy = fault.empty() ? candidate_.campaign() : fault;
+  if (follower_.follows() && vacancy.empty()) return "";
+  if (const std::string error = session_.error(); !error.empty())
+    return "This node waits for etcd: " + error + ".";
+  if (!vacancy.empty()) return vacancy;
+  if (!member_.error().empty()) return "This node cannot follow: " + member_.error() + ".";
+  return replica_.is_open() ? follower_.waiting_for() : replica_.waiting_for();
+}
+
+/// Requires that the state covers all that this node has seen. A node that hears late of its own
+/// election therefore never gets here with it.
+bool RunningNode::accept_state(const ClusterState& state) {
+  const NodeOptions& options = context_.options;
+  if (state.format < options.format_min || state.format > options.format_max) {
+    context_.fail(fmt::format(
+        "the cluster {} uses format {}, but version {} only knows the formats {} to {}; {}",
+        options.cluster, state.format, options.version, options.format_min, options.format_max,
+        state.format > options.format_max
+            ? "upgrade this node"
+            : "upgrade the cluster through an earlier version and run tarrymqctl cluster "
+              "finish-upgrade first"));
+    return false;
+  }
+  if (member_.has_standalone_data() && !state.has_in_sync(options.node, member_.record().token)) {
+    context_.fail(fmt::format(
+        "the data directory {} holds the data of a broker that ran alone, and joining the cluster "
+        "{} would replace it; run tarrymq --set-data-aside to give this data up, or use an empty "
+        "directory",
+        options.data_dir, options.cluster));
+    return false;
+  }
+  if (state_ && state_->version == state.version) return true;
+  if (state_ && state_->version.epoch != state.version.epoch && !state.leader.empty())
+    ++leader_changes_;
+  state_ = state;
+  member_.note_state(state);
+  return true;
+}
+
+void RunningNode::step_stop() {
+  if (leader_) {
+    if (!leader_->has_ended()) return;
+  } else {
+    follower_.step();
+    if (!follower_.has_left()) return;
+    follower_.hang_up();
+  }
+  session_.end();
+  if (!std::exchange(closing_replica_, true)) replica_.close([this] { replica_closed_ = true; });
+  if (replica_closed_ && session_.ended()) std::exchange(stopped_, nullptr)();
+}
+
+void RunningNode::greet_guests() {
+  guests_.remove_if([this](const std::shared_ptr<FeedLink>& link) {
+    const auto greeting = link->take();
+    if (!greeting) {
+      if (link->silent_ms() > context_.options.follower_timeout_ms) link->close();
+      return link->closing();
+    }
+    if (leader_ && greeting->message.type == ControlMessage::Type::hello)
+      leader_->greet(link, greeting->message);
+    else
+      refuse(context_, *link, member_.record().seen.epoch, "it does not lead");
+    return true;
+  });
+}
+
+void RunningNode::route_clients() {
+  std::string route;
+  if (!leader_ && state_ && registration_.claimed()) {
+    // A node that cannot follow yet still knows from the coordinator who serves.
+    const ClusterView::Registered* leader = session_.view().find(state_->leader);
+    const bool announced = leader != nullptr && leader->role == NodeRole::leader &&
+                           leader->instance == state_->version.instance && session_.reachable();
+    const bool cannot_follow = !replica_.is_open() || !member_.error().empty();
+    if (follower_.leader_serves() || (cannot_follow && announced && !follower_.leader_gone()))
+      route = state_->address;
+  }
+  if (route == route_ || stopping_) return;
+  route_ = route;
+  context_.ports.host.route_clients(route_);
+}
+
+NodeRole RunningNode::role() const {
+  if (leader_) return leader_->serves() ? NodeRole::leader : NodeRole::waiting;
+  return follower_.follows() ? NodeRole::follower : NodeRole::waiting;
+}
+
+NodeRecord RunningNode::own_record() const {
+  const NodeOptions& options = context_.options;
+  const MemberRecord& member = member_.record();
+  NodeRecord record;
+  record.instance = context_.instance;
+  record.token = member.token;
+  record.address = options.address;
+  record.version = options.version;
+  record.cluster_id = member.cluster_id;
+  record.format_min = options.format_min;
+  record.format_max = options.format_max;
+  record.role = role();
+  record.seen = member.seen;
+  record.standalone_data = member_.has_standalone_data();
+  if (!replica_.unusable()) {
+    // The durable time changes only every few seconds, which spares the coordinator.
+    const MemberRecord& data = record.role == NodeRole::waiting ? member : member_.durable();
+    record.data_epoch = data.data_epoch;
+    record.data_time_ms = data.data_time_ms;
+  }
+  const Replica::Status replica = replica_.status();
+  record.trouble = replica.trouble.empty() ? member_.error() : replica.trouble;
+  if (record.trouble.empty() && replica.damaged) record.trouble = "some of its data is damaged";
+  if (record.trouble.empty() && !has_followed_ && record.role == NodeRole::waiting)
+    record.trouble = options.restart.start_error;
+  return record;
+}
+
+void RunningNode::publish_status(const std::string& waiting_for) {
+  if (waiting_for != waiting_for_) {
+    waiting_for_ = waiting_for;
+    unlogged_since_ms_ = context_.now_ms();
+  }
+  if (unlogged_since_ms_ && context_.since_ms(*unlogged_since_ms_) >= kWaitWorthLoggingMs) {
+    unlogged_since_ms_.reset();
+    if (!waiting_for.empty() && !leader_) context_.log->warn("{}", waiting_for);
+  }
+
+  ClusterStatus status;
+  status.cluster = context_.options.cluster;
+  status.node = context_.options.node;
+  status.role = role();
+  status.epoch = member_.record().seen.epoch;
+  status.min_in_sync = std::max<uint32_t>(1, context_.options.min_in_sync);
+  if (state_) {
+    if (status.role != NodeRole::waiting || !route_.empty()) status.leader = state_->leader;
+    status.min_in_sync = state_->min_in_sync(context_.options.min_in_sync);
+    status.format = state_->format;
+  }
+  status.confirming = leader_ && leader_->waiting_for().empty();
+  status.waiting_for = waiting_for;
+  status.coordinator_reachable = session_.reachable();
+  status.coordinator_error = session_.error();
+  status.lease_age_ms = session_.lease_age_ms();
+  status.leader_changes = leader_changes_;
+  status.members = describe_members(context_, session_.view(), state_ ? &*state_ : nullptr,
+                                    own_record(), leader_ ? &*leader_ : nullptr);
+  std::lock_guard lock(status_mutex_);
+  status_ = std::move(status);
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Node>, std::string> Node::open(NodeOptions options, NodePorts ports) {
+  auto node = std::make_unique<RunningNode>(std::move(options), std::move(ports));
+  if (std::string error = node->open(); !error.empty()) return error;
+  return std::unique_ptr<Node>(std::move(node));
+}
+
+}  // namespace tarry::cluster

@@ -1,0 +1,126 @@
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "tarrymq/runtime/cluster_control.h"
+
+// Everything that the rules write as JSON: the keys in the coordinator, the member file and the
+// messages between nodes. Readers ignore fields that they do not know.
+
+namespace tarry::cluster {
+
+inline constexpr char kStateKey[] = "state", kLeaderKey[] = "leader", kNodeKeyPrefix[] = "nodes/";
+
+/// Identifies one version of the key `state`.
+struct StateVersion {
+  uint64_t epoch = 0;
+  uint64_t serial = 0;   // counts the changes of the set, over all epochs
+  std::string instance;  // the process that won the epoch
+
+  bool operator==(const StateVersion&) const = default;
+  /// Reports whether this version is `other` or can have come after it.
+  bool covers(const StateVersion& other) const {
+    if (serial < other.serial) return false;
+    return epoch > other.epoch || (epoch == other.epoch && instance == other.instance);
+  }
+};
+
+/// The key `state`.
+struct ClusterState {
+  std::string cluster_id;
+  StateVersion version;
+  std::string leader, address;                 // of the epoch's winner; "" after a recovery
+  std::map<std::string, std::string> in_sync;  // the token of each node
+  std::set<std::string> members;               // all that have been in sync and are not forgotten
+  uint32_t format = 0;
+  bool recovering = false;  // One node is enough until the configured minimum is reached again.
+  std::string original;     // the text that was read, whose unknown fields are written back
+
+  bool operator==(const ClusterState&) const = default;
+  bool has_in_sync(const std::string& node, const std::string& token) const {
+    const auto found = in_sync.find(node);
+    return found != in_sync.end() && found->second == token;
+  }
+  /// Returns how many nodes have to be in sync, given the setting cluster_min_in_sync.
+  uint32_t min_in_sync(uint32_t setting) const {
+    if (recovering) return 1;
+    return setting != 0 ? setting : members.size() >= 3 ? 2 : 1;
+  }
+};
+
+/// The key `leader`, which lives as long as the leader's lease.
+struct LeaderRecord {
+  std::string node, instance, address;
+  uint64_t epoch = 0;
+};
+
+/// The key `nodes/NAME`, which lives as long as the node's lease.
+struct NodeRecord {
+  std::string instance, token, address, version, cluster_id;
+  uint32_t format_min = 0, format_max = 0;
+  NodeRole role = NodeRole::waiting;
+  StateVersion seen;
+  uint64_t data_epoch = 0, data_time_ms = 0;
+  bool standalone_data = false;  // It brings the data of a broker that ran alone.
+  std::string trouble;
+
+  bool operator==(const NodeRecord&) const = default;
+};
+
+/// The content of the member file.
+struct MemberRecord {
+  std::string cluster, node, token;
+  std::string cluster_id;  // "" until the node has joined
+  StateVersion seen;       // the newest that this node has read
+  /// The boot in which the node acknowledged data without syncing it, or "" after a clean stop.
+  std::string unsynced_boot_id;
+  uint64_t data_epoch = 0, data_time_ms = 0;
+};
+
+/// The versions of the messages below that this program speaks.
+inline constexpr uint32_t kLinkProtocolMin = 1, kLinkProtocolMax = 1;
+
+struct ControlMessage {
+  enum class Type : uint8_t {
+    unknown,   // It comes from a newer program and is ignored.
+    hello,     // A node asks to follow the leader of `epoch`.
+    probe,     // A node asks which process listens here. The answer is `refuse`.
+    refuse,    // `text` says why. The link is closed after it.
+    welcome,   // Frames of changes follow.
+    ping,      // The leader sends it with `stamp_ms` and its broker time.
+    pong,      // The follower repeats the last `stamp_ms`.
+    leaving,   // The follower is about to stop.
+    released,  // The leader answers that it may.
+    goodbye,   // The leader gives up the lead. `text` names its successor or is "".
+  };
+  Type type = Type::unknown;
+  std::string node = {}, token = {}, instance = {}, cluster_id = {}, version = {}, text = {};
+  uint64_t epoch = 0;
+  uint32_t protocol_min = 0, protocol_max = 0, format_min = 0, format_max = 0;
+  int64_t stamp_ms = 0, time_ns = 0;
+};
+
+std::string encode(const ClusterState& state);
+std::string encode(const LeaderRecord& record);
+std::string encode(const NodeRecord& record);
+std::string encode(const MemberRecord& record);
+std::string encode(const ControlMessage& message);
+
+/// These return nothing if the text is not a JSON object or a known field has the wrong type.
+std::optional<ClusterState> decode_state(std::string_view text);
+std::optional<LeaderRecord> decode_leader(std::string_view text);
+std::optional<NodeRecord> decode_node(std::string_view text);
+std::optional<MemberRecord> decode_member(std::string_view text);
+std::optional<ControlMessage> decode_message(std::string_view text);
+
+/// Names a node together with its token, as ChangeSource wants it.
+inline std::string member_id(const std::string& node, const std::string& token) {
+  return node + "/" + token;
+}
+
+}  // namespace tarry::cluster

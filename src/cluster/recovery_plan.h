@@ -1,0 +1,21 @@
+#pragma once
+
+#include <string>
+
+#include "cluster/cluster_view.h"
+#include "cluster/context.h"
+
+namespace tarry::cluster {
+
+/// How a cluster that cannot elect a leader goes on.
+struct RecoveryPlan {
+  std::string node;    // the running node with the newest data
+  ClusterState state;  // in which only that node is in sync
+  std::string loss;    // sentences that say what may be lost
+};
+
+/// The error says in a sentence why a recovery is not needed or not possible.
+Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, const ClusterView& view,
+                                                const MemberRecord& member);
+
+}  // namespace tarry::cluster
