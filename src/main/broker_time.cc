@@ -72,6 +72,12 @@ int64_t offset_at_start(const StoredTime& stored, const BootTime& boot_now, Wall
   return stored.broker_ns + (boot_now.ns - stored.boot.ns) - system_now.ns;
 }
 
+int64_t offset_for_time_ahead(int64_t ahead_ns) {
+  const SystemClock clock;
+  const int64_t steady_ns = clock.steady_now().ns;  // It is read first, so that no retry is early.
+  return steady_ns + ahead_ns - clock.system_now().ns;
+}
+
 Result<std::optional<StoredTime>, std::string> BrokerTimeFile::read() const {
   const auto file = files_.open(path_, FileSystem::Open::read);
   if (file.error() == boost::system::errc::no_such_file_or_directory)

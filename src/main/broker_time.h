@@ -30,6 +30,10 @@ struct StoredTime {
 /// only the wall clock is left, and a step that was not recorded counts as time that has passed.
 int64_t offset_at_start(const StoredTime& stored, const BootTime& boot_now, WallTime system_now);
 
+/// Returns broker time minus the wall clock, given how far broker time is ahead of steady time. A
+/// node of a cluster gets that from its leader, so its own wall clock does not matter.
+int64_t offset_for_time_ahead(int64_t ahead_ns);
+
 /// Reads and writes `<data_dir>/clock` (storage/FORMAT.md "Clock"). The file describes this
 /// machine's clock, which is why it is not part of the definitions. Only the main thread calls, and
 /// the calls block.

@@ -1,13 +1,12 @@
 #include "main/daemon.h"
 
-#include <sys/resource.h>
-
 #include <future>
 #include <latch>
 #include <thread>
 
 #include "main/load_definitions.h"
 #include "main/machine_memory.h"
+#include "main/part_settings.h"
 #include "main/port_probe.h"
 #include "main/start_watch.h"
 #include "tarrymq/runtime/log.h"
@@ -24,25 +23,6 @@ namespace {
 
 constexpr char kInterrupted[] = "the start was interrupted";
 constexpr char kImporting[] = "low on disk: load_definitions is not finished";
-
-std::string host_and_port(const std::string& host, uint64_t port) {
-  bool ipv6 = host.find(':') != std::string::npos;
-  return (ipv6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
-}
-
-TlsSettings tls_settings(const Settings& s) {
-  TlsSettings tls;
-  tls.cert = s.tls_cert;
-  tls.key = s.tls_key;
-  tls.ca = s.tls_ca;
-  tls.sni_dir = s.tls_sni_dir;
-  tls.min_version = s.tls_min_version;
-  tls.ciphers = s.tls_ciphers;
-  tls.ciphersuites = s.tls_ciphersuites;
-  tls.verify = s.tls_verify;
-  tls.user_from = s.tls_user_from;
-  return tls;
-}
 
 }  // namespace
 
@@ -62,11 +42,12 @@ struct Daemon::Worker {
   std::thread thread;
 };
 
-Daemon::Daemon(const Settings& settings)
+Daemon::Daemon(const Settings& settings, std::optional<Lead> lead)
     : settings_(settings),
+      lead_(std::move(lead)),
       machine_{machine_memory(), machine_cores()},
       memory_(split_memory(settings, machine_)) {
-  apply_memory_budget(memory_);
+  if (!lead_) apply_memory_budget(memory_);  // A node has done that before it followed.
   session_settings_.frame_max = static_cast<uint32_t>(settings_.frame_max);
   session_settings_.channel_max = static_cast<uint16_t>(settings_.channel_max);
   session_settings_.heartbeat_s = static_cast<uint16_t>(settings_.heartbeat_s);
@@ -81,16 +62,27 @@ Daemon::~Daemon() {
 }
 
 Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& settings) {
-  std::unique_ptr<Daemon> daemon(new Daemon(settings));
+  return build(settings, std::nullopt);
+}
+
+Result<std::unique_ptr<Daemon>, std::string> Daemon::recover_to_lead(const Settings& settings,
+                                                                     Lead lead) {
+  return build(settings, std::move(lead));
+}
+
+bool Daemon::interrupted() const { return stop_requested() || (lead_ && lead_->interrupted()); }
+
+Result<std::unique_ptr<Daemon>, std::string> Daemon::build(const Settings& settings,
+                                                           std::optional<Lead> lead) {
+  std::unique_ptr<Daemon> daemon(new Daemon(settings, std::move(lead)));
   std::string error = daemon->plan_descriptors();
   try {
     if (error.empty()) error = daemon->open_tls();
     if (error.empty()) error = daemon->open();
-    if (error.empty()) error = stop_requested() ? kInterrupted : daemon->listen();
+    if (error.empty() && daemon->interrupted()) error = kInterrupted;
+    if (error.empty() && !daemon->lead_) error = daemon->listen();
   } catch (const std::exception& thrown) {
-    // Asio and std::thread throw when the system refuses them a descriptor or a thread.
-    error = std::string("cannot start: ") + thrown.what() +
-            "; check the limits on open files, threads and memory";
+    error = refused_by_system(thrown);
   }
   if (!error.empty()) return error;
   log_memory_budget(daemon->memory_, daemon->machine_);
@@ -103,14 +95,9 @@ Result<std::unique_ptr<Daemon>, std::string> Daemon::start(const Settings& setti
 }
 
 std::string Daemon::plan_descriptors() {
-  rlimit limit{};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return "cannot read the limit of open files";
-  demand_ = {.limit = limit.rlim_cur,
-             .cores = memory_.workers,
-             .workers = settings_.workers,
-             .connections_max = settings_.connections_max,
-             .http = settings_.http_port != 0 || settings_.https_port != 0,
-             .metrics = settings_.metrics_port != 0};
+  const auto demand = descriptor_demand(settings_, memory_);
+  if (!demand) return demand.error();
+  demand_ = *demand;
   const auto budget = split_descriptors(demand_);
   if (!budget) return budget.error();
   budget_ = *budget;
@@ -136,16 +123,8 @@ std::string Daemon::open_tls() {
 }
 
 void Daemon::reload(const Settings& settings) {
-  for (TlsContext* context : {amqps_tls_.get(), https_tls_.get()}) {
-    if (context == nullptr) continue;
-    const char* whose = context == amqps_tls_.get() ? "AMQPS" : "HTTPS";
-    if (auto read = context->reload(tls_settings(settings)); !read) {
-      log_for("main")->error("SIGHUP: {} keeps its current certificates: {}", whose, read.error());
-    } else {
-      log_for("main")->info("SIGHUP: {} reloaded its certificates; they apply to new connections",
-                            whose);
-    }
-  }
+  if (amqps_tls_) reload_certificates(*amqps_tls_, "AMQPS", settings);
+  if (https_tls_) reload_certificates(*https_tls_, "HTTPS", settings);
   {
     std::lock_guard lock(listeners_mutex_);
     for (ListenerInfo& listener : listeners_) {
@@ -157,6 +136,41 @@ void Daemon::reload(const Settings& settings) {
   announce_listeners();
 }
 
+/// A port that is in use should be known before the slow steps of the start.
+std::string Daemon::probe_ports() const {
+  for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
+                            {"amqps_port", settings_.amqps_port},
+                            {"http_port", settings_.http_port},
+                            {"https_port", settings_.https_port},
+                            {"metrics_port", settings_.metrics_port}}) {
+    if (port == 0) continue;
+    auto line = probe_port(settings_.bind, static_cast<uint16_t>(port));
+    if (!line.empty())
+      return "cannot listen on " + host_and_port(settings_.bind, port) + " (" + name + "): " + line;
+  }
+  return {};
+}
+
+std::string Daemon::open_clock() {
+  time_file_ = std::make_unique<BrokerTimeFile>(store_->files(), settings_.data_dir);
+  if (lead_ && lead_->time_ahead_ns) {
+    clock_ = std::make_unique<SystemClock>(offset_for_time_ahead(*lead_->time_ahead_ns));
+    return {};
+  }
+  auto known = time_file_->read();
+  if (!known) return known.error();
+  if (!*known && !store_->definitions().created()) {
+    log_for("main")->warn(
+        "the broker time of the last run is unknown, so the system clock is used; if that clock "
+        "was stepped, delays and TTLs may end early or late by the size of the step");
+  }
+  StoredTime stored = known->value_or(StoredTime{});
+  clock_ = std::make_unique<SystemClock>(
+      offset_at_start(stored, boot_time_now(), SystemClock().system_now()),
+      WallTime{stored.broker_ns});
+  return {};
+}
+
 std::string Daemon::open() {
   // This comes first, so that a bad file refuses the start before anything has changed.
   std::shared_ptr<Definitions> definitions;
@@ -165,15 +179,7 @@ std::string Daemon::open() {
     if (!read) return read.error();
     definitions = std::move(*read);
   }
-  StoreOptions options;
-  options.data_dir = settings_.data_dir;
-  options.segment_files_max = budget_.segment_files;
-  options.database_files_max = budget_.database_files;
-  options.durability = settings_.durability == "os" ? Durability::os : Durability::fsync;
-  options.tail_memory_bytes = memory_.tail_memory_bytes;
-  options.parked_listed_max = static_cast<uint32_t>(memory_.parked_listed_max);
-  options.disk_free_min_bytes = settings_.disk_free_min_bytes;
-  options.record_memory_bytes = memory_.record_bytes;
+  StoreOptions options = store_options(settings_, memory_, budget_);
   options.defer_writing = true;  // until the broker has accepted the start
   std::string why;
   auto store = Store::open(options, posix_file_system(), &why);
@@ -187,30 +193,12 @@ std::string Daemon::open() {
   store_ = std::move(*store);
   session_settings_.body_files = &store_->bodies();
   store_->due().set_memory_budget(memory_.due_entries);
-  // Before what takes long: a port in use should be known at once.
-  for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
-                            {"amqps_port", settings_.amqps_port},
-                            {"http_port", settings_.http_port},
-                            {"https_port", settings_.https_port},
-                            {"metrics_port", settings_.metrics_port}}) {
-    if (port == 0) continue;
-    auto line = probe_port(settings_.bind, static_cast<uint16_t>(port));
-    if (!line.empty())
-      return "cannot listen on " + host_and_port(settings_.bind, port) + " (" + name + "): " + line;
+  if (lead_) {
+    changes_ = &replicate(*store_, {lead_->steady_clock, settings_.cluster_copy_rate});
+  } else if (std::string error = probe_ports(); !error.empty()) {
+    return error;
   }
-
-  time_file_ = std::make_unique<BrokerTimeFile>(store_->files(), settings_.data_dir);
-  auto known = time_file_->read();
-  if (!known) return known.error();
-  if (!*known && !store_->definitions().created()) {
-    log_for("main")->warn(
-        "the broker time of the last run is unknown, so the system clock is used; if that clock "
-        "was stepped, delays and TTLs may end early or late by the size of the step");
-  }
-  StoredTime stored = known->value_or(StoredTime{});
-  clock_ = std::make_unique<SystemClock>(
-      offset_at_start(stored, boot_time_now(), SystemClock().system_now()),
-      WallTime{stored.broker_ns});
+  if (std::string error = open_clock(); !error.empty()) return error;
   std::vector<Shard*> shards;
   for (size_t i = 0; i < budget_.workers; ++i) {
     workers_.push_back(std::make_unique<Worker>(ShardId(static_cast<uint16_t>(i)), *clock_));
@@ -228,7 +216,12 @@ std::string Daemon::open() {
   broker_options.goodbye_timeout_ms = static_cast<uint32_t>(settings_.goodbye_timeout_ms);
   broker_options.stop_timeout_ms = static_cast<uint32_t>(settings_.shutdown_timeout_ms);
   broker_options.got_bytes_max = memory_.unfinished_bytes;
-  broker_options.interrupted = stop_requested;
+  if (lead_) {  // close_clients() and flush_as_leader() wait longer where that is of use.
+    broker_options.goodbye_timeout_ms =
+        std::min(broker_options.goodbye_timeout_ms, kLeaderGoodbyeMs);
+    broker_options.stop_timeout_ms = std::min(broker_options.stop_timeout_ms, kLeaderGoodbyeMs);
+  }
+  broker_options.interrupted = [this] { return interrupted(); };
   broker_options.process_ends_with_broker = true;
   auto broker = Broker::open(broker_options, *store_, *clock_, shards);
   if (!broker) return broker.error();
@@ -251,6 +244,7 @@ std::string Daemon::load_definitions(std::shared_ptr<Definitions> definitions) {
   broker_->import_definitions(
       std::move(definitions),
       [promise](Result<ImportReport, PeerError> result) { promise->set_value(std::move(result)); });
+  if (lead_) return {};  // The import ends only when the followers have it.
   const auto disk_full = std::make_shared<std::atomic<bool>>(false);
   while (import_.wait_for(std::chrono::milliseconds(50)) != std::future_status::ready) {
     if (stop_requested()) return kInterrupted;
@@ -290,6 +284,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.tls = https_tls_.get();
     http.tls_port = static_cast<uint16_t>(settings_.https_port);
     http.proxy_sources = &http_proxy_sources_;
+    if (lead_) set_cluster_access(http, settings_, *lead_->control);
     if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
     auto management = ManagementServer::start(http, *broker_);
     if (!management) return management.error();
@@ -304,6 +299,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   http.binds = {settings_.bind};
   http.port = static_cast<uint16_t>(settings_.metrics_port);
   http.connections_max = static_cast<uint32_t>(budget_.metrics_connections);
+  if (lead_) set_cluster_access(http, settings_, *lead_->control);
   auto metrics = ManagementServer::start_metrics(http, broker_->management());
   if (!metrics) return metrics.error();
   metrics_ = std::move(*metrics);
@@ -372,15 +368,7 @@ std::string Daemon::listen() {
 }
 
 std::string Daemon::where() const {
-  std::string text;
-  for (auto [name, port] : {std::pair{"amqp", settings_.amqp_port},
-                            {"amqps", settings_.amqps_port},
-                            {"http", settings_.http_port},
-                            {"https", settings_.https_port},
-                            {"metrics", settings_.metrics_port}}) {
-    if (port != 0) text += name + (" " + host_and_port(settings_.bind, port)) + ", ";
-  }
-  return text + "data " + settings_.data_dir;
+  return client_ports_text(settings_) + "data " + settings_.data_dir;
 }
 
 void Daemon::tick() {
@@ -389,7 +377,7 @@ void Daemon::tick() {
   if (import_.valid() && import_.wait_for(std::chrono::seconds(0)) == std::future_status::ready) {
     if (const std::string error = finish_import(); !error.empty())
       log_for("main")->error("{}", error);
-    broker_->connections().set_blocked(false, kImporting);
+    broker_->connections().set_blocked(false, lead_ ? kLeaderImporting : kImporting);
   }
 }
 
@@ -458,16 +446,22 @@ void Daemon::end_sockets() {
   turned->wait();
 }
 
-bool Daemon::stop() {
-  if (!store_) return flushed_;
+void Daemon::close_clients() {
+  if (std::exchange(clients_closed_, true)) return;
   if (listener_) listener_->stop();
   if (management_) management_->stop();
   if (metrics_) metrics_->stop();
   if (operations_) operations_->stop();
   if (started_) broker_->close_connections();
+  if (started_ && lead_) await_commits();
   if (listener_) end_sockets();
+}
+
+bool Daemon::stop() {
+  if (!store_) return flushed_;
+  close_clients();
   memory_watch_.reset();
-  if (started_) flushed_ = broker_->stop();
+  if (started_ && !lead_) flushed_ = broker_->stop();
   for (auto& worker : workers_) worker->stop();
   management_.reset();
   metrics_.reset();

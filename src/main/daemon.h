@@ -1,9 +1,11 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <future>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "main/broker_time.h"
@@ -16,9 +18,12 @@
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/net/listener.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/networks.h"
+#include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/settings.h"
 #include "tarrymq/runtime/tls.h"
+#include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -46,10 +51,47 @@ class Daemon {
   /// No new clients, 320 to those that are there, everything to the disk. Blocks,
   /// goodbye_timeout_ms, shutdown_timeout_ms and a little at most. True if all was flushed.
   bool stop();
+  /// The first half of stop(). It returns when no client is left.
+  void close_clients();
+
+  // -- The leader of a cluster starts in two steps, between which its followers can connect.
+
+  struct Lead {
+    ClusterControl* control = nullptr;    // It outlives the daemon.
+    const Clock* steady_clock = nullptr;  // It outlives the daemon.
+    /// The last leader's broker time minus the steady time. Without it, the clock file counts.
+    std::optional<int64_t> time_ahead_ns;
+    std::function<bool()> interrupted;  // Any thread may call it.
+  };
+  /// Does what start() does, but opens no port and does not wait for load_definitions.
+  static Result<std::unique_ptr<Daemon>, std::string> recover_to_lead(const Settings& settings,
+                                                                      Lead lead);
+  /// Opens the ports, right after calling `free_ports`. Returns "" or the error line.
+  std::string serve_as_leader(const std::function<void()>& free_ports);
+  ChangeSource& changes() { return *changes_; }
+  /// Returns broker time minus steady time.
+  int64_t time_ahead_ns() const;
+  /// Serves a client that the cluster has accepted. Any thread may call it until close_clients().
+  void adopt(PassedClient client);
+  void block_publishers(bool blocked, const std::string& reason);
+  /// Sends what is in memory to the disk and the followers. It waits only while they make progress,
+  /// because stop() writes everything to the local disk in any case.
+  void flush_as_leader();
 
  private:
   struct Worker;
-  explicit Daemon(const Settings& settings);
+  Daemon(const Settings& settings, std::optional<Lead> lead);
+  static Result<std::unique_ptr<Daemon>, std::string> build(const Settings& settings,
+                                                            std::optional<Lead> lead);
+  static constexpr char kLeaderImporting[] = "load_definitions is not finished";
+
+  bool interrupted() const;
+  /// Waits until `done` is true, for at most shutdown_timeout_ms, and only briefly if the cluster
+  /// confirms nothing. Returns the last value of `done`.
+  bool await_as_leader(const std::function<bool(std::chrono::milliseconds)>& done);
+  void await_commits();
+  std::string probe_ports() const;
+  std::string open_clock();
   std::string open();  // "" or the error line
   std::string load_definitions(std::shared_ptr<Definitions> definitions);
   std::string finish_import();
@@ -65,6 +107,7 @@ class Daemon {
   Operations::Daemon hooks();  // what backup and drain need of this
 
   const Settings settings_;
+  const std::optional<Lead> lead_;  // It is empty without a cluster.
   const MachineSize machine_;
   const MemoryBudget memory_;
   SessionSettings session_settings_;  // the listener refers to them
@@ -72,6 +115,7 @@ class Daemon {
   DescriptorBudget budget_;
   // In the order of their making; destroyed from the last to the first.
   std::unique_ptr<Store> store_;
+  ChangeSource* changes_ = nullptr;  // of the store, on a leader
   std::unique_ptr<BrokerTimeFile> time_file_;
   std::unique_ptr<SystemClock> clock_;
   std::vector<std::unique_ptr<Worker>> workers_;
@@ -87,7 +131,7 @@ class Daemon {
   std::unique_ptr<ManagementServer> management_, metrics_;
   std::future<Result<ImportReport, PeerError>> import_;  // valid while load_definitions runs
   bool started_ = false;  // the broker was brought up: a stop has something to flush
-  bool flushed_ = true;
+  bool flushed_ = true, clients_closed_ = false;
   std::shared_ptr<std::atomic<size_t>>
       unanswered_;  // shards that have not taken a turn since the last question
 };

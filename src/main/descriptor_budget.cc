@@ -9,6 +9,8 @@ namespace {
 
 constexpr size_t kDescriptorLimitMin = 256, kAmqpConnectionsMin = 16;
 constexpr size_t kProcessReserve = 40, kWorkerReserve = 8;
+/// This covers the links to other nodes, the connections to etcd and the threads of both.
+constexpr size_t kClusterReserve = 64;
 
 /// A fraction of the limit, kept within bounds.
 struct Share {
@@ -17,6 +19,7 @@ struct Share {
 };
 constexpr Share kDatabaseShare{32, 48, 272}, kSegmentShare{32, 16, 4096};
 constexpr Share kHttpShare{32, 16, 1024}, kMetricsShare{128, 4, 1024};
+constexpr Share kGreetingShare{64, 8, 192};
 
 DescriptorBudget shares_without_amqp(const DescriptorDemand& demand) {
   DescriptorBudget budget;
@@ -28,12 +31,21 @@ DescriptorBudget shares_without_amqp(const DescriptorDemand& demand) {
   budget.segment_files = kSegmentShare.of(demand.limit);
   if (demand.http) budget.http_connections = kHttpShare.of(demand.limit);
   if (demand.metrics) budget.metrics_connections = kMetricsShare.of(demand.limit);
+  if (demand.cluster) {
+    budget.reserve += kClusterReserve;
+    budget.cluster_greetings = kGreetingShare.of(demand.limit);
+  }
+  if (demand.tunnels) budget.tunnels = budget.http_connections / 2;
   return budget;
 }
 
+/// Returns how many descriptors one AMQP connection can take on a leader.
+size_t amqp_connection_cost(const DescriptorDemand& demand) { return demand.tunnels ? 3 : 1; }
+
 bool limit_suffices(const DescriptorDemand& demand) {
   return demand.limit >= kDescriptorLimitMin &&
-         shares_without_amqp(demand).total() + kAmqpConnectionsMin <= demand.limit;
+         shares_without_amqp(demand).total() + kAmqpConnectionsMin * amqp_connection_cost(demand) <=
+             demand.limit;
 }
 
 }  // namespace
@@ -50,8 +62,15 @@ Result<DescriptorBudget, std::string> split_descriptors(const DescriptorDemand& 
   const auto grow = [&](size_t& share, size_t max) {
     share = std::min(max, share + (demand.limit - budget.total()));
   };
-  grow(budget.amqp_connections,
-       demand.connections_max != 0 ? demand.connections_max : demand.limit);
+  const size_t left = demand.limit - budget.total();
+  const size_t wanted = demand.connections_max != 0 ? demand.connections_max : demand.limit;
+  budget.amqp_connections = std::min(wanted, left / amqp_connection_cost(demand));
+  if (demand.tunnels) budget.tunnels += budget.amqp_connections;
+  if (demand.cluster) budget.passed_amqp_connections = std::min(wanted, left / 2);
+  // The other shares only grow into what neither a leader nor a follower needs for its clients.
+  const size_t for_follower = 2 * budget.passed_amqp_connections;
+  const size_t for_leader = budget.amqp_connections * amqp_connection_cost(demand);
+  if (for_follower > for_leader) budget.reserve += for_follower - for_leader;
   grow(budget.segment_files, kSegmentShare.max);
   grow(budget.database_files, kDatabaseShare.max);
   if (demand.http) grow(budget.http_connections, kHttpShare.max);

@@ -14,6 +14,7 @@ struct DescriptorDemand {
   size_t workers = 0;          // the setting; 0 means one for each core
   size_t connections_max = 0;  // the setting; 0 means as many as fit
   bool http = true, metrics = false;
+  bool cluster = false, tunnels = false;  // With cluster_tls, passed clients come through tunnels.
 };
 
 /// How many file descriptors each part of the process may hold at once. The shares never add up to
@@ -22,10 +23,15 @@ struct DescriptorBudget {
   size_t workers = 0;  // not a share: the number of workers that the reserve covers
   size_t reserve = 0, database_files = 0, segment_files = 0;
   size_t http_connections = 0, metrics_connections = 0, amqp_connections = 0;
+  size_t cluster_greetings = 0;  // connections to the cluster port that have not proved the secret
+  size_t tunnels = 0;            // Each takes two descriptors.
+  /// It is not a share. A follower passes so many clients on, with two descriptors for each, in
+  /// place of the AMQP connections and tunnels of a leader.
+  size_t passed_amqp_connections = 0;
 
   size_t total() const {
     return reserve + database_files + segment_files + http_connections + metrics_connections +
-           amqp_connections;
+           amqp_connections + cluster_greetings + 2 * tunnels;
   }
 };
 

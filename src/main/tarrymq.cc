@@ -5,47 +5,21 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <cerrno>
 #include <cstdio>
-#include <initializer_list>
 #include <optional>
 
+#include "main/cluster_process.h"
 #include "main/command_line.h"
 #include "main/daemon.h"
+#include "main/process_steps.h"
 #include "main/service_manager.h"
 #include "main/start_watch.h"
+#include "tarrymq/cluster/membership.h"
+#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/log_file.h"
 
 namespace tarry {
 namespace {
-
-constexpr int kExitWell = 0, kExitFailed = 1, kExitRefused = 2;
-
-sigset_t signals(std::initializer_list<int> numbers) {
-  sigset_t set;
-  sigemptyset(&set);
-  for (int number : numbers) sigaddset(&set, number);
-  return set;
-}
-
-// Before the first thread, which inherits it: signals are taken by the main thread alone, when it
-// asks for them.
-void block_signals() {
-  sigset_t set = signals({SIGTERM, SIGINT, SIGHUP});
-  ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
-  ::signal(SIGPIPE, SIG_IGN);
-}
-
-// From here on a further SIGTERM or SIGINT ends the process at once.
-void let_second_signal_kill() {
-  struct sigaction action {};
-  action.sa_handler = [](int) { ::_exit(kExitFailed); };
-  ::sigaction(SIGTERM, &action, nullptr);
-  ::sigaction(SIGINT, &action, nullptr);
-  sigset_t set = signals({SIGTERM, SIGINT});
-  ::pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
-}
 
 // Each connection and each open segment is a descriptor.
 void raise_descriptor_limit() {
@@ -67,40 +41,7 @@ void grow_descriptor_table() {
   if (const int copy = ::fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, highest); copy >= 0) ::close(copy);
 }
 
-// "" or what is wrong with the settings.
-std::string set_up_logs(const Settings& settings) {
-  set_log_json(settings.log_format == "json");
-  (void)set_log_level(settings.log_level);  // checked by its row
-  if (std::string error = set_log_file(settings.log_file); !error.empty()) {
-    return "log_file: cannot write " + settings.log_file + ": " + error;
-  }
-  const std::string error = set_log_levels(settings.log_levels);
-  return error.empty() ? error : "log_levels: " + error;
-}
-
-void reload(const CommandLine& command_line, const Settings& running, Daemon& daemon) {
-  auto settings = load_settings(command_line);
-  if (!settings) {
-    log_for("main")->warn("SIGHUP: the settings were not reloaded: {}", settings.error().line);
-    return;
-  }
-  if (const std::string error = set_up_logs(*settings); !error.empty()) {
-    log_for("main")->warn("SIGHUP: {}", error);
-  }
-  log_for("main")->info("SIGHUP: reloaded the settings; the log level is {}", settings->log_level);
-  for (const std::string_view name : changed_until_restart(running, *settings)) {
-    log_for("main")->warn("SIGHUP: {} has changed; restart the broker to apply it", name);
-  }
-  daemon.reload(*settings);
-}
-
-int fail(int status, const std::string& line) {
-  flush_logs();
-  std::fprintf(stderr, "tarrymq: %s\n", line.c_str());
-  return status;
-}
-
-int run(const CommandLine& command_line) {
+int run(const CommandLine& command_line, const SelfRestart& self) {
   block_signals();
   std::optional<StartWatch> watch(std::in_place);
   auto settings = load_settings(command_line);
@@ -109,29 +50,26 @@ int run(const CommandLine& command_line) {
     return fail(kExitRefused, error);
   raise_descriptor_limit();
   grow_descriptor_table();
+  if (has_cluster(*settings)) return run_cluster_node(command_line, *settings, self, watch);
+  if (const std::string error = cluster::check_standalone(posix_file_system(), settings->data_dir);
+      !error.empty())
+    return fail(kExitRefused, error);
   const ServiceManager manager = ServiceManager::from_environment();
 
   auto daemon = Daemon::start(*settings);
   watch.reset();
-  if (!daemon && stop_requested()) {
-    log_for("main")->info("the start was interrupted by a signal");
-    flush_logs();
-    return kExitWell;
-  }
+  if (!daemon && stop_requested()) return report_interrupted_start();
   if (!daemon) return fail(kExitRefused, daemon.error());
-  log_for("main")->info("tarrymq " TARRYMQ_VERSION " started: {}", (*daemon)->where());
-  std::printf("tarrymq " TARRYMQ_VERSION " ready: %s\n", (*daemon)->where().c_str());
-  std::fflush(stdout);
-  (void)manager.ready((*daemon)->where());  // nobody there: started by hand
+  announce_ready(manager, (*daemon)->where());
 
-  sigset_t awaited = signals({SIGTERM, SIGINT, SIGHUP});
+  sigset_t awaited = awaited_signals();
   for (;;) {
     timespec second{1, 0};
     int got = ::sigtimedwait(&awaited, nullptr, &second);
     if (got == SIGTERM || got == SIGINT) break;
     if (got == SIGHUP) {
       (void)manager.reloading();
-      reload(command_line, *settings, **daemon);
+      if (const auto read = reload_settings(command_line, *settings)) (*daemon)->reload(*read);
       (void)manager.ready((*daemon)->where());
     }
     (*daemon)->tick();
@@ -142,20 +80,25 @@ int run(const CommandLine& command_line) {
   log_for("main")->info("stopping");
   bool flushed = (*daemon)->stop();
   (*daemon).reset();
-  if (!flushed)
-    return fail(kExitFailed, "stopped, but some data could not be written to disk in time");
-  log_for("main")->info("stopped");
-  flush_logs();
-  return kExitWell;
+  return report_stop(flushed);
+}
+
+int run_on_stopped_node(const CommandLine& command_line) {
+  const auto settings = load_settings(command_line);
+  if (!settings) return fail(kExitRefused, settings.error().line);
+  return change_membership(command_line.action, *settings);
 }
 
 }  // namespace
 }  // namespace tarry
 
 int main(int argc, char** argv) {
+  const tarry::SelfRestart self(argv);
   auto command_line = tarry::read_command_line(argc, argv);
   using Action = tarry::CommandLine::Action;
-  if (command_line.action == Action::run) return tarry::run(command_line);
+  if (command_line.action == Action::run) return tarry::run(command_line, self);
+  if (command_line.action == Action::leave_cluster || command_line.action == Action::set_data_aside)
+    return tarry::run_on_stopped_node(command_line);
   bool well = command_line.action == Action::exit_well;
   std::fputs(command_line.output.c_str(), well ? stdout : stderr);
   return well ? tarry::kExitWell : tarry::kExitRefused;

@@ -56,6 +56,13 @@ TEST(CommandLine, VersionHelpAndTheFileGoToStdout) {
   EXPECT_EQ(read({"--print-config"}).output, render_settings_toml());
 }
 
+TEST(CommandLine, TheCommandsForAStoppedNodeExcludeEachOther) {
+  EXPECT_EQ(read({"--leave-cluster", "--data-dir", "d"}).action, Action::leave_cluster);
+  EXPECT_EQ(read({"--set-data-aside"}).action, Action::set_data_aside);
+  EXPECT_EQ(read({"--set-data-aside=false"}).action, Action::exit_badly);
+  EXPECT_EQ(read({"--leave-cluster", "--set-data-aside"}).action, Action::exit_badly);
+}
+
 TEST(CommandLine, SettingsComeFromTheFileThatIsNamed) {
   const std::string path = test::source_path("config/tarrymq.toml");
   auto line = read({"--config", path.c_str(), "--http-port", "1"});

@@ -50,5 +50,25 @@ TEST(SplitDescriptors, ARefusalNamesTheSmallestLimitThatWorks) {
   EXPECT_TRUE(split_descriptors({.limit = 392, .workers = 32}));
 }
 
+TEST(DescriptorBudget, ANodeOfAClusterStaysWithinTheLimitInBothRoles) {
+  for (const size_t limit : {400u, 1024u, 65'536u}) {
+    for (const size_t connections_max : {0u, 100u}) {
+      for (const bool tunnels : {false, true}) {
+        const auto budget = split_descriptors({.limit = limit,
+                                               .connections_max = connections_max,
+                                               .cluster = true,
+                                               .tunnels = tunnels});
+        ASSERT_TRUE(budget);
+        EXPECT_LE(budget->total(), limit);
+        EXPECT_GE(budget->passed_amqp_connections, 8u);
+        EXPECT_EQ(budget->tunnels >= budget->amqp_connections, tunnels);
+        const size_t fixed = 112 + budget->cluster_greetings + budget->database_files +
+                             budget->segment_files + budget->http_connections;
+        EXPECT_LE(fixed + 2 * budget->passed_amqp_connections, limit);
+      }
+    }
+  }
+}
+
 }  // namespace
 }  // namespace tarry

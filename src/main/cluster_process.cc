@@ -1,0 +1,373 @@
+#include "main/cluster_process.h"
+
+#include <unistd.h>
+
+#include <cstdio>
+#include <future>
+
+#include "main/daemon.h"
+#include "main/load_definitions.h"
+#include "main/machine_memory.h"
+#include "main/node_requests.h"
+#include "main/part_settings.h"
+#include "main/process_steps.h"
+#include "main/standby_ports.h"
+#include "tarrymq/cluster/etcd.h"
+#include "tarrymq/cluster/membership.h"
+#include "tarrymq/cluster/tcp_network.h"
+#include "tarrymq/runtime/cluster_settings.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/random_seed.h"
+
+namespace tarry {
+namespace {
+
+/// If the main thread needs longer than this for a restart, it probably waits for the disk.
+constexpr int64_t kRestartPatienceMs = 2000;
+
+/// The process around a node. It is a follower at first, and starts the daemon when the node is
+/// elected. The overrides of NodeHost run on the node's threads, and all else on the main thread.
+class ClusterProcess final : public cluster::NodeHost {
+ public:
+  ClusterProcess(const CommandLine& command_line, const Settings& settings, const SelfRestart& self)
+      : command_line_(command_line),
+        self_(self),
+        settings_(settings),
+        time_file_(posix_file_system(), settings.data_dir) {}
+  ~ClusterProcess() override { end_threads(); }
+
+  /// Returns "" or the error line.
+  std::string open();
+  int run();
+
+  Result<bool> holds_data() override {
+    return holds_broker_data(posix_file_system(), settings_.data_dir);
+  }
+  Result<std::unique_ptr<Replica>, ReplicaFailure> open_replica() override {
+    return tarry::open_replica(replica_options_, posix_file_system(), clock_);
+  }
+  Result<std::string, ReplicaFailure> set_data_aside() override {
+    return tarry::set_data_aside(posix_file_system(), replica_options_.data_dir);
+  }
+  void start_broker(std::function<void(Result<Started, std::string>)> done) override {
+    request([&](NodeRequests::Open& open) { open.start_broker = std::move(done); });
+  }
+  void set_broker_time(int64_t ahead_ns) override {
+    bool first = false;
+    requests_->change(
+        [&](NodeRequests::Open& open) { first = !std::exchange(open.time_ahead_ns, ahead_ns); });
+    if (first) requests_->wake();
+  }
+  void route_clients(const std::string& address) override { ports_.route(address); }
+  void block_publishers(bool blocked) override {
+    request([&](NodeRequests::Open& open) { open.block_publishers = blocked; });
+  }
+  void restart(const cluster::RestartNote& note, bool flush) override;
+  void fail(const std::string& line) override {
+    request([&](NodeRequests::Open& open) { open.failure = line; });
+  }
+  bool is_secret(std::string_view text) const override;
+
+ private:
+  void request(const std::function<void(NodeRequests::Open&)>& edit) {
+    requests_->change(edit);
+    requests_->wake();
+  }
+  std::string check_broker_settings() const;
+  std::string open_transport(const DescriptorBudget& budget);
+  cluster::NodeOptions node_options() const;
+  std::string where() const;
+  void promote(const NodeRequests::Open& open);
+  void reassure_service_manager();
+  void keep_clock_file(const NodeRequests::Open& open, bool force);
+  void reload();
+  /// Closes the clients, lets the broker write what it has if `flush` is set, and stops the node.
+  void leave(bool flush);
+  [[noreturn]] void execute_anew(const cluster::RestartNote& note);
+  /// Returns whether all data was written.
+  bool stop();
+  void end_threads();
+
+  const CommandLine& command_line_;
+  const SelfRestart& self_;
+  const Settings settings_;
+  const ServiceManager manager_ = ServiceManager::from_environment();
+  const SystemClock clock_;
+  ClusterSettings cluster_;
+  StoreOptions replica_options_;
+  BrokerTimeFile time_file_;
+  std::optional<Settings> reloaded_;
+  bool blocked_ = false;
+  std::atomic<bool> promoting_{false}, restarting_{false}, stopping_{false};
+  std::unique_ptr<NodeRequests> requests_;
+  cluster::ThreadExecutor rules_, disk_;
+  std::unique_ptr<cluster::Node> node_;
+  std::unique_ptr<Coordinator> etcd_;
+  std::unique_ptr<TcpNetwork> network_;
+  StandbyPorts ports_;
+  std::unique_ptr<Daemon> daemon_;
+};
+
+std::string ClusterProcess::open() {
+  auto cluster_settings = read_cluster_settings(settings_);
+  if (!cluster_settings) return cluster_settings.error().line;
+  cluster_ = std::move(*cluster_settings);
+  const MemoryBudget memory = split_memory(settings_, {machine_memory(), machine_cores()});
+  apply_memory_budget(memory);
+  const auto demand = descriptor_demand(settings_, memory);
+  if (!demand) return demand.error();
+  const auto budget = split_descriptors(*demand);
+  if (!budget) return budget.error();
+  replica_options_ = store_options(settings_, memory, *budget);
+  if (std::string error = check_broker_settings(); !error.empty()) return error;
+  auto requests = NodeRequests::open();
+  if (!requests) return requests.error();
+  requests_ = std::move(*requests);
+  if (std::string error = open_transport(*budget); !error.empty()) return error;
+
+  auto node = cluster::Node::open(node_options(), {*etcd_, *network_, *this, posix_file_system(),
+                                                   clock_, rules_, disk_, random_seed});
+  if (!node) return node.error();
+  node_ = std::move(*node);
+  ClientFrontOptions front;
+  front.credentials = network_->credentials();
+  front.node = cluster_.node;
+  return ports_.open(settings_, *budget, *node_, std::move(front));
+}
+
+/// A mistake that only a leader would notice should not wait for a failover.
+std::string ClusterProcess::check_broker_settings() const {
+  if (settings_.amqps_port != 0) {
+    if (const auto context = TlsContext::open(tls_settings(settings_), true); !context)
+      return "bad setting " + context.error();
+  }
+  if (settings_.load_definitions.empty()) return "";
+  const auto definitions = read_definitions_at(settings_.load_definitions);
+  return definitions ? "" : definitions.error();
+}
+
+std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
+  EtcdOptions etcd;
+  for (const std::string& url : cluster_.etcd_endpoints)
+    etcd.endpoints += (etcd.endpoints.empty() ? "" : ",") + url;
+  etcd.cluster_name = settings_.cluster_name;
+  etcd.user = settings_.etcd_user;
+  etcd.password = cluster_.etcd_password;
+  etcd.ca_file = settings_.etcd_ca_file;
+  auto coordinator = open_etcd(etcd);
+  if (!coordinator) return coordinator.error();
+  etcd_ = std::move(*coordinator);
+
+  TcpNetworkOptions tcp;
+  tcp.bind = host_and_port(cluster_.bind_host, cluster_.bind_port);
+  tcp.cluster_name = settings_.cluster_name;
+  tcp.secret = cluster_.secret;
+  if (settings_.cluster_tls) tcp.tls = tls_settings(settings_);
+  tcp.greetings_max = budget.cluster_greetings;
+  tcp.tunnels_max = budget.tunnels;
+  auto network = TcpNetwork::open(tcp);
+  if (!network) return network.error();
+  network_ = std::move(*network);
+  return "";
+}
+
+cluster::NodeOptions ClusterProcess::node_options() const {
+  cluster::NodeOptions options;
+  options.cluster = settings_.cluster_name;
+  options.node = cluster_.node;
+  options.address = cluster_.advertise;
+  options.version = TARRYMQ_VERSION;
+  options.data_dir = settings_.data_dir;
+  options.min_in_sync = static_cast<uint32_t>(settings_.cluster_min_in_sync);
+  options.lease_seconds = static_cast<int64_t>(settings_.cluster_lease_seconds);
+  options.follower_timeout_ms = static_cast<int64_t>(settings_.cluster_follower_timeout_ms);
+  options.syncs = replica_options_.durability == Durability::fsync;
+  options.boot_id = boot_time_now().id;
+  options.restart = self_.note();
+  return options;
+}
+
+std::string ClusterProcess::where() const {
+  return client_ports_text(settings_) + "cluster " +
+         host_and_port(cluster_.bind_host, cluster_.bind_port) + ", data " + settings_.data_dir;
+}
+
+bool ClusterProcess::is_secret(std::string_view text) const {
+  const std::string& secret = cluster_.secret;
+  size_t difference = text.size() ^ secret.size();
+  for (size_t i = 0; i < text.size(); ++i)
+    difference |= static_cast<unsigned char>(text[i] ^ secret[i % secret.size()]);
+  return difference == 0;
+}
+
+int ClusterProcess::run() {
+  announce_ready(manager_, where());
+  node_->start();
+  for (;;) {
+    const int signal = requests_->wait();
+    const NodeRequests::Open open = requests_->peek();
+    if (signal == SIGTERM || signal == SIGINT) return report_stop(stop());
+    if (open.failure) {
+      (void)stop();  // The failure is the more important news.
+      return tarry::fail(kExitRefused, *open.failure);
+    }
+    if (open.restart) {
+      if (signal == SIGHUP) ::kill(::getpid(), SIGHUP);  // The new process answers it.
+      leave(open.restart->flush);
+      execute_anew(open.restart->note);
+    }
+    if (signal == SIGHUP) reload();
+    if (open.start_broker) {
+      promote(open);
+    } else if (daemon_) {
+      if (std::exchange(blocked_, open.block_publishers) != open.block_publishers)
+        daemon_->block_publishers(blocked_, "too few nodes of the cluster are in sync");
+      daemon_->tick();
+    } else {
+      keep_clock_file(open, false);
+    }
+    if (!daemon_ || daemon_->responsive()) (void)manager_.alive();
+  }
+}
+
+void ClusterProcess::promote(const NodeRequests::Open& open) {
+  requests_->change([](NodeRequests::Open& rest) { rest.start_broker = nullptr; });
+  promoting_ = true;
+  reassure_service_manager();
+  std::optional<StartWatch> watch(std::in_place);
+  Daemon::Lead lead;
+  lead.control = node_.get();
+  lead.steady_clock = &clock_;
+  lead.time_ahead_ns = open.time_ahead_ns;
+  lead.interrupted = [this] { return restarting_.load(); };
+  auto daemon = Daemon::recover_to_lead(settings_, std::move(lead));
+  watch.reset();
+  promoting_ = false;
+  if (!daemon) {
+    if (!stop_requested()) open.start_broker(daemon.error());
+    return;
+  }
+  daemon_ = std::move(*daemon);
+  open.start_broker(Started{&daemon_->changes(), daemon_->time_ahead_ns()});
+  const std::string error = daemon_->serve_as_leader([this] { ports_.stop_listening(); });
+  if (!error.empty()) return fail(error);
+  if (reloaded_) daemon_->reload(*reloaded_);
+  const auto adopt = [this](PassedClient client) { daemon_->adopt(std::move(client)); };
+  ports_.release_clients(adopt);
+  network_->take_clients(adopt);
+  log_for("cluster")->info("this node now leads the cluster and serves clients");
+}
+
+/// Opening a large store can take longer than the service manager's watchdog allows.
+void ClusterProcess::reassure_service_manager() {
+  if (!promoting_) return;
+  (void)manager_.alive();
+  rules_.post_after(1000, [this] { reassure_service_manager(); });
+}
+
+/// A follower records the leader's time, for the case that it is elected after a restart.
+void ClusterProcess::keep_clock_file(const NodeRequests::Open& open, bool force) {
+  if (!open.time_ahead_ns) return;
+  time_file_.keep(SystemClock(offset_for_time_ahead(*open.time_ahead_ns)), force);
+}
+
+void ClusterProcess::reload() {
+  (void)manager_.reloading();
+  if (auto settings = reload_settings(command_line_, settings_)) {
+    reloaded_ = std::move(settings);
+    if (daemon_) daemon_->reload(*reloaded_);
+    ports_.reload(*reloaded_);
+    if (const auto read = network_->reload_tls(tls_settings(*reloaded_)); !read) {
+      log_for("main")->error("SIGHUP: the cluster port keeps its current certificates: {}",
+                             read.error());
+    }
+  }
+  (void)manager_.ready(where());
+}
+
+void ClusterProcess::restart(const cluster::RestartNote& note, bool flush) {
+  restarting_ = true;
+  request([&](NodeRequests::Open& open) { open.restart = {note, flush}; });
+  const auto flush_ms = static_cast<int64_t>(flush ? settings_.shutdown_timeout_ms : 0);
+  rules_.post_after(flush_ms + kRestartPatienceMs, [this, note] {
+    if (!stopping_) execute_anew(note);
+  });
+}
+
+void ClusterProcess::leave(bool flush) {
+  network_->take_clients(nullptr);
+  if (daemon_) {
+    ports_.close();
+    daemon_->close_clients();
+    if (flush) daemon_->flush_as_leader();
+  }
+  const auto stopped = std::make_shared<std::promise<void>>();
+  node_->stop([stopped] { stopped->set_value(); });
+  stopped->get_future().wait();
+  ports_.close();
+}
+
+/// The store is not closed first. To the new process it looks as if the old one had been killed.
+void ClusterProcess::execute_anew(const cluster::RestartNote& note) {
+  log_for("main")->info("restarting to follow the next leader");
+  flush_logs();
+  ::_exit(tarry::fail(kExitFailed, self_.execute(note)));
+}
+
+bool ClusterProcess::stop() {
+  stopping_ = true;
+  let_second_signal_kill();
+  (void)manager_.stopping();
+  log_for("main")->info("stopping");
+  leave(true);
+  end_threads();
+  if (!daemon_) keep_clock_file(requests_->peek(), true);
+  const bool flushed = !daemon_ || daemon_->stop();
+  daemon_.reset();
+  if (flushed) node_->record_clean_stop();
+  return flushed;
+}
+
+void ClusterProcess::end_threads() {
+  rules_.stop();
+  disk_.stop();
+  ports_.close();
+  network_.reset();
+  etcd_.reset();
+}
+
+}  // namespace
+
+int run_cluster_node(const CommandLine& command_line, const Settings& settings,
+                     const SelfRestart& self, std::optional<StartWatch>& watch) {
+  std::optional<ClusterProcess> process;
+  std::string error;
+  try {
+    error = process.emplace(command_line, settings, self).open();
+  } catch (const std::exception& thrown) {
+    error = refused_by_system(thrown);
+  }
+  watch.reset();
+  if (stop_requested()) return report_interrupted_start();
+  return error.empty() ? process->run() : fail(kExitRefused, error);
+}
+
+int change_membership(CommandLine::Action action, const Settings& settings) {
+  // The membership goes first, so that a node never counts as in sync without its data.
+  const auto left = cluster::leave_cluster(posix_file_system(), settings.data_dir);
+  if (!left) return fail(kExitRefused, left.error().line);
+  std::string line = *left;
+  if (action == CommandLine::Action::set_data_aside) {
+    const auto has_data = holds_broker_data(posix_file_system(), settings.data_dir);
+    line = "the data directory " + settings.data_dir + " holds no data";
+    if (!has_data || *has_data) {
+      const auto moved = set_data_aside(posix_file_system(), settings.data_dir);
+      if (!moved) return fail(kExitRefused, moved.error().text);
+      line = "the data was moved to " + *moved + "; delete it when you no longer need it";
+    }
+  }
+  std::printf("tarrymq: %s\n", line.c_str());
+  return kExitWell;
+}
+
+}  // namespace tarry

@@ -1,0 +1,91 @@
+#include "main/part_settings.h"
+
+#include <sys/resource.h>
+
+#include "tarrymq/runtime/cluster_settings.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+
+std::string host_and_port(const std::string& host, uint64_t port) {
+  bool ipv6 = host.find(':') != std::string::npos;
+  return (ipv6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
+}
+
+std::string client_ports_text(const Settings& settings) {
+  std::string text;
+  for (auto [name, port] : {std::pair{"amqp", settings.amqp_port},
+                            {"amqps", settings.amqps_port},
+                            {"http", settings.http_port},
+                            {"https", settings.https_port},
+                            {"metrics", settings.metrics_port}}) {
+    if (port != 0) text += name + (" " + host_and_port(settings.bind, port)) + ", ";
+  }
+  return text;
+}
+
+TlsSettings tls_settings(const Settings& settings) {
+  TlsSettings tls;
+  tls.cert = settings.tls_cert;
+  tls.key = settings.tls_key;
+  tls.ca = settings.tls_ca;
+  tls.sni_dir = settings.tls_sni_dir;
+  tls.min_version = settings.tls_min_version;
+  tls.ciphers = settings.tls_ciphers;
+  tls.ciphersuites = settings.tls_ciphersuites;
+  tls.verify = settings.tls_verify;
+  tls.user_from = settings.tls_user_from;
+  return tls;
+}
+
+Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,
+                                                        const MemoryBudget& memory) {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0)
+    return std::string("cannot read the limit of open files");
+  return DescriptorDemand{.limit = limit.rlim_cur,
+                          .cores = memory.workers,
+                          .workers = settings.workers,
+                          .connections_max = settings.connections_max,
+                          .http = settings.http_port != 0 || settings.https_port != 0,
+                          .metrics = settings.metrics_port != 0,
+                          .cluster = has_cluster(settings),
+                          .tunnels = has_cluster(settings) && settings.cluster_tls};
+}
+
+StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
+                           const DescriptorBudget& descriptors) {
+  StoreOptions options;
+  options.data_dir = settings.data_dir;
+  options.segment_files_max = descriptors.segment_files;
+  options.database_files_max = descriptors.database_files;
+  options.durability = settings.durability == "os" ? Durability::os : Durability::fsync;
+  options.tail_memory_bytes = memory.tail_memory_bytes;
+  options.parked_listed_max = static_cast<uint32_t>(memory.parked_listed_max);
+  options.disk_free_min_bytes = settings.disk_free_min_bytes;
+  options.record_memory_bytes = memory.record_bytes;
+  return options;
+}
+
+void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control) {
+  http.cluster = &control;
+  http.login_failure_delay_ms = static_cast<uint32_t>(settings.login_failure_delay_ms);
+  http.login_failures_per_minute = static_cast<uint32_t>(settings.login_failures_per_minute);
+  http.stop_patience_ms = kLeaderGoodbyeMs;
+}
+
+std::string refused_by_system(const std::exception& thrown) {
+  return std::string("cannot start: ") + thrown.what() +
+         "; check the limits on open files, threads and memory";
+}
+
+void reload_certificates(TlsContext& context, const char* listener, const Settings& settings) {
+  if (auto read = context.reload(tls_settings(settings)); !read) {
+    log_for("main")->error("SIGHUP: {} keeps its current certificates: {}", listener, read.error());
+  } else {
+    log_for("main")->info("SIGHUP: {} reloaded its certificates; they apply to new connections",
+                          listener);
+  }
+}
+
+}  // namespace tarry

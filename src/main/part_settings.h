@@ -1,0 +1,44 @@
+#pragma once
+
+#include <exception>
+#include <string>
+
+#include "main/descriptor_budget.h"
+#include "main/memory_budget.h"
+#include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/settings.h"
+#include "tarrymq/runtime/tls.h"
+#include "tarrymq/storage/store.h"
+
+// Translates the settings for the parts that both a broker and a follower have.
+
+namespace tarry {
+
+/// The next leader waits while this one closes its clients, so they get only this long.
+inline constexpr uint32_t kLeaderGoodbyeMs = 200;
+
+std::string host_and_port(const std::string& host, uint64_t port);
+
+/// Returns "amqp 127.0.0.1:5672, http 127.0.0.1:15672, " for the ports that are turned on.
+std::string client_ports_text(const Settings& settings);
+
+TlsSettings tls_settings(const Settings& settings);
+
+/// Reads the limit of open files. The error is a line for the operator.
+Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,
+                                                        const MemoryBudget& memory);
+
+StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
+                           const DescriptorBudget& descriptors);
+
+/// Lets an HTTP server show and command the cluster.
+void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control);
+
+/// Asio and std::thread throw when the system refuses them a descriptor or a thread. Returns the
+/// error line for that.
+std::string refused_by_system(const std::exception& thrown);
+
+/// Reads the certificates of a listener again after SIGHUP, and logs the outcome.
+void reload_certificates(TlsContext& context, const char* listener, const Settings& settings);
+
+}  // namespace tarry

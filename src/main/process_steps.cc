@@ -1,0 +1,93 @@
+#include "main/process_steps.h"
+
+#include <unistd.h>
+
+#include <cstdio>
+#include <initializer_list>
+
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/log_file.h"
+
+namespace tarry {
+namespace {
+
+sigset_t signals(std::initializer_list<int> numbers) {
+  sigset_t set;
+  sigemptyset(&set);
+  for (int number : numbers) sigaddset(&set, number);
+  return set;
+}
+
+}  // namespace
+
+sigset_t awaited_signals() { return signals({SIGTERM, SIGINT, SIGHUP}); }
+
+void block_signals() {
+  sigset_t set = awaited_signals();
+  ::pthread_sigmask(SIG_BLOCK, &set, nullptr);
+  ::signal(SIGPIPE, SIG_IGN);
+}
+
+void let_second_signal_kill() {
+  struct sigaction action {};
+  action.sa_handler = [](int) { ::_exit(kExitFailed); };
+  ::sigaction(SIGTERM, &action, nullptr);
+  ::sigaction(SIGINT, &action, nullptr);
+  sigset_t set = signals({SIGTERM, SIGINT});
+  ::pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
+}
+
+std::string set_up_logs(const Settings& settings) {
+  set_log_json(settings.log_format == "json");
+  (void)set_log_level(settings.log_level);  // checked by its row
+  if (std::string error = set_log_file(settings.log_file); !error.empty()) {
+    return "log_file: cannot write " + settings.log_file + ": " + error;
+  }
+  const std::string error = set_log_levels(settings.log_levels);
+  return error.empty() ? error : "log_levels: " + error;
+}
+
+std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running) {
+  auto settings = load_settings(command_line);
+  if (!settings) {
+    log_for("main")->warn("SIGHUP: the settings were not reloaded: {}", settings.error().line);
+    return std::nullopt;
+  }
+  if (const std::string error = set_up_logs(*settings); !error.empty()) {
+    log_for("main")->warn("SIGHUP: {}", error);
+  }
+  log_for("main")->info("SIGHUP: reloaded the settings; the log level is {}", settings->log_level);
+  for (const std::string_view name : changed_until_restart(running, *settings)) {
+    log_for("main")->warn("SIGHUP: {} has changed; restart the broker to apply it", name);
+  }
+  return std::move(*settings);
+}
+
+void announce_ready(const ServiceManager& manager, const std::string& where) {
+  log_for("main")->info("tarrymq " TARRYMQ_VERSION " started: {}", where);
+  std::printf("tarrymq " TARRYMQ_VERSION " ready: %s\n", where.c_str());
+  std::fflush(stdout);
+  (void)manager.ready(where);  // nobody there: started by hand
+}
+
+int fail(int status, const std::string& line) {
+  flush_logs();
+  std::fprintf(stderr, "tarrymq: %s\n", line.c_str());
+  return status;
+}
+
+int report_interrupted_start() {
+  log_for("main")->info("the start was interrupted by a signal");
+  flush_logs();
+  return kExitWell;
+}
+
+int report_stop(bool flushed) {
+  if (!flushed)
+    return fail(kExitFailed, "stopped, but some data could not be written to disk in time");
+  log_for("main")->info("stopped");
+  flush_logs();
+  return kExitWell;
+}
+
+}  // namespace tarry

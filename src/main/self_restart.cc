@@ -1,0 +1,74 @@
+#include "main/self_restart.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <iomanip>
+#include <sstream>
+#include <system_error>
+
+namespace tarry {
+namespace {
+
+/// It does not begin with TARRYMQ_, because it is not a setting.
+constexpr char kRestartVariable[] = "TARRY_RESTART";
+constexpr int kInheritedDescriptorMax = 255;
+
+void close_descriptors_except(const std::vector<int>& kept) {
+  for (int fd = STDERR_FILENO + 1; fd <= kInheritedDescriptorMax; ++fd) {
+    if (std::find(kept.begin(), kept.end(), fd) == kept.end()) ::close(fd);
+  }
+  if (::syscall(SYS_close_range, kInheritedDescriptorMax + 1, ~0U, 0) == 0) return;
+  rlimit limit{};  // Linux has that call only since 5.9.
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+  for (rlim_t fd = kInheritedDescriptorMax + 1; fd < limit.rlim_cur; ++fd)
+    ::close(static_cast<int>(fd));
+}
+
+}  // namespace
+
+SelfRestart::SelfRestart(char** argv) : argv_(argv) {
+  const char* left = ::getenv(kRestartVariable);
+  std::istringstream in(left != nullptr ? left : "");
+  pid_t pid = 0;
+  cluster::RestartNote note;
+  in >> pid >> std::quoted(name_) >> note.hold_back_ms >> note.setbacks >>
+      std::quoted(note.start_error);
+  if (in && pid == ::getpid()) {
+    note_ = std::move(note);
+    for (int fd = 0; in >> fd;) inherited_.push_back(fd);
+    close_descriptors_except(inherited_);
+    ::prctl(PR_SET_NAME, name_.c_str());  // It would be "exe" otherwise.
+  } else {
+    char name[17] = "";
+    ::prctl(PR_GET_NAME, name);
+    name_ = name;
+    for (int fd = STDERR_FILENO + 1; fd <= kInheritedDescriptorMax; ++fd) {
+      if (::fcntl(fd, F_GETFD) >= 0) inherited_.push_back(fd);
+    }
+  }
+  ::unsetenv(kRestartVariable);
+}
+
+std::string SelfRestart::execute(const cluster::RestartNote& note) const {
+  std::ostringstream out;
+  out << kRestartVariable << '=' << ::getpid() << ' ' << std::quoted(name_) << ' '
+      << note.hold_back_ms << ' ' << note.setbacks << ' '
+      << std::quoted(std::string(note.start_error.c_str()).substr(0, 2000));
+  for (int fd : inherited_) out << ' ' << fd;
+  std::string variable = out.str();
+  std::vector<char*> environment{variable.data()};
+  for (char** at = environ; *at != nullptr; ++at) environment.push_back(*at);
+  environment.push_back(nullptr);
+  ::execve("/proc/self/exe", argv_, environment.data());
+  ::execvpe(argv_[0], argv_, environment.data());  // for a system without /proc
+  return "cannot start the program anew: " + std::generic_category().message(errno);
+}
+
+}  // namespace tarry
