@@ -85,23 +85,21 @@ std::string check_standalone(FileSystem& files, const std::string& data_dir) {
       data_dir, (*record)->node, (*record)->cluster);
 }
 
-Result<std::string, MembershipError> leave_cluster(FileSystem& files, const std::string& data_dir) {
+Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& data_dir) {
   if (const auto status = files.status(data_dir); !status) {
-    return MembershipError{"cannot open the data directory " + data_dir + ": " +
-                           status.error().message()};
+    return "cannot open the data directory " + data_dir + ": " + status.error().message();
   }
   std::unique_ptr<FileLock> member_lock, store_lock;
   std::string line = take_lock(files, data_dir, "lock", store_lock);
-  if (!line.empty()) return MembershipError{line};
+  if (!line.empty()) return line;
   const std::string path = member_path(data_dir);
-  if (files.status(path).error() == boost::system::errc::no_such_file_or_directory)
-    return "the data directory " + data_dir + " does not belong to a cluster";
+  if (files.status(path).error() == boost::system::errc::no_such_file_or_directory) return false;
   line = take_lock(files, data_dir, "member.lock", member_lock);
-  if (!line.empty()) return MembershipError{line};
+  if (!line.empty()) return line;
   FileError error = files.unlink(path);
   if (!error) error = files.sync_directory(data_dir);
-  if (error) return MembershipError{"cannot remove " + path + ": " + error.message()};
-  return "the data directory " + data_dir + " no longer belongs to a cluster";
+  if (error) return "cannot remove " + path + ": " + error.message();
+  return true;
 }
 
 std::string MemberFile::open() {

@@ -74,9 +74,9 @@ struct NodeRecord {
 
 /// The content of the member file.
 struct MemberRecord {
+  StateVersion seen;  // the newest that this node has read
   std::string cluster, node, token;
   std::string cluster_id;  // "" until the node has joined
-  StateVersion seen;       // the newest that this node has read
   /// The boot in which the node acknowledged data without syncing it, or "" after a clean stop.
   std::string unsynced_boot_id;
   uint64_t data_epoch = 0, data_time_ms = 0;

@@ -9,8 +9,8 @@ namespace tarry::cluster {
 
 /// How a cluster that cannot elect a leader goes on.
 struct RecoveryPlan {
+  ClusterState state;  // in which only `node` is in sync
   std::string node;    // the running node with the newest data
-  ClusterState state;  // in which only that node is in sync
   std::string loss;    // sentences that say what may be lost
 };
 

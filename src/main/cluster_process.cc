@@ -355,8 +355,9 @@ int run_cluster_node(const CommandLine& command_line, const Settings& settings,
 int change_membership(CommandLine::Action action, const Settings& settings) {
   // The membership goes first, so that a node never counts as in sync without its data.
   const auto left = cluster::leave_cluster(posix_file_system(), settings.data_dir);
-  if (!left) return fail(kExitRefused, left.error().line);
-  std::string line = *left;
+  if (!left) return fail(kExitRefused, left.error());
+  std::string line = "the data directory " + settings.data_dir +
+                     (*left ? " no longer belongs to a cluster" : " does not belong to a cluster");
   if (action == CommandLine::Action::set_data_aside) {
     const auto has_data = holds_broker_data(posix_file_system(), settings.data_dir);
     line = "the data directory " + settings.data_dir + " holds no data";

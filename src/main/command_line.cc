@@ -50,12 +50,13 @@ CommandLine read_command_line(int argc, const char* const* argv) {
       ->type_name("FILE");
   bool print_config = false;
   app.add_flag("--print-config", print_config, "Print a settings file with all defaults and exit");
+  bool leaves = false, sets_aside = false;
   CLI::Option* leave = app.add_flag(
-      "--leave-cluster",
+      "--leave-cluster", leaves,
       "Make the data directory of a stopped cluster node an ordinary one with the same data, and "
       "exit");
   CLI::Option* aside = app.add_flag(
-      "--set-data-aside",
+      "--set-data-aside", sets_aside,
       "Move the data of a stopped broker into the subdirectory set-aside, so that it can join a "
       "cluster as a new node, and exit");
   leave->excludes(aside)->disable_flag_override();
@@ -80,8 +81,8 @@ CommandLine read_command_line(int argc, const char* const* argv) {
     result.output = well ? out.str() : "tarrymq: " + first_line(err.str()) + "\n";
     return result;
   }
-  if (leave->count() > 0) result.action = CommandLine::Action::leave_cluster;
-  if (aside->count() > 0) result.action = CommandLine::Action::set_data_aside;
+  if (leaves) result.action = CommandLine::Action::leave_cluster;
+  if (sets_aside) result.action = CommandLine::Action::set_data_aside;
   if (print_config) {
     result.action = CommandLine::Action::exit_well;
     result.output = render_settings_toml();

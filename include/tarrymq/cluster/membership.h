@@ -13,12 +13,8 @@ namespace tarry::cluster {
 /// Returns "" if a broker without cluster settings may use the directory, or the reason why not.
 std::string check_standalone(FileSystem& files, const std::string& data_dir);
 
-struct MembershipError {
-  std::string line;
-};
-
-/// Makes a member's directory an ordinary one with the same data, and says what it has done. It
-/// fails while a broker uses the directory.
-Result<std::string, MembershipError> leave_cluster(FileSystem& files, const std::string& data_dir);
+/// Makes a member's directory an ordinary one with the same data, and reports whether it was a
+/// member's. It fails while a broker uses the directory.
+Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& data_dir);
 
 }  // namespace tarry::cluster

@@ -212,7 +212,7 @@ TEST_F(ClusterNode, UnknownFieldsOfTheStateAreKept) {
 TEST_F(ClusterNode, TheMemberFileBindsADirectoryToItsNode) {
   form(sim, "ab");
   FileSystem& files = *sim["b"].files;
-  EXPECT_THAT(leave_cluster(files, "/data").error().line, HasSubstr("in use"));
+  EXPECT_THAT(leave_cluster(files, "/data").error(), HasSubstr("in use"));
   sim.kill("b");
   EXPECT_THAT(check_standalone(files, "/data"), HasSubstr("belongs to node b of the cluster test"));
   sim["b"].options.node = "other";
@@ -221,7 +221,7 @@ TEST_F(ClusterNode, TheMemberFileBindsADirectoryToItsNode) {
   sim["b"].files->flip_byte("/data/member", 20);
   sim.start("b");
   EXPECT_THAT(sim["b"].exit_line, HasSubstr("/data/member is damaged"));
-  EXPECT_THAT(*leave_cluster(files, "/data"), HasSubstr("no longer belongs"));
+  EXPECT_TRUE(*leave_cluster(files, "/data"));
   EXPECT_EQ(check_standalone(files, "/data"), "");
 }
 
