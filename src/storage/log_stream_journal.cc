@@ -55,21 +55,33 @@ void LogStream::overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes) 
 }
 
 FileError LogStream::cut(uint64_t offset, Journal& journal) {
+  const auto shorten = [this](const Part& part, uint64_t size_bytes) -> FileError {
+    if (!part.on_disk) return {};
+    const auto file =
+        files_.open(part_name(base_, header_.ack_log, part.index), FileSystem::Open::write);
+    if (!file) return file.error();
+    const auto size = (*file)->size();
+    if (!size || *size <= size_bytes) return size.error();
+    const FileError error = (*file)->truncate(size_bytes);
+    return error ? error : (*file)->sync_data();
+  };
   cached_.clear();
   size_t kept = parts_.size();
   while (kept > 1 && parts_[kept - 1].start > offset) --kept;
-  // The void bytes of this part would count again once the later parts are gone.
-  if (const Part& last = parts_[kept - 1]; last.on_disk) {
-    const auto file =
-        files_.open(part_name(base_, header_.ack_log, last.index), FileSystem::Open::write);
-    if (!file) return file.error();
-    const auto size = (*file)->size();
-    if (!size) return size.error();
-    if (*size > offset) {
-      if (FileError error = (*file)->truncate(offset)) return error;
-      if (FileError error = (*file)->sync_data()) return error;
-    }
+  end_ = durable_end_ = offset;
+  // A footer vouches for the bytes before it, so it has to go before any of them. An unfinished
+  // write-back may have put it into the file as well.
+  const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset);
+  if (on_disk_ && slice.sealed && !slice.empty()) {
+    if (FileError error = shorten(parts_.back(), slice.end() - 1)) return error;
+    cut_in(journal);
+    if (FileError error = journal.commit()) return error;
+  } else if (FileError error =
+                 kept < parts_.size() ? shorten(parts_.back(), kFileHeaderBytes) : FileError{}) {
+    return error;
   }
+  // The void bytes of this part would count again once the later parts are gone.
+  if (FileError error = shorten(parts_[kept - 1], offset)) return error;
   while (parts_.size() > kept) {
     FileError error = files_.unlink(part_name(base_, header_.ack_log, parts_.back().index));
     if (!error) error = files_.sync_directory(base_.substr(0, base_.rfind('/')));
@@ -80,7 +92,6 @@ FileError LogStream::cut(uint64_t offset, Journal& journal) {
   if (std::exchange(written_over_, false)) pool_->forget_end(part_name(base_, header_.ack_log, 0));
   part_created_ = parts_.back().on_disk;
   ends_here_ = false;
-  end_ = durable_end_ = offset;
   if (in_journal()) cut_in(journal);
   return {};
 }
