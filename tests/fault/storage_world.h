@@ -60,6 +60,7 @@ class StorageWorld {
     auto store = open_manual_store(options, fs_);
     if (!store) return false;
     store_ = std::move(*store);
+    on_opened(*store_);
     if (segment_bytes) store_->impl().segment_bytes(segment_bytes, segment_bytes);
     shard_ = std::make_unique<Shard>(ShardId{1}, clock_);
     store_shard_ = std::make_unique<StoreShard>(*store_, *shard_);
@@ -80,6 +81,7 @@ class StorageWorld {
     return true;
   }
   void stop() {
+    before_stop();
     for (auto& log : logs_) log.reset();
     store_shard_.reset();
     store_.reset();
@@ -111,6 +113,7 @@ class StorageWorld {
     for (int i = 0; i < 6 && !done && !crashed(); ++i) {
       turn();
       round(false);
+      after_commit_round();
       turn();
     }
     if (!done) {
@@ -353,6 +356,9 @@ class StorageWorld {
   uint32_t segment_bytes = 0;  // of all; 0: as they are
   Durability durability = Durability::fsync;
   JournalSizes journal = kNoJournal;
+  // A cluster takes part through these.
+  std::function<void(Store&)> on_opened = [](Store&) {};
+  std::function<void()> after_commit_round = [] {}, before_stop = [] {};
 
  private:
   FaultyFileSystem& fs_;

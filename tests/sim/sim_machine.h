@@ -49,7 +49,7 @@ class Machine {
   }
 
   /// False: it crashed meanwhile.
-  bool start(MachineLimits limits = {}) {
+  bool start(MachineLimits limits = {}, const std::function<void(Store&)>& on_opened = nullptr) {
     StoreOptions options;
     options.defer_writing = true;
     options.data_dir = "/d";
@@ -58,6 +58,7 @@ class Machine {
     auto store = open_manual_store(options, *disk_.files);
     if (!store) return false;
     store_ = std::move(*store);
+    if (on_opened) on_opened(*store_);
     auto run = [impl = &store_->impl()](Task task) { impl->store_thread.run(std::move(task)); };
     auto definitions = std::make_unique<SimDefinitionStore>(disk_.definitions, run);
     definitions_ = definitions.get();

@@ -1,0 +1,533 @@
+// A leader's store and two followers' under crashes, errors and damage. The rows are those of
+// tests/cluster/README.md.
+#include <cstdlib>
+#include <random>
+
+#include "fault/cluster_world.h"
+#include "storage/journal_snapshot.h"
+#include "storage/record_scanner.h"
+
+namespace tarry {
+namespace {
+
+using PowerCut = FaultyFileSystem::Survives;
+using testing::HasSubstr;
+using testing::IsEmpty;
+using testing::Not;
+
+/// Says whether everything that the leader has taken so far has passed.
+class PassWatch {
+ public:
+  explicit PassWatch(ClusterWorld& world) : world_(world) {
+    world.leader().shard_store().when_durable([passed = passed_] { *passed = true; });
+  }
+  bool passed() {
+    for (int i = 0; i < 3; ++i) {
+      world_.leader().turn();
+      world_.run();
+    }
+    return *passed_;
+  }
+
+ private:
+  ClusterWorld& world_;
+  const std::shared_ptr<bool> passed_ = std::make_shared<bool>(false);
+};
+
+FileError fail_with(boost::system::errc::errc_t error) { return make_error_code(error); }
+
+/// Runs `work`, and checks the node's disk as a power cut before each of its calls would leave it.
+void expect_promises_kept_throughout(ClusterWorld& world, size_t node,
+                                     const std::function<void()>& work) {
+  std::vector<std::unique_ptr<FaultyFileSystem>> disks;
+  world.files[node].clone_before_each_call([&](auto disk) { disks.push_back(std::move(disk)); });
+  work();
+  world.files[node].clone_before_each_call({});
+  EXPECT_THAT(disks, Not(IsEmpty()));
+  for (size_t call = 0; call < disks.size() && !testing::Test::HasFailure(); ++call) {
+    for (const PowerCut how : FaultyFileSystem::kAllWays) {
+      SCOPED_TRACE(testing::Message() << "call " << call << ", way " << static_cast<int>(how));
+      world.expect_promises_kept(*disks[call], how, static_cast<uint32_t>(call));
+    }
+  }
+}
+
+class Replication : public testing::TestWithParam<JournalSizes> {};
+INSTANTIATE_TEST_SUITE_P(Journals, Replication, testing::Values(kNoJournal, kTinyJournal),
+                         [](const auto& one) { return one.index == 0 ? "Files" : "Journal"; });
+
+TEST_P(Replication, AConfirmWaitsForEveryAwaitedFollower) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  world.commit();
+  world.follower(2).disconnect();
+  world.publish();
+  PassWatch watch(world);
+  EXPECT_FALSE(watch.passed());
+  world.clock.advance_ms(700);
+  EXPECT_EQ(world.source().progress(ClusterWorld::name(1)).lag_bytes, 0u);
+  EXPECT_EQ(world.source().progress(ClusterWorld::name(2)).lag_ms, 700);
+  EXPECT_EQ(world.source().stalled_ms(), 700);
+  (void)world.source().wait_for({ClusterWorld::name(1)}, true);
+  EXPECT_FALSE(watch.passed());
+  world.wait_for_all_but(2);
+  EXPECT_TRUE(watch.passed());
+}
+
+TEST_P(Replication, WhatANewLeaderFindsHasNotPassed) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  world.commit();
+  world.cut_power(0, PowerCut::nothing);
+  world.lead(1);
+  PassWatch watch(world);
+  world.rejoin(2);
+  EXPECT_FALSE(watch.passed());
+  world.rejoin(0);
+  EXPECT_TRUE(watch.passed());
+}
+
+TEST_P(Replication, AFailoverSendsOnlyTheFooter) {
+  ClusterWorld world(GetParam(), 1u << 20);
+  world.publish(500);
+  world.commit();
+  world.fail_over_to(1);
+  world.commit();
+  EXPECT_LT(world.source().progress(ClusterWorld::name(2)).copied_bytes, 200u);
+  world.expect_equal_stores();
+}
+
+TEST_P(Replication, Row03_ATailThatTheNewLeaderLacksIsCut) {
+  ClusterWorld world(GetParam());
+  world.publish(5);
+  world.commit();
+  world.publish(40);
+  world.write_locally();
+  ASSERT_NE(world.digest(0), world.digest(1));
+  world.fail_over_to(1);
+  world.commit();
+  world.expect_equal_stores();
+  EXPECT_THAT(world.digest(0), testing::ElementsAre(HasSubstr(": 5 messages")));
+}
+
+TEST_P(Replication, Row04_DifferentEventsAtTheSameOffsetAreReplaced) {
+  ClusterWorld world(GetParam());
+  world.publish(6);
+  world.commit();
+  (void)world.leader().deliver();
+  world.leader().settle(world.leader().deliver());
+  world.write_locally();
+  world.cut_power(0, PowerCut::nothing);
+  world.lead(1);
+  world.wait_for_all_but(0);
+  world.rejoin(2);
+  for (int i = 0; i < 2; ++i) (void)world.leader().deliver();
+  world.leader().settle(world.leader().deliver());
+  world.commit();
+  world.rejoin(0);
+  world.wait_for_all_but(1);
+  world.expect_equal_stores();
+  world.expect_promises_kept(world.files[0], PowerCut::nothing);
+}
+
+TEST_P(Replication, Row20_AFollowerWithAFullDiskSaysSoAndGoesOnByItself) {
+  ClusterWorld world(GetParam());
+  world.publish(30);
+  world.commit();
+  world.files[2].set_fault([](const std::string& kind, const std::string&) {
+    return kind == "write" ? fail_with(boost::system::errc::no_space_on_device) : FileError{};
+  });
+  world.publish(30);
+  EXPECT_FALSE(PassWatch(world).passed());
+  const FollowerProgress troubled = world.source().progress(ClusterWorld::name(2));
+  EXPECT_TRUE(troubled.connected);
+  EXPECT_THAT(troubled.trouble, HasSubstr("No space left"));
+  world.wait_for_all_but(2);
+  for (int i = 0; i < 45; ++i) world.leader().settle(world.leader().deliver());
+  world.commit();
+  world.files[2].set_fault({});
+  world.run(1000);
+  EXPECT_EQ(world.source().progress(ClusterWorld::name(2)).trouble, "");
+  world.expect_equal_stores();
+}
+
+TEST_P(Replication, Row23_AFailedSyncOnAFollowerDelaysItsAcknowledgement) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  world.commit();
+  int failures = 1;
+  world.files[2].set_fault([&](const std::string& kind, const std::string&) {
+    return kind == "sync" && failures-- > 0 ? fail_with(boost::system::errc::io_error)
+                                            : FileError{};
+  });
+  world.publish(10);
+  EXPECT_TRUE(PassWatch(world).passed());
+  EXPECT_LT(failures, 0);
+  world.commit();
+  world.expect_promises_kept(world.files[2], PowerCut::nothing);
+  world.files[2].set_fault({});
+  world.publish(4);
+  world.write_locally();
+  world.follower(2).exchange();
+  world.fail_over_to(1);  // The cut has to cope with the new part.
+  world.commit();
+  world.expect_equal_stores();
+}
+
+TEST_P(Replication, Row27_ASegmentMayBeRemovedAtAnyStepOfItsCopy) {
+  for (int steps = 0; steps < 12; ++steps) {
+    ClusterWorld world(GetParam());
+    world.follower(2).disconnect();
+    world.wait_for_all_but(2);
+    world.publish(60);
+    world.commit();
+    world.rejoin(2);
+    for (int i = 0; i < steps; ++i) {
+      (void)(world.follower(2).deliver_up() || world.follower(2).step_leader());
+      world.leader().round();
+    }
+    for (int i = 0; i < 50; ++i) world.leader().settle(world.leader().deliver());
+    world.publish(30);
+    world.write_locally();
+    world.wait_for_all_but(0);
+    world.commit();
+    world.expect_equal_stores();
+    world.expect_promises_kept(world.files[2], PowerCut::nothing);
+  }
+}
+
+TEST_P(Replication, Row28_NoConfirmWaitsForACopyAndItsRateIsLimited) {
+  FaultyFileSystem leader_files, follower_files;
+  ManualClock clock;
+  StorageWorld leader(leader_files);
+  TestFollower follower(follower_files, "new");
+  ChangeSource* source = nullptr;
+  leader.journal = GetParam();
+  leader.body_bytes = 100'000;
+  leader.on_opened = [&](Store& store) {
+    source = &replicate(store, {.clock = &clock, .copy_bytes_per_s = 1'000'000});
+  };
+  ASSERT_TRUE(leader.start());
+  (void)source->wait_for({}, false);
+  for (uint32_t id = 1; id <= 50; ++id) ASSERT_TRUE(leader.append(id));
+  ASSERT_TRUE(leader.commit());
+  ASSERT_TRUE(follower.open(GetParam()));
+  follower.connect(*source);
+  leader.body_bytes = 10;
+  int64_t ms = 0;
+  for (uint32_t id = 51; !source->progress("new").live && ms < 60'000; ms += 100, ++id) {
+    ASSERT_TRUE(leader.append(id));
+    ASSERT_TRUE(leader.commit());
+    follower.exchange(100);
+    clock.advance_ms(100);
+  }
+  EXPECT_THAT(ms, testing::AllOf(testing::Ge(4000), testing::Le(7000)));
+  follower.close();
+}
+
+TEST_P(Replication, Row29_AnInterruptedCopyGoesOnWhereItStopped) {
+  ClusterWorld world(GetParam(), 1u << 20);
+  world.follower(2).disconnect();
+  world.wait_for_all_but(2);
+  world.leader().body_bytes = 50'000;
+  world.publish(100);
+  world.commit();
+  world.rejoin(2);
+  const auto copied = [&] { return world.source().progress(ClusterWorld::name(2)).copied_bytes; };
+  for (int i = 0; i < 100 && copied() < 4'400'000; ++i) {
+    (void)(world.follower(2).deliver_up() || world.follower(2).step_leader());
+    while (world.follower(2).deliver_down()) world.follower(2).work(200);
+    world.follower(2).work(200);
+    world.leader().round();
+  }
+  ASSERT_FALSE(world.source().progress(ClusterWorld::name(2)).live);
+  world.cut_power(2, PowerCut::nothing);
+  world.rejoin(2);
+  world.expect_equal_stores();
+  EXPECT_THAT(copied(), testing::AllOf(testing::Ge(5'000'000u), testing::Le(5'100'000u)));
+}
+
+TEST_P(Replication, Row30_AFollowerThatIsCutAndFilledNeverLacksWhatWasConfirmed) {
+  ClusterWorld world(GetParam());
+  world.publish(25);
+  world.leader().park(world.leader().deliver(), 5000, 1);
+  world.leader().settle(world.leader().deliver());
+  world.commit();
+  world.leader().park(world.leader().deliver(), 5000, 1);
+  world.publish(25);
+  world.write_locally();
+  world.follower(2).exchange();  // It is ahead of the next leader.
+  world.fail_over_to(1);
+  world.leader().settle(world.leader().deliver());
+  world.publish(5);
+  world.write_locally();
+  expect_promises_kept_throughout(world, 2, [&] { world.run(); });
+  world.commit();
+  world.expect_equal_stores();
+}
+
+TEST_P(Replication, Row31_AFooterNeverVouchesForRecordsThatWereLost) {
+  for (const size_t node : {0u, 2u}) {
+    ClusterWorld world(GetParam());
+    world.publish(2);
+    world.commit();
+    std::vector<std::unique_ptr<FaultyFileSystem>> disks;
+    world.files[node].clone_before_each_call([&](auto disk) { disks.push_back(std::move(disk)); });
+    for (int i = 0; i < 3; ++i) {
+      world.publish(8);
+      world.leader().turn();
+      world.leader().turn(25);
+      world.leader().round(false);
+      world.follower(2).exchange();
+    }
+    world.commit();
+    world.run();
+    world.files[node].clone_before_each_call({});
+    for (const auto& disk : disks) {
+      disk->reboot(PowerCut::last_writes, 1);
+      const JournalSnapshot journal(*disk, "/d");
+      SegmentSurvey survey(*disk, "/d", journal.index(), !journal.damage().empty());
+      const auto segments = survey.run();
+      ASSERT_TRUE(segments);
+      for (const SurveyedSegment& segment : *segments) {
+        StreamReader reader = survey.reader(segment, false);
+        const uint32_t end = segment.extent.records_end;
+        RecordScanner scanner(reader, end, checksum_seed(segment.extent.incarnation));
+        for (uint32_t at = kFileHeaderBytes; at < end;)
+          ASSERT_NE(at = end_of_intact(scanner, at, end), 0u);
+      }
+    }
+  }
+}
+
+TEST_P(Replication, Row32_AnyNodeHasEverythingAfterACommonPowerCut) {
+  for (const size_t node : {0u, 2u}) {
+    ClusterWorld world(GetParam());
+    world.publish(20);
+    world.publish_in_body_file();
+    world.leader().requeue(world.leader().deliver(), 2);
+    world.commit();
+    for (int i = 0; i < 18; ++i) world.leader().settle(world.leader().deliver());
+    world.publish(20);
+    world.publish_in_body_file();
+    expect_promises_kept_throughout(world, node, [&] { EXPECT_TRUE(PassWatch(world).passed()); });
+    world.commit();
+    for (const PowerCut how : FaultyFileSystem::kAllWays)
+      world.expect_promises_kept(world.files[node], how);
+  }
+}
+
+TEST_P(Replication, Row38_AnAcknowledgementThatOnlyTheLeaderHadIsForgotten) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  const StorageWorld::Out first = world.leader().deliver(), second = world.leader().deliver();
+  world.leader().settle(first);
+  world.commit();
+  world.leader().settle(second);
+  world.write_locally();
+  world.fail_over_to(1);
+  Fetched again;
+  ASSERT_EQ(world.leader().peek(again), Fetch::ok);
+  EXPECT_EQ(world.leader().id_of(again), second.id);
+  EXPECT_TRUE(again.redelivered);
+}
+
+TEST_P(Replication, ABodyThatWasBegunBeforeTheFollowerCameIsSentWhole) {
+  ClusterWorld world(GetParam());
+  const std::string text = world.leader().body(1);
+  const auto body = world.begin_body(text.size());
+  ASSERT_EQ(body->write_now(as_bytes(text).first(7)), "");
+  world.rejoin(2);
+  world.run();
+  ASSERT_TRUE(world.source().progress(ClusterWorld::name(2)).live);
+  world.finish_body(*body, 1, 7);
+  world.commit();
+  world.expect_promises_kept(world.files[2], PowerCut::nothing);
+  world.expect_equal_stores();
+}
+
+TEST_P(Replication, AFollowerGivesTheSpaceOfSettledMessagesBack) {
+  ClusterWorld world(GetParam(), 100'000);
+  world.leader().body_bytes = 2000;
+  world.publish(60);
+  world.publish_in_body_file();
+  world.commit();
+  (void)world.leader().deliver();  // It keeps the first segment.
+  for (int i = 0; i < 60; ++i) world.leader().settle(world.leader().deliver());
+  for (int i = 0; i < 6; ++i) {
+    world.commit();
+    world.leader().pass_time(250);
+    world.run(500);
+  }
+  EXPECT_GT(world.files[2].bytes_punched(), 50'000u);
+  EXPECT_THAT(world.paths(2, "/bodies/"), IsEmpty());
+  world.expect_equal_stores();
+  world.leader().delete_log(0);
+  world.write_locally();
+  world.run();
+  EXPECT_THAT(world.paths(2, ".seg"), IsEmpty());
+}
+
+TEST(ReplicationDamage, ACopyGoesOnInsideARangeThatTheLeaderHasCompacted) {
+  ClusterWorld world(kNoJournal, 100'000);
+  world.leader().body_bytes = 2000;
+  world.publish(20);
+  world.commit();
+  world.follower(2).disconnect();
+  world.wait_for_all_but(2);
+  world.publish(40);
+  world.commit();
+  (void)world.leader().deliver();
+  for (int i = 0; i < 50; ++i) world.leader().settle(world.leader().deliver());
+  for (int i = 0; i < 6; ++i) {
+    world.commit();
+    world.leader().pass_time(250);
+  }
+  ASSERT_GT(world.files[0].bytes_punched(), 0u);
+  world.rejoin(2);
+  world.expect_equal_stores();
+}
+
+TEST(ReplicationDamage, ADamagedFollowerIsRepairedInPlace) {
+  struct Flip {
+    const char* file = "";
+    uint64_t offset = 0;
+  };
+  for (const Flip flip : {Flip{".seg", 20}, Flip{".seg", 300}, Flip{".seg", 1500}, Flip{".ack", 80},
+                          Flip{"/bodies/", 10}}) {
+    for (const bool while_running : {false, true}) {
+      SCOPED_TRACE(testing::Message() << flip.file << " " << flip.offset << " " << while_running);
+      ClusterWorld world(kNoJournal);
+      world.publish(30);
+      world.publish_in_body_file();
+      world.commit();
+      world.leader().park(world.leader().deliver(), 5000, 1);
+      world.commit();
+      world.run();
+      // A running follower verifies the records and events, and a start also the headers and
+      // footers.
+      if (while_running && (flip.offset == 20 || flip.offset == 1500)) continue;
+      if (!while_running) world.follower(2).close();
+      world.files[2].flip_byte(world.paths(2, flip.file).front(), flip.offset);
+      if (!while_running) world.rejoin(2);
+      world.follower(2).work(int64_t{25} * 3'600'000);
+      world.expect_equal_stores();
+      EXPECT_FALSE(world.follower(2).replica->status().damaged);
+      world.expect_promises_kept(world.files[2], PowerCut::nothing);
+    }
+  }
+}
+
+TEST(ReplicationDamage, ARepairKeepsTheIntactRecordsBehindTheDamage) {
+  ClusterWorld world(kNoJournal, 1u << 20);
+  world.publish(30);
+  world.commit();
+  world.follower(2).close();
+  world.files[2].flip_byte(world.paths(2, ".seg").front(), kFileHeaderBytes + 40);
+  world.leader().promises[1].settle_asked = true;  // Only this message may be missing.
+  expect_promises_kept_throughout(world, 2, [&] {
+    world.rejoin(2);
+    EXPECT_TRUE(world.follower(2).replica->status().damaged);
+    world.run();
+  });
+  world.expect_equal_stores();
+}
+
+TEST(ReplicationDamage, Row36_AFollowerKeepsItsCopyOfWhatTheLeaderHasLost) {
+  ClusterWorld world(kNoJournal);
+  world.publish(65);
+  world.commit();
+  world.run();
+  world.follower(1).close();
+  const std::vector<std::string> segments = world.paths(1, ".seg");
+  ASSERT_EQ(segments.size(), 4u);
+  const std::vector<std::string> whole = world.digest(2);
+  world.files[1].cut(segments[1], 600);
+  world.fail_over_to(1);
+  world.run();
+  EXPECT_TRUE(world.source().progress(ClusterWorld::name(2)).live);
+  std::vector<std::string> kept;
+  const auto keep = [&kept](const std::string& line) { kept.push_back(line); };
+  EXPECT_EQ(digest_segments(world.files[2], "/d/set-aside/originals", keep), "");
+  EXPECT_THAT(kept, testing::ElementsAre(whole[1]));
+}
+
+TEST(ReplicationLimits, AFollowerThatFallsBehindGetsTheRestFromTheFiles) {
+  ClusterWorld world(kNoJournal, 16u << 20);
+  world.commit();
+  world.follower(1).disconnect();
+  (void)world.source().wait_for({}, false);
+  world.leader().body_bytes = size_t{3} << 20;
+  for (int i = 0; i < 23; ++i) {
+    world.publish();
+    world.write_locally();
+    if (i < 21) world.leader().settle(world.leader().deliver());
+  }
+  EXPECT_FALSE(world.source().progress(ClusterWorld::name(2)).live);
+  world.rejoin(1);
+  world.expect_equal_stores();
+}
+
+/// Does one random thing to a cluster.
+void disturb(ClusterWorld& world, std::mt19937& random) {
+  const auto any_cut = [&] { return FaultyFileSystem::kAllWays[random() % 8]; };
+  const auto seed = static_cast<uint32_t>(random());
+  StorageWorld& leader = world.leader();
+  const size_t other = (world.leader_index() + 1 + random() % 2) % ClusterWorld::kNodes;
+  TestFollower& follower = world.follower(other);
+  const auto choice = random() % 100;
+  if (choice < 14) return world.publish(1 + random() % 12);
+  if (choice < 16) return world.publish_in_body_file();
+  if (choice < 26) {
+    for (auto n = random() % 14; n > 0; --n) leader.settle(leader.deliver());
+  } else if (choice < 28) {
+    leader.park(leader.deliver(), 5000, 1);
+    world.commit();
+  } else if (choice < 42) {
+    if (random() % 2 == 0) leader.shard_store().when_durable([] {});
+    leader.turn(static_cast<int64_t>(random() % 30));
+    leader.round(random() % 2 == 0);
+  } else if (choice < 44) {
+    leader.pass_time(250);
+  } else if (choice < 58) {
+    for (auto n = random() % 5; n > 0; --n) (void)(follower.deliver_up() || follower.step_leader());
+  } else if (choice < 72) {
+    for (auto n = random() % 4; n > 0; --n) (void)follower.deliver_down();
+  } else if (choice < 82) {
+    follower.work(static_cast<int64_t>(random() % 150));
+  } else if (choice < 88) {
+    world.commit();
+    // A power cut may leave a hole in records that were never confirmed. It counts as damage, and
+    // a follower that has those records keeps them.
+    const bool has_hole =
+        testing::Value(world.digest(world.leader_index()), testing::Contains(HasSubstr("DAMAGE")));
+    if (random() % 2 == 0 && !has_hole) world.expect_equal_stores();
+  } else if (choice < 90) {
+    world.rejoin(other);
+  } else if (choice < 93) {
+    world.cut_power(other, any_cut(), seed);
+    world.rejoin(other);
+  } else if (choice < 96) {
+    if (random() % 2 == 0) world.cut_power(other, any_cut(), seed);
+    world.fail_over_to(random() % 4 == 0 ? world.leader_index() : other, any_cut());
+  } else {
+    world.expect_promises_kept(world.files[random() % ClusterWorld::kNodes], any_cut(), seed);
+  }
+}
+
+/// TARRY_SEEDS sets the number of runs.
+TEST_P(Replication, EveryNodeAlwaysHoldsWhatWasConfirmed) {
+  const char* wanted = std::getenv("TARRY_SEEDS");
+  const unsigned long seeds = wanted != nullptr ? std::strtoul(wanted, nullptr, 10) : 12;
+  for (uint32_t seed = 1; seed <= seeds && !HasFailure(); ++seed) {
+    std::mt19937 random(seed);
+    ClusterWorld world(GetParam());
+    for (int step = 0; step < 300 && !HasFailure(); ++step) {
+      SCOPED_TRACE(testing::Message() << "seed " << seed << ", step " << step);
+      disturb(world, random);
+    }
+  }
+}
+
+}  // namespace
+}  // namespace tarry
