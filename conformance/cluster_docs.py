@@ -96,7 +96,8 @@ class Machine:
 
 def the_setup_keeps_the_data_of_the_first_node(machines: list[Machine]) -> None:
     first = machines[0]
-    first.run("tarrymqctl declare_queue orders\ntarrymqctl publish orders kept\n" + block("secret"))
+    first.run("tarrymqctl declare_queue orders\n"
+              """tarrymqctl publish orders kept --properties '{"delivery_mode": 2}'\n""" + block("secret"))
     for machine in machines:
         machine.configure()
     first.run("systemctl restart tarrymq")

@@ -147,7 +147,7 @@ def await_in_sync_rides_out_a_change_of_leader(rig: Rig) -> None:
 def recover_changes_nothing_without_consent(rig: Rig) -> None:
     with playing(STUCK, (409, {"reason": "messages after noon may be lost"})) as played:
         out, err = rig.run(*played.options, "cluster", "recover", status=REFUSED)
-    check("after noon" in out and "--accept-loss" in err and played.commands[0][2] == {}, out + err)
+    check("after noon" in out and "nothing was changed" in err and played.commands[0][2] == {}, out + err)
     with playing(STUCK, DONE, STUCK, status(waiting_for="etcd has lost the state"), status("b", 2)) as played:
         out = rig.run(*played.options, "cluster", "recover", "--accept-loss")[0]
     check("Node b leads" in out and played.commands[0][2] == {"accept_loss": True}, out)

@@ -206,7 +206,7 @@ void recover_from_loss(const Session& session, bool accept_loss) {
       print_object(Json{{"message", text}}, Format::json);
     else
       std::cout << printable(text) << std::endl;
-    throw Failure{kExitRefused, "nothing was changed; recover acts only with --accept-loss"};
+    throw Failure{kExitRefused, "nothing was changed"};
   }
   const Json answer = calls.post_change_of_leader(route, Json{{"accept_loss", true}});
   if (answer.is_object() && session.format() == Format::table)

@@ -36,6 +36,7 @@ Json member_row(const Json& status, const Json& member) {
                     : "-";
   const uint64_t data_ms = number_at(member, "data_time_ms");
   row["data_at"] = data_ms == 0 ? Json("-") : Json(data_ms);
+  if (!member.value("running", false)) row["data_epoch"] = "-";
   spell_out_times(row);
   return row;
 }
