@@ -129,10 +129,11 @@ void Follower::send_pong() {
 
 void Follower::link_ended(const LinkEnd& end) {
   if (answered_ && end.cause == LinkEnd::Cause::closed_by_peer) fate_.reset = true;
+  const bool seemed_gone = leader_gone();
   fate_.refused = end.cause == LinkEnd::Cause::refused;
   if (fate_.reset && fate_.refused) {
-    context_.log->warn("the process of the leader {} has ended", target_->node);
-    fate_.gone = true;
+    // A proxy or a firewall can look the same, so the node goes on dialling.
+    if (!seemed_gone) context_.log->warn("the process of the leader {} has ended", target_->node);
   } else if (welcomed_ && !leaving_since_ms_) {
     context_.log->warn("the link to the leader {} has ended: {}", target_->node, end.text);
   }

@@ -28,7 +28,7 @@ class Follower {
   /// Reports whether clients can be passed to the leader.
   bool leader_serves() const;
   /// Reports whether the leader's process is known to have ended or to have given up.
-  bool leader_gone() const { return target_ && fate_.gone; }
+  bool leader_gone() const { return target_ && (fate_.gone || (fate_.reset && fate_.refused)); }
   /// Reports whether nothing speaks for a living leader.
   bool leader_silent() const;
   /// Names the node that the leader wants to be succeeded by, or is "".

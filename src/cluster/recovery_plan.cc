@@ -47,8 +47,8 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
   const ClusterView::Registered* best = nullptr;
   const auto rank = [&](const ClusterView::Registered& node) {
     // A node that leads has all of its epoch's data, whatever time it has recorded.
-    return std::tuple(node.trouble.empty(), node.data_epoch, node.role == NodeRole::leader,
-                      node.data_time_ms);
+    return std::tuple(node.data_epoch, node.role == NodeRole::leader, node.data_time_ms,
+                      node.trouble.empty());
   };
   StateVersion newest = same_cluster ? view.state->version : StateVersion{};
   uint32_t format = context.options.format_max;
