@@ -90,10 +90,17 @@ void BodyStore::remove_unused() {
   for (const DirectoryEntry& entry : *entries) {
     const auto id = parse_body_name(entry.name);
     if (!id || unseen.erase(*id) > 0) continue;
-    if (doubted_ && BodyReference{*id}.persistent())
-      ++kept;
-    else
+    const bool persistent = BodyReference{*id}.persistent();
+    if (!doubted_ || !persistent) {
+      if (changes != nullptr && persistent) changes->body_removed({*id});
       options_.on_remover([this, id] { unlink(*id, true); });
+      continue;
+    }
+    ++kept;
+    // A follower may have the intact record that refers to it.
+    if (changes == nullptr) continue;
+    if (const auto status = files_.status(directory + "/" + entry.name))
+      changes->found_body({*id, body_size_in_file(status->size_bytes)});
   }
   if (kept > 0) {
     log_for("storage")->warn(

@@ -117,8 +117,12 @@ void ChangeLog::segment_removed(const std::shared_ptr<SegmentFiles>& files) {
 void ChangeLog::catalog_and_offer(const RoundChange& one) {
   const Change& change = one.change;
   if (change.kind == ChangeKind::remove_segment) {
-    catalog_.segments.erase(change.segment);
-    return offer(change, {});
+    const auto removed = catalog_.segments.extract(change.segment);
+    Change removal = change;
+    if (removed && removed.mapped().found &&
+        catalog_.damaged_queues.contains(change.segment.queue_id))
+      removal.flags |= Change::kKeepOriginal;
+    return offer(removal, {});
   }
   ChangeCatalog::Segment& segment = catalog_.segments[change.segment];
   if (!segment.files) {

@@ -188,7 +188,8 @@ std::string ReplicaStore::receive(ByteSpan frame) {
   Change change;
   for (ByteSpan payload; is_known && reader.next(change, payload);) {
     Applied problem = apply(change, payload, held);
-    if (!problem) continue;
+    // A follower in trouble goes on with the other removals, and tries this one again later.
+    if (!problem || (!problem->malformed && !status_.trouble.empty())) continue;
     if (!problem->malformed) {
       begin_comparison(std::move(problem->text));
       return {};

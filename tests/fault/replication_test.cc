@@ -452,6 +452,19 @@ TEST(ReplicationDamage, Row36_AFollowerKeepsItsCopyOfWhatTheLeaderHasLost) {
   EXPECT_THAT(kept, testing::ElementsAre(whole[1]));
 }
 
+TEST(ReplicationDamage, AFollowerKeepsTheBodyOfARecordThatIsDamagedOnTheLeader) {
+  ClusterWorld world(kNoJournal);
+  world.publish_in_body_file();
+  world.publish(3);
+  world.commit();
+  world.follower(1).close();
+  world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 20);
+  world.fail_over_to(1);
+  world.run();
+  EXPECT_TRUE(world.source().progress(ClusterWorld::name(2)).live);
+  EXPECT_THAT(world.paths(2, "/d/bodies/"), testing::SizeIs(1));
+}
+
 TEST(ReplicationLimits, AFollowerThatFallsBehindGetsTheRestFromTheFiles) {
   ClusterWorld world(kNoJournal, 16u << 20);
   world.commit();
