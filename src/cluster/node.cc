@@ -163,7 +163,7 @@ std::string RunningNode::step_without_lead() {
   replica_.step(view);
   follower_.step();
   has_followed_ = has_followed_ || follower_.follows();
-  const std::string vacancy = fault.empty() ? candidate_.campaign() : fault;
+  std::string vacancy = fault.empty() ? candidate_.campaign() : fault;
   if (follower_.follows() && vacancy.empty()) return "";
   if (const std::string error = session_.error(); !error.empty())
     return "This node waits for etcd: " + error + ".";

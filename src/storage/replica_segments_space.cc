@@ -132,7 +132,8 @@ void ReplicaSegments::remove_empty_directories() {
 }
 
 bool ReplicaSegments::punch(const SegmentKey& key, Punch& wanted) {
-  Segment* segment = find({.segment = key, .incarnation = wanted.incarnation});
+  const Change change{ChangeKind::punch, 0, key, wanted.incarnation};
+  Segment* segment = find(change);
   if (segment == nullptr || !segment->extent.sealed || !segment->files->records().single_part())
     return true;
   Barrier& barrier = disk_.barrier();

@@ -99,7 +99,7 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment, Listed& l
   std::set<uint64_t> incarnations;
   if (journaled) incarnations.insert(journaled->incarnation);
   for (PartFile& part : parts) {
-    if (const Outcome outcome = read_header(segment.key, part); !outcome) return outcome;
+    if (Outcome outcome = read_header(segment.key, part); !outcome) return outcome;
     if (part.check == HeaderCheck::good) incarnations.insert(part.header.incarnation);
   }
   if (incarnations.empty() && !parts.empty() && parts[0].trailer_incarnation != 0)
@@ -116,7 +116,7 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment, Listed& l
                           !segment.records.parts[0].on_disk;
   const bool doubted = lacks_file || !segment.void_paths.empty() || !segment.lost_headers.empty() ||
                        (journaled && (journaled->damaged || doubts_journal_));
-  if (const Outcome outcome = measure_records(segment, !doubted); !outcome) return outcome;
+  if (Outcome outcome = measure_records(segment, !doubted); !outcome) return outcome;
   return measure_acks(segment);
 }
 

@@ -24,7 +24,7 @@ std::string greet_with(std::string_view bytes, bool dialing, size_t step) {
     bytes.remove_prefix(part.size());
   }
   FUZZ_CHECK(!handshake.succeeded() && !handshake.client());
-  const std::string text = handshake.failure() ? handshake.failure()->text : "";
+  std::string text = handshake.failure() ? handshake.failure()->text : "";
   FUZZ_CHECK(std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; }));
   return text;
 }

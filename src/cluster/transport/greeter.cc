@@ -93,8 +93,11 @@ void Greeter::begin_handshake() {
   if (stream_.tls() != nullptr) setup.session = tls_session_key(stream_.tls());
   if (setup.nonce.empty() || (stream_.tls() != nullptr && setup.session.empty()))
     return finish(LinkEnd{LinkEnd::Cause::closed_here, "OpenSSL failed: " + tls_error_text()});
-  handshake_ = connector_ ? Handshake::dial(std::move(setup), client_)
-                          : Handshake::answer(std::move(setup), ready_);
+  if (connector_) {
+    handshake_ = Handshake::dial(std::move(setup), client_);
+  } else {
+    handshake_ = Handshake::answer(std::move(setup), ready_);
+  }
   exchange();
 }
 

@@ -142,7 +142,7 @@ class SocketNetwork final : public TcpNetwork {
         [this, id, address](Result<Greeted, LinkEnd> greeted) {
           auto taker = std::move(dials_.extract(id).mapped().receiver);
           if (!greeted) return report(taker, address, greeted.error());
-          start_link(address, std::move(greeted->stream), std::move(taker));
+          start_link(address, std::move(greeted->stream), taker);
         });
     dialing.greeter->dial(*where, options_.connect_timeout_ms, std::nullopt);
   }

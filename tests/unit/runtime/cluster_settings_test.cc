@@ -16,6 +16,9 @@ using ::testing::Not;
 using ::testing::StartsWith;
 
 class ClusterSettingsTest : public ::testing::Test {
+ public:
+  ~ClusterSettingsTest() override { std::filesystem::remove_all(folder); }
+
  protected:
   using Values = std::vector<std::pair<std::string, std::string>>;
 
@@ -24,7 +27,6 @@ class ClusterSettingsTest : public ::testing::Test {
     folder = ::mkdtemp(pattern.data());
     file("secret", "0123456789abcdef\n");
   }
-  ~ClusterSettingsTest() override { std::filesystem::remove_all(folder); }
 
   std::string file(const std::string& name, const std::string& bytes) const {
     std::ofstream(folder + "/" + name, std::ios::binary) << bytes;
