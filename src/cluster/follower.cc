@@ -47,6 +47,12 @@ void Follower::step() {
       fate_.heard_ms = context_.now_ms() - silent_ms;
       // The link's thread may be busy with the disk, so this does not wait for the next ping.
       if (context_.since_ms(pong_ms_) > context_.ping_interval_ms()) send_pong();
+      // A node can be in sync before the next ping, and its record must say that it has the data.
+      if (welcomed_ && fate_.time_ahead_ns && member_.record().data_epoch != target_->epoch &&
+          replica_.status().live) {
+        member_.note_data(target_->epoch,
+                          WallTime{context_.now_ns() + *fate_.time_ahead_ns}.floor_ms());
+      }
     }
   }
   if (!link_) dial();
