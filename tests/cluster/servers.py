@@ -133,8 +133,7 @@ class EtcdMember(Server):
     def start(self) -> None:
         self.spawn(["etcd", "--name", self.name, "--data-dir", str(self.data), "--initial-cluster", self.peers,
                     "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-                    "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
-                    "--bcrypt-cost", "4"])   # On a busy machine, a login at the usual cost outlasts a node's patience.
+                    "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url])
 
     def call(self, path: str, body: object) -> Any:
         """Returns the answer, or None after an error."""

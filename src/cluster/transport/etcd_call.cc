@@ -40,17 +40,14 @@ void EtcdCall::ask_failed_members_later() {
 
 void EtcdCall::on_slow(Attempts::iterator attempt) {
   const int64_t patience_ms = members_.options().patience_ms;
-  const auto silent_for = [](int64_t ms) {
-    return "no answer within " + std::to_string(ms) + " ms";
-  };
   const bool others_left = asked_ < members_.count();
   if (!question_.repeatable && others_left && !attempt->request->may_have_arrived())
-    return give_up(attempt, silent_for(patience_ms));
+    return give_up_on_silence(attempt, patience_ms);
   members_.suspect(attempt->member);
   attempt->slow = true;
   const int64_t more_ms = question_.repeatable ? 2 * patience_ms : patience_ms;
   attempt->alarm.set(
-      more_ms, [this, attempt, why = silent_for(patience_ms + more_ms)] { give_up(attempt, why); });
+      more_ms, [this, attempt, ms = patience_ms + more_ms] { give_up_on_silence(attempt, ms); });
   if (question_.repeatable && others_left) ask_next_member();
 }
 
@@ -69,6 +66,11 @@ void EtcdCall::on_answer(Attempts::iterator attempt, Result<std::string, EtcdErr
   if (!error.says("database space exceeded")) return give_up(attempt, error.text);
   // etcd carries out the write that fills its database, and then reports this error for it.
   finish(Coordinator::Failure{question_.repeatable ? Kind::refused : Kind::unknown, text});
+}
+
+void EtcdCall::give_up_on_silence(Attempts::iterator attempt, int64_t silent_ms) {
+  const std::string what = attempt->request->waits_for_login() ? " to the login" : "";
+  give_up(attempt, "no answer" + what + " within " + std::to_string(silent_ms) + " ms");
 }
 
 void EtcdCall::give_up(Attempts::iterator attempt, const std::string& why) {

@@ -40,6 +40,7 @@ class EtcdCall {
   void ask_failed_members_later();
   void on_slow(Attempts::iterator attempt);
   void on_answer(Attempts::iterator attempt, Result<std::string, EtcdError> answer);
+  void give_up_on_silence(Attempts::iterator attempt, int64_t silent_ms);
   void give_up(Attempts::iterator attempt, const std::string& why);
   void finish(std::optional<Coordinator::Failure> failure);
 

@@ -7,6 +7,8 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
 
+#include "cluster/transport/texts.h"
+
 namespace tarry::transport {
 namespace {
 
@@ -38,6 +40,16 @@ Result<TlsContext::Made, std::string> open_etcd_tls(const std::string& ca_file) 
     return "etcd_ca_file = \"" + ca_file + "\": cannot read PEM certificates: " + tls_error_text();
   }
   return context;
+}
+
+Result<std::string, EtcdError> etcd_result_of(Result<EtcdConnection::Answer, std::string> answer) {
+  if (!answer) return EtcdError{EtcdError::Code::no_answer, answer.error()};
+  if (auto error = etcd_error_in(answer->body)) return std::move(*error);
+  if (answer->status == 200) return std::move(answer->body);
+  const std::string first_line = answer->body.substr(0, answer->body.find_first_of("\r\n"));
+  return EtcdError{EtcdError::Code::no_answer,
+                   "HTTP status " + std::to_string(answer->status) + " (" + printable(first_line) +
+                       "); the URL must be a client URL of etcd 3.4 or later"};
 }
 
 struct EtcdConnection::Parser {

@@ -7,6 +7,7 @@
 
 #include "cluster/transport/connector.h"
 #include "cluster/transport/etcd_endpoint.h"
+#include "cluster/transport/etcd_json.h"
 #include "cluster/transport/socket_stream.h"
 #include "tarrymq/runtime/tls.h"
 
@@ -65,5 +66,8 @@ class EtcdConnection {
   std::unique_ptr<Parser> parser_;
   bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false;
 };
+
+/// Returns the body of a successful answer, or else what went wrong.
+Result<std::string, EtcdError> etcd_result_of(Result<EtcdConnection::Answer, std::string> answer);
 
 }  // namespace tarry::transport

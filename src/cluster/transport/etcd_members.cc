@@ -5,7 +5,10 @@ namespace tarry::transport {
 EtcdMembers::EtcdMembers(EventLoop& loop, EtcdOptions options,
                          const std::vector<EtcdEndpoint>& endpoints, TlsContext::Made tls)
     : loop_(loop), options_(std::move(options)), tls_(std::move(tls)), members_(endpoints.size()) {
-  for (size_t i = 0; i < endpoints.size(); ++i) members_[i].endpoint = endpoints[i];
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    members_[i].endpoint = endpoints[i];
+    members_[i].login = std::make_unique<EtcdLogin>(*this, i);
+  }
 }
 
 void EtcdMembers::suspect(size_t member) {

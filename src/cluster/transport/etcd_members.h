@@ -2,18 +2,21 @@
 
 #include <functional>
 #include <memory>
-#include <optional>
 #include <vector>
 
 #include "cluster/transport/etcd_connection.h"
+#include "cluster/transport/etcd_login.h"
 #include "tarrymq/cluster/etcd.h"
 
 namespace tarry::transport {
 
-/// What the requests to etcd share: which member to ask first, idle connections, and tokens. It
+/// What the requests to etcd share: which member to ask first, idle connections, and logins. It
 /// belongs to its loop.
 class EtcdMembers {
  public:
+  /// A connection that has answered this recently is hardly dead.
+  static constexpr int64_t kJustAnsweredMs = 250;
+
   EtcdMembers(EventLoop& loop, EtcdOptions options, const std::vector<EtcdEndpoint>& endpoints,
               TlsContext::Made tls);
 
@@ -33,8 +36,7 @@ class EtcdMembers {
   std::unique_ptr<EtcdConnection> take_idle(size_t member, int64_t idle_ms_max);
   void keep(size_t member, std::unique_ptr<EtcdConnection> connection);
 
-  /// It is empty until the next login, and "" if etcd has no authentication.
-  std::optional<std::string>& token(size_t member) { return members_[member].token; }
+  EtcdLogin& login(size_t member) { return *members_[member].login; }
 
  private:
   struct Idle {
@@ -43,7 +45,7 @@ class EtcdMembers {
   };
   struct Member {
     EtcdEndpoint endpoint;
-    std::optional<std::string> token;
+    std::unique_ptr<EtcdLogin> login;
     std::vector<Idle> idle;  // the oldest first
   };
 

@@ -17,7 +17,8 @@ struct EtcdQuestion {
   std::function<bool(std::string_view)> on_line;
 };
 
-/// Asks one member of etcd, and logs in there if necessary. Its owner limits the time.
+/// Asks one member of etcd, after waiting for a login there if necessary. Its owner limits the
+/// time.
 class EtcdRequest {
  public:
   using Done = std::function<void(Result<std::string, EtcdError>)>;
@@ -28,20 +29,26 @@ class EtcdRequest {
   bool may_have_arrived() const {
     return asking_ && (!connection_ || connection_->may_have_sent());
   }
+  bool waits_for_login() const { return login_ != nullptr; }
+  /// Makes the next request log in again, if the token that this one has sent is still in use.
+  void forget_token() { members_.login(member_).forget(token_); }
 
  private:
-  void send();
+  void begin();
+  /// Makes a new connection if `idle` is null.
+  void send(std::unique_ptr<EtcdConnection> idle);
   void on_answer(Result<EtcdConnection::Answer, std::string> answer);
-  void on_login(Result<std::string, EtcdError> answer);
   void finish(Result<std::string, EtcdError> result);
 
   EtcdMembers& members_;
   const size_t member_;
   const EtcdQuestion& question_;
   Done done_;
+  EtcdLogin::Wait login_;
+  std::string token_;
   std::unique_ptr<EtcdConnection> connection_;
   bool reused_ = false;  // The connection has been idle, so the server may have just closed it.
-  bool asking_ = false;  // Otherwise it is logging in.
+  bool asking_ = false;  // It has been given to the connection, and was not rejected.
   bool rejected_once_ = false;
 };
 

@@ -34,7 +34,7 @@ void EtcdWatch::open() {
 bool EtcdWatch::on_line(std::string_view line) {
   if (!etcd_watch_continues(line)) {
     // etcd cancels a watch whose token has expired, without the error that asks for a login.
-    if (!etcd_error_in(line)) members_.token(member_).reset();
+    if (!etcd_error_in(line)) request_->forget_token();
     return false;
   }
   failures_ = 0;

@@ -262,6 +262,54 @@ TEST_F(EtcdClient, AnExpiredTokenIsRenewed) {
   EXPECT_TRUE(must(outcomes.take()).succeeded);
 }
 
+TEST_F(EtcdClient, ASlowLoginOutlastsItsRequestsAndIsNotRepeated) {
+  TestPort member;
+  options.user = "tarry";
+  options.patience_ms = 20;
+  open(member.address());
+  etcd->watch([] {});
+  expect_failure(read(), FailureKind::unknown, "no answer to the login");
+  expect_failure(put("a"), FailureKind::unknown, "no answer to the login");
+  TestSocket login = member.accept();
+  EXPECT_THAT(receive_http(login), HasSubstr("/v3/auth/authenticate"));
+  EXPECT_FALSE(member.has_caller());
+  respond(login, 200, R"({"token":"late"})");
+  std::string next = receive_http(login);
+  while (next.empty()) {  // The watch gives up after 40 ms, and tries again.
+    TestSocket socket = member.accept();
+    next = receive_http(socket);
+  }
+  EXPECT_THAT(next, HasSubstr("Authorization: late\r\n"));
+}
+
+TEST_F(EtcdClient, RequestsWhoseTokenHasExpiredShareOneLogin) {
+  const std::string expired = R"({"message":"etcdserver: invalid auth token","code":16})";
+  TestPort member;
+  options.user = "tarry";
+  open(member.address());
+  for (int n = 0; n < 2; ++n) etcd->read(snapshots.sink());
+  TestSocket first = serve(member, 200, R"({"token":"old"})"), second = member.accept();
+  EXPECT_THAT(receive_http(first), HasSubstr("Authorization: old\r\n"));
+  EXPECT_THAT(receive_http(second), HasSubstr("Authorization: old\r\n"));
+  respond(first, 401, expired);
+  EXPECT_THAT(receive_http(first), HasSubstr("/v3/auth/authenticate"));
+  respond(first, 200, R"({"token":"new"})");
+  EXPECT_THAT(receive_http(first), HasSubstr("Authorization: new\r\n"));
+  respond(second, 401, expired);
+  EXPECT_THAT(receive_http(second), HasSubstr("Authorization: new\r\n"));
+}
+
+TEST_F(EtcdClient, AWrongPasswordIsNotTriedForEachRequest) {
+  TestPort member;
+  options.user = "tarry";
+  open(member.address());
+  etcd->read(snapshots.sink());
+  serve(member, 400, R"({"message":"etcdserver: authentication failed","code":3})");
+  expect_failure(snapshots.take(), FailureKind::refused, "check etcd_user");
+  expect_failure(put("a"), FailureKind::refused, "check etcd_user");
+  EXPECT_FALSE(member.has_caller());
+}
+
 TEST_F(EtcdClient, AReadMovesOnAfterCode14AndStaysThere) {
   TestPort first, second;
   open(first.address() + "," + second.address());

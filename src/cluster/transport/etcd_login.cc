@@ -1,0 +1,77 @@
+#include "cluster/transport/etcd_login.h"
+
+#include <algorithm>
+
+#include "cluster/transport/etcd_members.h"
+
+namespace tarry::transport {
+namespace {
+
+constexpr int64_t kEtcdLoginTimeoutMs = 30'000;
+constexpr int64_t kRefusedLoginPatiences = 5;
+
+}  // namespace
+
+EtcdLogin::EtcdLogin(EtcdMembers& members, size_t member)
+    : members_(members), member_(member), alarm_(members.loop()) {}
+
+void EtcdLogin::forget(const std::string& rejected) {
+  if (token_ == rejected) token_.reset();
+}
+
+EtcdLogin::Wait EtcdLogin::await(Done done) {
+  Wait wait = std::make_shared<Done>(std::move(done));
+  std::erase_if(waiting_, [](const auto& other) { return other.expired(); });
+  waiting_.push_back(wait);
+  if (std::exchange(under_way_, true)) return wait;
+  if (monotonic_ms() < refused_until_ms_) {
+    alarm_.set(0, [this] { finish(refusal_); });
+    return wait;
+  }
+  const int64_t timeout_ms = std::max(kEtcdLoginTimeoutMs, members_.options().patience_ms);
+  alarm_.set(timeout_ms, [this, timeout_ms] {
+    finish(EtcdError{EtcdError::Code::no_answer,
+                     "no answer to the login within " + std::to_string(timeout_ms) + " ms"});
+  });
+  send(members_.take_idle(member_, EtcdMembers::kJustAnsweredMs));
+  return wait;
+}
+
+void EtcdLogin::send(std::unique_ptr<EtcdConnection> idle) {
+  const bool reused = idle != nullptr;
+  connection_ = reused ? std::move(idle) : members_.new_connection(member_);
+  EtcdConnection::Post post;
+  post.path = "/v3/auth/authenticate";
+  post.body = etcd_login_request(members_.options().user, members_.options().password);
+  post.done = [this, reused](Result<EtcdConnection::Answer, std::string> answer) {
+    if (!answer && reused) return send(nullptr);  // The server may have just closed it.
+    on_answer(etcd_result_of(std::move(answer)));
+  };
+  connection_->post(std::move(post));
+}
+
+void EtcdLogin::on_answer(Result<std::string, EtcdError> answer) {
+  if (!answer && !answer.error().says("authentication is not enabled")) {
+    if (!answer.error().says("authentication failed")) return finish(answer.error());
+    refusal_ = answer.error();
+    refusal_.text += "; check etcd_user and its password";
+    refused_until_ms_ = monotonic_ms() + kRefusedLoginPatiences * members_.options().patience_ms;
+    return finish(refusal_);
+  }
+  token_ = answer ? etcd_token_in(*answer) : std::string();
+  if (!token_)
+    return finish(EtcdError{EtcdError::Code::no_answer, "the answer to a login has no token"});
+  members_.keep(member_, std::move(connection_));
+  finish(std::nullopt);
+}
+
+void EtcdLogin::finish(const std::optional<EtcdError>& error) {
+  alarm_.cancel();
+  connection_.reset();
+  under_way_ = false;
+  for (const auto& weak : std::exchange(waiting_, {})) {
+    if (const Wait wait = weak.lock()) (*wait)(error);
+  }
+}
+
+}  // namespace tarry::transport

@@ -1,0 +1,50 @@
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "cluster/transport/etcd_connection.h"
+
+namespace tarry::transport {
+
+class EtcdMembers;
+
+/// Gets and keeps the token for one member of etcd. A login costs etcd a password hash, which it
+/// finishes even if the caller has hung up. So all requests share one login, and it goes on when
+/// they give up. It belongs to the loop of its members.
+class EtcdLogin {
+ public:
+  /// Gets nothing if there is a token now.
+  using Done = std::function<void(const std::optional<EtcdError>&)>;
+  /// The callback runs only while its owner keeps this.
+  using Wait = std::shared_ptr<Done>;
+
+  EtcdLogin(EtcdMembers& members, size_t member);
+
+  /// It is empty until a login has succeeded, and "" if etcd has no authentication.
+  const std::optional<std::string>& token() const { return token_; }
+  /// Drops a token that etcd has rejected, unless a newer one has replaced it.
+  void forget(const std::string& rejected);
+  /// Begins a login unless one is under way. `done` never runs before this returns.
+  [[nodiscard]] Wait await(Done done);
+
+ private:
+  void send(std::unique_ptr<EtcdConnection> idle);
+  void on_answer(Result<std::string, EtcdError> answer);
+  void finish(const std::optional<EtcdError>& error);
+
+  EtcdMembers& members_;
+  const size_t member_;
+  std::optional<std::string> token_;
+  std::vector<std::weak_ptr<Done>> waiting_;
+  bool under_way_ = false;
+  std::unique_ptr<EtcdConnection> connection_;
+  Alarm alarm_;
+  EtcdError refusal_;
+  int64_t refused_until_ms_ = 0;  // Until then, `refusal_` answers in etcd's place.
+};
+
+}  // namespace tarry::transport
