@@ -8,6 +8,7 @@ namespace {
 constexpr size_t kRelayReadBytes = size_t{64} << 10;
 constexpr int kRelayReadsPerTurn = 4;
 constexpr int64_t kRelayLingerMs = 10'000;
+constexpr size_t kRelayDroppedBytesMax = size_t{1} << 20;
 
 /// All relays of a thread read into the same buffer, so that an idle one has none.
 std::span<std::byte> relay_buffer() {
@@ -39,6 +40,7 @@ void Relay::pump(Side& from, Side& to) {
   }
   const std::span<std::byte> room = relay_buffer();
   for (int n = 0; n < kRelayReadsPerTurn; ++n) {
+    if (&to == &client_ && to.dropped_bytes >= kRelayDroppedBytesMax) return reset_server();
     const Transfer got = from.stream.read(room);
     if (got.end) {
       from.ended = true;
@@ -58,6 +60,7 @@ void Relay::pump(Side& from, Side& to) {
 
 // Bytes for a deaf side are dropped, so that what it has sent before still reaches the other.
 ByteSpan Relay::deliver(Side& to, ByteSpan bytes) {
+  if (to.deaf) to.dropped_bytes += bytes.size();
   if (bytes.empty() || to.deaf) return {};
   const Transfer sent = to.stream.write(bytes);
   if (sent.bytes > 0) active_ms_ = monotonic_ms();
@@ -68,10 +71,14 @@ ByteSpan Relay::deliver(Side& to, ByteSpan bytes) {
 void Relay::end_when_idle() {
   idle_.set(kRelayLingerMs, [this, seen_ms = active_ms_] {
     if (active_ms_ != seen_ms) return end_when_idle();
-    // A server that does not read, as during an alarm, would never see an orderly end.
-    reset_on_close(server_.stream.socket());
-    std::exchange(done_, nullptr)();
+    reset_server();
   });
+}
+
+// A server that does not read, as during an alarm, would never see an orderly end.
+void Relay::reset_server() {
+  reset_on_close(server_.stream.socket());
+  std::exchange(done_, nullptr)();
 }
 
 void Relay::cut() {

@@ -28,6 +28,7 @@ class Relay {
     SocketStream stream;
     SocketWatch watch;
     std::vector<std::byte> unsent;  // what the other side has sent to this one
+    size_t dropped_bytes = 0;
     bool deaf = false;              // Writing to it has failed.
     bool ended = false;             // It sends nothing more.
   };
@@ -36,6 +37,8 @@ class Relay {
   /// Returns the bytes that `to` did not take.
   ByteSpan deliver(Side& to, ByteSpan bytes);
   void end_when_idle();
+  /// Ends the relay, which `done` may destroy.
+  void reset_server();
 
   Side client_, server_;
   std::function<void()> done_;

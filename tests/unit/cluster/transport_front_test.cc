@@ -95,6 +95,14 @@ TEST_P(PassedClients, AClientThatResetsEndsItsConnectionToTheLeader) {
   EXPECT_EQ(server.receive(), "");
 }
 
+TEST_P(PassedClients, AServerCannotGoOnSendingToAClientThatIsGone) {
+  const std::string bytes = varied_bytes(size_t{64} << 20);
+  TestSocket client = connect(), server(passed.take().socket);
+  reset_on_close(client.fd());
+  client.close();
+  EXPECT_LT(server.send(bytes, 100), bytes.size());
+}
+
 TEST_F(Front, AChangeOfLeaderClosesPassedClientsAndHoldsNewOnes) {
   open_with_leader();
   TestSocket old_client = connect(), old_server(passed.take().socket);
