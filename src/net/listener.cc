@@ -184,7 +184,11 @@ void AmqpListener::adopt(PassedClient client) {
   const bool tls = client.port == ClientPort::amqps;
   const auto kind = std::find_if(impl_->kinds.begin(), impl_->kinds.end(),
                                  [&](const auto& one) { return (one->tls != nullptr) == tls; });
-  if (kind == impl_->kinds.end()) return;
+  if (kind == impl_->kinds.end()) {
+    return log_for("net")->warn("{} refused: it connected to the {} of {}, but this node has none",
+                                client.peer_address, tls ? "amqps_port" : "amqp_port",
+                                client.via_node);
+  }
   Impl::Passed passed{std::move(socket), kind->get(), peer_of_passed(client)};
   impl_->first().post([impl = impl_.get(), passed = std::move(passed)]() mutable {
     if (!impl->accepting) return;

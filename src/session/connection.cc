@@ -53,7 +53,7 @@ ConnectionImpl::ConnectionImpl(ConnectionHome& home, AccessPort& access,
       }),
       heartbeat_([this] { on_heartbeat_timer(); }),
       timeouts_([this] { check_timeouts(); }) {
-  name_ = peer_.host + ":" + std::to_string(peer_.port) + " -> " + peer_.host + ":" +
+  name_ = peer_.host + ":" + std::to_string(peer_.port) + " -> " + peer_.local_host + ":" +
           std::to_string(peer_.local_port);
   home_.add_sink(id_, *this);
   shard().timers().schedule(deadline_,

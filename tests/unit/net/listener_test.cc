@@ -440,6 +440,7 @@ TEST_F(Net, APassedClientHasTheAddressesThatTheOtherNodeSaw) {
   EXPECT_EQ(info.peer_port, 50'000);
   EXPECT_EQ(info.local_host, "192.0.2.1");
   EXPECT_EQ(info.local_port, 5672);
+  EXPECT_EQ(info.name, "192.0.2.7:50000 -> 192.0.2.1:5672");
 }
 
 TEST_F(Net, APassedClientIsLocalOnlyIfItWasLocalToTheOtherNode) {
