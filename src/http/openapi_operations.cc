@@ -63,15 +63,16 @@ constexpr ApiOperation kOperations[] = {
     {Method::get, "/api/health/checks/alarms", "Health",
      "Checks that there is no memory, disk or read alarm", "", "", "200 503"},
     {Method::get, "/api/health/checks/local-alarms", "Health",
-     "Checks that the node has no memory, disk or read alarm, or that a follower reports no "
-     "trouble",
+     "Checks that the node has no memory, disk or read alarm, or that a follower runs and "
+     "reports no trouble",
      "node", "", "200 503"},
     {Method::get, "/api/healthchecks/node", "Health",
      "Checks that there is no alarm, and that the cluster can confirm (RabbitMQ 3 path)", "", "",
      "200 503"},
     {Method::get, "/api/healthchecks/node/{node}", "Health",
-     "Checks that there is no alarm, and that the cluster can confirm (RabbitMQ 3 path)", "", "",
-     "200 503"},
+     "Checks that the node runs and has no alarm, and that the cluster can confirm (RabbitMQ 3 "
+     "path)",
+     "", "", "200 503"},
     {Method::get, "/api/health/checks/virtual-hosts", "Health",
      "Always passes, because vhosts are always running", "", "", "200 503"},
     {Method::get, "/api/health/checks/node-is-quorum-critical", "Health",

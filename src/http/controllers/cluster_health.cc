@@ -48,6 +48,18 @@ Response node_is_critical(const ClusterStatus& status, const Request& request, u
   return unhealthy(Json{{"node", api_node_name(node)}, {"queues", Json::array({all_queues})}}, why);
 }
 
+/// A node that has passed the request on runs, even if it has no lease.
+Response follower_health(const ClusterMember& member, bool passed_request) {
+  if (!member.running && !passed_request)
+    return unhealthy(Json{{"alarms", Json::array()}}, "node " + member.name + " is not running");
+  if (member.trouble.empty()) return healthy();
+  const Json alarm{{"node", api_node_name(member.name)},
+                   {"resource", "replication"},
+                   {"reason", member.trouble}};
+  return unhealthy(Json{{"alarms", Json::array({alarm})}},
+                   "There are alarms in effect on the node");
+}
+
 Response all_members_run(const ClusterStatus& status) {
   const auto running = std::ranges::count_if(status.members, &ClusterMember::running);
   if (static_cast<size_t>(running) == status.members.size()) return healthy();
@@ -71,11 +83,16 @@ std::optional<Response> follower_alarms(const Context& context, const Request& r
   if (node == status.node) return std::nullopt;
   if (names_no_member(status, request, node)) return Response::not_found();
   const ClusterMember* member = find_member(status, node);
-  if (member == nullptr || member->trouble.empty()) return healthy();
-  const Json alarm{
-      {"node", api_node_name(node)}, {"resource", "replication"}, {"reason", member->trouble}};
-  return unhealthy(Json{{"alarms", Json::array({alarm})}},
-                   "There are alarms in effect on the node");
+  return member == nullptr ? healthy() : follower_health(*member, node == request.via_node);
+}
+
+std::optional<Response> named_follower_health(const Context& context, const std::string& name) {
+  if (context.cluster == nullptr) return std::nullopt;
+  const ClusterStatus status = context.cluster->status();
+  if (member_name(name) == status.node) return std::nullopt;
+  const ClusterMember* member = find_member(status, name);
+  if (member == nullptr) return Response::not_found();
+  return cannot_confirm(context).value_or(follower_health(*member, false));
 }
 
 void add_cluster_health_routes(Router& router, Context& context) {

@@ -165,12 +165,16 @@ void add_health_routes(Router& router, Context& context) {
                     [&context](const Request& request) {
                       return follower_alarms(context, request).value_or(alarms(context));
                     });
-  for (const char* old : {"/api/healthchecks/node",
-                          "/api/healthchecks/node/{node}"}) {  // RabbitMQ 3's one check for all
-    router.add_direct(Method::get, old, Access::management, [&context](const Request&) {
-      return cannot_confirm(context).value_or(alarms(context));
-    });
-  }
+  // RabbitMQ 3 has this one check for everything.
+  const auto leader_health = [&context](const Request&) {
+    return cannot_confirm(context).value_or(alarms(context));
+  };
+  router.add_direct(Method::get, "/api/healthchecks/node", Access::management, leader_health);
+  router.add_direct(Method::get, "/api/healthchecks/node/{node}", Access::management,
+                    [&context, leader_health](const Request& request) {
+                      auto answer = named_follower_health(context, request.capture(0));
+                      return answer ? std::move(*answer) : leader_health(request);
+                    });
   // These hold whenever a broker answers: its vhosts are up, and it leads all queues.
   for (const char* name :
        {"virtual-hosts", "metadata-store/initialized", "metadata-store/initialized/with-data",

@@ -347,6 +347,18 @@ TEST_F(ClusterHttp, LocalAlarmsAreThoseOfTheNodeThatTheClientChose) {
               HasSubstr("its disk is full"));
 }
 
+TEST_F(ClusterHttp, ANodeThatIsDownFailsItsOwnChecks) {
+  cluster.lose(2);
+  EXPECT_EQ(check("local-alarms?node=c"), 503);
+  EXPECT_EQ(check("local-alarms", "c"), 200);
+  const std::string old_check = "/api/healthchecks/node/tarrymq@";
+  EXPECT_EQ(get(old_check + "c")["reason"], "node c is not running");
+  EXPECT_EQ(call("GET", old_check + "x").status, 404);
+  broker.overview_info.memory_alarm = true;
+  EXPECT_EQ(call("GET", old_check + "a").status, 200);
+  EXPECT_EQ(call("GET", old_check + "b").status, 503);
+}
+
 TEST_F(ClusterHttp, TheChecksOfServiceFailWhileNothingCanBeConfirmed) {
   const auto paths = {"/api/health/checks/is-in-service",
                       "/api/health/checks/ready-to-serve-clients", "/api/healthchecks/node",
