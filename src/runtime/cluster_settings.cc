@@ -280,12 +280,17 @@ void warn_of_likely_mistakes(const ClusterSettings& read, const ClusterAddresses
         kStrongSecretBytes);
   }
   const auto is_local = [](const EtcdUrl& url) { return is_loopback_host(url.address.host); };
-  if (is_loopback_host(addresses.advertise.host) &&
-      !std::ranges::all_of(addresses.etcd, is_local)) {
+  if (std::ranges::all_of(addresses.etcd, is_local)) return;
+  if (is_loopback_host(addresses.advertise.host)) {
     log_for("cluster")->warn(
         "this node advertises {}, which nodes on other machines cannot reach; set bind, "
         "cluster_bind or cluster_advertise",
         read.advertise);
+  } else if (is_loopback_host(read.bind_host)) {  // Debian gives a machine's own name 127.0.1.1.
+    log_for("cluster")->warn(
+        "this node advertises {}, but its cluster port listens on {}, which nodes on other "
+        "machines cannot reach; set bind or cluster_bind",
+        read.advertise, read.bind_host);
   }
 }
 

@@ -7,6 +7,8 @@
 #include <filesystem>
 #include <fstream>
 
+#include "tarrymq/runtime/log.h"
+
 namespace tarry {
 namespace {
 
@@ -82,6 +84,18 @@ TEST_F(ClusterSettingsTest, AnAddressMayLeaveOutItsHostOrItsPort) {
   const ClusterSettings named = good({{"cluster_bind", "localhost:7"}});
   EXPECT_EQ(named.bind_host, "127.0.0.1");
   EXPECT_EQ(named.advertise, "localhost:7");
+}
+
+TEST_F(ClusterSettingsTest, AClusterPortThatOtherMachinesCannotReachGetsAWarning) {
+  const auto warning = [this](const std::string& bind, const std::string& advertise) {
+    const uint64_t before = last_log_line();
+    good({{"etcd_endpoints", "10.0.0.2"}, {"bind", bind}, {"cluster_advertise", advertise}});
+    const auto lines = recent_log_lines(before, 1, "warning");
+    return lines.empty() ? "" : lines.front().text;
+  };
+  EXPECT_THAT(warning("127.0.0.1", ""), HasSubstr("advertises 127.0.0.1:25672, which"));
+  EXPECT_THAT(warning("127.0.0.1", "10.0.0.1"), HasSubstr("listens on 127.0.0.1, which"));
+  EXPECT_EQ(warning("0.0.0.0", "10.0.0.1"), "");
 }
 
 TEST_F(ClusterSettingsTest, ABadAddressIsRefusedByName) {
