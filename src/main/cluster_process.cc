@@ -96,7 +96,7 @@ class ClusterProcess final : public cluster::NodeHost {
   ClusterSettings cluster_;
   StoreOptions replica_options_;
   BrokerTimeFile time_file_;
-  std::optional<Settings> reloaded_;
+  std::optional<Settings> reloaded_;  // with the last usable certificates that SIGHUP has named
   bool blocked_ = false;
   std::atomic<bool> promoting_{false}, restarting_{false}, stopping_{false};
   std::unique_ptr<NodeRequests> requests_;
@@ -143,7 +143,10 @@ std::string ClusterProcess::check_broker_settings() const {
   }
   if (settings_.load_definitions.empty()) return "";
   const auto definitions = read_definitions_at(settings_.load_definitions);
-  return definitions ? "" : definitions.error();
+  if (definitions) return "";
+  if (!self_.has_restarted()) return definitions.error();
+  log_for("main")->error("{}; this node follows anyway", definitions.error());
+  return "";
 }
 
 std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
@@ -240,7 +243,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.steady_clock = &clock_;
   lead.time_ahead_ns = open.time_ahead_ns;
   lead.interrupted = [this] { return restarting_.load(); };
-  auto daemon = Daemon::recover_to_lead(settings_, std::move(lead));
+  auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), std::move(lead));
   watch.reset();
   promoting_ = false;
   if (!daemon) {
@@ -251,7 +254,6 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   open.start_broker(Started{&daemon_->changes(), daemon_->time_ahead_ns()});
   const std::string error = daemon_->serve_as_leader([this] { ports_.stop_listening(); });
   if (!error.empty()) return fail(error);
-  if (reloaded_) daemon_->reload(*reloaded_);
   const auto adopt = [this](PassedClient client) { daemon_->adopt(std::move(client)); };
   ports_.release_clients(adopt);
   network_->take_clients(adopt);
@@ -274,10 +276,11 @@ void ClusterProcess::keep_clock_file(const NodeRequests::Open& open, bool force)
 void ClusterProcess::reload() {
   (void)manager_.reloading();
   if (auto settings = reload_settings(command_line_, settings_)) {
-    reloaded_ = std::move(settings);
-    if (daemon_) daemon_->reload(*reloaded_);
-    ports_.reload(*reloaded_);
-    if (const auto read = network_->reload_tls(tls_settings(*reloaded_)); !read) {
+    if (TlsContext::open(tls_settings(*settings), settings_.amqps_port != 0))
+      reloaded_ = with_tls_of(settings_, *settings);
+    if (daemon_) daemon_->reload(*settings);
+    ports_.reload(*settings);
+    if (const auto read = network_->reload_tls(tls_settings(*settings)); !read) {
       log_for("main")->error("SIGHUP: the cluster port keeps its current certificates: {}",
                              read.error());
     }

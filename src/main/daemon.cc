@@ -12,6 +12,7 @@
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
+#include "tarrymq/session/import_alarm.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
@@ -176,8 +177,11 @@ std::string Daemon::open() {
   std::shared_ptr<Definitions> definitions;
   if (!settings_.load_definitions.empty()) {
     auto read = read_definitions_at(settings_.load_definitions);
-    if (!read) return read.error();
-    definitions = std::move(*read);
+    if (!read && !lead_) return read.error();
+    if (read)
+      definitions = std::move(*read);
+    else  // The other nodes probably have the same file, and the cluster needs a leader.
+      log_for("main")->error("{}; this node leads without the import", read.error());
   }
   StoreOptions options = store_options(settings_, memory_, budget_);
   options.defer_writing = true;  // until the broker has accepted the start

@@ -83,7 +83,6 @@ class Daemon {
   Daemon(const Settings& settings, std::optional<Lead> lead);
   static Result<std::unique_ptr<Daemon>, std::string> build(const Settings& settings,
                                                             std::optional<Lead> lead);
-  static constexpr char kLeaderImporting[] = "load_definitions is not finished";
 
   bool interrupted() const;
   /// Waits until `done` is true, for at most shutdown_timeout_ms, and only briefly if the cluster

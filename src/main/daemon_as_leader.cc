@@ -5,6 +5,7 @@
 #include "main/daemon.h"
 #include "main/part_settings.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/session/import_alarm.h"
 
 namespace tarry {
 
@@ -14,7 +15,7 @@ std::string Daemon::serve_as_leader(const std::function<void()>& free_ports) {
   if (import_.valid() && import_.wait_for(kImportPatience) != std::future_status::ready) {
     log_for("main")->info("the import of {} goes on, and publishers are blocked until it has ended",
                           settings_.load_definitions);
-    broker_->connections().set_blocked(true, kLeaderImporting);  // Bindings may still be missing.
+    broker_->connections().set_blocked(true, kLeaderImporting);
   }
   free_ports();
   try {

@@ -38,6 +38,16 @@ TlsSettings tls_settings(const Settings& settings) {
   return tls;
 }
 
+Settings with_tls_of(Settings settings, const Settings& other) {
+  for (const auto field :
+       {&Settings::tls_cert, &Settings::tls_key, &Settings::tls_ca, &Settings::tls_sni_dir,
+        &Settings::tls_min_version, &Settings::tls_ciphers, &Settings::tls_ciphersuites,
+        &Settings::tls_verify, &Settings::tls_user_from}) {
+    settings.*field = other.*field;
+  }
+  return settings;
+}
+
 Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,
                                                         const MemoryBudget& memory) {
   rlimit limit{};

@@ -23,6 +23,8 @@ std::string host_and_port(const std::string& host, uint64_t port);
 std::string client_ports_text(const Settings& settings);
 
 TlsSettings tls_settings(const Settings& settings);
+/// Returns `settings` with those of `other` that begin with tls_.
+Settings with_tls_of(Settings settings, const Settings& other);
 
 /// Reads the limit of open files. The error is a line for the operator.
 Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings,

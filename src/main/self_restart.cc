@@ -42,6 +42,7 @@ SelfRestart::SelfRestart(char** argv) : argv_(argv) {
       std::quoted(note.start_error);
   if (in && pid == ::getpid()) {
     note_ = std::move(note);
+    restarted_ = true;
     for (int fd = 0; in >> fd;) inherited_.push_back(fd);
     close_descriptors_except(inherited_);
     ::prctl(PR_SET_NAME, name_.c_str());  // It would be "exe" otherwise.

@@ -15,6 +15,8 @@ class SelfRestart {
   /// opened. Those that the process has inherited from its parent stay open.
   explicit SelfRestart(char** argv);
 
+  /// Reports whether this process has come from execute(), and not from an operator's start.
+  bool has_restarted() const { return restarted_; }
   /// What the old process has left for this one.
   const cluster::RestartNote& note() const { return note_; }
   /// Executes the image that is running, even if its file was replaced, so that losing the lead
@@ -26,6 +28,7 @@ class SelfRestart {
   std::string name_;  // of the process, as `ps` shows it
   std::vector<int> inherited_;
   cluster::RestartNote note_;
+  bool restarted_ = false;
 };
 
 }  // namespace tarry
