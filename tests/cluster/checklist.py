@@ -23,6 +23,7 @@ import cases_disks  # noqa: E402
 import cases_etcd  # noqa: E402
 import cases_failover  # noqa: E402
 import cases_operators  # noqa: E402
+import cases_process  # noqa: E402
 from broker_cases import TESTS, Skip, check  # noqa: E402
 from harness import Cluster, temporary_cluster  # noqa: E402
 from network import isolate  # noqa: E402
@@ -45,17 +46,18 @@ def every_row_has_a_test(_: Cluster) -> None:
 
 # A case is a function that takes only a cluster and returns nothing.
 CASES: dict[str, Callable[[Cluster], None]] = {
-    name: function for module in (cases_etcd, cases_disks, cases_operators, cases_failover)
+    name: function for module in (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover)
     for name, function in vars(module).items()
     if inspect.isfunction(function) and function.__annotations__ == {"cluster": Cluster, "return": None}}
 CASES[every_row_has_a_test.__name__] = every_row_has_a_test
 
 
-def run_here(binary: str, name: str) -> None:
+def run_here(binary: str, older_binary: str, name: str) -> None:
     isolate()
     began = time.monotonic()
     try:
         with temporary_cluster(binary) as cluster:
+            cluster.older_binary = Path(older_binary).absolute()
             CASES[name](cluster)
         print(f"PASS cluster: {name} -- {time.monotonic() - began:.0f} s")
     except Skip as why:
@@ -65,11 +67,12 @@ def run_here(binary: str, name: str) -> None:
         print(f"FAIL cluster: {name} -- {why!r} at {', '.join(places[1:4])}")
 
 
-def run_apart(binary: str, name: str) -> bool:
+def run_apart(binary: str, older_binary: str, name: str) -> bool:
     """Returns whether the case has passed or was skipped."""
     done = subprocess.run(["setpriv", "--pdeathsig", "KILL", "timeout", "--foreground", str(CASE_SECONDS_MAX),
                            "setpriv", "--pdeathsig", "KILL", sys.executable, __file__, "--broker", binary,
-                           "--case", name], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+                           "--older-broker", older_binary, "--case", name],
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     verdict = re.search(r"^(PASS|SKIP|FAIL) ", done.stdout, re.M)
     ending = "" if verdict else f"FAIL cluster: {name} -- it ended with status {done.returncode} and no verdict\n"
     print(done.stdout + ending, end="", flush=True)
@@ -80,21 +83,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--broker", default="build/release/tarrymq",
                         help="tarrymqctl and tarrymq-dump must be beside it")
+    parser.add_argument("--older-broker", help="the program with which the rolling upgrade begins; by default --broker")
     parser.add_argument("--only", default="", help="run the cases whose name contains one of these texts")
     parser.add_argument("--jobs", type=int, default=6, help="the number of cases that run at once")
     parser.add_argument("--list", action="store_true", help="print the names of the cases")
     parser.add_argument("--case", help=argparse.SUPPRESS)
     options = parser.parse_args()
+    programs = options.broker, options.older_broker or options.broker
     names = [name for name in CASES if any(part in name for part in options.only.split(","))]
     if not names:
         parser.error(f"no case has {options.only} in its name")
     if options.list:
         print("\n".join(names))
     elif options.case:
-        run_here(options.broker, options.case)
+        run_here(*programs, options.case)
     else:
         with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-            return 0 if all(list(pool.map(lambda name: run_apart(options.broker, name), names))) else 1
+            return 0 if all(list(pool.map(lambda name: run_apart(*programs, name), names))) else 1
     return 0
 
 

@@ -23,7 +23,7 @@ class Cluster:
     """tarrymqctl and tarrymq-dump must be beside the broker's program."""
 
     def __init__(self, binary: str, network: Optional[Network] = None) -> None:
-        self.binary = Path(binary).absolute()
+        self.binary = self.older_binary = Path(binary).absolute()   # An upgrade begins with the older one.
         self.dir = Path(tempfile.mkdtemp(prefix="tarrymq-cluster-")).resolve()
         self.network = network or Network()
         self.nodes: list[Node] = []

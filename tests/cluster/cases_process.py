@@ -1,0 +1,178 @@
+"""Cases for a node's process: the files that it reads, its signals, its service manager and its upgrade."""
+import json
+import os
+import shutil
+import signal
+import socket
+import ssl
+import struct
+import subprocess
+import threading
+from pathlib import Path
+
+from broker_cases import check
+from clients import Messages, publisher, with_client
+from harness import Cluster
+from ports import free_port
+from servers import DEADLINE_S, Node
+from steps import under_load, wait_for_confirms
+
+
+def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
+    epoch = cluster.epoch()
+    cluster.hand_over(target)
+    check(cluster.wait_until_in_sync() is target and cluster.epoch() == epoch + 1, "there was a further election")
+
+
+def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
+    for node in cluster.prepare():
+        node.binary = cluster.older_binary
+    leader, first, second = cluster.start()
+
+    def upgrade(node: Node) -> None:
+        cluster.ctl_ok(node, "cluster", "await-in-sync", "--nodes", "3")
+        cluster.ctl_ok(node, "check", "quorum")
+        if cluster.leader() is node:
+            cluster.ctl_ok(node, "cluster", "hand-over")
+        node.stop()
+        node.binary = cluster.binary
+        node.start()
+        wait_for_confirms(cluster, load)
+
+    with under_load(cluster) as load:
+        upgrade(first)
+        for node in first, leader:   # Each version leads the other for a while.
+            cluster.hand_over(node)
+            cluster.ctl_ok(node, "cluster", "await-in-sync", "--nodes", "3")
+            wait_for_confirms(cluster, load)
+        upgrade(second)
+        upgrade(leader)
+        cluster.ctl_ok(leader, "cluster", "await-in-sync", "--nodes", "3")
+        cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+        status = cluster.wait_for_status(bool, "a node leads")
+        check(all(member["format_max"] == status["format"] for member in status["members"]), status)
+
+
+def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:
+    file = cluster.dir / "definitions.json"
+    file.write_text(json.dumps({
+        "users": [{"name": "ops", "password": "made up", "tags": ["monitoring"]}],
+        "queues": [{"vhost": "/", "name": "imported"}],
+        "bindings": [{"vhost": "/", "source": "amq.direct", "destination": "imported", "routing_key": "key"}]}))
+    first, second = cluster.prepare(size=2, load_definitions=file, cluster_min_in_sync=2)
+    first.start()
+    cluster.leader()   # It serves although the import has to wait for a second node.
+    with publisher(first) as client:
+        client.send("key", b"routed", exchange="amq.direct")
+        cluster.wait_for(lambda: any(each["state"] == "blocked" for each in first.get("connections")), "it is blocked")
+        cluster.start()
+        client.wait_for_confirms()
+    cluster.ctl_ok(first, "set_user_tags", "ops", "management")
+    cluster.ctl_ok(first, "add_user", "added", "made up")
+    messages = Messages().add(first)
+    hand_over_with_one_election(cluster, second)
+    cluster.wait_for(lambda: "imported the definitions" in second.log(), "the new leader has imported the file")
+    check(first.get("users/ops")["tags"] == ["monitoring"], "the file does not count as it does after a restart")
+    check(first.get("users/added")["name"] == "added", "the import has removed a user")
+    file.write_text("{")
+    hand_over_with_one_election(cluster, first)
+    check(all("load_definitions: " in node.log() for node in cluster.nodes), "a node does not log the bad file")
+    check(with_client(second, lambda client: client.depth(1, "imported")) == 1, "the first message was not routed")
+    messages.add(second).verify(second)
+
+
+def sighup_reloads_a_leader_and_a_follower_that_leads_later(cluster: Cluster) -> None:
+    nodes = cluster.prepare(size=2, cluster_tls="true")
+
+    def configure(name: str) -> bytes:
+        """Gives the nodes a new certificate and a new log file, and returns the certificate."""
+        cert, key = cluster.dir / f"{name}.crt", cluster.dir / f"{name}.key"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                        "-subj", "/CN=" + name, "-out", cert, "-keyout", key], check=True, capture_output=True)
+        for node in nodes:
+            (node.dir / "config").write_text(f'tls_cert = "{cert}"\ntls_key = "{key}"\ntls_ca = "{cert}"\n'
+                                             f'log_file = "{node.dir / name}.log"\n')
+        return ssl.PEM_cert_to_DER_cert(cert.read_text())
+
+    def certificate_at(node: Node) -> bytes:
+        address = node.host.address, int(str(node.settings["amqps_port"]))
+        return ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate(address, timeout=DEADLINE_S))
+
+    configure("old")
+    for node in nodes:
+        node.settings.update(config=node.dir / "config", amqps_port=free_port())
+    leader, follower = cluster.start()
+    messages, new = Messages(), configure("new")
+    for path in cluster.dir.glob("old.*"):
+        path.unlink()
+    with publisher(follower) as client:
+        for node in nodes:
+            os.kill(node.pid, signal.SIGHUP)
+        for log in (node.dir / "new.log" for node in nodes):
+            cluster.wait_for(lambda: log.exists() and "reloaded the settings" in log.read_text(), f"{log} is written")
+        cluster.wait_for(lambda: certificate_at(follower) == new, "clients get the new certificate")
+        messages.add_on(client, 1)
+    hand_over_with_one_election(cluster, follower)
+    check(certificate_at(leader) == new, "the new leader has the old certificate")
+    messages.add(leader).verify(leader)
+
+
+class ServiceManager:
+    """Collects the lines that a node sends to NOTIFY_SOCKET, each with the sender's process id."""
+
+    def __init__(self, node: Node) -> None:
+        self.lines: list[tuple[int, str]] = []
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        self.socket.bind(str(node.dir / "notify"))
+        node.variables.update(NOTIFY_SOCKET=node.dir / "notify", WATCHDOG_USEC=60_000_000)
+        threading.Thread(target=self.listen, daemon=True).start()
+
+    def listen(self) -> None:
+        while True:
+            text, [(_, _, credentials)], _, _ = self.socket.recvmsg(4096, socket.CMSG_SPACE(12))
+            self.lines += [(struct.unpack("3i", credentials)[0], line) for line in text.decode().splitlines()]
+
+    def count(self, wanted: str) -> int:
+        return sum(line == wanted for _, line in self.lines)
+
+
+def the_service_manager_hears_from_a_node_in_every_role(cluster: Cluster) -> None:
+    node, other = cluster.prepare(size=2)
+    manager = ServiceManager(node)
+
+    def wait_for_watchdog() -> None:
+        before = manager.count("WATCHDOG=1")
+        cluster.wait_for(lambda: manager.count("WATCHDOG=1") > before, "the node notifies the watchdog")
+
+    cluster.start(other)
+    cluster.start()
+    pid = node.pid
+    for leader in node, other:
+        wait_for_watchdog()
+        cluster.hand_over(leader)
+        cluster.wait_until_in_sync()
+    cluster.wait_for(lambda: manager.count("READY=1") >= 2, "the restarted node says that it is ready")
+    wait_for_watchdog()
+    os.kill(pid, signal.SIGHUP)
+    cluster.wait_for(lambda: manager.count("RELOADING=1") == 1 and manager.count("READY=1") >= 3, "the reload ends")
+    check(manager.count("STOPPING=1") == 0, "the node has announced a stop when it lost the lead")
+    node.stop()
+    cluster.wait_for(lambda: manager.count("STOPPING=1"), "the node has announced its stop")
+    check({sender for sender, _ in manager.lines} == {pid}, "a line came from another process")
+
+
+def a_former_leader_keeps_its_program_when_the_file_is_replaced(cluster: Cluster) -> None:
+    node, other = cluster.prepare(size=2)
+    node.binary = Path(shutil.copy(cluster.binary, node.dir / "tarrymq"))
+    cluster.start(node)
+    cluster.start()
+    messages = Messages().add(node)
+    node.binary.unlink()
+    node.binary.write_text("#!/bin/sh\nexit 99\n")
+    node.binary.chmod(0o755)
+    for leader in other, node, other:
+        cluster.hand_over(leader)
+        cluster.wait_until_in_sync()
+    check(Path(f"/proc/{node.pid}/comm").read_text() == "tarrymq\n", "the process has another name")
+    messages.add(node).verify(node)
