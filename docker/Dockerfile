@@ -19,6 +19,7 @@ EXPOSE 5672 5671 15672 15692 25672
 # Always set TARRYMQ_DEFAULT_PASSWORD.
 ENV TARRYMQ_DATA_DIR=/var/lib/tarrymq TARRYMQ_BIND=0.0.0.0 TARRYMQ_METRICS_PORT=15692 TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY=false
 # The broker is healthy if it responds, even with HTTP 401. The check ignores alarms, because a restart does not fix them.
+# A node of a cluster is unhealthy while there is no leader, so do not let this check restart it.
 HEALTHCHECK --interval=15s --timeout=10s --start-period=60s CMD tarrymqctl --quiet --timeout 5 ping --no-login
 # On SIGTERM the broker closes its connections and writes everything to disk. A second SIGTERM ends it at once.
 # SIGHUP reloads the certificates and the log settings, and reopens the log file.

@@ -4,6 +4,7 @@
 #   docker compose -f docker/compose-cluster.yaml up
 #
 # The brokers accept AMQP on the ports 5672, 5673 and 5674, and HTTP on 15672, 15673 and 15674. Log in as admin.
+# Every compose command, including down, needs TARRYMQ_PASSWORD. Only the first start uses it, to create the user.
 # All containers share one machine, so use this file to try failover and as a pattern for your own deployment.
 name: tarrymq-cluster
 

@@ -112,7 +112,7 @@ class LocalCluster:
         self.servers.append(Server("etcd", self.top, [
             "etcd", "--data-dir", str(self.top / "etcd"), "--listen-client-urls", url, "--advertise-client-urls", url,
             "--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url,
-            "--initial-cluster", "default=" + peer_url]))
+            "--initial-cluster", "default=" + peer_url, "--auto-compaction-retention", "1h"]))
         for number in range(1, NODES + 1):
             name, amqp, api = f"node{number}", ports.at_or_above(5672), ports.at_or_above(15672)
             self.client_ports.append((amqp, api))
