@@ -1,5 +1,7 @@
 #include "cluster/candidate.h"
 
+#include <algorithm>
+
 namespace tarry::cluster {
 namespace {
 
@@ -57,20 +59,21 @@ std::string Candidate::campaign() {
         "good, run tarrymqctl cluster recover.",
         list_names(awaited, " or "));
   }
+  if (!member_.error().empty()) return "This node cannot lead: " + member_.error() + ".";
   if (!replica_.is_open()) return replica_.waiting_for();
   const RestartNote& note = context_.options.restart;
   if (!note.start_error.empty() && context_.since_ms(started_ms_) < note.hold_back_ms)
     return "This node lets the others lead, because its broker did not start: " + note.start_error +
            ".";
-  if (!member_.error().empty()) return "This node cannot lead: " + member_.error() + ".";
   if (!lets_rivals_go_first() && disk_works()) {
     ClusterState next = state;
-    // Confirms would wait for the old leader, unless it is back already.
+    // Confirms would wait for the old leader, unless it is back already. If this node would be left
+    // alone, the old leader stays until the broker has started, because that may fail.
     const ClusterView::Registered* old = view.find(state.leader);
     const bool is_back = old != nullptr && old->instance != state.version.instance &&
                          state.has_in_sync(state.leader, old->token);
-    if (state.leader != me && !is_back &&
-        state.in_sync.size() > state.min_in_sync(context_.options.min_in_sync))
+    const uint32_t remaining_min = std::max(2U, state.min_in_sync(context_.options.min_in_sync));
+    if (state.leader != me && !is_back && state.in_sync.size() > remaining_min)
       next.in_sync.erase(state.leader);
     claim_lead(std::move(next));
   }
@@ -92,7 +95,7 @@ std::set<std::string> Candidate::rivals() const {
   std::set<std::string> names;
   for (const auto& [name, node] : view.nodes) {
     if (name != context_.options.node && view.state->has_in_sync(name, node.token) &&
-        node.instance != view.state->version.instance)
+        node.instance != view.state->version.instance && !node.has_led())
       names.insert(name);
   }
   return names;
@@ -100,7 +103,10 @@ std::set<std::string> Candidate::rivals() const {
 
 bool Candidate::lets_rivals_go_first() const {
   const std::string& successor = follower_.successor();
-  if (successor == context_.options.node || rivals().empty()) return false;
+  const auto is_well = [&](const std::string& name) {
+    return session_.view().find(name)->trouble.empty();
+  };
+  if (successor == context_.options.node || std::ranges::none_of(rivals(), is_well)) return false;
   if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
   const Replica::Status status = replica_.status();
   const int64_t delay_ms = status.damaged || !status.trouble.empty() ? kDamagedDelayMs
@@ -119,8 +125,13 @@ bool Candidate::disk_works() {
 void Candidate::claim_lead(ClusterState state) {
   if (!session_.reachable() || session_.lease() == 0 || !pace_.may_send(context_.now_ms())) return;
   const ClusterView& view = session_.view();
-  ++state.version.epoch;
-  state.version.instance = context_.instance;
+  state.begin_epoch(context_.instance);
+  claimed_epoch_ = state.version.epoch;
+  predecessor_ = {};
+  if (view.state && state.leader != context_.options.node) {
+    if (const auto old = view.state->in_sync.find(state.leader); old != view.state->in_sync.end())
+      predecessor_ = {old->first, old->second};
+  }
   state.leader = context_.options.node;
   state.address = context_.options.address;
   const LeaderRecord leader{state.leader, context_.instance, state.address, state.version.epoch};

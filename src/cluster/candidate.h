@@ -5,6 +5,7 @@
 
 #include "cluster/coordinator_session.h"
 #include "cluster/follower.h"
+#include "cluster/in_sync_set.h"
 
 namespace tarry::cluster {
 
@@ -26,6 +27,10 @@ class Candidate {
   /// Call it while the view has a state without a fault. Returns such a sentence if the cluster has
   /// no leader, and "" otherwise.
   std::string campaign();
+  /// Returns the leader before `epoch`, if this node has campaigned for that epoch.
+  Predecessor predecessor(uint64_t epoch) const {
+    return epoch == claimed_epoch_ ? predecessor_ : Predecessor{};
+  }
 
  private:
   bool lead_is_vacant() const;
@@ -44,7 +49,8 @@ class Candidate {
   const int64_t started_ms_;
   RequestPace pace_;
   std::optional<int64_t> vacant_since_ms_;
-  uint64_t vacant_epoch_ = 0;
+  uint64_t vacant_epoch_ = 0, claimed_epoch_ = 0;
+  Predecessor predecessor_;
 };
 
 }  // namespace tarry::cluster

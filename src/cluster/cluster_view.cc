@@ -28,7 +28,7 @@ const ClusterView::Registered* ClusterView::find(const std::string& node) const 
 
 std::string ClusterView::node_ahead_of(const ClusterState& known_state) const {
   for (const auto& [name, node] : nodes) {
-    if (node.cluster_id == known_state.cluster_id && !known_state.version.covers(node.seen))
+    if (node.cluster_id == known_state.cluster_id && !known_state.descends_from(node.seen))
       return name;
   }
   return "";
@@ -51,8 +51,7 @@ std::string ClusterView::fault_for(const MemberRecord& member) const {
            "belongs to. To join that cluster, stop this node and run tarrymq --set-data-aside. To "
            "keep this data, stop the nodes of that cluster and run tarrymqctl cluster recover.";
   }
-  const std::string ahead =
-      state->version.covers(member.seen) ? node_ahead_of(*state) : member.node;
+  const std::string ahead = state->descends_from(member.seen) ? node_ahead_of(*state) : member.node;
   if (ahead.empty()) return "";
   return fmt::format(
       "etcd has an older state of the cluster than node {} has seen, perhaps because it was "

@@ -13,6 +13,8 @@ namespace tarry::cluster {
 struct ClusterView {
   struct Registered : NodeRecord {
     int64_t revision = 0, lease = 0;
+    /// A process that has won an epoch never follows or campaigns again.
+    bool has_led() const { return seen.instance == instance; }
   };
 
   ClusterView() = default;
@@ -26,8 +28,8 @@ struct ClusterView {
 
   /// Returns null if the node is not running.
   const Registered* find(const std::string& node) const;
-  /// Names a running node of the same cluster that has seen a state which `known_state` does not
-  /// cover, or returns "".
+  /// Names a running node of the same cluster that has seen a state from which `known_state` does
+  /// not descend, or returns "".
   std::string node_ahead_of(const ClusterState& known_state) const;
   /// Says in a sentence why a node with this record must not act on `state`, or returns "".
   std::string fault_for(const MemberRecord& member) const;

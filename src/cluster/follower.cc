@@ -46,8 +46,10 @@ void Follower::step() {
     } else if (answered_) {
       fate_.heard_ms = context_.now_ms() - silent_ms;
       // The link's thread may be busy with the disk, so this does not wait for the next ping.
-      if (context_.since_ms(pong_ms_) > context_.ping_interval_ms()) send_pong();
-      // A node can be in sync before the next ping, and its record must say that it has the data.
+      if (context_.since_ms(pong_ms_) > context_.ping_interval_ms() ||
+          told_data_epoch_ != member_.durable_data_epoch())
+        send_pong();
+      // The leader takes the node into the set only after this is recorded.
       if (welcomed_ && fate_.time_ahead_ns && member_.record().data_epoch != target_->epoch &&
           replica_.status().live) {
         member_.note_data(target_->epoch,
@@ -73,6 +75,7 @@ void Follower::dial() {
   hello.token = durable.token;
   hello.cluster_id = durable.cluster_id;
   hello.epoch = target_->epoch;
+  hello.data_epoch = told_data_epoch_ = member_.durable_data_epoch();
   link_ = replica_.admit(hello);
   context_.ports.network.dial(target_->address, link_);
 }
@@ -130,7 +133,9 @@ void Follower::take_time(const PeerLink::Arrival& ping) {
 
 void Follower::send_pong() {
   pong_ms_ = context_.now_ms();
-  link_->send({.type = ControlMessage::Type::pong, .stamp_ms = stamp_ms_});
+  told_data_epoch_ = member_.durable_data_epoch();
+  link_->send(
+      {.type = ControlMessage::Type::pong, .data_epoch = told_data_epoch_, .stamp_ms = stamp_ms_});
 }
 
 void Follower::link_ended(const LinkEnd& end) {

@@ -67,6 +67,7 @@ class Follower {
   std::shared_ptr<PeerLink> link_;
   bool answered_ = false, welcomed_ = false, released_ = false;  // on the present link
   int64_t stamp_ms_ = 0, pong_ms_ = kLongAgo;
+  uint64_t told_data_epoch_ = 0;
   std::optional<int64_t> leaving_since_ms_;
 };
 

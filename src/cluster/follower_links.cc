@@ -29,6 +29,9 @@ void FollowerLinks::add(std::shared_ptr<FeedLink> link, const ControlMessage& he
   }
   peers_.push_back({std::move(link), hello.node, hello.token, hello.instance,
                     member_id(hello.node, hello.token)});
+  Peer& peer = peers_.back();
+  peer.reports_data_epoch = hello.protocol_max >= kLinkProtocolWithDataEpoch;
+  peer.has_recorded_data = !peer.reports_data_epoch || hello.data_epoch == epoch_;
 }
 
 /// A node has one feed at a time. A second process with the same name waits until the first one's
@@ -54,6 +57,7 @@ void FollowerLinks::step(const std::optional<NodeHost::Started>& started) {
       welcome.epoch = epoch_;
       welcome.time_ns = time_ns;
       peer.served = true;
+      ++histories_[peer.id].links;
       peer.link->serve(*started->source, peer.id, welcome);
       context_.log->info("{} has connected as a follower", peer.node);
     }
@@ -73,6 +77,8 @@ void FollowerLinks::read(Peer& peer) {
   while (const auto arrival = peer.link->take()) {
     const ControlMessage& message = arrival->message;
     if (message.type == ControlMessage::Type::leaving) peer.leaving = true;
+    if (message.type == ControlMessage::Type::pong && peer.reports_data_epoch)
+      peer.has_recorded_data = message.data_epoch == epoch_;
     if (message.type == ControlMessage::Type::pong && message.stamp_ms != 0) {
       int64_t& answered_ms = histories_[peer.id].answered_ms;
       answered_ms = std::max(answered_ms, std::min(message.stamp_ms, peer.pinged_ms));

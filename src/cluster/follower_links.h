@@ -34,12 +34,15 @@ class FollowerLinks {
     std::shared_ptr<FeedLink> link;
     std::string node, token, instance, id;
     bool served = false, leaving = false, released = false;
+    bool reports_data_epoch = false;
+    bool has_recorded_data = false;  // of this epoch; it is assumed of a program that does not say
     int64_t pinged_ms = kLongAgo;
   };
   /// What outlasts the links of one member.
   struct History {
     int64_t answered_ms = kLongAgo;  // when the last ping that it has answered was sent
     int64_t heard_ms = kLongAgo;     // on a link that was served
+    uint64_t links = 0;              // that were served
   };
 
   FollowerLinks(NodeContext& context, uint64_t epoch) : context_(context), epoch_(epoch) {}

@@ -18,10 +18,12 @@ std::set<std::string> other_members(const ClusterState& state, const std::string
 
 }  // namespace
 
-InSyncSet::InSyncSet(NodeContext& context, CoordinatorSession& session, FollowerLinks& links)
+InSyncSet::InSyncSet(NodeContext& context, CoordinatorSession& session, FollowerLinks& links,
+                     Predecessor predecessor)
     : context_(context),
       session_(session),
       links_(links),
+      predecessor_(std::move(predecessor)),
       state_(*session.view().state),
       revision_(session.view().state_revision) {}
 
@@ -37,7 +39,10 @@ void InSyncSet::observe() {
     const auto reason = drop_reasons_.extract(node);
     context_.log->warn("{} is no longer in sync: {}", node,
                        reason ? reason.mapped() : "it was removed");
-    note_setback(node);
+    if (node == predecessor_.node)
+      predecessor_ = {};  // To have given up the lead is no sign of flapping.
+    else
+      note_setback(node);
   }
   for (const auto& [node, token] : next.in_sync) {
     if (!state_.has_in_sync(node, token)) context_.log->info("{} is in sync", node);
@@ -64,6 +69,7 @@ std::set<std::string> InSyncSet::possible_members() const {
 
 void InSyncSet::step(ChangeSource& source, const Amendment& amend) {
   if (!serving_since_ms_) serving_since_ms_ = context_.now_ms();
+  if (links_.served_node(predecessor_.node) != nullptr) predecessor_ = {};
   laggards_.clear();
   for (const auto& [node, token] : state_.in_sync) {
     if (node == context_.options.node) continue;
@@ -94,6 +100,15 @@ void InSyncSet::step(ChangeSource& source, const Amendment& amend) {
   forget_strangers(source);
 }
 
+bool InSyncSet::readmit_predecessor() {
+  if (serving_since_ms_ || predecessor_.node.empty() || state_.in_sync.contains(predecessor_.node))
+    return true;
+  ClusterState next = state_;
+  next.in_sync[predecessor_.node] = predecessor_.token;
+  propose(std::move(next));
+  return false;
+}
+
 std::string InSyncSet::complaint(const ChangeSource& source, const std::string& node,
                                  const std::string& id) const {
   const int64_t timeout_ms = context_.options.follower_timeout_ms;
@@ -109,9 +124,10 @@ std::string InSyncSet::complaint(const ChangeSource& source, const std::string& 
     const int64_t patience_ms = std::min(timeout_ms, context_.ping_interval_ms() + kReconnectMs);
     return context_.since_ms(heard_ms) > patience_ms ? "it is not connected" : "";
   }
-  // A process that has won an epoch never follows, so its key does not count.
   const ClusterView::Registered* entry = session_.view().find(node);
-  const bool running = entry != nullptr && entry->seen.instance != entry->instance;
+  const bool running = entry != nullptr && !entry->has_led();
+  if (!running && node == predecessor_.node && state_.in_sync.size() > min_in_sync())
+    return "it has stopped leading";
   const int64_t patience_ms = running ? timeout_ms : std::min(timeout_ms, kReconnectMs);
   return context_.since_ms(*serving_since_ms_) > patience_ms ? "it is not connected" : "";
 }
@@ -130,7 +146,9 @@ void InSyncSet::review_applicants(ChangeSource& source) {
     const auto [at, is_new] = applicants_.try_emplace(peer.id);
     Applicant& applicant = at->second;
     if (is_new) applicant.since_ms = context_.now_ms();
-    if (!applicant.position && may_join(peer.node, applicant, progress.lag_ms)) {
+    // Its member file must say that it has this epoch's data, or it would not notice their loss.
+    if (!applicant.position && peer.has_recorded_data &&
+        may_join(peer.node, applicant, progress.lag_ms)) {
       // From here on nothing passes without it. Once it has this position, it has all that passed.
       applicant.position = 0;
       applicant.position = update_source(source);

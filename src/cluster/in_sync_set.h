@@ -11,6 +11,11 @@
 
 namespace tarry::cluster {
 
+/// The node that led the epoch before, and its token. Both are "" if no other node did.
+struct Predecessor {
+  std::string node, token;
+};
+
 /// Decides on a leader for whom confirms wait, and makes all of its changes to the key `state`.
 ///
 /// Confirms wait for the set that is known to be stored, for every set that was sent since, and for
@@ -22,16 +27,21 @@ class InSyncSet {
   using Amendment = std::function<void(ClusterState&)>;
 
   /// The session's view must have the state that this process has won.
-  InSyncSet(NodeContext& context, CoordinatorSession& session, FollowerLinks& links);
+  InSyncSet(NodeContext& context, CoordinatorSession& session, FollowerLinks& links,
+            Predecessor predecessor);
 
   /// Takes the view's state if it is a later one of this epoch.
   void observe();
   void step(ChangeSource& source, const Amendment& amend);
+  /// Puts the predecessor back if the election has dropped it. It still has everything, because
+  /// nothing passes before the first step(). Returns false while that change is not stored.
+  bool readmit_predecessor();
 
   const ClusterState& state() const { return state_; }
   int64_t revision() const { return revision_; }
   /// Reports whether the coordinator has the state that this leader knows.
   bool is_stored() const;
+  bool is_in_doubt() const { return !in_doubt_.empty(); }
   uint32_t min_in_sync() const { return state_.min_in_sync(context_.options.min_in_sync); }
   /// Returns the other members that are in the set or may be.
   std::set<std::string> possible_members() const;
@@ -62,6 +72,7 @@ class InSyncSet {
   NodeContext& context_;
   CoordinatorSession& session_;
   FollowerLinks& links_;
+  Predecessor predecessor_;
   ClusterState state_;
   int64_t revision_ = 0;
   RequestPace pace_;

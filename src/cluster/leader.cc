@@ -7,17 +7,19 @@ namespace {
 constexpr int64_t kInVainMs = 10'000;
 constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
 constexpr int64_t kSetbacksForgivenMs = 60'000;
+constexpr int64_t kReadmitPatienceMs = 2000;
 constexpr uint32_t kDoublingsMax = 3;
+constexpr uint64_t kFruitlessLinksMin = 3;
 
 }  // namespace
 
 Leader::Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-               LocalReplica& replica)
+               LocalReplica& replica, Predecessor predecessor)
     : context_(context),
       session_(session),
       member_(member),
       links_(context, session.view().state->version.epoch),
-      set_(context, session, links_),
+      set_(context, session, links_, std::move(predecessor)),
       setbacks_(context.options.restart.setbacks),
       backed_until_ms_(context.now_ms() + context.options.lease_seconds * 1000),
       confirming_ms_(context.now_ms()),
@@ -37,7 +39,8 @@ void Leader::step(const InSyncSet::Amendment& amend) {
   if (started_) {
     set_.step(*started_->source, amend);
     const WallTime now{context_.now_ns() + started_->time_ahead_ns};
-    member_.note_data(set_.state().version.epoch, now.floor_ms());
+    // A leader that has passed nothing has no newer data than before, and must not seem to.
+    if (source().passed() != 0) member_.note_data(set_.state().version.epoch, now.floor_ms());
     tell_publishers();
   }
   if (resigning_since_ms_) {
@@ -45,9 +48,10 @@ void Leader::step(const InSyncSet::Amendment& amend) {
     return;
   }
   restore_key();
-  if (!started_) start_broker();
-  if (quit_) return;
-  if (const std::string reason = why_in_vain(); !reason.empty()) quit(reason, note_after_setback());
+  if (!started_ && !setback_) start_broker();
+  if (std::string reason = setback_ ? "" : why_in_vain(); !reason.empty())
+    setback_ = Setback{std::move(reason), "", context_.now_ms()};
+  if (setback_) give_way();
 }
 
 std::string Leader::why_replaced() const {
@@ -99,52 +103,83 @@ void Leader::start_broker() {
   }
   if (!replica_closed_) return;
   if (member_.durable().seen.epoch != set_.state().version.epoch) {
-    if (!member_.error().empty()) broker_refused(member_.error());
+    if (!member_.error().empty()) broker_failed(member_.error());
     return;
   }
   starting_ = true;
   member_.release_store_lock();
   context_.ports.host.start_broker(
       context_.on_rules([this](const Result<NodeHost::Started, std::string>& started) {
-        if (quit_ || resigning_since_ms_) return;
-        if (!started) return broker_refused(started.error());
+        if (is_leaving()) return;
+        if (!started) return broker_failed(started.error());
         started_ = *started;
         confirming_ms_ = context_.now_ms();
       }));
 }
 
-void Leader::broker_refused(const std::string& error) {
-  if (set_.possible_members().empty()) {  // No other node can lead.
+void Leader::broker_failed(const std::string& error) {
+  if (!setback_) setback_ = Setback{"its broker did not start: " + error, error, context_.now_ms()};
+}
+
+void Leader::give_way() {
+  const int64_t waited_ms = context_.since_ms(setback_->since_ms);
+  const bool start_failed = !setback_->start_error.empty();
+  if (!set_.readmit_predecessor() && waited_ms < kReadmitPatienceMs) return;
+  // A broker without ports still copies its data, so a node that was dropped can come back.
+  const bool has_others = set_.state().members.size() > 1 || session_.view().nodes.size() > 1;
+  if (started_ && start_failed && has_others && !has_connected_successor() && waited_ms < kInVainMs)
+    return;
+  if (start_failed && set_.possible_members().empty()) {  // No other node can lead.
     hang_up();
-    return context_.fail(error);
+    return context_.fail(setback_->start_error);
   }
-  RestartNote note = note_after_setback();
-  note.start_error = error;
-  quit("its broker did not start: " + error, note);
+  quit(setback_->reason,
+       {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1, setback_->start_error});
+}
+
+bool Leader::has_connected_successor() const {
+  for (const auto& [node, token] : set_.state().in_sync) {
+    if (links_.served(member_id(node, token)) != nullptr && !set_.laggards().contains(node))
+      return !set_.is_in_doubt();
+  }
+  return false;
 }
 
 std::string Leader::why_in_vain() {
   const int64_t patience_ms = kInVainMs << std::min(setbacks_, kDoublingsMax);
   bool another_runs = false;
   std::string apart;  // a node in sync that runs but has not connected for a long time
+  std::string fruitless;  // one that connects again and again, but acknowledges nothing
   for (const auto& [node, token] : set_.state().in_sync) {
     if (node == context_.options.node) continue;
     const ClusterView::Registered* entry = session_.view().find(node);
-    const bool connected = started_ && links_.served(member_id(node, token)) != nullptr;
+    const std::string id = member_id(node, token);
+    const bool connected = started_ && links_.served(id) != nullptr;
     const bool registered = session_.reachable() && entry != nullptr && entry->token == token;
     another_runs = another_runs || connected || registered;
-    int64_t& since_ms = apart_since_ms_.try_emplace(node, context_.now_ms()).first->second;
-    if (connected || !registered || !started_) since_ms = context_.now_ms();
-    if (context_.since_ms(since_ms) >= patience_ms) apart = node;
+    const uint64_t links = links_.history(id).links;
+    Contact& contact = contacts_.try_emplace(node, Contact{context_.now_ms(), links}).first->second;
+    if (connected || !registered || !started_) contact.apart_since_ms = context_.now_ms();
+    if (context_.since_ms(contact.apart_since_ms) >= patience_ms) apart = node;
+    if (!started_) continue;
+    const int64_t lag_ms = source().progress(id).lag_ms;
+    if (!registered || lag_ms < kBlockAfterMs) contact.links_when_level = links;
+    if (lag_ms >= patience_ms && links - contact.links_when_level >= kFruitlessLinksMin)
+      fruitless = node;
   }
   // Without the coordinator's state no other node can be elected.
   if (!another_runs || !fault_.empty()) return "";
   const int64_t disk_ms = std::max(member_.busy_ms(), started_ ? source().disk_busy_ms() : 0);
   if (disk_ms >= patience_ms) return fmt::format("its disk has not answered for {} ms", disk_ms);
+  // The member file is written only every few seconds, so the disk has failed for longer than this.
+  if (member_.broken_ms() >= patience_ms / 2) return "its disk fails: " + member_.error();
   if (set_.stuck_ms() >= patience_ms)
     return fmt::format("it could not change the nodes in sync in etcd for {} ms", set_.stuck_ms());
   // Publishers are blocked by then, so this does not depend on something waiting in the store.
-  if (apart.empty() || !set_.is_short()) return "";
+  if (!set_.is_short()) return "";
+  if (!fruitless.empty() && source().stalled_ms() >= patience_ms)
+    return "it cannot confirm anything, and its links to " + fruitless + " keep breaking";
+  if (apart.empty()) return "";
   return fmt::format("it cannot confirm anything, and {} runs but has not connected for {} ms",
                      apart, patience_ms);
 }
@@ -168,6 +203,7 @@ void Leader::tell_publishers() {
 
 std::string Leader::waiting_for() const {
   if (quit_) return "This node has given up the lead.";
+  if (setback_) return "This node is giving up the lead because " + setback_->reason + ".";
   if (!started_) return "This node was elected and is starting its broker.";
   std::vector<std::string> reasons;
   size_t working = 1;
@@ -243,16 +279,13 @@ bool Leader::followers_have_everything() {
   return true;
 }
 
-RestartNote Leader::note_after_setback() const {
-  return {kHoldBackMs << std::min(setbacks_, kDoublingsMax), setbacks_ + 1, ""};
-}
-
 void Leader::quit(const std::string& reason, const RestartNote& note) {
   if (quit_) return;
-  context_.log->warn("this node gives up the lead because {}", reason);
   hang_up();
   if (!resigning_since_ms_ && !std::exchange(restarting_, true))
     context_.ports.host.restart(note, false);
+  // This comes last, because the log may be on the disk that hangs.
+  context_.log->warn("this node gives up the lead because {}", reason);
 }
 
 /// The source keeps waiting for the same members, so nothing more passes without them.

@@ -14,20 +14,22 @@ class Leader {
  public:
   /// The session's view must have the state that this process has won.
   Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-         LocalReplica& replica);
+         LocalReplica& replica, Predecessor predecessor);
 
   void step(const InSyncSet::Amendment& amend);
   /// Takes a link that another node has begun with `hello`.
   void greet(std::shared_ptr<FeedLink> link, const ControlMessage& hello);
   /// Has the host stop the broker and restart, after which `successor` leads.
   void hand_over(const std::string& successor);
+  /// Gives up the lead because the broker did not start or cannot take clients.
+  void broker_failed(const std::string& error);
   /// Gives up the lead as soon as the followers have everything, or after a short time.
   void resign();
   /// Reports whether the lead is given up and the change source is no longer used.
   bool has_ended() const { return quit_ && links_.peers().empty(); }
 
   bool serves() const { return started_ && !quit_; }
-  bool is_leaving() const { return quit_ || restarting_ || resigning_since_ms_; }
+  bool is_leaving() const { return quit_ || restarting_ || resigning_since_ms_ || setback_; }
   /// Requires serves().
   const ChangeSource& source() const { return *started_->source; }
   const InSyncSet& set() const { return set_; }
@@ -36,18 +38,30 @@ class Leader {
   std::string waiting_for() const;
 
  private:
+  /// The reason for which this node is about to let another one lead.
+  struct Setback {
+    std::string reason, start_error;
+    int64_t since_ms = 0;
+  };
+  /// How the links to a node in sync have fared.
+  struct Contact {
+    int64_t apart_since_ms = 0;
+    uint64_t links_when_level = 0;  // how many it had had when it last kept up
+  };
+
   /// Says why another process leads or may lead, or returns "".
   std::string why_replaced() const;
   /// Reports whether something still shows that no other node has been elected.
   bool is_backed();
   void restore_key();
   void start_broker();
-  void broker_refused(const std::string& error);
+  /// Gives up the lead after a setback, but first sees to it that another node can be elected.
+  void give_way();
+  bool has_connected_successor() const;
   /// Says why another node would be a better leader, or returns "".
   std::string why_in_vain();
   void tell_publishers();
   bool followers_have_everything();
-  RestartNote note_after_setback() const;
   void quit(const std::string& reason, const RestartNote& note);
   void hang_up();
 
@@ -64,7 +78,8 @@ class Leader {
   uint32_t setbacks_ = 0;
   int64_t backed_until_ms_ = 0, confirming_ms_ = 0, troubled_ms_ = 0;
   std::optional<int64_t> resigning_since_ms_;
-  std::map<std::string, int64_t> apart_since_ms_;
+  std::optional<Setback> setback_;
+  std::map<std::string, Contact> contacts_;
 };
 
 }  // namespace tarry::cluster

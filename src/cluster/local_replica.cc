@@ -12,7 +12,13 @@ class LocalReplica::LeaderLink final : public PeerLink {
   int64_t on_idle() override {
     if (!following_) return PeerLink::on_idle();
     std::lock_guard lock(owner_.mutex_);
-    return admitted() ? owner_.replica_->work() : PeerLink::on_idle();
+    if (!admitted()) return PeerLink::on_idle();
+    const int64_t pause_ms = owner_.replica_->work();
+    if (!live_ && owner_.replica_->status().live) {
+      live_ = true;
+      owner_.context_.wake();
+    }
+    return pause_ms;
   }
 
  private:
@@ -42,7 +48,7 @@ class LocalReplica::LeaderLink final : public PeerLink {
 
   LocalReplica& owner_;
   const uint64_t number_, epoch_;
-  bool following_ = false;  // Only the link's thread uses it.
+  bool following_ = false, live_ = false;  // Only the link's thread uses them.
 };
 
 void LocalReplica::step(const ClusterView& view) {

@@ -2,6 +2,8 @@
 
 #include <isa-l/crc.h>
 
+#include <cerrno>
+
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/storage/replace_file.h"
 
@@ -18,12 +20,18 @@ std::string with_checksum(const std::string& json) {
   return fmt::format("{}\n{:08x}\n", json, crc32_gzip_refl(0, bytes, json.size()));
 }
 
-/// Returns "" or the error line.
-std::string write_member(FileSystem& files, const std::string& data_dir,
-                         const MemberRecord& record) {
-  const std::string path = member_path(data_dir);
-  const FileError error = replace_file(files, path, as_bytes(with_checksum(encode(record))));
-  return error ? "cannot write " + path + ": " + error.message() : "";
+FileError write_member(FileSystem& files, const std::string& data_dir, const MemberRecord& record) {
+  return replace_file(files, member_path(data_dir), as_bytes(with_checksum(encode(record))));
+}
+
+std::string member_write_line(const std::string& data_dir, const FileError& error) {
+  return "cannot write " + member_path(data_dir) + ": " + error.message();
+}
+
+/// Reports whether the machine has only run out of space, descriptors or memory.
+bool is_passing_shortage(const FileError& error) {
+  const int code = error.value();
+  return code == ENOSPC || code == EDQUOT || code == EMFILE || code == ENFILE || code == ENOMEM;
 }
 
 /// Returns nothing if there is no file.
@@ -102,6 +110,17 @@ Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& da
   return true;
 }
 
+std::string check_cluster_format(const NodeOptions& options, uint32_t format) {
+  if (format >= options.format_min && format <= options.format_max) return "";
+  return fmt::format(
+      "the cluster {} uses format {}, but version {} only knows the formats {} to {}; {}",
+      options.cluster, format, options.version, options.format_min, options.format_max,
+      format > options.format_max
+          ? "upgrade this node"
+          : "upgrade the cluster through an earlier version and run tarrymqctl cluster "
+            "finish-upgrade first");
+}
+
 std::string MemberFile::open() {
   FileSystem& files = context_.ports.files;
   const NodeOptions& options = context_.options;
@@ -120,6 +139,9 @@ std::string MemberFile::open() {
   found_data_ = *has_data;
   record_ = found->value_or(MemberRecord{});
   if (line = check_identity(); !line.empty()) return line;
+  // The format only rises, so a program that is too old is refused before it touches the data.
+  if (record_.seen_format > options.format_max)
+    return check_cluster_format(options, record_.seen_format);
   record_.cluster = options.cluster;
   record_.node = options.node;
   if (record_.token.empty()) record_.token = context_.random_id();
@@ -131,9 +153,10 @@ std::string MemberFile::open() {
   }
   if (line = check_last_stop(); !line.empty()) return line;
   // What was read may not be durable yet, because the last process may have been killed.
-  if (line = write_member(files, directory, record_); !line.empty()) return line;
-  durable_ = record_;
-  saved_at_ms_ = context_.now_ms();
+  const FileError error = write_member(files, directory, record_);
+  const bool may_pass = is_passing_shortage(error) || error.value() == EIO;
+  if (error && !(joined() && may_pass)) return member_write_line(directory, error);
+  note_write(record_, error);
   return "";
 }
 
@@ -170,14 +193,18 @@ void MemberFile::record_clean_stop() {
   const std::string& directory = context_.options.data_dir;
   if (!record_.unsynced_boot_id.empty() && !sync_all_data(files, directory))
     record_.unsynced_boot_id.clear();
-  if (const std::string line = write_member(files, directory, record_); !line.empty())
-    context_.log->warn("{}", line);
+  if (const FileError error = write_member(files, directory, record_))
+    context_.log->warn("{}", member_write_line(directory, error));
 }
 
 void MemberFile::note_state(const ClusterState& state) {
-  if (record_.cluster_id == state.cluster_id && record_.seen == state.version) return;
+  if (record_.cluster_id == state.cluster_id && record_.seen == state.version &&
+      record_.seen_in_sync == state.in_sync && record_.seen_format == state.format)
+    return;
   record_.cluster_id = state.cluster_id;
   record_.seen = state.version;
+  record_.seen_in_sync = state.in_sync;
+  record_.seen_format = state.format;
   touch();
 }
 
@@ -206,18 +233,24 @@ void MemberFile::step() {
       [this, record = record_] {
         return write_member(context_.ports.files, context_.options.data_dir, record);
       },
-      [this, record = record_](const std::string& error) {
-        writing_since_ms_.reset();
-        if (error.empty()) {
-          durable_ = record;
-          saved_at_ms_ = context_.now_ms();
-        } else {
-          if (error != error_) context_.log->error("{}; the node will try again", error);
-          dirty_ = true;
-          failed_at_ms_ = context_.now_ms();
-        }
-        error_ = error;
-      });
+      [this, record = record_](const FileError& error) { note_write(record, error); });
+}
+
+void MemberFile::note_write(const MemberRecord& written, const FileError& error) {
+  writing_since_ms_.reset();
+  if (!error || is_passing_shortage(error))
+    broken_since_ms_.reset();
+  else if (!broken_since_ms_)
+    broken_since_ms_ = context_.now_ms();
+  if (!error) {
+    durable_ = written;
+    saved_at_ms_ = context_.now_ms();
+    return error_.clear();
+  }
+  const std::string line = member_write_line(context_.options.data_dir, error);
+  if (line != std::exchange(error_, line)) context_.log->error("{}; the node will try again", line);
+  dirty_ = true;
+  failed_at_ms_ = context_.now_ms();
 }
 
 }  // namespace tarry::cluster

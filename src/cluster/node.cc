@@ -38,6 +38,12 @@ class RunningNode final : public Node {
     });
   }
 
+  void report_closed_ports(std::string line) override {
+    on_rules([this, line = std::move(line)] {
+      if (leader_) leader_->broker_failed(line);
+    });
+  }
+
   void stop(std::function<void()> done) override {
     on_rules([this, done = std::move(done)] {
       stopping_ = true;
@@ -153,7 +159,8 @@ std::string RunningNode::step_without_lead() {
     if (!accept_state(*view.state)) return "This node cannot join the cluster.";
     if (view.state->version.instance == context_.instance) {
       follower_.hang_up();
-      leader_.emplace(context_, session_, member_, replica_);
+      leader_.emplace(context_, session_, member_, replica_,
+                      candidate_.predecessor(view.state->version.epoch));
       context_.wake();
       return leader_->waiting_for();
     }
@@ -176,14 +183,8 @@ std::string RunningNode::step_without_lead() {
 /// election therefore never gets here with it.
 bool RunningNode::accept_state(const ClusterState& state) {
   const NodeOptions& options = context_.options;
-  if (state.format < options.format_min || state.format > options.format_max) {
-    context_.fail(fmt::format(
-        "the cluster {} uses format {}, but version {} only knows the formats {} to {}; {}",
-        options.cluster, state.format, options.version, options.format_min, options.format_max,
-        state.format > options.format_max
-            ? "upgrade this node"
-            : "upgrade the cluster through an earlier version and run tarrymqctl cluster "
-              "finish-upgrade first"));
+  if (const std::string line = check_cluster_format(options, state.format); !line.empty()) {
+    context_.fail(line);
     return false;
   }
   if (member_.has_standalone_data() && !state.has_in_sync(options.node, member_.record().token)) {
@@ -264,6 +265,8 @@ NodeRecord RunningNode::own_record() const {
   record.format_max = options.format_max;
   record.role = role();
   record.seen = member.seen;
+  record.seen_in_sync = member.seen_in_sync;
+  record.seen_format = member.seen_format;
   record.standalone_data = member_.has_standalone_data();
   if (!replica_.unusable()) {
     // The durable time changes only every few seconds, which spares the coordinator.

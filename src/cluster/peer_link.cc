@@ -67,12 +67,13 @@ void PeerLink::on_frame(FrameKind kind, ByteSpan payload) {
   const auto message = decode_message(as_text(payload));
   if (!message) return close("it sent a message that cannot be parsed");
   if (message->type == ControlMessage::Type::unknown) return;
+  const int64_t at_ns = context_.now_ns();
+  on_message(*message);
   {
     std::lock_guard lock(mutex_);
-    inbox_.push_back({*message, context_.now_ns()});
+    inbox_.push_back({*message, at_ns});
   }
   context_.wake();
-  on_message(*message);
 }
 
 void PeerLink::on_close(const LinkEnd& how) {

@@ -44,6 +44,8 @@ class PeerLink : public LinkReceiver {
   std::shared_ptr<Link> link() const;
 
   // These run on the link's thread.
+  /// Runs before take() can return the message, so the rules never see a message without its
+  /// effect.
   virtual void on_message(const ControlMessage&) {}
   /// Returns "" or the reason to close the link.
   virtual std::string on_changes(ByteSpan) { return "it sent changes that nobody asked for"; }

@@ -1,13 +1,17 @@
 #include "cluster/records.h"
 
 #include <array>
+#include <charconv>
 #include <limits>
 #include <nlohmann/json.hpp>
+#include <utility>
 
 namespace tarry::cluster {
 namespace {
 
 using RecordJson = nlohmann::json;
+
+constexpr uint64_t kPastEpochsMax = 32;
 
 constexpr std::array<std::string_view, 3> kRoleWords = {"waiting", "follower", "leader"};
 constexpr std::array<std::string_view, 10> kMessageWords = {
@@ -90,6 +94,7 @@ void each_field(RecordOf<StateVersion> auto& version, auto& field) {
 void each_field(RecordOf<ClusterState> auto& state, auto& field) {
   field("cluster_id", state.cluster_id);
   each_field(state.version, field);
+  field("past_epochs", state.past_epochs);
   field("leader", state.leader);
   field("address", state.address);
   field("in_sync", state.in_sync);
@@ -115,6 +120,8 @@ void each_field(RecordOf<NodeRecord> auto& record, auto& field) {
   field("format_max", record.format_max);
   field("role", record.role);
   each_field(record.seen, field);
+  field("seen_in_sync", record.seen_in_sync);
+  field("seen_format", record.seen_format);
   field("data_epoch", record.data_epoch);
   field("data_time_ms", record.data_time_ms);
   field("standalone_data", record.standalone_data);
@@ -127,6 +134,8 @@ void each_field(RecordOf<MemberRecord> auto& record, auto& field) {
   field("token", record.token);
   field("cluster_id", record.cluster_id);
   each_field(record.seen, field);
+  field("seen_in_sync", record.seen_in_sync);
+  field("seen_format", record.seen_format);
   field("unsynced_boot_id", record.unsynced_boot_id);
   field("data_epoch", record.data_epoch);
   field("data_time_ms", record.data_time_ms);
@@ -141,6 +150,7 @@ void each_field(RecordOf<ControlMessage> auto& message, auto& field) {
   field("version", message.version);
   field("text", message.text);
   field("epoch", message.epoch);
+  field("data_epoch", message.data_epoch);
   field("protocol_min", message.protocol_min);
   field("protocol_max", message.protocol_max);
   field("format_min", message.format_min);
@@ -173,6 +183,32 @@ std::optional<Record> read_record(std::string_view text) {
 }
 
 }  // namespace
+
+bool ClusterState::descends_from(const StateVersion& seen) const {
+  if (!version.covers(seen)) return false;
+  for (uint64_t epoch = version.epoch; epoch > seen.epoch;) {
+    const auto past = past_epochs.find(std::to_string(--epoch));
+    if (past == past_epochs.end()) break;
+    if (epoch != seen.epoch) continue;
+    const std::string& text = past->second;
+    StateVersion last{epoch, 0, text.substr(text.find('/') + 1)};
+    (void)std::from_chars(text.data(), text.data() + text.size(), last.serial);
+    return last.covers(seen);
+  }
+  return true;
+}
+
+void ClusterState::begin_epoch(const std::string& instance) {
+  auto known = std::exchange(past_epochs, {});
+  known[std::to_string(version.epoch)] = std::to_string(version.serial) + "/" + version.instance;
+  for (uint64_t epoch = version.epoch; epoch != 0 && past_epochs.size() < kPastEpochsMax; --epoch) {
+    auto past = known.extract(std::to_string(epoch));
+    if (!past) break;
+    past_epochs.insert(std::move(past));
+  }
+  ++version.epoch;
+  version.instance = instance;
+}
 
 std::string encode(const ClusterState& state) {
   RecordWriter writer;

@@ -30,12 +30,18 @@ struct StateVersion {
   }
 };
 
+/// Gives the token of each node in sync.
+using InSyncTokens = std::map<std::string, std::string>;
+
 /// The key `state`.
 struct ClusterState {
   std::string cluster_id;
   StateVersion version;
-  std::string leader, address;                 // of the epoch's winner; "" after a recovery
-  std::map<std::string, std::string> in_sync;  // the token of each node
+  /// The last version of each recent epoch, as "SERIAL/INSTANCE". Only the epochs that lead up to
+  /// the present one without a gap count, because older programs do not add theirs.
+  std::map<std::string, std::string> past_epochs;
+  std::string leader, address;  // of the epoch's winner; "" after a recovery
+  InSyncTokens in_sync;
   std::set<std::string> members;               // all that have been in sync and are not forgotten
   uint32_t format = 0;
   bool recovering = false;  // One node is enough until the configured minimum is reached again.
@@ -46,6 +52,11 @@ struct ClusterState {
     const auto found = in_sync.find(node);
     return found != in_sync.end() && found->second == token;
   }
+  /// Reports whether this state can have come from `seen`. If the coordinator was restored from a
+  /// backup, higher numbers alone do not show that.
+  bool descends_from(const StateVersion& seen) const;
+  /// Raises the epoch for the process `instance`.
+  void begin_epoch(const std::string& instance);
   /// Returns how many nodes have to be in sync, given the setting cluster_min_in_sync.
   uint32_t min_in_sync(uint32_t setting) const {
     if (recovering) return 1;
@@ -64,7 +75,9 @@ struct NodeRecord {
   std::string instance, token, address, version, cluster_id;
   uint32_t format_min = 0, format_max = 0;
   NodeRole role = NodeRole::waiting;
-  StateVersion seen;
+  StateVersion seen;  // These three are as in the member file.
+  InSyncTokens seen_in_sync;
+  uint32_t seen_format = 0;
   uint64_t data_epoch = 0, data_time_ms = 0;
   bool standalone_data = false;  // It brings the data of a broker that ran alone.
   std::string trouble;
@@ -74,7 +87,11 @@ struct NodeRecord {
 
 /// The content of the member file.
 struct MemberRecord {
-  StateVersion seen;  // the newest that this node has read
+  /// These three describe the newest state that this node has read. Older programs record only its
+  /// version.
+  StateVersion seen;
+  InSyncTokens seen_in_sync;
+  uint32_t seen_format = 0;
   std::string cluster, node, token;
   std::string cluster_id;  // "" until the node has joined
   /// The boot in which the node acknowledged data without syncing it, or "" after a clean stop.
@@ -83,7 +100,9 @@ struct MemberRecord {
 };
 
 /// The versions of the messages below that this program speaks.
-inline constexpr uint32_t kLinkProtocolMin = 1, kLinkProtocolMax = 1;
+inline constexpr uint32_t kLinkProtocolMin = 1, kLinkProtocolMax = 2;
+/// From this version on, `hello` and `pong` carry the `data_epoch` that is in the member file.
+inline constexpr uint32_t kLinkProtocolWithDataEpoch = 2;
 
 struct ControlMessage {
   enum class Type : uint8_t {
@@ -100,7 +119,7 @@ struct ControlMessage {
   };
   Type type = Type::unknown;
   std::string node = {}, token = {}, instance = {}, cluster_id = {}, version = {}, text = {};
-  uint64_t epoch = 0;
+  uint64_t epoch = 0, data_epoch = 0;
   uint32_t protocol_min = 0, protocol_max = 0, format_min = 0, format_max = 0;
   int64_t stamp_ms = 0, time_ns = 0;
 };

@@ -27,6 +27,36 @@ std::string cluster_to_recover(const ClusterView& view, const MemberRecord& memb
   return "";
 }
 
+/// Returns the nodes in sync of the newest state that the coordinator or a running node knows.
+/// After a backup of the coordinator was restored, elections may have raised the epoch of a state
+/// that is out of date. The serial therefore counts first.
+InSyncTokens newest_known_set(const ClusterView& view, const std::string& cluster_id) {
+  InSyncTokens set;
+  std::pair<uint64_t, uint64_t> newest;
+  const auto consider = [&](const StateVersion& version, const InSyncTokens& in_sync) {
+    const std::pair age(version.serial, version.epoch);
+    if (age < newest || (age == newest && in_sync.empty())) return;
+    newest = age;
+    set = in_sync;
+  };
+  if (view.state && view.state->cluster_id == cluster_id)
+    consider(view.state->version, view.state->in_sync);
+  for (const auto& [name, node] : view.nodes) {
+    if (node.cluster_id == cluster_id) consider(node.seen, node.seen_in_sync);
+  }
+  return set;
+}
+
+std::string describe_loss(const NodeRecord& node) {
+  const std::string extent = node.data_epoch == 0
+                                 ? "It has not recorded how far its data goes."
+                                 : fmt::format("Its data is from epoch {} and goes up to about {}.",
+                                               node.data_epoch, utc_text(node.data_time_ms));
+  return extent +
+         " Whatever was confirmed later is lost, and the other nodes replace their data with its "
+         "copy.";
+}
+
 }  // namespace
 
 Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, const ClusterView& view,
@@ -45,28 +75,36 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
 
   RecoveryPlan plan;
   const ClusterView::Registered* best = nullptr;
-  const auto rank = [&](const ClusterView::Registered& node) {
-    // A node that leads has all of its epoch's data, whatever time it has recorded.
-    return std::tuple(node.data_epoch, node.role == NodeRole::leader, node.data_time_ms,
-                      node.trouble.empty());
+  const InSyncTokens last_set = newest_known_set(view, cluster_id);
+  const auto was_in_sync = [&](const std::string& name, const NodeRecord& node) {
+    const auto found = last_set.find(name);
+    return found != last_set.end() && found->second == node.token;
+  };
+  const auto rank = [&](const std::string& name, const NodeRecord& node) {
+    // The recorded time is only roughly right. A node that was in sync has all that was confirmed,
+    // and a node that leads has all of its epoch's data, whatever their times say.
+    return std::tuple(was_in_sync(name, node), node.data_epoch, node.role == NodeRole::leader,
+                      node.data_time_ms, node.trouble.empty());
   };
   StateVersion newest = same_cluster ? view.state->version : StateVersion{};
-  uint32_t format = context.options.format_max;
+  uint32_t format = same_cluster ? view.state->format : 0;
   for (const auto& [name, node] : view.nodes) {
     if (cluster_id.empty() || node.cluster_id != cluster_id) continue;
     if (sound && view.state->has_in_sync(name, node.token) && node.trouble.empty())
       return "The cluster needs no recovery. Node " + name + " is in sync and can be elected.";
     newest.epoch = std::max(newest.epoch, node.seen.epoch);
     newest.serial = std::max(newest.serial, node.seen.serial);
-    format = std::min(format, node.format_max);
-    if (node.data_epoch == 0 || (best != nullptr && rank(node) <= rank(*best))) continue;
+    format = std::max(format, node.seen_format);
+    if (node.data_epoch == 0 && !was_in_sync(name, node)) continue;
+    if (best != nullptr && rank(name, node) <= rank(plan.node, *best)) continue;
     best = &node;
     plan.node = name;
   }
   if (best == nullptr) return std::string("No running node has a complete copy of any age.");
 
   if (same_cluster) plan.state = *view.state;
-  if (!sound) plan.state.format = std::max(plan.state.format, format);
+  plan.state.format = format != 0 ? format : best->format_min;
+  plan.state.past_epochs.clear();
   plan.state.cluster_id = cluster_id;
   const uint64_t leap = sound ? 1 : kUnknownVersionsMax;
   plan.state.version = {newest.epoch + leap, newest.serial + leap, context.random_id()};
@@ -74,10 +112,7 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
   plan.state.in_sync = {{plan.node, best->token}};
   plan.state.members = {plan.node};
   plan.state.recovering = true;
-  plan.loss = fmt::format(
-      "Its data is from epoch {} and goes up to about {}. Whatever was confirmed later is lost, "
-      "and the other nodes replace their data with its copy.",
-      best->data_epoch, utc_text(best->data_time_ms));
+  plan.loss = describe_loss(*best);
   return plan;
 }
 

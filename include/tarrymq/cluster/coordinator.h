@@ -47,9 +47,11 @@ class Coordinator {
   };
   struct Failure {
     enum class Kind : uint8_t {
-      unknown,     // There was no answer. A write may still take effect, even much later.
+      /// There was no answer, or a write was answered with "the database is full". The write may
+      /// have taken effect, or may still do so, even much later.
+      unknown,
       lease_gone,  // The lease has ended, and nothing was changed.
-      refused,     // Nothing was changed: the login failed, or the database is full.
+      refused,     // Nothing was changed: the login failed, or a permission is missing.
     };
     Kind kind = Kind::unknown;
     std::string text;  // names the endpoint and the cause

@@ -95,6 +95,8 @@ class Node : public ClusterControl {
   static Result<std::unique_ptr<Node>, std::string> open(NodeOptions options, NodePorts ports);
 
   virtual void start() = 0;
+  /// Reports that the broker has started, but cannot take clients. The node passes the lead on.
+  virtual void report_closed_ports(std::string line) = 0;
   /// Leaves the cluster in an orderly way. When `done` runs, the replica is closed and the change
   /// source is no longer used. Call it at most once.
   virtual void stop(std::function<void()> done) = 0;

@@ -12,7 +12,9 @@ namespace {
 class RandomFaults {
  public:
   explicit RandomFaults(uint32_t seed)
-      : sim_(seed), names_(std::string("abcde").substr(0, size(seed))) {
+      : sim_(seed),
+        names_(std::string("abcde").substr(0, size(seed))),
+        has_slow_node_(seed % 4 == 2) {
     sim_.publish_interval_ms = 150;
     for (const char name : names_) {
       sim_[{name}].options.min_in_sync = seed % 3 == 0 ? 1 : 0;
@@ -32,6 +34,8 @@ class RandomFaults {
         heal();
       else
         cause_fault();
+      // A node that is always a little behind lacks confirmed records at the moment when it joins.
+      if (has_slow_node_) sim_[{names_.back()}].disk.sync_ms = sim_.time.between(160, 300);
     }
     heal();
     sim_.etcd.late_percent = sim_.etcd.lost_percent = sim_.etcd.doubled_percent = 0;
@@ -49,6 +53,8 @@ class RandomFaults {
   }
 
  private:
+  static constexpr char kStartError[] = "it does not start";
+
   static size_t size(uint32_t seed) { return seed % 8 == 0 ? 5 : seed % 8 == 1 ? 2 : 3; }
   std::string any_name() {
     return {names_[static_cast<size_t>(sim_.time.between(0, std::ssize(names_) - 1))]};
@@ -59,7 +65,7 @@ class RandomFaults {
     const std::string name = time.chance(30) && !sim_.leader().empty() ? sim_.leader() : any_name();
     SimMachine& machine = sim_[name];
     if (!machine.process) return start(name);
-    switch (time.between(0, 15)) {
+    switch (time.between(0, 17)) {
       case 0:
         return sim_.kill(name);
       case 1:
@@ -97,6 +103,11 @@ class RandomFaults {
       case 14:
         machine.start_ms = time.between(20, 3000);
         return;
+      case 15:
+        (time.chance(50) ? machine.start_error : machine.port_error) = kStartError;
+        return;
+      case 16:
+        return void((time.chance(50) ? sim_.wires.refusing : sim_.wires.garbling).insert(name));
       default:
         return replace_disk(name);
     }
@@ -111,7 +122,7 @@ class RandomFaults {
   }
 
   void start(const std::string& name) {
-    if (sim_[name].exit_line.empty()) sim_.start(name);
+    if (sim_[name].exit_line.empty() || sim_[name].exit_line == kStartError) sim_.start(name);
   }
   void start_all() {
     for (const char name : names_) {
@@ -121,13 +132,14 @@ class RandomFaults {
 
   void heal() {
     sim_.wires.cuts = {};
-    sim_.etcd.cut_off = {};
+    sim_.etcd.cut_off = sim_.wires.refusing = sim_.wires.garbling = {};
     sim_.etcd.away = false;
     sim_.etcd.latency_ms = 2;
     for (const char name : names_) {
       SimMachine& machine = sim_[{name}];
       machine.disk.sync_ms = 2;
       machine.start_ms = 20;
+      machine.start_error = machine.port_error = "";
       machine.disk.full = machine.disk.hangs = false;
       if (machine.process) machine.process->life->resume();
     }
@@ -136,6 +148,7 @@ class RandomFaults {
 
   SimCluster sim_;
   const std::string names_;
+  const bool has_slow_node_;
   bool replaced_ = false;
 };
 

@@ -29,12 +29,30 @@ struct SimMachine {
     options.data_dir = "/data";
     options.boot_id = "boot";
   }
+  /// Returns what the member file says.
+  MemberRecord member() const {
+    const auto file = files->open("/data/member", FileSystem::Open::read);
+    if (!file) return {};
+    std::string text(4096, '\0');
+    (void)(*file)->pread(std::as_writable_bytes(std::span(text)), 0);
+    return decode_member(text.substr(0, text.find('\n'))).value_or(MemberRecord{});
+  }
+  /// Makes each write of the member file fail with `error`.
+  void fail_member_file(boost::system::errc::errc_t error) {
+    files->set_fault([error](const std::string& kind, const std::string&) {
+      return kind == "sync" ? make_error_code(error) : FileError{};
+    });
+  }
+
   const std::string name;
   SimClock clock;
   NodeOptions options;
   std::unique_ptr<FaultyFileSystem> files = std::make_unique<FaultyFileSystem>();
   SimDisk disk;
   std::string start_error;  // The broker refuses to start with this line.
+  std::string port_error;   // The broker starts, and then fails to open its ports with this line.
+  bool speaks_first_protocol = false;
+  uint64_t joined_epoch = 0;  // the highest in which the node has followed or led
   int64_t start_ms = 20;    // that the broker's start takes
   std::string exit_line;
   int restarts = 0, times_set_aside = 0;
@@ -73,7 +91,7 @@ class SimProcess final : public NodeHost {
   const std::shared_ptr<Life> life;
   std::optional<SimSource> source;
   uint64_t epoch = 0;  // in which the broker was started
-  bool has_clients = false, blocked = false;
+  bool has_clients = false, blocked = false, has_replica = false;
   std::string route;
   std::optional<int64_t> time_ahead_ns;
   std::unique_ptr<Node> node;
@@ -96,6 +114,9 @@ class SimCluster {
     (void)set_log_levels(std::getenv("TARRY_SIM_LOG") != nullptr ? "" : "cluster=off");
     wires.is_stuck = [this](const std::string& name) {
       return (*this)[name].disk.hangs && !(*this)[name].process->source;
+    };
+    wires.on_control = [this](const std::string& name, std::string& text) {
+      inspect((*this)[name], text);
     };
     etcd.on_change = [this] { check_nodes_in_sync(); };
     publish_regularly();
@@ -158,6 +179,7 @@ class SimCluster {
     kill(name);
     (*this)[name].disk = {};
     (*this)[name].files = std::make_unique<FaultyFileSystem>();
+    (*this)[name].joined_epoch = 0;
     if (const auto token = tokens_.extract(name)) lost_tokens_.insert(token.mapped());
   }
 
@@ -224,6 +246,23 @@ class SimCluster {
     check_nodes_in_sync(records);
   }
 
+  void inspect(SimMachine& sender, std::string& text) {
+    if (!sender.speaks_first_protocol && text.find("hello") == std::string::npos) return;
+    ControlMessage message = decode_message(text).value();
+    if (message.type == ControlMessage::Type::hello) check_epoch(sender, message.epoch);
+    if (!sender.speaks_first_protocol) return;
+    message.protocol_max = std::min(message.protocol_max, 1U);
+    message.data_epoch = 0;
+    text = encode(message);
+  }
+  /// A node is about to follow or to lead in `epoch`.
+  void check_epoch(SimMachine& machine, uint64_t epoch) {
+    if (machine.member().seen.epoch < epoch)
+      violate(machine.name + " acts in an epoch that is not in its member file");
+    if (epoch < std::exchange(machine.joined_epoch, epoch))
+      violate(machine.name + " goes back to an earlier epoch");
+  }
+
   void check_nodes_in_sync() {
     for (auto& [name, machine] : machines) {
       const auto record = decode_node(etcd.value("nodes/" + machine.options.node));
@@ -265,10 +304,13 @@ inline Result<std::unique_ptr<Replica>, ReplicaFailure> SimProcess::open_replica
   if (machine_.disk.unreadable)
     return ReplicaFailure{make_error_code(StoreError::damaged), "bad definitions"};
   machine_.disk.used = true;
-  return std::unique_ptr<Replica>(std::make_unique<SimReplica>(cluster_.time, machine_.disk));
+  return std::unique_ptr<Replica>(
+      std::make_unique<SimReplica>(cluster_.time, machine_.disk, has_replica));
 }
 
 inline void SimProcess::start_broker(std::function<void(Result<Started, std::string>)> done) {
+  if (has_replica) cluster_.violate(machine_.name + " starts its broker while it still follows");
+  cluster_.check_epoch(machine_, node->status().epoch);
   disk_.post_after(machine_.start_ms, [this, done] {
     if (leaving_) return;
     if (!machine_.start_error.empty()) return done(machine_.start_error);
@@ -279,10 +321,11 @@ inline void SimProcess::start_broker(std::function<void(Result<Started, std::str
       cluster_.violate(machine_.name + " leads without a record that was confirmed");
     if (!time_ahead_ns)
       time_ahead_ns = machine_.clock.system_now().ns - machine_.clock.steady_now().ns;
-    has_clients = true;
+    has_clients = machine_.port_error.empty();
     source.emplace(cluster_.time, life, machine_.disk,
                    [this](const Records& records) { cluster_.confirm(machine_, records); });
     done(Started{&*source, *time_ahead_ns});
+    if (!has_clients) node->report_closed_ports(machine_.port_error);
   });
 }
 

@@ -22,6 +22,12 @@ class SimWires {
   /// Nothing gets from the first machine to the second. Frames wait, as TCP repeats them.
   std::set<std::pair<std::string, std::string>> cuts;
   std::set<std::string> powered_off;
+  /// A firewall in front of these machines refuses new connections.
+  std::set<std::string> refusing;
+  /// A link ends when one of these machines sends changes on it.
+  std::set<std::string> garbling;
+  /// Sees each control message that a machine sends, and may change it.
+  std::function<void(const std::string& machine, std::string& message)> on_control;
   /// The links of such a machine handle nothing, because their threads wait for the disk.
   std::function<bool(const std::string& machine)> is_stuck;
 
@@ -52,12 +58,15 @@ class SimWires {
           heard_ms(owner.time_.now_ms()) {}
 
     void send_changes(std::span<const ByteSpan> pieces) override {
+      if (wires.garbling.contains(machine)) return close();
       std::string bytes;
       for (ByteSpan piece : pieces) bytes += as_text(piece);
       send({FrameKind::changes, bytes});
     }
     void send_control(ByteSpan message) override {
-      send({FrameKind::control, std::string(as_text(message))});
+      std::string text(as_text(message));
+      wires.on_control(machine, text);
+      send({FrameKind::control, std::move(text)});
     }
     size_t queued_bytes() const override { return 0; }
     void close() override {
@@ -162,7 +171,8 @@ class SimWires::Port final : public Network {
           receiver->on_close({LinkEnd::Cause::unreachable, "timed out"});
         });
       }
-      if (!listens) return receiver->on_close({LinkEnd::Cause::refused, "refused"});
+      if (!listens || wires_.refusing.contains(address))
+        return receiver->on_close({LinkEnd::Cause::refused, "refused"});
       Port& other = *found->second;
       const auto near = std::make_shared<End>(wires_, machine_, address, life_, receiver);
       const auto far =

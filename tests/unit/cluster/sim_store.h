@@ -44,7 +44,12 @@ struct SimFrame {
 
 class SimReplica final : public Replica {
  public:
-  SimReplica(Timeline& time, SimDisk& disk) : time_(time), disk_(disk) {}
+  /// `is_open` is true for as long as the replica exists.
+  SimReplica(Timeline& time, SimDisk& disk, bool& is_open)
+      : time_(time), disk_(disk), is_open_(is_open) {
+    is_open_ = true;
+  }
+  ~SimReplica() override { is_open_ = false; }
 
   void follow(std::shared_ptr<ChangeChannel> leader) override {
     leave();
@@ -89,6 +94,7 @@ class SimReplica final : public Replica {
  private:
   Timeline& time_;
   SimDisk& disk_;
+  bool& is_open_;
   std::shared_ptr<ChangeChannel> leader_;
   std::vector<std::pair<int64_t, SimFrame>> pending_;  // each with the end of its sync
   bool live_ = false, said_full_ = false;
