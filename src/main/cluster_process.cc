@@ -11,6 +11,7 @@
 #include "main/node_requests.h"
 #include "main/part_settings.h"
 #include "main/process_steps.h"
+#include "main/restart_watch.h"
 #include "main/standby_ports.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
@@ -50,6 +51,8 @@ class ClusterProcess final : public cluster::NodeHost {
     return tarry::set_data_aside(posix_file_system(), replica_options_.data_dir);
   }
   void start_broker(std::function<void(Result<Started, std::string>)> done) override {
+    restart_watch_.watch_rules(static_cast<int64_t>(settings_.cluster_lease_seconds) * 1000 +
+                               kRestartPatienceMs);
     request([&](NodeRequests::Open& open) { open.start_broker = std::move(done); });
   }
   void set_broker_time(int64_t ahead_ns) override {
@@ -97,10 +100,11 @@ class ClusterProcess final : public cluster::NodeHost {
   StoreOptions replica_options_;
   BrokerTimeFile time_file_;
   std::optional<Settings> reloaded_;  // with the last usable certificates that SIGHUP has named
-  bool blocked_ = false;
-  std::atomic<bool> promoting_{false}, restarting_{false}, stopping_{false};
+  bool blocked_ = false, serving_ = false;
+  std::atomic<bool> promoting_{false}, restarting_{false};
   std::unique_ptr<NodeRequests> requests_;
   cluster::ThreadExecutor rules_, disk_;
+  RestartWatch restart_watch_{self_, rules_};
   std::unique_ptr<cluster::Node> node_;
   std::unique_ptr<Coordinator> etcd_;
   std::unique_ptr<TcpNetwork> network_;
@@ -222,11 +226,11 @@ int ClusterProcess::run() {
     if (signal == SIGHUP) reload();
     if (open.start_broker) {
       promote(open);
-    } else if (daemon_) {
+    } else if (serving_) {
       if (std::exchange(blocked_, open.block_publishers) != open.block_publishers)
         daemon_->block_publishers(blocked_, "too few nodes of the cluster are in sync");
       daemon_->tick();
-    } else {
+    } else if (!daemon_) {
       keep_clock_file(open, false);
     }
     if (!daemon_ || daemon_->responsive()) (void)manager_.alive();
@@ -253,7 +257,8 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   daemon_ = std::move(*daemon);
   open.start_broker(Started{&daemon_->changes(), daemon_->time_ahead_ns()});
   const std::string error = daemon_->serve_as_leader([this] { ports_.stop_listening(); });
-  if (!error.empty()) return fail(error);
+  if (!error.empty()) return node_->report_closed_ports(error);
+  serving_ = true;
   const auto adopt = [this](PassedClient client) { daemon_->adopt(std::move(client)); };
   ports_.release_clients(adopt);
   network_->take_clients(adopt);
@@ -278,7 +283,7 @@ void ClusterProcess::reload() {
   if (auto settings = reload_settings(command_line_, settings_)) {
     if (TlsContext::open(tls_settings(*settings), settings_.amqps_port != 0))
       reloaded_ = with_tls_of(settings_, *settings);
-    if (daemon_) daemon_->reload(*settings);
+    if (serving_) daemon_->reload(*settings);
     ports_.reload(*settings);
     if (const auto read = network_->reload_tls(tls_settings(*settings)); !read) {
       log_for("main")->error("SIGHUP: the cluster port keeps its current certificates: {}",
@@ -292,9 +297,7 @@ void ClusterProcess::restart(const cluster::RestartNote& note, bool flush) {
   restarting_ = true;
   request([&](NodeRequests::Open& open) { open.restart = {note, flush}; });
   const auto flush_ms = static_cast<int64_t>(flush ? settings_.shutdown_timeout_ms : 0);
-  rules_.post_after(flush_ms + kRestartPatienceMs, [this, note] {
-    if (!stopping_) execute_anew(note);
-  });
+  restart_watch_.force_after(flush_ms + kRestartPatienceMs, note);
 }
 
 void ClusterProcess::leave(bool flush) {
@@ -318,7 +321,7 @@ void ClusterProcess::execute_anew(const cluster::RestartNote& note) {
 }
 
 bool ClusterProcess::stop() {
-  stopping_ = true;
+  restart_watch_.stop();
   let_second_signal_kill();
   (void)manager_.stopping();
   log_for("main")->info("stopping");
@@ -332,6 +335,7 @@ bool ClusterProcess::stop() {
 }
 
 void ClusterProcess::end_threads() {
+  restart_watch_.stop();
   rules_.stop();
   disk_.stop();
   ports_.close();

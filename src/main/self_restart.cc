@@ -1,9 +1,11 @@
 #include "main/self_restart.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -55,6 +57,21 @@ SelfRestart::SelfRestart(char** argv) : argv_(argv) {
     }
   }
   ::unsetenv(kRestartVariable);
+}
+
+void SelfRestart::cut_connections() const {
+  const auto cut = [this](int fd) {
+    if (fd > STDERR_FILENO && std::ranges::find(inherited_, fd) == inherited_.end())
+      ::shutdown(fd, SHUT_RDWR);  // It does nothing to other files.
+  };
+  if (DIR* listing = ::opendir("/proc/self/fd")) {
+    while (const dirent* entry = ::readdir(listing))
+      cut(static_cast<int>(::strtol(entry->d_name, nullptr, 10)));
+    ::closedir(listing);
+    return;
+  }
+  constexpr int kGuessedDescriptorsMax = 1 << 20;
+  for (int fd = 0; fd < kGuessedDescriptorsMax; ++fd) cut(fd);
 }
 
 std::string SelfRestart::execute(const cluster::RestartNote& note) const {

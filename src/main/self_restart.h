@@ -22,6 +22,9 @@ class SelfRestart {
   /// Executes the image that is running, even if its file was replaced, so that losing the lead
   /// never upgrades a node. Any thread may call it. It returns only the error line.
   std::string execute(const cluster::RestartNote& note) const;
+  /// Shuts down all sockets that the process has opened. execute() waits for threads that are stuck
+  /// in the kernel, and clients and other nodes would hear nothing for that long.
+  void cut_connections() const;
 
  private:
   char** const argv_;

@@ -1,4 +1,5 @@
 """Cases in which a disk is full, slow, new, copied or damaged, or loses power."""
+import contextlib
 import os
 import random
 import shutil
@@ -55,6 +56,26 @@ def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
         client.wait_for_end_without_confirm()
     old.set_disk_fault("0")
     end_level(cluster, messages)
+
+
+def row_22_a_leader_whose_log_blocks_closes_its_clients(cluster: Cluster) -> None:
+    old, *others = cluster.prepare(cluster_lease_seconds=2)
+    os.mkfifo(old.dir / "pipe")
+    pipe = os.open(old.dir / "pipe", os.O_RDWR | os.O_NONBLOCK)
+    old.settings["log_file"] = old.dir / "pipe"
+    cluster.start(old)
+    cluster.start()
+    messages = Messages().add(old)
+    with publisher(old) as client:
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(pipe, b"\n")
+        others[0].kill()   # The leader logs that.
+        others[0].start()
+        client.wait_for_end_without_confirm()
+    messages.add(cluster.leader(among=others)).verify(others[0])
+    old.kill()
+    os.close(pipe)
 
 
 def row_23_a_follower_whose_syncs_failed_stores_the_bytes_again(cluster: Cluster) -> None:
