@@ -1,7 +1,5 @@
 #include "cluster/candidate.h"
 
-#include <algorithm>
-
 namespace tarry::cluster {
 namespace {
 
@@ -103,10 +101,11 @@ std::set<std::string> Candidate::rivals() const {
 
 bool Candidate::lets_rivals_go_first() const {
   const std::string& successor = follower_.successor();
-  const auto is_well = [&](const std::string& name) {
-    return session_.view().find(name)->trouble.empty();
-  };
-  if (successor == context_.options.node || std::ranges::none_of(rivals(), is_well)) return false;
+  std::set<std::string> others = rivals();
+  // It is no use to wait for the node that has just failed to lead.
+  const std::string& last = session_.view().state->leader;
+  if (others.contains(last) && !session_.view().find(last)->trouble.empty()) others.erase(last);
+  if (successor == context_.options.node || others.empty()) return false;
   if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
   const Replica::Status status = replica_.status();
   const int64_t delay_ms = status.damaged || !status.trouble.empty() ? kDamagedDelayMs

@@ -113,6 +113,17 @@ TEST_F(ClusterNode, HandOverGoesToTheNamedNode) {
   EXPECT_THAT(hand_over("c", ""), HasSubstr("over to a"));
 }
 
+TEST_F(ClusterNode, HandOverGoesToTheNamedNodeEvenIfItReportsDamage) {
+  form();
+  sim["c"].disk.damaged = true;
+  sim.run(200);
+  ASSERT_THAT(hand_over("a", "c"), HasSubstr("done:"));
+  sim["c"].process->life->pause();
+  sim.run(500);
+  sim["c"].process->life->resume();
+  EXPECT_TRUE(sim.run_until(300, [&] { return sim.leader() == "c"; }));
+}
+
 TEST_F(ClusterNode, ForgetRemovesOnlyANodeThatIsNotRunning) {
   form();
   EXPECT_THAT(forget("a", "c"), HasSubstr("conflict: Node c is running"));

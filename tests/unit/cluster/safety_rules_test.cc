@@ -3,6 +3,7 @@
 
 #include <gmock/gmock.h>
 
+#include "cluster/peer_link.h"
 #include "unit/cluster/sim_fixture.h"
 
 namespace tarry::cluster::sim {
@@ -138,6 +139,29 @@ TEST_F(ClusterSafety, ANodeWhoseDataIsUnusableTakesANewToken) {
   sim.start("b");
   sim.run(500);
   EXPECT_FALSE(sim.state().has_in_sync("b", sim["b"].member().token));
+}
+
+// Otherwise the rules could take a replica that is still live for an earlier leader for one that
+// has the new leader's data.
+TEST_F(ClusterSafety, TheRulesSeeAMessageOnlyAfterTheLinkHasActedOnIt) {
+  struct WatchedLink final : PeerLink {
+    using PeerLink::PeerLink;
+    void on_message(const ControlMessage&) override { seen_early = take().has_value(); }
+    bool seen_early = true;
+  };
+  SimMachine& machine = sim["a"];
+  SimProcess host(sim, machine);
+  SimEtcd::Client etcd(sim.etcd, "a", host.life);
+  SimWires::Port network(sim.wires, "a", host.life);
+  SimExecutor executor(host.life, 0);
+  NodeContext context(
+      machine.options,
+      {etcd, network, host, *machine.files, machine.clock, executor, executor, [] { return 1U; }},
+      [] {});
+  WatchedLink link(context);
+  link.on_frame(FrameKind::control, as_bytes(std::string(R"({"type":"welcome"})")));
+  EXPECT_FALSE(link.seen_early);
+  EXPECT_TRUE(link.take());
 }
 
 }  // namespace
