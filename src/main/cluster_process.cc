@@ -76,7 +76,7 @@ class ClusterProcess final : public cluster::NodeHost {
     requests_->change(edit);
     requests_->wake();
   }
-  std::string check_broker_settings() const;
+  std::string check_broker_settings();
   std::string open_transport(const DescriptorBudget& budget);
   cluster::NodeOptions node_options() const;
   std::string where() const;
@@ -100,6 +100,7 @@ class ClusterProcess final : public cluster::NodeHost {
   StoreOptions replica_options_;
   BrokerTimeFile time_file_;
   std::optional<Settings> reloaded_;  // with the last usable certificates that SIGHUP has named
+  ClientPortTls spare_tls_;
   bool blocked_ = false, serving_ = false;
   std::atomic<bool> promoting_{false}, restarting_{false};
   std::unique_ptr<NodeRequests> requests_;
@@ -140,11 +141,10 @@ std::string ClusterProcess::open() {
 }
 
 /// A mistake that only a leader would notice should not wait for a failover.
-std::string ClusterProcess::check_broker_settings() const {
-  if (settings_.amqps_port != 0) {
-    if (const auto context = TlsContext::open(tls_settings(settings_), true); !context)
-      return "bad setting " + context.error();
-  }
+std::string ClusterProcess::check_broker_settings() {
+  auto tls = open_client_port_tls(settings_);
+  if (!tls) return tls.error();
+  spare_tls_ = std::move(*tls);
   if (settings_.load_definitions.empty()) return "";
   const auto definitions = read_definitions_at(settings_.load_definitions);
   if (definitions) return "";
@@ -246,6 +246,7 @@ void ClusterProcess::promote(const NodeRequests::Open& open) {
   lead.control = node_.get();
   lead.steady_clock = &clock_;
   lead.time_ahead_ns = open.time_ahead_ns;
+  lead.spare_tls = &spare_tls_;
   lead.interrupted = [this] { return restarting_.load(); };
   auto daemon = Daemon::recover_to_lead(reloaded_.value_or(settings_), std::move(lead));
   watch.reset();
@@ -281,8 +282,11 @@ void ClusterProcess::keep_clock_file(const NodeRequests::Open& open, bool force)
 void ClusterProcess::reload() {
   (void)manager_.reloading();
   if (auto settings = reload_settings(command_line_, settings_)) {
-    if (TlsContext::open(tls_settings(*settings), settings_.amqps_port != 0))
-      reloaded_ = with_tls_of(settings_, *settings);
+    Settings with_new_tls = with_tls_of(settings_, *settings);
+    if (auto tls = open_client_port_tls(with_new_tls)) {
+      spare_tls_ = std::move(*tls);
+      reloaded_ = std::move(with_new_tls);
+    }
     if (serving_) daemon_->reload(*settings);
     ports_.reload(*settings);
     if (const auto read = network_->reload_tls(tls_settings(*settings)); !read) {

@@ -107,20 +107,18 @@ std::string Daemon::plan_descriptors() {
 
 /// A bad file should be known before anything is touched.
 std::string Daemon::open_tls() {
-  const auto open = [&](bool clients, std::unique_ptr<TlsContext>& made) {
-    auto context = TlsContext::open(tls_settings(settings_), clients);
-    if (!context) return "bad setting " + context.error();
-    made = std::move(*context);
-    return std::string();
-  };
-  std::string error;
-  if (settings_.amqps_port != 0) error = open(true, amqps_tls_);
-  if (error.empty() && settings_.https_port != 0) error = open(false, https_tls_);
+  auto read = open_client_port_tls(settings_);
+  if (!read && !lead_) return read.error();
+  // The other nodes probably have the same files, and the cluster needs a leader.
+  if (!read) log_for("main")->error("{}; this node keeps its earlier certificates", read.error());
+  ClientPortTls& tls = read ? *read : *lead_->spare_tls;
+  amqps_tls_ = std::move(tls.amqps);
+  https_tls_ = std::move(tls.https);
   auto sources = Networks::parse(settings_.proxy_protocol_trusted_sources);
   if (sources) proxy_sources_ = std::move(*sources);  // checked with the settings
   sources = Networks::parse(settings_.http_proxy_protocol_trusted_sources);
   if (sources) http_proxy_sources_ = std::move(*sources);
-  return error;
+  return {};
 }
 
 void Daemon::reload(const Settings& settings) {

@@ -13,6 +13,7 @@
 #include "main/memory_budget.h"
 #include "main/memory_watch.h"
 #include "main/operations.h"
+#include "main/part_settings.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/http/management_server.h"
@@ -61,6 +62,8 @@ class Daemon {
     const Clock* steady_clock = nullptr;  // It outlives the daemon.
     /// The last leader's broker time minus the steady time. Without it, the clock file counts.
     std::optional<int64_t> time_ahead_ns;
+    /// The certificates that the node has read earlier. The daemon takes them if the files are bad.
+    ClientPortTls* spare_tls = nullptr;
     std::function<bool()> interrupted;  // Any thread may call it.
   };
   /// Does what start() does, but opens no port and does not wait for load_definitions.

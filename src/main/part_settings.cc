@@ -38,6 +38,17 @@ TlsSettings tls_settings(const Settings& settings) {
   return tls;
 }
 
+Result<ClientPortTls, std::string> open_client_port_tls(const Settings& settings) {
+  ClientPortTls tls;
+  for (const bool amqps : {true, false}) {
+    if ((amqps ? settings.amqps_port : settings.https_port) == 0) continue;
+    auto context = TlsContext::open(tls_settings(settings), amqps);
+    if (!context) return "bad setting " + context.error();
+    (amqps ? tls.amqps : tls.https) = std::move(*context);
+  }
+  return tls;
+}
+
 Settings with_tls_of(Settings settings, const Settings& other) {
   for (const auto field :
        {&Settings::tls_cert, &Settings::tls_key, &Settings::tls_ca, &Settings::tls_sni_dir,

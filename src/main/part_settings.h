@@ -1,6 +1,7 @@
 #pragma once
 
 #include <exception>
+#include <memory>
 #include <string>
 
 #include "main/descriptor_budget.h"
@@ -23,6 +24,12 @@ std::string host_and_port(const std::string& host, uint64_t port);
 std::string client_ports_text(const Settings& settings);
 
 TlsSettings tls_settings(const Settings& settings);
+/// The certificates of the client ports. Each is null if its port is turned off.
+struct ClientPortTls {
+  std::unique_ptr<TlsContext> amqps, https;
+};
+/// Reads their files. The error is a line for the operator.
+Result<ClientPortTls, std::string> open_client_port_tls(const Settings& settings);
 /// Returns `settings` with those of `other` that begin with tls_.
 Settings with_tls_of(Settings settings, const Settings& other);
 

@@ -114,6 +114,11 @@ def sighup_reloads_a_leader_and_a_follower_that_leads_later(cluster: Cluster) ->
         messages.add_on(client, 1)
     hand_over_with_one_election(cluster, follower)
     check(certificate_at(leader) == new, "the new leader has the old certificate")
+    cluster.wait_until_in_sync()
+    (cluster.dir / "new.crt").write_text("not a certificate")
+    follower.kill()
+    cluster.leader(among=[leader])
+    check(certificate_at(leader) == new, "a node that was elected with a bad file has lost its certificate")
     messages.add(leader).verify(leader)
 
 
