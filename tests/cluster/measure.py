@@ -6,7 +6,8 @@
     failover   the time from a fault to the next confirm: a killed leader, a lost machine, a hand-over
     queues     the same for a killed leader with --queues queues that each hold a message
     join       a new follower takes --gigabytes under load: the copy's rate and the longest confirm
-    speed      T1, T2, T3 and L1 of tools/bench without a cluster, and with 0, 1 and 2 followers
+    speed      T1, T2, T3 and L1 of tools/bench without a cluster, and with 1 and 2 followers. L0 is the confirm of a
+               transient message, which takes one round trip
 
 All processes share the machine's cores and its disk. The CPU time for each message therefore says more about separate
 machines than the rate does. It is the user and system time of a node's process, divided by the messages.
@@ -19,10 +20,10 @@ import statistics
 import subprocess
 import sys
 import time
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterator
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import Skip  # noqa: E402
+from broker_cases import Skip, check  # noqa: E402
 from clients import Messages, next_confirm, publisher  # noqa: E402
 from harness import Cluster, in_sync, temporary_cluster  # noqa: E402
 from network import Network, isolate  # noqa: E402
@@ -35,6 +36,7 @@ ACKED = ["--ack-batch", "100", "--prefetch", "1000"]
 SCENARIOS = {"T1": ["throughput", "--size", "16"],
              "T2": ["throughput", "--size", "16", *DURABLE, *ACKED],
              "T3": ["throughput", "--size", "1024", *DURABLE, "--confirm-window", "1000", *ACKED],
+             "L0": ["confirm-latency", "--size", "16"],
              "L1": ["confirm-latency", "--size", "16", *DURABLE]}
 
 
@@ -136,6 +138,7 @@ def join(network: Network, options: argparse.Namespace) -> None:
         new.launch()
         while not ((status := cluster.status([leader])) and new.name in in_sync(status)):
             cluster.check_alive()
+            check(time.monotonic() - began < PATIENCE_S, f"{new} did not join in {PATIENCE_S} s")
             time.sleep(0.1)
             if perf.poll() is not None:
                 during.append(result_of(perf))
@@ -150,42 +153,41 @@ def join(network: Network, options: argparse.Namespace) -> None:
             print(f"  {title}: {rate:,.0f} messages/s, confirm p99 {p99:.1f} ms, longest {longest:.1f} ms", flush=True)
 
 
-def run_scenarios(network: Network, options: argparse.Namespace, followers: Optional[int]) -> dict[str, list[float]]:
-    """Returns for each scenario its rate or p50, and the microseconds of CPU for a message on leader and followers."""
-    figures = {}
-    with temporary_cluster(options.broker, network) as cluster:
-        nodes = cluster.prepare(size=1 + (followers or 0))
-        if followers is None:
-            nodes[0].start(alone=True)
-        else:
-            nodes = cluster.start()
-        for name in options.scenarios.split(","):
-            before = [node.cpu_seconds() for node in nodes]
-            result = result_of(start_perf(nodes[0], name, *SCENARIOS[name], "--seconds", options.seconds))
-            status = followers and cluster.status()
-            if status and len(in_sync(status)) < len(nodes):
-                print(f"  A follower fell out of sync in {name}, so this round's figure is too good.")
-            if followers is not None:
-                cluster.wait_until_in_sync()
-            count = result.get("received") or result["confirmed"]
-            figures[name] = [result["p50_us" if name == "L1" else "received_per_s"]] + [
-                (node.cpu_seconds() - cpu) * 1e6 / count for node, cpu in zip(nodes, before)]
-    return figures
+def run_scenario(cluster: Cluster, name: str, seconds: float) -> list[float]:
+    """Returns the rate or the p50, and the microseconds of CPU for a message on the leader and on each follower."""
+    nodes = cluster.running() if len(cluster.nodes) == 1 else cluster.start()
+    before = [node.cpu_seconds() for node in nodes]
+    result = result_of(start_perf(nodes[0], name, *SCENARIOS[name], "--seconds", seconds))
+    if len(nodes) > 1:
+        if len(in_sync(cluster.status())) < len(nodes):
+            print(f"  A follower fell out of sync in {name}, so this round's figure is too good.")
+        cluster.wait_until_in_sync()
+    count = result.get("received") or result["confirmed"]
+    return [result["p50_us" if name.startswith("L") else "received_per_s"],
+            *((node.cpu_seconds() - cpu) * 1e6 / count for node, cpu in zip(nodes, before))]
 
 
 def speed(network: Network, options: argparse.Namespace) -> None:
-    setups = {"no cluster": None, "0 followers": 0, "1 follower": 1, "2 followers": 2}
-    rounds = [{title: run_scenarios(network, options, followers) for title, followers in setups.items()}
-              for _ in range(options.rounds)]
-    print("| Scenario | Nodes | Messages/s, or p50 in µs | Ratio | Leader's CPU µs | Ratio | Followers' CPU µs |")
-    print("|---|---|---:|---:|---:|---:|---:|")
-    for name in options.scenarios.split(","):
-        medians = {title: [statistics.median(column) for column in zip(*(each[title][name] for each in rounds))]
-                   for title in setups}
-        alone = medians["no cluster"]
-        for title, (figure, cpu, *others) in medians.items():
-            print(f"| {name} | {title} | {figure:,.0f} | {figure / alone[0]:.2f} | {cpu:.3f} | {cpu / alone[1]:.2f} | "
-                  f"{', '.join(f'{each:.3f}' for each in others)} |", flush=True)
+    """The setups take turns, and each ratio compares runs of the same round, because machines are noisy."""
+    with contextlib.ExitStack() as stack:
+        setups = {title: stack.enter_context(temporary_cluster(options.broker, network))
+                  for title in ("no cluster", "1 follower", "2 followers")}
+        for followers, cluster in enumerate(setups.values()):
+            if followers == 0:
+                cluster.prepare(size=1)[0].start(alone=True)
+            else:
+                cluster.form(size=1 + followers)
+        print("| Scenario | Nodes | Messages/s, or p50 in µs | Ratio | Leader's CPU µs | Ratio | Followers' CPU µs |")
+        print("|---|---|---:|---:|---:|---:|---:|")
+        for name in options.scenarios.split(","):
+            rounds = [[run_scenario(cluster, name, options.seconds) for cluster in setups.values()]
+                      for _ in range(options.rounds)]
+            for index, title in enumerate(setups):
+                figure, cpu, *others = map(statistics.median, zip(*(each[index] for each in rounds)))
+                ratio, cpu_ratio = (statistics.median(each[index][column] / each[0][column] for each in rounds)
+                                    for column in (0, 1))
+                print(f"| {name} | {title} | {figure:,.0f} | {ratio:.2f} | {cpu:.3f} | {cpu_ratio:.2f} | "
+                      f"{', '.join(f'{each:.3f}' for each in others)} |", flush=True)
 
 
 PARTS = {part.__name__: part for part in (failover, queues, join, speed)}
