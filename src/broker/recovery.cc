@@ -18,6 +18,7 @@
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
 
@@ -313,9 +314,11 @@ void Recovery::bring_queues_back() {
 }
 
 void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins) {
+  constexpr size_t kQueuesPerCheck = 64;  // A check costs a system call.
+  size_t opened = 0;
   for (Returning& r : returning_) {
     if (core_.shard_index_of(r.id) != shard) continue;
-    if (!obstacle().empty()) return;
+    if (opened++ % kQueuesPerCheck == 0 && !obstacle().empty()) return;
     QueueSettings settings = core_.registry.effective(r.checked.identity, *r.entry);
     r.entry->handle =
         core_.queue_shards[shard]->recover(r.id, r.checked.identity, std::move(settings), origins);
@@ -411,7 +414,16 @@ void Recovery::clear_directories(const std::vector<QueueId>& directories) {
         core_.store.queue_directory(id));
   }
   core_.store.remove_unused_bodies(unknown_queues);
-  for (uint64_t id : tombstones_) core_.remove_stored_queue(QueueId{id});
+  for (uint64_t id : tombstones_) {
+    const auto remove = [&core = core_, id] { core.remove_stored_queue(QueueId{id}); };
+    if (!is_replicated(core_.store)) {
+      remove();
+      continue;
+    }
+    // A follower that lacks the tombstone must keep the messages until it has got it.
+    if (core_.store.refuses_appends()) core_.store.remove_queue_directory(QueueId{id}, [] {});
+    core_.when_durable(remove);
+  }
 }
 
 }  // namespace

@@ -43,7 +43,8 @@ std::optional<uint64_t> parse_body_name(const std::string& name);
 /// written() bytes.
 class BodyEncoder {
  public:
-  explicit BodyEncoder(BodyReference body) : body_(body) {}
+  /// `offset` must be the start of a block.
+  explicit BodyEncoder(BodyReference body, size_t offset = 0) : body_(body), written_(offset) {}
   /// The encoder must not be used again after an error.
   [[nodiscard]] FileError append(File& file, ByteSpan bytes);
   size_t written() const { return written_; }

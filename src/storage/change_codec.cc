@@ -11,6 +11,7 @@ constexpr size_t kEntryPayloadBytesMax = size_t{512} << 10, kFullFrameBytes = si
 constexpr size_t kCopiedPayloadBytesMax = 1024;
 static_assert(kChangeFrameHeadBytes + kFullFrameBytes + kChangeHeadBytes + kEntryPayloadBytesMax <=
               kChangeFrameBytesMax);
+static_assert(kFetchedBytesMax <= kEntryPayloadBytesMax);
 
 constexpr uint8_t kHoldsFooter = 1, kHoldsRecordsRest = 2, kHoldsAcksRest = 4;
 constexpr size_t kHoldingPayloadBytes = 12;

@@ -13,12 +13,15 @@
 namespace tarry {
 
 inline constexpr size_t kChangeFrameHeadBytes = 16, kChangeHeadBytes = 32;
+/// A leader asks a follower for at most this many bytes at a time.
+inline constexpr uint32_t kFetchedBytesMax = uint32_t{512} << 10;
 
 enum class ChangeFrameType : uint8_t {
   changes = 1,   // from the leader
   again = 2,     // from the leader, which has stopped sending and wants a new comparison
   holdings = 3,  // from the follower, which begins a comparison with them
   ack = 4,       // from the follower
+  fetched = 5,   // from the follower, which answers each fetch with one entry
 };
 
 struct ChangeFrameHead {
@@ -42,11 +45,15 @@ enum class ChangeKind : uint8_t {
   definitions_compared = 11,
   sync = 12,
   compared = 13,
+  // The payload of these is the number of bytes that the leader wants.
+  fetch_records = 14,
+  fetch_body = 15,
   // These are the entries of a follower's holdings.
   holds_segment = 32,
   holds_body = 33,
   holds_definitions = 34,
   holdings_end = 35,
+  answers_fetches = 36,
 };
 
 /// The head of one entry of a frame. For a body, the queue id is its id and the number its size.

@@ -84,9 +84,35 @@ void ChangeLog::found_damage(uint64_t queue_id) {
   catalog_.damaged_queues.insert(queue_id);
 }
 
-void ChangeLog::found_journal_damage() {
+void ChangeLog::found_damage_anywhere() {
   const std::lock_guard lock(mutex_);
-  catalog_.journal_damaged = true;
+  catalog_.damaged_anywhere = true;
+}
+
+ChangeLog::Fetch ChangeLog::fetch(const Change& wanted, uint32_t bytes,
+                                  const std::set<std::string>& useless) {
+  const std::lock_guard lock(mutex_);
+  for (auto& [name, member] : members_) {
+    if (member.feed != nullptr && member.feed->can_fetch() && !useless.contains(name))
+      return {name, member.feed->fetch(wanted, bytes)};
+  }
+  const auto may_come = [&](const std::string& name) {
+    const auto found = members_.find(name);
+    return !useless.contains(name) && (found == members_.end() || found->second.feed == nullptr ||
+                                       found->second.feed->is_comparing());
+  };
+  const auto awaited = gate_.awaited();
+  return {{}, {}, !awaited || std::ranges::any_of(*awaited, may_come)};
+}
+
+void ChangeLog::gave_up_records(const SegmentKey& segment) {
+  const std::lock_guard lock(mutex_);
+  catalog_.damaged_segments.insert(segment);
+}
+
+void ChangeLog::gave_up_body(BodyReference body) {
+  const std::lock_guard lock(mutex_);
+  catalog_.damaged_bodies.insert(body.id);
 }
 
 ByteSpan ChangeLog::keep_for_round(ByteSpan bytes) {
@@ -117,11 +143,9 @@ void ChangeLog::segment_removed(const std::shared_ptr<SegmentFiles>& files) {
 void ChangeLog::catalog_and_offer(const RoundChange& one) {
   const Change& change = one.change;
   if (change.kind == ChangeKind::remove_segment) {
-    const auto removed = catalog_.segments.extract(change.segment);
+    catalog_.segments.erase(change.segment);
     Change removal = change;
-    if (removed && removed.mapped().found &&
-        catalog_.damaged_queues.contains(change.segment.queue_id))
-      removal.flags |= Change::kKeepOriginal;
+    if (catalog_.damaged_segments.contains(change.segment)) removal.flags |= Change::kKeepOriginal;
     return offer(removal, {});
   }
   ChangeCatalog::Segment& segment = catalog_.segments[change.segment];
@@ -209,7 +233,9 @@ void ChangeLog::body_written(BodyReference body, uint32_t offset, ByteSpan bytes
 void ChangeLog::body_removed(BodyReference body) {
   const std::lock_guard lock(mutex_);
   catalog_.body_sizes.erase(body.id);
-  offer(Change::about_body(ChangeKind::remove_body, body), {});
+  Change removal = Change::about_body(ChangeKind::remove_body, body);
+  if (catalog_.damaged_bodies.contains(body.id)) removal.flags = Change::kKeepOriginal;
+  offer(removal, {});
   (void)send_offered(false);
 }
 
@@ -235,7 +261,7 @@ void ChangeLog::end_punch(const SegmentFiles& files, const std::vector<OrdinalRu
   ChangeCatalog::Segment* segment = catalog_.find(files.key(), files.incarnation());
   if (segment == nullptr) return;
   segment->being_punched = false;
-  if (gone.empty()) return;
+  if (gone.empty() || catalog_.damaged_segments.contains(files.key())) return;
   offer(change_of(ChangeKind::punch, files), std::as_bytes(std::span(gone)), segment->serial);
   (void)send_offered(false);
 }

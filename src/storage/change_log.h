@@ -2,9 +2,11 @@
 
 #include <deque>
 #include <functional>
+#include <future>
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -21,6 +23,10 @@ namespace tarry {
 class Barrier;
 class FollowerFeed;
 
+/// A follower's answer to a fetch. It is empty if the follower lacks the bytes, and nothing if the
+/// connection has ended.
+using FetchedBytes = std::optional<std::vector<std::byte>>;
+
 /// What a leader's store holds, as of the last change that it has sent.
 struct ChangeCatalog {
   struct Segment {
@@ -35,9 +41,12 @@ struct ChangeCatalog {
   std::map<SegmentKey, Segment> segments;
   uint64_t last_serial = 0;
   std::map<uint64_t, uint32_t> body_sizes;  // of the complete persistent bodies, by id
-  /// The start has found damage in these queues, or in the journal, where it may concern any queue.
+  /// The start has found damage in these queues, or damage that may concern any queue.
   std::set<uint64_t> damaged_queues;
-  bool journal_damaged = false;
+  bool damaged_anywhere = false;
+  /// Messages in these were given up, so the followers keep their copies.
+  std::set<SegmentKey> damaged_segments;
+  std::set<uint64_t> damaged_bodies;
 
   Segment* find(const SegmentKey& key, uint64_t incarnation);
 };
@@ -68,6 +77,7 @@ class ChangeLog final : public ChangeSource {
   int64_t disk_busy_ms() const override;
 
   PassGate& gate() { return gate_; }
+  bool is_manual() const { return parts_.manual; }
 
   // -- The start
 
@@ -75,7 +85,19 @@ class ChangeLog final : public ChangeSource {
                      uint32_t footer_bytes);
   void found_body(BodyReference body);
   void found_damage(uint64_t queue_id);
-  void found_journal_damage();
+  void found_damage_anywhere();
+
+  // -- Damage that a log finds
+
+  struct Fetch {
+    std::string member;
+    std::future<FetchedBytes> answer;  // It is not valid if no follower could be asked.
+    bool may_come = false;             // A follower that is in sync is not connected yet.
+  };
+  /// Asks a follower that is not among the `useless` ones for its copy of some bytes.
+  Fetch fetch(const Change& wanted, uint32_t bytes, const std::set<std::string>& useless);
+  void gave_up_records(const SegmentKey& segment);
+  void gave_up_body(BodyReference body);
 
   // -- The barrier's thread. The pointers and the bytes must live until end_round().
 
@@ -97,7 +119,7 @@ class ChangeLog final : public ChangeSource {
   void body_written(BodyReference body, uint32_t offset, ByteSpan bytes);
   void body_removed(BodyReference body);
   void queue_removed(uint64_t queue_id);
-  /// Returns false if the segment is being copied, and must stay as it is.
+  /// Returns false if the segment is being copied, and must stay as it is for now.
   bool begin_punch(const SegmentFiles& files);
   /// `gone` is empty if no holes were made.
   void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone);

@@ -34,6 +34,7 @@ class Compaction {
   Ticket ticket = 0;  // with it, what says "gone" is durable
   bool running = false;
   bool lacks_footer = false;  // set by punch()
+  bool was_being_copied = false;
   std::string path;
   std::vector<std::string> sync_first;  // files that hold the events that say "gone"
   std::vector<OrdinalRun> gone;  // ascending

@@ -10,8 +10,9 @@ namespace tarry {
 namespace {
 
 // The barrier needs the log's mutex for each round, so a step holds it only for this much work.
-constexpr size_t kComparedSegmentsPerStep = 2048;
+constexpr size_t kComparedEntriesPerStep = 2048;
 constexpr int64_t kCopiedBytesPerStep = int64_t{512} << 10;
+constexpr uint64_t kReleasedBytesPerStep = uint64_t{2} << 20;
 constexpr uint64_t kBatchBytes = uint64_t{32} << 20;
 constexpr SegmentKey kBeyondAllSegments{UINT64_MAX, UINT8_MAX, UINT32_MAX};
 
@@ -24,12 +25,16 @@ Comparison::Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& wr
       member_(std::move(member)),
       writer_(writer),
       theirs_(std::move(theirs)),
-      last_old_serial_(catalog_.last_serial) {}
+      was_in_sync_(log.gate_.waits_for(member_)),
+      // The definitions come first, because they may say why the leader lacks a queue's segments.
+      stage_(theirs_.trouble.empty() ? Stage::definitions : Stage::surplus),
+      // A move that this leader does again must not arrive before the follower's old copy is cut.
+      last_old_serial_(was_in_sync_ ? UINT64_MAX : catalog_.last_serial) {}
 
 // -- Live changes
 
 void Comparison::offer(const Change& change, ByteSpan payload, uint64_t serial) {
-  const auto hold = [&](std::vector<OwnedChange>& held) {
+  const auto hold = [&](std::deque<OwnedChange>& held) {
     held.push_back({change, {payload.begin(), payload.end()}});
     held_bytes_ += kChangeHeadBytes + payload.size();
   };
@@ -58,20 +63,23 @@ void Comparison::offer_body(const Change& change, ByteSpan payload) {
   if (is_live_body) writer_.add(change, payload);
   if (change.offset + payload.size() < body.size) return;
   // Before the bodies are listed, the list needs to know which of them the follower has got.
-  if (stage_ < Stage::bodies) return;
+  if (stage_ < Stage::bodies && body.id >= body_cursor_) return;
   live_bodies_.erase(body.id);
   if (!is_live_body) bodies_.push_back(body);  // It was begun before this comparison.
 }
 
-void Comparison::release(std::vector<OwnedChange>& held) {
-  for (const OwnedChange& one : held) {
-    held_bytes_ -= kChangeHeadBytes + one.payload.size();
-    if (one.change.kind == ChangeKind::definitions ||
-        catalog_.find(one.change.segment, one.change.incarnation) != nullptr)
-      writer_.add(one.change, one.payload);
+bool Comparison::release(std::deque<OwnedChange>& held) {
+  auto next = held.begin();
+  for (uint64_t bytes = 0; next != held.end() && bytes < kReleasedBytesPerStep; ++next) {
+    bytes += kChangeHeadBytes + next->payload.size();
+    held_bytes_ -= kChangeHeadBytes + next->payload.size();
+    if (next->change.kind == ChangeKind::definitions ||
+        catalog_.find(next->change.segment, next->change.incarnation) != nullptr)
+      writer_.add(next->change, next->payload);
   }
   if (!writer_.empty()) writer_.send();
-  held.clear();
+  held.erase(held.begin(), next);
+  return held.empty();
 }
 
 void Comparison::end() {
@@ -92,8 +100,8 @@ Comparison::Step Comparison::step() {
   std::unique_lock lock(log_.mutex_);
   const Stage stage = stage_;
   const bool has_bodies = !bodies_.empty();
-  lock.unlock();
   if (is_throttled()) return Step::waiting;
+  lock.unlock();
   switch (stage) {
     case Stage::surplus:
       return remove_surplus();
@@ -102,19 +110,25 @@ Comparison::Step Comparison::step() {
     case Stage::definitions:
       return compare_definitions();
     case Stage::segments:
-      return batch_readable_ ? copy_batch() : begin_batch();
+      if (!batch_readable_) return begin_batch();
+      return batch_.empty() ? finish_batch() : copy_batch();
+    case Stage::missing_bodies:
+      return list_missing_bodies();
     case Stage::bodies:
       return has_bodies ? copy_body() : finish_bodies();
     case Stage::live:
-      return has_bodies ? copy_body() : Step::finished;
+      return has_bodies ? copy_body() : copy_late_footers();
     case Stage::stopped:
       break;
   }
   return Step::finished;
 }
 
-bool Comparison::is_throttled() {
-  return log_.options_.clock->steady_now() < throttled_until_ && !log_.gate_.waits_for(member_);
+/// A batch for which many live changes are held is finished first, and the pause comes afterwards.
+bool Comparison::is_throttled() const {
+  constexpr uint64_t kHeldBytesMax = uint64_t{8} << 20;
+  return log_.options_.clock->steady_now() < throttled_until_ && held_bytes_ < kHeldBytesMax &&
+         !log_.gate_.waits_for(member_);
 }
 
 void Comparison::send(const std::vector<OwnedChange>& changes) {
@@ -151,8 +165,10 @@ Comparison::Step Comparison::report(const std::string& failure) {
   return Step::failed;
 }
 
-uint8_t Comparison::damage_flag(uint64_t queue_id) const {
-  const bool damaged = catalog_.journal_damaged || catalog_.damaged_queues.contains(queue_id);
+uint8_t Comparison::damage_flag(const SegmentKey& key) const {
+  const bool damaged = catalog_.damaged_anywhere ||
+                       catalog_.damaged_queues.contains(key.queue_id) ||
+                       catalog_.damaged_segments.contains(key);
   return damaged ? Change::kKeepOriginal : 0;
 }
 
@@ -163,16 +179,16 @@ SegmentHolding Comparison::holding_of(const SegmentKey& key, uint64_t incarnatio
   return {};
 }
 
-/// This comes first, because the follower may need the space.
+/// This comes before the copy, because the follower may need the space.
 Comparison::Step Comparison::remove_surplus() {
   const std::lock_guard lock(log_.mutex_);
   if (stage_ == Stage::stopped) return Step::finished;
   auto theirs = theirs_.segments.lower_bound(cursor_);
-  for (size_t n = 0; n < kComparedSegmentsPerStep && theirs != theirs_.segments.end(); ++n) {
+  for (size_t n = 0; n < kComparedEntriesPerStep && theirs != theirs_.segments.end(); ++n) {
     const auto& [key, holding] = *theirs++;
     const uint64_t incarnation = holding.extent.incarnation;
     if (catalog_.find(key, incarnation) == nullptr)
-      writer_.add({ChangeKind::remove_segment, damage_flag(key.queue_id), key, incarnation});
+      writer_.add({ChangeKind::remove_segment, damage_flag(key), key, incarnation});
   }
   const bool is_last = theirs == theirs_.segments.end();
   cursor_ = is_last ? SegmentKey{} : theirs->first;
@@ -185,14 +201,14 @@ Comparison::Step Comparison::estimate() {
   const std::lock_guard lock(log_.mutex_);
   if (stage_ == Stage::stopped) return Step::finished;
   auto ours = catalog_.segments.lower_bound(cursor_);
-  for (size_t n = 0; n < kComparedSegmentsPerStep && ours != catalog_.segments.end(); ++n) {
+  for (size_t n = 0; n < kComparedEntriesPerStep && ours != catalog_.segments.end(); ++n) {
     const auto& [key, segment] = *ours++;
     if (segment.serial > last_old_serial_) continue;
     bytes_to_copy_ += SegmentCopy::missing_bytes(
         segment.extent, holding_of(key, segment.extent.incarnation).extent);
   }
   if (ours == catalog_.segments.end()) {
-    stage_ = Stage::definitions;
+    stage_ = Stage::segments;
   } else {
     cursor_ = ours->first;
   }
@@ -236,10 +252,9 @@ Comparison::Step Comparison::compare_definitions() {
   const std::lock_guard lock(log_.mutex_);
   if (stage_ == Stage::stopped) return Step::finished;
   send(piece);
-  if (!definitions_.empty()) return Step::advanced;
-  release(held_definitions_);
+  if (!definitions_.empty() || !release(held_definitions_)) return Step::advanced;
   send({{{.kind = ChangeKind::definitions_compared}}});
-  stage_ = Stage::segments;
+  stage_ = Stage::surplus;
   return Step::advanced;
 }
 
@@ -249,41 +264,69 @@ Comparison::Step Comparison::begin_batch() {
   auto ours = catalog_.segments.lower_bound(compared_until_);
   uint64_t bytes = 0;
   size_t count = 0;
-  for (; count < kComparedSegmentsPerStep && bytes < kBatchBytes &&
+  for (; count < kComparedEntriesPerStep && bytes < kBatchBytes &&
          ours != catalog_.segments.end() && !ours->second.being_punched;
        ++count, ++ours) {
     auto& [key, segment] = *ours;
     const SegmentHolding holding = holding_of(key, segment.extent.incarnation);
     if (segment.serial > last_old_serial_ || !SegmentCopy::is_needed(segment.extent, holding))
       continue;
-    batch_.emplace_back(segment, holding, segment.found ? damage_flag(key.queue_id) : 0);
-    bytes += batch_.back().missing_bytes();
-    ++segment.readers;
-    being_read_.push_back(key);
+    bytes += SegmentCopy::missing_bytes(segment.extent, holding.extent);
+    add_to_batch(key, segment, holding);
   }
   const bool at_end = ours == catalog_.segments.end();
   batch_until_ = at_end ? kBeyondAllSegments : ours->first;
   if (batch_.empty()) {
     compared_until_ = batch_until_;
-    if (at_end) list_missing_bodies();
+    if (at_end) stage_ = Stage::missing_bodies;
     return count > 0 || at_end ? Step::advanced : Step::waiting;
   }
   lock.unlock();
-  // The catalog is ahead of the files by what the barrier has not written yet.
+  await_readable();
+  return Step::advanced;
+}
+
+void Comparison::add_to_batch(const SegmentKey& key, ChangeCatalog::Segment& segment,
+                              SegmentHolding theirs) {
+  // A new leader has sealed a segment of every queue, and no confirm needs to wait for all those.
+  constexpr size_t kEarlyFootersMax = 64;
+  if (SegmentCopy::lacks_only_footer(segment.extent, theirs) && ++early_footers_ > kEarlyFootersMax)
+    return late_footers_.push_back(key);
+  const uint8_t flags = segment.found ? damage_flag(key) : 0;
+  if (was_in_sync_ && theirs.extent.records_end == kFileHeaderBytes &&
+      segment.extent.acks_end > kFileHeaderBytes) {
+    // The follower has removed this segment. Without its events, the messages would come back.
+    SegmentHolding with_records = theirs;
+    with_records.extent.records_end = segment.extent.records_end;
+    with_records.extent.sealed = segment.extent.sealed;
+    with_records.records_rest = false;
+    early_acks_.emplace_back(segment, with_records, flags);
+    theirs.extent.acks_end = segment.extent.acks_end;
+    theirs.extent.acks_digest = segment.extent.acks_digest;
+    theirs.acks_rest = false;
+  }
+  batch_.emplace_back(segment, theirs, flags);
+  ++segment.readers;
+  being_read_.push_back(key);
+}
+
+/// The catalog is ahead of the files by what the barrier has not written yet.
+void Comparison::await_readable() {
   batch_readable_ = std::make_shared<std::atomic<bool>>(false);
   log_.parts_.barrier.when_readable([readable = batch_readable_] { *readable = true; });
-  return Step::advanced;
 }
 
 Comparison::Step Comparison::copy_batch() {
   constexpr int64_t kBytesPerSegment = 1024;  // stands for the cost of its reads
   if (!*batch_readable_) return Step::waiting;
+  const bool is_early = !early_acks_.empty();
+  std::deque<SegmentCopy>& copies = is_early ? early_acks_ : batch_;
   std::vector<OwnedChange> changes;
   std::string failure;
-  for (int64_t budget = kCopiedBytesPerStep; budget > 0 && !batch_.empty() && failure.empty();) {
-    failure = batch_.front().step(budget, changes);
+  for (int64_t budget = kCopiedBytesPerStep; budget > 0 && !copies.empty() && failure.empty();) {
+    failure = copies.front().step(budget, changes);
     budget -= kBytesPerSegment;
-    if (batch_.front().finished()) batch_.pop_front();
+    if (copies.front().finished()) copies.pop_front();
   }
   const std::lock_guard lock(log_.mutex_);
   if (stage_ == Stage::stopped) return Step::finished;
@@ -291,30 +334,62 @@ Comparison::Step Comparison::copy_batch() {
   std::erase_if(changes, [this](const OwnedChange& one) {
     return catalog_.find(one.change.segment, one.change.incarnation) == nullptr;
   });
-  send(changes);
-  if (!batch_.empty()) {
-    const SegmentFiles& files = batch_.front().files();
-    if (catalog_.find(files.key(), files.incarnation()) != nullptr)
-      return failure.empty() ? Step::advanced : report(failure);
-    batch_.pop_front();
-    return Step::advanced;
+  if (!copies.empty()) {
+    const SegmentFiles& files = copies.front().files();
+    if (catalog_.find(files.key(), files.incarnation()) == nullptr) {
+      copies.pop_front();
+      failure.clear();
+    }
   }
-  release(held_segments_);
+  if (is_early && copies.empty()) changes.push_back({{.kind = ChangeKind::sync}});
+  send(changes);
+  return failure.empty() ? Step::advanced : report(failure);
+}
+
+Comparison::Step Comparison::finish_batch() {
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  if (!release(held_segments_)) return Step::advanced;
   end_batch();
   compared_until_ = batch_until_;
   batch_readable_.reset();
   return Step::advanced;
 }
 
-void Comparison::list_missing_bodies() {
-  for (const auto& [id, size] : catalog_.body_sizes) {
+Comparison::Step Comparison::copy_late_footers() {
+  constexpr size_t kFootersPerStep = 512;
+  if (!batch_readable_) await_readable();
+  if (!batch_.empty()) return copy_batch();
+  const std::lock_guard lock(log_.mutex_);
+  // The last batch stays on the list until it is sent, so that has_work() is true.
+  late_footers_.resize(late_footers_.size() - std::exchange(footers_in_batch_, 0));
+  footers_in_batch_ = std::min(kFootersPerStep, late_footers_.size());
+  for (const SegmentKey& key : std::span(late_footers_).last(footers_in_batch_)) {
+    const auto found = catalog_.segments.find(key);
+    if (found == catalog_.segments.end()) continue;
+    SegmentHolding theirs{found->second.extent};
+    theirs.extent.sealed = false;
+    batch_.emplace_back(found->second, theirs, 0);
+  }
+  return Step::advanced;
+}
+
+Comparison::Step Comparison::list_missing_bodies() {
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  auto ours = catalog_.body_sizes.lower_bound(body_cursor_);
+  for (size_t n = 0; n < kComparedEntriesPerStep && ours != catalog_.body_sizes.end(); ++n) {
+    const auto [id, size] = *ours++;
     const auto held = theirs_.body_sizes.find(id);
     if (live_bodies_.erase(id) > 0 || (held != theirs_.body_sizes.end() && held->second == size))
       continue;
     bodies_.push_back({id, size});
     bytes_to_copy_ += size;
   }
-  stage_ = Stage::bodies;
+  const bool is_last = ours == catalog_.body_sizes.end();
+  body_cursor_ = is_last ? 0 : ours->first;
+  if (is_last) stage_ = Stage::bodies;
+  return Step::advanced;
 }
 
 Comparison::Step Comparison::copy_body() {
@@ -355,14 +430,21 @@ Comparison::Step Comparison::finish_bodies() {
   const std::lock_guard lock(log_.mutex_);
   if (stage_ == Stage::stopped) return Step::finished;
   const bool troubled = !theirs_.trouble.empty();
-  const bool damaged = catalog_.journal_damaged || !catalog_.damaged_queues.empty();
+  const bool damaged = catalog_.damaged_anywhere || !catalog_.damaged_queues.empty();
   bool synced = troubled;
-  for (const auto& [id, size] : theirs_.body_sizes) {
+  auto theirs = theirs_.body_sizes.lower_bound(body_cursor_);
+  for (size_t n = 0; n < kComparedEntriesPerStep && theirs != theirs_.body_sizes.end(); ++n) {
+    const auto [id, size] = *theirs++;
     if (catalog_.body_sizes.contains(id)) continue;
     if (!std::exchange(synced, true)) writer_.add({.kind = ChangeKind::sync});
     Change removal = Change::about_body(ChangeKind::remove_body, {id, size});
-    if (damaged) removal.flags = Change::kKeepOriginal;
+    if (damaged || catalog_.damaged_bodies.contains(id)) removal.flags = Change::kKeepOriginal;
     writer_.add(removal);
+  }
+  if (theirs != theirs_.body_sizes.end()) {
+    body_cursor_ = theirs->first;
+    if (!writer_.empty()) writer_.send();
+    return Step::advanced;
   }
   if (!troubled) writer_.add({.kind = ChangeKind::compared});
   stage_ = troubled ? Stage::stopped : Stage::live;

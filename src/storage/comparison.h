@@ -20,6 +20,7 @@ struct Holdings {
   std::map<SegmentKey, SegmentHolding> segments = {};
   std::map<uint64_t, uint32_t> body_sizes = {};
   DefinitionDigests definitions = {};
+  bool answers_fetches = false;
   std::string trouble = {};  // If there is any, the follower is only told what it can remove.
 };
 
@@ -42,13 +43,25 @@ class Comparison {
   /// Reports whether the follower has been sent everything up to the present position.
   bool is_live() const { return stage_ == Stage::live && bodies_.empty(); }
   bool has_been_live() const { return stage_ == Stage::live; }
-  bool has_work() const { return stage_ != Stage::stopped && !is_live(); }
+  bool has_work() const {
+    return stage_ != Stage::stopped && !(is_live() && late_footers_.empty());
+  }
+  bool answers_fetches() const { return theirs_.answers_fetches; }
   uint32_t number() const { return theirs_.comparison; }
   uint64_t held_bytes() const { return held_bytes_; }
   uint64_t bytes_to_copy() const { return bytes_to_copy_; }
 
  private:
-  enum class Stage : uint8_t { surplus, estimate, definitions, segments, bodies, live, stopped };
+  enum class Stage : uint8_t {
+    definitions,
+    surplus,
+    estimate,
+    segments,
+    missing_bodies,
+    bodies,
+    live,
+    stopped
+  };
 
   // Each of these takes the mutex.
   Step remove_surplus();
@@ -56,45 +69,55 @@ class Comparison {
   Step compare_definitions();
   Step begin_batch();
   Step copy_batch();
+  Step finish_batch();
+  Step list_missing_bodies();
   Step copy_body();
   Step finish_bodies();
+  Step copy_late_footers();
 
   std::string list_differing_definitions();
   Step report(const std::string& failure);
-  bool is_throttled();
+  void await_readable();
 
   // These need the mutex.
   void offer_body(const Change& change, ByteSpan payload);
   void send(const std::vector<OwnedChange>& changes);
   void send_position();
-  void release(std::vector<OwnedChange>& held);
+  /// Returns true when all of them are sent.
+  bool release(std::deque<OwnedChange>& held);
+  void add_to_batch(const SegmentKey& key, ChangeCatalog::Segment& segment, SegmentHolding theirs);
   void end_batch();
-  void list_missing_bodies();
+  bool is_throttled() const;
   SegmentHolding holding_of(const SegmentKey& key, uint64_t incarnation) const;
-  uint8_t damage_flag(uint64_t queue_id) const;
+  uint8_t damage_flag(const SegmentKey& key) const;
 
   ChangeLog& log_;
   ChangeCatalog& catalog_;
   const std::string member_;
   ChangeFrameWriter& writer_;
   const Holdings theirs_;
+  /// The follower may be elected at any moment, so no state of its store may be a wrong one.
+  const bool was_in_sync_;
 
   // The log's mutex guards these.
-  Stage stage_ = Stage::surplus;
+  Stage stage_;
   const uint64_t last_old_serial_;  // Later segments are sent from their first byte on.
   /// Segments before the first key are compared. Those up to the second are being copied.
   SegmentKey compared_until_, batch_until_;
   std::vector<SegmentKey> being_read_;
-  std::vector<OwnedChange> held_definitions_, held_segments_;
+  std::deque<OwnedChange> held_definitions_, held_segments_;
   uint64_t held_bytes_ = 0, bytes_to_copy_ = 0;
   std::set<uint64_t> live_bodies_;    // The follower has got their first bytes as live changes.
   std::deque<BodyReference> bodies_;  // to be copied
+  uint64_t body_cursor_ = 0;
+  std::vector<SegmentKey> late_footers_;
 
   // Only step() uses these.
   SegmentKey cursor_;
   std::deque<OwnedChange> definitions_;
   bool definitions_listed_ = false;
-  std::deque<SegmentCopy> batch_;
+  std::deque<SegmentCopy> early_acks_, batch_;
+  size_t early_footers_ = 0, footers_in_batch_ = 0;
   std::shared_ptr<std::atomic<bool>> batch_readable_;
   uint32_t body_offset_ = 0;
   SteadyTime throttled_until_, next_warning_;

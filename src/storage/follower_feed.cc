@@ -1,5 +1,6 @@
 #include "storage/follower_feed.h"
 
+#include <array>
 #include <cstring>
 #include <utility>
 
@@ -39,7 +40,10 @@ void FollowerFeed::end() {
 }
 
 void FollowerFeed::end_comparison() {
-  if (const auto comparison = std::exchange(comparison_, nullptr)) comparison->end();
+  for (auto& unanswered : std::exchange(fetches_, {})) unanswered.set_value(std::nullopt);
+  if (!comparison_) return;
+  comparison_->end();
+  ended_comparisons_.push_back(std::move(comparison_));
 }
 
 std::string FollowerFeed::receive(ByteSpan frame) {
@@ -47,6 +51,7 @@ std::string FollowerFeed::receive(ByteSpan frame) {
   if (reader.malformed()) return kMalformedFollowerFrame;
   const ChangeFrameHead& head = reader.head();
   if (head.type == ChangeFrameType::holdings) return take_holdings(reader);
+  if (head.type == ChangeFrameType::fetched) return take_fetched(reader);
   if (head.type != ChangeFrameType::ack || head.position > log_.gate_.position())
     return kMalformedFollowerFrame;
   log_.gate_.acknowledge(member_, head.position);
@@ -67,6 +72,8 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
     } else if (entry.kind == ChangeKind::holds_definitions) {
       if (payload.size() != sizeof incoming_.definitions.sums) return kMalformedFollowerFrame;
       std::memcpy(incoming_.definitions.sums.data(), payload.data(), payload.size());
+    } else if (entry.kind == ChangeKind::answers_fetches) {
+      incoming_.answers_fetches = true;
     } else if (entry.kind == ChangeKind::holdings_end) {
       incoming_.trouble = as_text(payload);
       const std::lock_guard lock(log_.mutex_);
@@ -80,6 +87,35 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
     }
   }
   return frame.malformed() ? kMalformedFollowerFrame : "";
+}
+
+bool FollowerFeed::is_comparing() const {
+  return trouble_.empty() && !(comparison_ && comparison_->has_been_live());
+}
+
+bool FollowerFeed::can_fetch() const {
+  return comparison_ && comparison_->has_been_live() && comparison_->answers_fetches();
+}
+
+std::future<FetchedBytes> FollowerFeed::fetch(const Change& wanted, uint32_t bytes) {
+  std::array<std::byte, sizeof bytes> count{};
+  store_le(count.data(), bytes);
+  writer_.add(wanted, count);
+  writer_.send();
+  return fetches_.emplace_back().get_future();
+}
+
+std::string FollowerFeed::take_fetched(ChangeFrameReader& frame) {
+  Change entry;
+  ByteSpan payload;
+  if (!frame.next(entry, payload)) return kMalformedFollowerFrame;
+  std::vector<std::byte> bytes(payload.begin(), payload.end());
+  const std::lock_guard lock(log_.mutex_);
+  if (!comparison_ || comparison_->number() != frame.head().comparison) return {};
+  if (fetches_.empty()) return kMalformedFollowerFrame;
+  fetches_.front().set_value(std::move(bytes));
+  fetches_.pop_front();
+  return {};
 }
 
 void FollowerFeed::offer(const Change& change, ByteSpan payload, uint64_t serial) {
@@ -116,8 +152,11 @@ void FollowerFeed::describe(FollowerProgress& progress) const {
 }
 
 Comparison::Step FollowerFeed::step() {
+  std::vector<std::shared_ptr<Comparison>> ended;
+  std::shared_ptr<Comparison> comparison;
   std::unique_lock lock(log_.mutex_);
-  const std::shared_ptr<Comparison> comparison = comparison_;
+  ended.swap(ended_comparisons_);
+  comparison = comparison_;
   if (!comparison || !comparison->has_work()) return Comparison::Step::finished;
   lock.unlock();
   return queued_bytes() > kCopyBacklogBytesMax ? Comparison::Step::waiting : comparison->step();
@@ -125,14 +164,18 @@ Comparison::Step FollowerFeed::step() {
 
 void FollowerFeed::thread_main() {
   using std::chrono::milliseconds;
-  for (;;) {
+  for (uint64_t copied_bytes = 0;;) {
     const Comparison::Step outcome = step();
     std::unique_lock lock(log_.mutex_);
     if (ended_) return;
+    const uint64_t before = std::exchange(copied_bytes, log_.members_[member_].copied_bytes);
     if (outcome == Comparison::Step::finished) {
       wake_.wait(lock, [this] { return ended_ || (comparison_ && comparison_->has_work()); });
     } else if (outcome != Comparison::Step::advanced) {
       wake_.wait_for(lock, milliseconds(outcome == Comparison::Step::failed ? 100 : 1));
+    } else if (copied_bytes == before) {
+      // A step that reads nothing holds the mutex all the time, and the barrier needs a turn.
+      wake_.wait_for(lock, std::chrono::microseconds(100));
     }
   }
 }

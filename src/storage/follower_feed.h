@@ -2,9 +2,12 @@
 
 #include <chrono>
 #include <condition_variable>
+#include <deque>
+#include <future>
 #include <memory>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "storage/comparison.h"
 
@@ -29,10 +32,15 @@ class FollowerFeed final : public ChangeFeed {
   /// Stops sending for good.
   void end();
   void describe(FollowerProgress& progress) const;
+  /// Reports whether the follower is expected to become live by itself.
+  bool is_comparing() const;
+  bool can_fetch() const;
+  std::future<FetchedBytes> fetch(const Change& wanted, uint32_t bytes);
   size_t queued_bytes() const { return channel_->queued_bytes(); }
 
  private:
   std::string take_holdings(ChangeFrameReader& frame);
+  std::string take_fetched(ChangeFrameReader& frame);
   void end_comparison();
   void thread_main();
 
@@ -44,6 +52,9 @@ class FollowerFeed final : public ChangeFeed {
   // The log's mutex guards these.
   ChangeFrameWriter writer_;
   std::shared_ptr<Comparison> comparison_;
+  /// Freeing these takes long, so the next step does it without the mutex.
+  std::vector<std::shared_ptr<Comparison>> ended_comparisons_;
+  std::deque<std::promise<FetchedBytes>> fetches_;
   std::string trouble_;
   bool ended_ = false;
   std::condition_variable wake_;

@@ -28,6 +28,7 @@ class Inventory {
   /// The files in `directory` (a lane's or the journal's) at the last stop. Null: nothing is known
   /// about it.
   const Sizes* of(const std::string& directory) const;
+  const std::map<std::string, Sizes>& by_directory() const { return sizes_; }
   /// The fingerprint of the definitions at the last stop; "" if it is not known.
   const std::string& definitions() const { return definitions_; }
 

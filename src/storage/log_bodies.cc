@@ -1,8 +1,10 @@
 #include "storage/log_bodies.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
+#include "storage/follower_fetch.h"
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
@@ -32,16 +34,38 @@ class LogBodies::Reading : public LogReading, public std::enable_shared_from_thi
 
 class LogBodies::Check final : public Reading {
  public:
-  explicit Check(std::shared_ptr<StoredBody> checked) { body = std::move(checked); }
+  Check(BodyStore& store, std::shared_ptr<StoredBody> checked) : store_(store) {
+    body = std::move(checked);
+  }
 
   std::string run() override {
-    const BodyFile::Read read = body->verify(done_, kStepBytes);
+    BodyFile::Read read = body->verify(done_, kStepBytes);
+    if (read.damaged && may_be_on_followers()) {
+      if (!mending_)
+        mending_.emplace(*store_.changes, body->reference(), static_cast<uint32_t>(done_),
+                         static_cast<uint32_t>(kStepBytes));
+      const auto outcome = mending_->run(store_.files(), store_.options().data_dir);
+      if (outcome == FollowerFetch::Outcome::waiting)
+        return FollowerFetch::waiting_text(read.failure);
+      read = body->verify(done_, kStepBytes);
+      if (read.damaged) store_.changes->gave_up_body(body->reference());
+    }
+    mending_.reset();
     if (!read.failure.empty() && !read.damaged) return read.failure;
     damage = read.failure;
     done_ += kStepBytes;
     if (damage.empty() && done_ >= body->size()) body->health = StoredBody::Health::sound;
     return {};
   }
+
+ private:
+  bool may_be_on_followers() const {
+    return store_.changes != nullptr && body->reference().persistent() &&
+           body->health != StoredBody::Health::missing_at_start;
+  }
+
+  BodyStore& store_;
+  std::optional<BodyMending> mending_;
 };
 
 class LogBodies::Copy final : public Reading {
@@ -144,7 +168,7 @@ Fetch LogBodies::check(const Position& position) {
     }
   }
   if (entry.body->health == StoredBody::Health::sound) return Fetch::ok;
-  start(entry, position, std::make_shared<Check>(entry.body));
+  start(entry, position, std::make_shared<Check>(store_, entry.body));
   return Fetch::pending;
 }
 

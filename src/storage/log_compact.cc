@@ -75,8 +75,9 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
 /// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
 Result<uint64_t> punch_unless_copied(Store::Impl& store, Compaction& work) {
   ChangeLog* changes = work.files->durable ? store.changes.get() : nullptr;
-  if (store.backup_running || (changes != nullptr && !changes->begin_punch(*work.files)))
-    return uint64_t{0};
+  work.was_being_copied =
+      store.backup_running || (changes != nullptr && !changes->begin_punch(*work.files));
+  if (work.was_being_copied) return uint64_t{0};
   auto punched = work.punch();
   if (changes != nullptr)
     changes->end_punch(*work.files,
@@ -218,7 +219,7 @@ void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
   Segment* segment = find(work.segment);
   if (!segment || segment->compaction.get() != &work) return;
   const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
-  const bool again = needs_room && shard_.store().disk_alarm();
+  const bool again = work.was_being_copied || (needs_room && shard_.store().disk_alarm());
   if (!punched && !again) {
     log_for("storage")->warn("{}: could not reclaim space in {}: {}", options.label, work.path,
                              punched.error().message());

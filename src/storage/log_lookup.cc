@@ -87,7 +87,7 @@ Fetch LogState::pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset) 
     if (request->finds_gap && request->segment == segment.number && request->start == offset)
       return Fetch::pending;
   }
-  look_behind_damage(segment, ordinal, offset, true);
+  if (!awaits_mending(segment, offset)) look_behind_damage(segment, ordinal, offset, true);
   return Fetch::pending;
 }
 

@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "storage/ack_events.h"
+#include "storage/change_log.h"
 #include "storage/compaction.h"
 #include "storage/log_state.h"
 #include "storage/read_request.h"
@@ -250,6 +251,7 @@ Fetch LogState::read(const Position& position, Fetched& out) {
     forget_windows(*segment);
     return read(position, out);
   }
+  if (result == Fetch::none && awaits_mending(*segment, offset)) return Fetch::pending;
   if (result != Fetch::pending && doubt != doubted_.end()) doubted_.erase(doubt);
   if (result == Fetch::none) {
     report_damage(*segment, offset, 1);
@@ -268,6 +270,7 @@ Fetch LogState::read(const Position& position, Fetched& out) {
 
 void LogState::report_damage(const Segment& segment, uint32_t offset, uint32_t records) {
   damaged += records;
+  if (shard_.impl().changes) shard_.impl().changes->gave_up_records(segment.files->key());
   log_for("storage")->error("{}: segment {:08x} of {} is damaged at byte {}: {} messages skipped",
                             options.label, segment.number, options.directory, offset, records);
 }
@@ -302,7 +305,8 @@ Fetch LogState::skip_damage() {
       return Fetch::pending;
     }
   }
-  look_behind_damage(segment, cursor_.ordinal, cursor_.offset, false);
+  if (!awaits_mending(segment, cursor_.offset))
+    look_behind_damage(segment, cursor_.ordinal, cursor_.offset, false);
   return Fetch::pending;
 }
 

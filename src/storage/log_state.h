@@ -19,6 +19,7 @@ class LogReading;
 class ReadRequest;
 class ParkedReading;
 class ErrorReading;
+class RecordMending;
 
 /// Bytes of a segment read back from disk.
 struct ReadWindow {
@@ -123,6 +124,7 @@ class LogState {
   friend class LogRecovery;
   friend class ReadRequest;
   friend class ErrorReading;
+  friend class RecordMending;
   struct FailedReadings {
     explicit FailedReadings(std::function<void()> retry) : timer(std::move(retry)) {}
     Timer timer;
@@ -194,6 +196,9 @@ class LogState {
   void pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset);
   void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
 
+  // record_mending.cc
+  bool awaits_mending(const Segment& segment, uint32_t offset);
+
   // log_errors.cc
   uint32_t error_place(const Segment& segment, uint32_t ordinal, std::string& text) const;
   Fetch with_error(Segment& segment, const Fetched& found);
@@ -251,6 +256,7 @@ class LogState {
   std::vector<std::shared_ptr<ReadRequest>> reading_;
   std::vector<std::shared_ptr<ParkedReading>> parked_readings_;
   std::vector<std::shared_ptr<ErrorReading>> error_readings_;
+  std::vector<std::shared_ptr<RecordMending>> mendings_;
   std::unique_ptr<FailedReadings> failed_;  // null while all reads succeed
   std::map<std::pair<uint32_t, uint32_t>, std::string> read_errors_;  // by segment and place
 };

@@ -3,6 +3,7 @@
 #include "storage/log_state.h"
 #include "storage/parked.h"
 #include "storage/read_request.h"
+#include "storage/record_mending.h"
 #include "storage/store_impl.h"
 
 namespace tarry {
@@ -11,6 +12,7 @@ LogState::~LogState() {
   for (auto& request : reading_) request->log = nullptr;
   for (auto& reading : parked_readings_) reading->log = nullptr;
   for (auto& reading : error_readings_) reading->log = nullptr;
+  for (auto& mending : mendings_) mending->log = nullptr;
   if (failed_) end_read_failure();
   release_all_chunks();
   shard_.forget(*this);

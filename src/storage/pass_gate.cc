@@ -27,6 +27,8 @@ uint64_t PassGate::advance(uint64_t bytes) {
 
 uint64_t PassGate::wait_for(std::vector<std::string> members, bool hold) {
   const std::lock_guard lock(mutex_);
+  // No follower could connect during the start, so that time does not count as lag.
+  if (!std::exchange(opened_, true)) samples_ = {{0, now_ms()}};
   awaited_ = std::move(members);
   holds_ = hold;
   pass();
@@ -36,6 +38,11 @@ uint64_t PassGate::wait_for(std::vector<std::string> members, bool hold) {
 bool PassGate::waits_for(const std::string& member) const {
   const std::lock_guard lock(mutex_);
   return std::ranges::find(awaited_, member) != awaited_.end();
+}
+
+std::optional<std::vector<std::string>> PassGate::awaited() const {
+  const std::lock_guard lock(mutex_);
+  return opened_ ? std::optional(awaited_) : std::nullopt;
 }
 
 void PassGate::acknowledge(const std::string& member, uint64_t position) {

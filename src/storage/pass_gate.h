@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,8 @@ class PassGate {
   /// As ChangeSource::wait_for().
   uint64_t wait_for(std::vector<std::string> members, bool hold);
   bool waits_for(const std::string& member) const;
+  /// Returns nothing before the first call of wait_for().
+  std::optional<std::vector<std::string>> awaited() const;
   void acknowledge(const std::string& member, uint64_t position);
   void forget(const std::string& member);
 
@@ -63,7 +66,7 @@ class PassGate {
   mutable std::mutex mutex_;
   uint64_t position_ = kFound, passed_ = 0;
   int64_t last_pass_ms_ = 0;
-  bool holds_ = true;
+  bool holds_ = true, opened_ = false;
   std::vector<std::string> awaited_;
   std::map<std::string, uint64_t> acknowledged_;
   std::multimap<uint64_t, Waiter> waiters_;

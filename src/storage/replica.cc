@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "storage/definition_reader.h"
+#include "storage/loss_mark.h"
 #include "storage/rocks_check.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
@@ -13,6 +14,7 @@ namespace {
 
 constexpr int64_t kFollowerLazySyncMs = 100, kFollowerRetryMs = 50, kTroubleRetryMs = 2000;
 constexpr uint64_t kFollowerUnsyncedBytesMax = uint64_t{8} << 20;
+constexpr size_t kContinuedChangeBytesMax = size_t{2} << 30;
 constexpr int64_t kScrubPauseMs = 25, kScrubStepBytes = int64_t{256} << 10;
 constexpr int64_t kScrubPassMs = int64_t{24} * 3'600'000;
 
@@ -89,12 +91,16 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   if (!found) return ReplicaFailure{found.error().code, found.error().text};
   if (std::string failure = bodies_.load(); !failure.empty()) return failed(std::move(failure));
 
+  const auto has_loss = mark_losses(files, data_dir, *inventory);
+  if (!has_loss) return failed(has_loss.error());
+
   remove_leftovers(files, data_dir);
   if (const FileError error = Inventory::remove(files, data_dir))
     return failed("cannot remove " + data_dir + "/inventory: " + error.message());
   // If this fails, each comparison tries again, and tells the leader why it cannot take changes.
   if (definitions_) (void)definitions_->open();
-  bool damaged = !journal->damage.empty() || std::ranges::any_of(*found, &SurveyedSegment::damaged);
+  bool damaged = *has_loss || !journal->damage.empty() ||
+                 std::ranges::any_of(*found, &SurveyedSegment::damaged);
   if (std::string failure = segments_.load(std::move(*found), survey.queue_directories());
       !failure.empty())
     return failed(std::move(failure));
@@ -147,6 +153,7 @@ void ReplicaStore::begin_comparison(std::string failure) {
   if (definitions_) note(definitions_->begin_comparison(*writer_));
   segments_.begin_comparison(*writer_);
   bodies_.begin_comparison(*writer_);
+  writer_->add({.kind = ChangeKind::answers_fetches});
   writer_->add({.kind = ChangeKind::holdings_end}, as_bytes(failure));
   writer_->send();
   writer_->begin(ChangeFrameType::ack, comparison_);
@@ -219,6 +226,7 @@ Applied ReplicaStore::apply(const Change& change, ByteSpan payload, const HeldFr
   if (continued_.empty() && !change.has(Change::kContinued))
     return apply_whole(change, payload, frame);
   if (change.kind == ChangeKind::write) return malformed_change("a write in several pieces");
+  if (continued_.size() > kContinuedChangeBytesMax) return malformed_change("an endless change");
   continued_.insert(continued_.end(), payload.begin(), payload.end());
   if (change.has(Change::kContinued)) return {};
   return apply_whole(change, std::exchange(continued_, {}), frame);
@@ -241,12 +249,15 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
     case ChangeKind::replace_buckets:
       return definitions_ ? definitions_->apply(change, payload) : Applied{};
     case ChangeKind::definitions_compared:
-      if (definitions_) definitions_->end_comparison();
-      return {};
+      return disk_problem(definitions_ ? definitions_->end_comparison() : "");
+    case ChangeKind::fetch_records:
+    case ChangeKind::fetch_body:
+      return answer_fetch(change, payload);
     case ChangeKind::sync:
       return disk_problem(disk_->flush());
     case ChangeKind::compared: {
       segments_.end_comparison();
+      if (status_.damaged) clear_loss_mark(disk_->files(), disk_->options().data_dir);
       const std::lock_guard lock(status_mutex_);
       status_ = {.live = true, .damaged = false, .trouble = {}};
       return {};
@@ -254,6 +265,19 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
     default:
       return malformed_change("a change of an unknown kind");
   }
+}
+
+Applied ReplicaStore::answer_fetch(const Change& change, ByteSpan payload) {
+  const uint32_t wanted = payload.size() == sizeof wanted ? load_le<uint32_t>(payload.data()) : 0;
+  if (wanted == 0 || wanted > kFetchedBytesMax) return malformed_change("a bad fetch");
+  const std::vector<std::byte> bytes = change.kind == ChangeKind::fetch_body
+                                           ? bodies_.fetch(change, wanted)
+                                           : segments_.fetch(change, wanted);
+  writer_->begin(ChangeFrameType::fetched, comparison_);
+  writer_->add(change, bytes);
+  writer_->send();
+  writer_->begin(ChangeFrameType::ack, comparison_);
+  return {};
 }
 
 void ReplicaStore::acknowledge() {

@@ -38,6 +38,7 @@ class ReplicaStore final : public Replica {
   HeldFrame hold(ByteSpan frame);
   Applied apply(const Change& change, ByteSpan payload, const HeldFrame& frame);
   Applied apply_whole(const Change& change, ByteSpan payload, const HeldFrame& frame);
+  Applied answer_fetch(const Change& change, ByteSpan payload);
   void acknowledge();
   bool write(SteadyTime now);
   void watch_disk(SteadyTime now);

@@ -31,7 +31,7 @@ void ReplicaBodies::discard(const std::string& path) {
 }
 
 void ReplicaBodies::begin_comparison(ChangeFrameWriter& holdings) {
-  file_.reset();
+  open_.clear();
   for (const auto& entry : std::exchange(unfinished_, {})) discard(unfinished_path(entry.first));
   for (const auto& [id, size] : sizes_)
     holdings.add(Change::about_body(ChangeKind::holds_body, {id, size}));
@@ -51,24 +51,27 @@ Applied ReplicaBodies::write(const Change& change, ByteSpan bytes) {
                       error.message());
 }
 
-FileError ReplicaBodies::close_file() {
-  const std::unique_ptr<File> file = std::exchange(file_, nullptr);
-  return file && syncs() ? file->sync_data() : FileError{};
+FileError ReplicaBodies::close_file(uint64_t id) {
+  const auto entry = open_.extract(id);
+  return entry && syncs() ? entry.mapped()->sync_data() : FileError{};
 }
 
 FileError ReplicaBodies::append(BodyReference body, BodyEncoder& encoder, ByteSpan bytes) {
+  constexpr size_t kOpenBodiesMax = 16;
   FileSystem& files = disk_.files();
-  if (!file_ || open_id_ != body.id) {
-    if (FileError error = close_file()) return error;
+  if (!open_.contains(body.id)) {
+    if (FileError error =
+            open_.size() < kOpenBodiesMax ? FileError{} : close_file(open_.begin()->first))
+      return error;
     (void)files.make_directory(disk_.options().data_dir + kSpareDirectory);  // The open will tell.
     auto opened = files.open(unfinished_path(body.id), FileSystem::Open::create);
     if (!opened) return opened.error();
-    file_ = std::move(*opened);
-    open_id_ = body.id;
+    open_[body.id] = std::move(*opened);
   }
-  if (FileError error = encoder.append(*file_, bytes)) return error;
+  File& file = *open_[body.id];
+  if (FileError error = encoder.append(file, bytes)) return error;
   // One long sync at the end would hold up the acknowledgements of all queues.
-  if (syncs()) file_->start_sync();
+  if (syncs()) file.start_sync();
   disk_.barrier().check_free_space_soon();
   return {};
 }
@@ -76,7 +79,7 @@ FileError ReplicaBodies::append(BodyReference body, BodyEncoder& encoder, ByteSp
 FileError ReplicaBodies::finish(BodyReference body) {
   FileSystem& files = disk_.files();
   const std::string& data_dir = disk_.options().data_dir;
-  if (FileError error = close_file()) return error;
+  if (FileError error = close_file(body.id)) return error;
   FileError error = files.make_directory(data_dir + kBodiesDirectory);
   if (error == boost::system::errc::file_exists && !sizes_.empty()) {
     error = {};
@@ -91,11 +94,20 @@ FileError ReplicaBodies::finish(BodyReference body) {
   return {};
 }
 
+std::vector<std::byte> ReplicaBodies::fetch(const Change& change, uint32_t bytes) {
+  const BodyReference body = change.body();
+  if (change.offset >= body.size) return {};
+  const BodyFile::Read read =
+      read_body(disk_.files(), disk_.options().data_dir, body, change.offset, bytes);
+  const ByteSpan verified = as_bytes(read.bytes);
+  return {verified.begin(), verified.end()};
+}
+
 Applied ReplicaBodies::remove(const Change& change) {
   const BodyReference body = change.body();
   const std::string& data_dir = disk_.options().data_dir;
   if (unfinished_.erase(body.id) > 0) {
-    if (open_id_ == body.id) file_.reset();
+    open_.erase(body.id);
     discard(unfinished_path(body.id));
   }
   if (!change.has(Change::kKeepOriginal)) {

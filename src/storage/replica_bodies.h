@@ -23,11 +23,13 @@ class ReplicaBodies {
   void begin_comparison(ChangeFrameWriter& holdings);
   Applied write(const Change& change, ByteSpan bytes);
   Applied remove(const Change& change);
+  /// Returns up to `bytes` verified bytes of a body, or none.
+  std::vector<std::byte> fetch(const Change& change, uint32_t bytes);
 
  private:
   std::string unfinished_path(uint64_t id) const;
   [[nodiscard]] FileError append(BodyReference body, BodyEncoder& encoder, ByteSpan bytes);
-  [[nodiscard]] FileError close_file();
+  [[nodiscard]] FileError close_file(uint64_t id);
   [[nodiscard]] FileError finish(BodyReference body);
   void discard(const std::string& path);
   bool syncs() const { return disk_.options().durability == Durability::fsync; }
@@ -35,10 +37,9 @@ class ReplicaBodies {
   ReplicaDisk& disk_;
   std::map<uint64_t, uint32_t> sizes_;
   std::map<uint64_t, BodyEncoder> unfinished_;
-  /// Only the file that was written last is open. It is synced before it is closed, because the
-  /// kernel may forget the write errors of a closed file.
-  std::unique_ptr<File> file_;
-  uint64_t open_id_ = 0;
+  /// A few of the unfinished bodies have their files open. A file is synced before it is closed,
+  /// because the kernel may forget the write errors of a closed file.
+  std::map<uint64_t, std::unique_ptr<File>> open_;
 };
 
 }  // namespace tarry

@@ -57,6 +57,12 @@ std::string ReplicaDefinitions::begin_comparison(ChangeFrameWriter& holdings) {
   return {};
 }
 
+/// The removal of a deleted queue's segments follows, and must not be durable before its deletion.
+std::string ReplicaDefinitions::end_comparison() {
+  comparing_ = false;
+  return write();
+}
+
 Applied ReplicaDefinitions::apply(const Change& change, ByteSpan payload) {
   if (change.kind == ChangeKind::replace_buckets) {
     if (payload.size() != DefinitionDigests::kBuckets || !comparing_)

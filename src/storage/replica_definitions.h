@@ -26,7 +26,7 @@ class ReplicaDefinitions {
   std::string open();
   /// Drops the changes that were not written. The next ones wait until end_comparison().
   std::string begin_comparison(ChangeFrameWriter& holdings);
-  void end_comparison() { comparing_ = false; }
+  std::string end_comparison();
   Applied apply(const Change& change, ByteSpan payload);
   /// Makes the changes durable, all at once.
   std::string write();

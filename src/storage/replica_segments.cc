@@ -60,6 +60,11 @@ Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const Hel
     Punch wanted{change.incarnation, std::vector<OrdinalRun>(payload.size() / sizeof(OrdinalRun))};
     std::ranges::copy(payload.first(wanted.gone.size() * sizeof(OrdinalRun)),
                       std::as_writable_bytes(std::span(wanted.gone)).begin());
+    uint64_t end = 0;
+    for (const OrdinalRun& run : wanted.gone) {
+      const uint64_t previous = std::exchange(end, uint64_t{run.first} + run.count);
+      if (run.first < previous || end > UINT32_MAX) return malformed_change("bad holes");
+    }
     punches_[change.segment] = std::move(wanted);
     return {};
   }
@@ -134,6 +139,14 @@ std::string ReplicaSegments::read(Segment& segment, bool ack_log, uint32_t offse
     return failure;
   StreamReader reader = (ack_log ? segment.files->acks() : segment.files->records()).snapshot();
   return reader.read(out, offset) ? "" : reader.failure();
+}
+
+std::vector<std::byte> ReplicaSegments::fetch(const Change& change, uint32_t bytes) {
+  Segment* segment = find(change);
+  if (segment == nullptr || change.offset >= segment->records.size) return {};
+  std::vector<std::byte> ours(std::min(bytes, segment->records.size - change.offset));
+  if (!read(*segment, false, change.offset, ours).empty()) ours.clear();
+  return ours;
 }
 
 std::string ReplicaSegments::keep_original(Segment& segment, const Change& change) {

@@ -58,6 +58,8 @@ class ReplicaSegments {
   void end_comparison();
   /// `payload` lies in `frame`, unless the change is no write.
   Applied apply(const Change& change, ByteSpan payload, const HeldFrame& frame);
+  /// Returns up to `bytes` bytes of the records, or none if they cannot be read.
+  std::vector<std::byte> fetch(const Change& change, uint32_t bytes);
   /// Gives space back: it punches holes and removes directories.
   void each_second();
   void on_durable();

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "storage/record_scanner.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
@@ -31,6 +32,11 @@ SegmentCopy::SegmentCopy(const ChangeCatalog::Segment& ours, const SegmentHoldin
 
 bool SegmentCopy::is_needed(const SegmentExtent& ours, const SegmentHolding& theirs) {
   return !has_same_records(ours, theirs) || !has_same_acks(ours, theirs);
+}
+
+bool SegmentCopy::lacks_only_footer(const SegmentExtent& ours, const SegmentHolding& theirs) {
+  return ours.sealed && !theirs.extent.sealed && ours.records_end == theirs.extent.records_end &&
+         !theirs.records_rest && has_same_acks(ours, theirs);
 }
 
 uint64_t SegmentCopy::missing_bytes(const SegmentExtent& ours, const SegmentExtent& theirs) {
@@ -163,8 +169,10 @@ void SegmentCopy::begin_acks() {
 /// the beginning of ours, it gets all of ours, and changes only the bytes that differ.
 std::string SegmentCopy::check_acks(int64_t& budget) {
   const uint32_t their_end = theirs_.extent.acks_end;
-  if (at_ < their_end && their_end <= ours_.acks_end) {
-    std::vector<std::byte> bytes(std::min(their_end - at_, kCopyPieceBytes));
+  const bool is_prefix = at_ == their_end && digest_ == theirs_.extent.acks_digest;
+  if (!is_prefix && at_ < ours_.acks_end) {
+    const uint32_t end = at_ < their_end ? std::min(their_end, ours_.acks_end) : ours_.acks_end;
+    std::vector<std::byte> bytes(std::min(end - at_, kCopyPieceBytes));
     StreamReader reader = files_->acks().snapshot();
     if (!reader.read(bytes, at_)) return reader.failure();
     digest_ = extend_digest(digest_, bytes);
@@ -172,7 +180,11 @@ std::string SegmentCopy::check_acks(int64_t& budget) {
     budget -= static_cast<int64_t>(bytes.size());
     return {};
   }
-  const bool is_prefix = at_ == their_end && digest_ == theirs_.extent.acks_digest;
+  if (!is_prefix && digest_ != ours_.acks_digest) {
+    log_for("storage")->error("{} is damaged; a follower keeps what it has of this ack log",
+                              files_->acks().path());
+    flags_ |= Change::kDoubtful | Change::kKeepOriginal;
+  }
   run_ = {is_prefix ? their_end : kFileHeaderBytes, ours_.acks_end, Change::kAckLog};
   stage_ = Stage::acks;
   return {};

@@ -18,11 +18,11 @@ class SegmentCopy {
   SegmentCopy(const ChangeCatalog::Segment& ours, const SegmentHolding& theirs, uint8_t flags);
 
   static bool is_needed(const SegmentExtent& ours, const SegmentHolding& theirs);
+  static bool lacks_only_footer(const SegmentExtent& ours, const SegmentHolding& theirs);
   /// Estimates how many bytes the follower lacks.
   static uint64_t missing_bytes(const SegmentExtent& ours, const SegmentExtent& theirs);
 
   const SegmentFiles& files() const { return *files_; }
-  uint64_t missing_bytes() const { return missing_bytes(ours_, theirs_.extent); }
   bool finished() const { return stage_ == Stage::finished; }
   /// Reads about `budget` bytes, lowers it by that much, and appends the changes to `out`. After a
   /// failed read it returns the error line, and the next call repeats that read.

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "storage/definition_reader.h"
+#include "storage/loss_mark.h"
 #include "storage/make_directories.h"
 #include "storage/store_impl.h"
 #include "storage/stream_reader.h"
@@ -104,7 +105,7 @@ Result<std::string, ReplicaFailure> set_data_aside(FileSystem& files, const std:
   if (!error) error = sync_directories(files, changed);
   // The definitions go last, so that an interrupted call leaves a directory that still has data.
   for (const char* name :
-       {"inventory", "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
+       {"inventory", kLossMarkName, "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
     if (error) return failed(error);
     error = files.rename(data_dir + "/" + name, target + "/" + name);
     if (is_absent(error)) error = {};

@@ -6,6 +6,7 @@
 
 #include "storage/backup_target.h"
 #include "storage/change_log.h"
+#include "storage/loss_mark.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores.h"
 #include "storage/store_impl.h"
@@ -344,7 +345,8 @@ ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
       std::make_unique<ChangeLog>(ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier,
                                                    impl.snapshot_definitions, impl.manual},
                                   options);
-  if (impl.journal_damage > 0) impl.changes->found_journal_damage();
+  if (impl.journal_damage > 0 || has_loss_mark(impl.files, impl.options.data_dir))
+    impl.changes->found_damage_anywhere();
   impl.barrier->replicate(impl.changes.get());
   impl.bodies->changes = impl.changes.get();
   // A node that an operator has made the leader may have a queue's files without the reservation of

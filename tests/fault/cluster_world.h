@@ -93,6 +93,11 @@ class ClusterWorld {
     followers_[node]->close();
     left->copy_to(files[node]);
   }
+  /// The leader stops cleanly, and stays down.
+  void stop_leader() {
+    promises_ = leader_->promises;
+    leader_.reset();
+  }
   /// Starts a node as a follower unless it runs, and connects it.
   void rejoin(size_t node) {
     TestFollower& follower = *followers_[node];
@@ -139,6 +144,21 @@ class ClusterWorld {
     }
     ASSERT_TRUE(world->start());
     world->check();
+  }
+  /// Runs `work`, and checks the node's disk as a power cut before each of its calls would leave
+  /// it.
+  void expect_promises_kept_throughout(size_t node, const std::function<void()>& work) {
+    std::vector<std::unique_ptr<FaultyFileSystem>> disks;
+    files[node].clone_before_each_call([&](auto disk) { disks.push_back(std::move(disk)); });
+    work();
+    files[node].clone_before_each_call({});
+    EXPECT_FALSE(disks.empty());
+    for (size_t call = 0; call < disks.size() && !testing::Test::HasFailure(); ++call) {
+      for (const Survives how : FaultyFileSystem::kAllWays) {
+        SCOPED_TRACE(testing::Message() << "call " << call << ", way " << static_cast<int>(how));
+        expect_promises_kept(*disks[call], how, static_cast<uint32_t>(call));
+      }
+    }
   }
   std::vector<std::string> digest(size_t node) {
     std::vector<std::string> lines;

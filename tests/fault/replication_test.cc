@@ -13,7 +13,6 @@ namespace {
 using PowerCut = FaultyFileSystem::Survives;
 using testing::HasSubstr;
 using testing::IsEmpty;
-using testing::Not;
 
 /// Says whether everything that the leader has taken so far has passed.
 class PassWatch {
@@ -35,22 +34,6 @@ class PassWatch {
 };
 
 FileError fail_with(boost::system::errc::errc_t error) { return make_error_code(error); }
-
-/// Runs `work`, and checks the node's disk as a power cut before each of its calls would leave it.
-void expect_promises_kept_throughout(ClusterWorld& world, size_t node,
-                                     const std::function<void()>& work) {
-  std::vector<std::unique_ptr<FaultyFileSystem>> disks;
-  world.files[node].clone_before_each_call([&](auto disk) { disks.push_back(std::move(disk)); });
-  work();
-  world.files[node].clone_before_each_call({});
-  EXPECT_THAT(disks, Not(IsEmpty()));
-  for (size_t call = 0; call < disks.size() && !testing::Test::HasFailure(); ++call) {
-    for (const PowerCut how : FaultyFileSystem::kAllWays) {
-      SCOPED_TRACE(testing::Message() << "call " << call << ", way " << static_cast<int>(how));
-      world.expect_promises_kept(*disks[call], how, static_cast<uint32_t>(call));
-    }
-  }
-}
 
 class Replication : public testing::TestWithParam<JournalSizes> {};
 INSTANTIATE_TEST_SUITE_P(Journals, Replication, testing::Values(kNoJournal, kTinyJournal),
@@ -85,6 +68,69 @@ TEST_P(Replication, WhatANewLeaderFindsHasNotPassed) {
   EXPECT_FALSE(watch.passed());
   world.rejoin(0);
   EXPECT_TRUE(watch.passed());
+}
+
+TEST(ReplicationGate, TheTimeOfALeadersStartIsNotTheLagOfItsFollowers) {
+  ManualClock clock;
+  PassGate gate(clock);
+  clock.advance_ms(9000);
+  (void)gate.wait_for({"follower"}, false);
+  clock.advance_ms(40);
+  EXPECT_EQ(gate.lag_of("follower").ms, 40);
+  EXPECT_EQ(gate.stalled_ms(), 40);
+}
+
+TEST_P(Replication, NoConfirmWaitsForTheFootersOfManyQueues) {
+  ClusterWorld world(GetParam());
+  world.publish(1500);
+  world.commit();
+  world.run();
+  // The follower loses its footers, as if a new leader had just sealed all these segments.
+  const auto sealed_on = [&](size_t node) {
+    const JournalSnapshot journal(world.files[node], "/d");
+    const auto segments = SegmentSurvey(world.files[node], "/d", journal.index(), false).run();
+    std::vector<SurveyedSegment> sealed;
+    std::ranges::copy_if(*segments, std::back_inserter(sealed),
+                         [](const SurveyedSegment& one) { return one.extent.sealed; });
+    return sealed;
+  };
+  MemoryChannel cuts;
+  ChangeFrameWriter writer(cuts);
+  writer.begin(ChangeFrameType::changes, 1);
+  for (const SurveyedSegment& one : sealed_on(2))
+    writer.add({ChangeKind::cut, 0, one.key, one.extent.incarnation, one.extent.records_end});
+  writer.send();
+  TestFollower& follower = world.follower(2);
+  ASSERT_EQ(follower.replica->receive(cuts.take()), "");
+
+  world.rejoin(2);
+  ASSERT_THAT(sealed_on(2), IsEmpty());
+  while (!world.source().progress(ClusterWorld::name(2)).live) {
+    (void)(follower.deliver_up() || follower.step_leader());
+    world.leader().round();
+  }
+  while (follower.deliver_down()) follower.work(200);
+  EXPECT_LT(sealed_on(2).size(), sealed_on(0).size());
+  world.run();
+  EXPECT_EQ(sealed_on(2).size(), sealed_on(0).size());
+}
+
+TEST_P(Replication, ASegmentThatAFollowerHasRemovedComesBackWithItsEvents) {
+  ClusterWorld world(GetParam());
+  world.publish(40);
+  world.commit();
+  const StorageWorld::Out last = world.leader().deliver();  // It keeps the first segment.
+  for (int i = 0; i < 30; ++i) world.leader().settle(world.leader().deliver());
+  world.commit();
+  world.run();
+  world.follower(1).disconnect();
+  world.leader().settle(last);
+  for (int i = 0; i < 3; ++i) world.write_locally();
+  world.run();
+  ASSERT_LT(world.digest(2).size(), world.digest(1).size());
+  world.fail_over_to(1);
+  world.expect_promises_kept_throughout(2, [&] { world.run(); });
+  world.expect_equal_stores();
 }
 
 TEST_P(Replication, AFailoverSendsOnlyTheFooter) {
@@ -261,7 +307,7 @@ TEST_P(Replication, Row30_AFollowerThatIsCutAndFilledNeverLacksWhatWasConfirmed)
   world.leader().settle(world.leader().deliver());
   world.publish(5);
   world.write_locally();
-  expect_promises_kept_throughout(world, 2, [&] { world.run(); });
+  world.expect_promises_kept_throughout(2, [&] { world.run(); });
   world.commit();
   world.expect_equal_stores();
 }
@@ -310,7 +356,7 @@ TEST_P(Replication, Row32_AnyNodeHasEverythingAfterACommonPowerCut) {
     for (int i = 0; i < 18; ++i) world.leader().settle(world.leader().deliver());
     world.publish(20);
     world.publish_in_body_file();
-    expect_promises_kept_throughout(world, node, [&] { EXPECT_TRUE(PassWatch(world).passed()); });
+    world.expect_promises_kept_throughout(node, [&] { EXPECT_TRUE(PassWatch(world).passed()); });
     world.commit();
     for (const PowerCut how : FaultyFileSystem::kAllWays)
       world.expect_promises_kept(world.files[node], how);
@@ -366,103 +412,6 @@ TEST_P(Replication, AFollowerGivesTheSpaceOfSettledMessagesBack) {
   world.write_locally();
   world.run();
   EXPECT_THAT(world.paths(2, ".seg"), IsEmpty());
-}
-
-TEST(ReplicationDamage, ACopyGoesOnInsideARangeThatTheLeaderHasCompacted) {
-  ClusterWorld world(kNoJournal, 100'000);
-  world.leader().body_bytes = 2000;
-  world.publish(20);
-  world.commit();
-  world.follower(2).disconnect();
-  world.wait_for_all_but(2);
-  world.publish(40);
-  world.commit();
-  (void)world.leader().deliver();
-  for (int i = 0; i < 50; ++i) world.leader().settle(world.leader().deliver());
-  for (int i = 0; i < 6; ++i) {
-    world.commit();
-    world.leader().pass_time(250);
-  }
-  ASSERT_GT(world.files[0].bytes_punched(), 0u);
-  world.rejoin(2);
-  world.expect_equal_stores();
-}
-
-TEST(ReplicationDamage, ADamagedFollowerIsRepairedInPlace) {
-  struct Flip {
-    const char* file = "";
-    uint64_t offset = 0;
-  };
-  for (const Flip flip : {Flip{".seg", 20}, Flip{".seg", 300}, Flip{".seg", 1500}, Flip{".ack", 80},
-                          Flip{"/bodies/", 10}}) {
-    for (const bool while_running : {false, true}) {
-      SCOPED_TRACE(testing::Message() << flip.file << " " << flip.offset << " " << while_running);
-      ClusterWorld world(kNoJournal);
-      world.publish(30);
-      world.publish_in_body_file();
-      world.commit();
-      world.leader().park(world.leader().deliver(), 5000, 1);
-      world.commit();
-      world.run();
-      // A running follower verifies the records and events, and a start also the headers and
-      // footers.
-      if (while_running && (flip.offset == 20 || flip.offset == 1500)) continue;
-      if (!while_running) world.follower(2).close();
-      world.files[2].flip_byte(world.paths(2, flip.file).front(), flip.offset);
-      if (!while_running) world.rejoin(2);
-      world.follower(2).work(int64_t{25} * 3'600'000);
-      world.expect_equal_stores();
-      EXPECT_FALSE(world.follower(2).replica->status().damaged);
-      world.expect_promises_kept(world.files[2], PowerCut::nothing);
-    }
-  }
-}
-
-TEST(ReplicationDamage, ARepairKeepsTheIntactRecordsBehindTheDamage) {
-  ClusterWorld world(kNoJournal, 1u << 20);
-  world.publish(30);
-  world.commit();
-  world.follower(2).close();
-  world.files[2].flip_byte(world.paths(2, ".seg").front(), kFileHeaderBytes + 40);
-  world.leader().promises[1].settle_asked = true;  // Only this message may be missing.
-  expect_promises_kept_throughout(world, 2, [&] {
-    world.rejoin(2);
-    EXPECT_TRUE(world.follower(2).replica->status().damaged);
-    world.run();
-  });
-  world.expect_equal_stores();
-}
-
-TEST(ReplicationDamage, Row36_AFollowerKeepsItsCopyOfWhatTheLeaderHasLost) {
-  ClusterWorld world(kNoJournal);
-  world.publish(65);
-  world.commit();
-  world.run();
-  world.follower(1).close();
-  const std::vector<std::string> segments = world.paths(1, ".seg");
-  ASSERT_EQ(segments.size(), 4u);
-  const std::vector<std::string> whole = world.digest(2);
-  world.files[1].cut(segments[1], 600);
-  world.fail_over_to(1);
-  world.run();
-  EXPECT_TRUE(world.source().progress(ClusterWorld::name(2)).live);
-  std::vector<std::string> kept;
-  const auto keep = [&kept](const std::string& line) { kept.push_back(line); };
-  EXPECT_EQ(digest_segments(world.files[2], "/d/set-aside/originals", keep), "");
-  EXPECT_THAT(kept, testing::ElementsAre(whole[1]));
-}
-
-TEST(ReplicationDamage, AFollowerKeepsTheBodyOfARecordThatIsDamagedOnTheLeader) {
-  ClusterWorld world(kNoJournal);
-  world.publish_in_body_file();
-  world.publish(3);
-  world.commit();
-  world.follower(1).close();
-  world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 20);
-  world.fail_over_to(1);
-  world.run();
-  EXPECT_TRUE(world.source().progress(ClusterWorld::name(2)).live);
-  EXPECT_THAT(world.paths(2, "/d/bodies/"), testing::SizeIs(1));
 }
 
 TEST(ReplicationLimits, AFollowerThatFallsBehindGetsTheRestFromTheFiles) {

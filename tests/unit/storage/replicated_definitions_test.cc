@@ -8,6 +8,7 @@
 #include <fstream>
 #include <mutex>
 
+#include "storage/change_codec.h"
 #include "storage/store_digest.h"
 #include "storage/store_impl.h"
 #include "tarrymq/storage/replication.h"
@@ -132,6 +133,34 @@ TEST_F(ReplicatedDefinitions, ChangesAndQueueIdsWaitForTheFollower) {
   std::optional<QueueId> next;
   exchange_until([&] { return (next = store_->definitions().next_queue_id()).has_value(); });
   EXPECT_GT(next->value, id->value);
+}
+
+TEST_F(ReplicatedDefinitions, AFollowerHasTheDefinitionsBeforeItRemovesASegment) {
+  lead("a");
+  (void)write({{{"tombstone", "1"}}, {}});
+  write_locally();
+  const auto down = std::make_shared<LockedChannel>(), up = std::make_shared<LockedChannel>();
+  ChangeFrameWriter holdings(*up);
+  const OwnedChange surplus = SegmentHolding{{.incarnation = 9}}.encode({1, 0, 1});
+  holdings.begin(ChangeFrameType::holdings, 1);
+  holdings.add(surplus.change, surplus.payload);
+  holdings.add({.kind = ChangeKind::holdings_end});
+  holdings.send();
+  feed_ = source_->open_feed("follower", down);
+  ASSERT_EQ(feed_->receive(as_bytes(up->take().at(0))), "");
+  std::vector<ChangeKind> kinds;
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::minutes(1);
+  while (std::ranges::count(kinds, ChangeKind::compared) == 0) {
+    ASSERT_LT(std::chrono::steady_clock::now(), deadline);
+    for (const std::string& frame : down->take()) {
+      ChangeFrameReader reader(as_bytes(frame));
+      Change change;
+      for (ByteSpan payload; reader.next(change, payload);) kinds.push_back(change.kind);
+    }
+  }
+  EXPECT_EQ(std::ranges::count(kinds, ChangeKind::remove_segment), 1);
+  EXPECT_LT(std::ranges::find(kinds, ChangeKind::definitions_compared),
+            std::ranges::find(kinds, ChangeKind::remove_segment));
 }
 
 TEST_F(ReplicatedDefinitions, Row26_AQueueIsDeletedAndDeclaredAgainWhileAFollowerCatchesUp) {
