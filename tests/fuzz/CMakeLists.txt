@@ -48,8 +48,10 @@ endif()
 tarry_fuzz(segment COPIES 4000 MODULES storage LINK tarry_faults)
 # Journal files, which are read, written after, and cleaned.
 tarry_fuzz(journal COPIES 2000 MODULES storage LINK tarry_faults)
-# The state machine of a connection, with fake queues behind it.
 find_package(GTest REQUIRED)
+# The frames between the stores of a cluster, as a follower and as a leader get them.
+tarry_fuzz(replication COPIES 1500 MODULES storage LINK tarry_faults GTest::gtest)
+# The state machine of a connection, with fake queues behind it.
 tarry_fuzz(session COPIES 20000 MODULES session LINK GTest::gtest)
 target_sources(fuzz_session PRIVATE ${PROJECT_SOURCE_DIR}/tests/unit/session/fake_queues.cc)
 tarry_fuzz(http COPIES 500 MODULES http broker LINK GTest::gtest)
