@@ -1,5 +1,6 @@
 #include "main/daemon.h"
 
+#include <algorithm>
 #include <future>
 #include <latch>
 #include <thread>
@@ -24,6 +25,12 @@ namespace {
 
 constexpr char kInterrupted[] = "the start was interrupted";
 constexpr char kImporting[] = "low on disk: load_definitions is not finished";
+
+bool another_node_could_lead(const ClusterStatus& status) {
+  return std::ranges::any_of(status.members, [&status](const ClusterMember& member) {
+    return member.name != status.node && member.in_sync && member.running;
+  });
+}
 
 }  // namespace
 
@@ -196,7 +203,8 @@ std::string Daemon::open() {
   session_settings_.body_files = &store_->bodies();
   store_->due().set_memory_budget(memory_.due_entries);
   if (lead_) {
-    changes_ = &replicate(*store_, {lead_->steady_clock, settings_.cluster_copy_rate});
+    changes_ = &replicate(*store_, {lead_->steady_clock, settings_.cluster_copy_rate,
+                                    another_node_could_lead(lead_->control->status())});
   } else if (std::string error = probe_ports(); !error.empty()) {
     return error;
   }

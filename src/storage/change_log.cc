@@ -8,6 +8,7 @@
 #include "storage/barrier.h"
 #include "storage/definition_changes.h"
 #include "storage/follower_feed.h"
+#include "storage/loss_mark.h"
 
 namespace tarry {
 
@@ -87,6 +88,16 @@ void ChangeLog::found_damage(uint64_t queue_id) {
 void ChangeLog::found_damage_anywhere() {
   const std::lock_guard lock(mutex_);
   catalog_.damaged_anywhere = true;
+}
+
+std::string ChangeLog::yield_if_damaged() {
+  const std::lock_guard lock(mutex_);
+  const bool damaged = catalog_.damaged_anywhere || !catalog_.damaged_queues.empty();
+  // Without the mark, nodes that are all damaged would yield to each other for ever.
+  if (!damaged || !options_.yields_if_damaged || has_loss_mark(parts_.files, parts_.data_dir) ||
+      set_loss_mark(parts_.files, parts_.data_dir))
+    return {};
+  return "its files are damaged, and another node may have them intact";
 }
 
 ChangeLog::Fetch ChangeLog::fetch(const Change& wanted, uint32_t bytes,

@@ -86,6 +86,8 @@ class ChangeLog final : public ChangeSource {
   void found_body(BodyReference body);
   void found_damage(uint64_t queue_id);
   void found_damage_anywhere();
+  /// Returns "", or why this node should let another one lead.
+  std::string yield_if_damaged();
 
   // -- Damage that a log finds
 

@@ -31,11 +31,15 @@ Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data
     }
   }
   if (!lost) return {boost::system::in_place_value, has_loss_mark(files, data_dir)};
-  if (const FileError error = replace_file(files, loss_mark_path(data_dir), {})) {
+  if (const FileError error = set_loss_mark(files, data_dir)) {
     return {boost::system::in_place_error,
             "cannot write " + loss_mark_path(data_dir) + ": " + error.message()};
   }
   return {boost::system::in_place_value, true};
+}
+
+FileError set_loss_mark(FileSystem& files, const std::string& data_dir) {
+  return replace_file(files, loss_mark_path(data_dir), {});
 }
 
 bool has_loss_mark(FileSystem& files, const std::string& data_dir) {

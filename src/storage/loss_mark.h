@@ -4,8 +4,8 @@
 
 #include "storage/inventory.h"
 
-// A node of a cluster starts as a follower, which removes the inventory. If files have vanished or
-// shrunk since a clean stop, a mark remembers that until a leader has repaired the node.
+// A mark in the data directory of a cluster's node remembers that it has lost stored bytes, until a
+// leader has repaired it. The inventory cannot do that, because each start removes it.
 
 namespace tarry {
 
@@ -15,6 +15,7 @@ inline constexpr const char* kLossMarkName = "needs-repair";
 /// directory has the mark, or an error line.
 Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data_dir,
                                       const Inventory& inventory);
+[[nodiscard]] FileError set_loss_mark(FileSystem& files, const std::string& data_dir);
 bool has_loss_mark(FileSystem& files, const std::string& data_dir);
 void clear_loss_mark(FileSystem& files, const std::string& data_dir);
 

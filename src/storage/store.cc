@@ -300,6 +300,8 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
 std::string Store::begin_writing() {
   Impl& impl = *impl_;
   if (impl.writing) return {};
+  if (std::string why = impl.changes ? impl.changes->yield_if_damaged() : ""; !why.empty())
+    return why;
   const std::string& data_dir = impl.options.data_dir;
   remove_leftovers(impl.files, data_dir);  // The rest may need their space.
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())

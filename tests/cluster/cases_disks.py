@@ -196,22 +196,32 @@ def files_with(node: Node, content: bytes) -> list[Path]:
     return [path for path in node.data.rglob("*") if path.is_file() and content in path.read_bytes()]
 
 
-def row_36_a_rotten_message_is_never_served_and_its_whole_copy_is_kept(cluster: Cluster) -> None:
-    old, rotten, whole = cluster.form()
-    messages = Messages("backlog", 100_000).add(old, 30)
-    victim = messages.body(3)
+def rot(cluster: Cluster, node: Node, body: bytes) -> None:
     cluster.compare_stores()
-    path, *_ = files_with(rotten, victim)
-    with open(path, "r+b") as file:
-        os.pwrite(file.fileno(), b"!", file.read().index(victim) + 50_000)
-    cluster.hand_over(rotten)
-    missing = messages.confirmed - set(messages.read(rotten))
-    check(missing <= {3}, f"the messages {missing} are lost")
-    if missing:
-        cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
-    Messages().add(rotten)
-    cluster.wait_until_in_sync()
-    check(files_with(whole, victim), "the follower has given up its whole copy")
+    paths = files_with(node, body)
+    check(paths, f"{node} lacks the message")
+    for path in paths:
+        with open(path, "r+b") as file:
+            os.pwrite(file.fileno(), b"!", file.read().index(body) + len(body) // 2)
+
+
+def row_36_an_elected_node_that_finds_damage_gives_way_and_is_repaired(cluster: Cluster) -> None:
+    old, rotten, _ = cluster.form()
+    messages = Messages("backlog", 100_000).add(old, 30)
+    rot(cluster, rotten, messages.body(3))
+    cluster.ctl(old, "cluster", "hand-over", "--timeout", "1", rotten.name)
+    cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
+    end_level(cluster, messages)
+
+
+def row_36_a_leader_repairs_a_rotten_message_with_a_followers_copy(cluster: Cluster) -> None:
+    old, rotten, _ = cluster.form()
+    messages = Messages("backlog", 100_000).add(old, 30)
+    cluster.hand_over(rotten)   # It has nothing of the messages in memory.
+    rot(cluster, rotten, messages.body(20))
+    messages.verify(rotten)
+    check("was repaired with a follower's copy" in rotten.log(), "the repair is not reported")
+    end_level(cluster, messages)
 
 
 def row_46_a_broker_with_data_of_its_own_refuses_to_join(cluster: Cluster) -> None:

@@ -223,6 +223,30 @@ TEST(ReplicationDamage, ALeadersDamagedAckLogDoesNotReplaceAFollowers) {
   world.expect_promises_kept(world.files[2], ClusterWorld::Survives::everything);
 }
 
+TEST(ReplicationDamage, Row36_ADamagedNodeYieldsOnceBeforeItChangesAnything) {
+  ClusterWorld world(kNoJournal);
+  world.publish(5);
+  world.commit();
+  world.follower(1).close();
+  world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 40);
+  const auto starts = [&world] {
+    StorageWorld elected(world.files[1]);
+    elected.on_opened = [&world](Store& store) {
+      (void)replicate(store, {.clock = &world.clock, .yields_if_damaged = true});
+    };
+    return elected.start();
+  };
+  EXPECT_FALSE(starts());
+  world.rejoin(1);
+  world.expect_equal_stores();
+  world.expect_promises_kept(world.files[1], ClusterWorld::Survives::nothing);
+
+  world.follower(1).close();
+  world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 140);
+  EXPECT_FALSE(starts());
+  EXPECT_TRUE(starts());
+}
+
 TEST(ReplicationDamage, ANodeRemembersThatAFileHasShrunkSinceItsCleanStop) {
   ClusterWorld world(kNoJournal, 1u << 20);
   world.publish(30);

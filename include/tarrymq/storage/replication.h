@@ -92,6 +92,9 @@ struct ChangeSourceOptions {
   const Clock* clock = nullptr;  // Only its steady time is used. It must outlive the store.
   /// Limits the copy for a follower that no confirm waits for. 0 sets no limit.
   uint64_t copy_bytes_per_s = 0;
+  /// Another node could lead, and repair this one. Store::begin_writing() then refuses if the start
+  /// has found damage, unless the node has refused for that reason before.
+  bool yields_if_damaged = false;
 };
 
 /// Makes the store a leader's. Call it once, on a store that was opened with `defer_writing`,
