@@ -9,7 +9,7 @@
 namespace tarry::cluster::sim {
 namespace {
 
-using testing::HasSubstr;
+using ::testing::HasSubstr;
 
 class ClusterUpgrade : public SimFixture {
  protected:
