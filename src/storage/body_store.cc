@@ -112,8 +112,9 @@ void BodyStore::remove_unused() {
     const auto body = entry.second.lock();
     if (!body || !body->recovered()) continue;
     body->health = StoredBody::Health::missing_at_start;
-    log_for("storage")->error("{}{} is missing; its message will be skipped", options_.data_dir,
-                              body->reference().name());
+    log_for("storage")->error("{}{} is missing; its message will be skipped{}", options_.data_dir,
+                              body->reference().name(),
+                              changes != nullptr ? " unless a follower has it" : "");
   }
 }
 

@@ -25,7 +25,7 @@ Comparison::Comparison(ChangeLog& log, std::string member, ChangeFrameWriter& wr
       member_(std::move(member)),
       writer_(writer),
       theirs_(std::move(theirs)),
-      was_in_sync_(log.gate_.waits_for(member_)),
+      was_in_sync_(!log.gate_.awaited() || log.gate_.waits_for(member_)),
       // The definitions come first, because they may say why the leader lacks a queue's segments.
       stage_(theirs_.trouble.empty() ? Stage::definitions : Stage::surplus),
       // A move that this leader does again must not arrive before the follower's old copy is cut.
@@ -41,7 +41,12 @@ void Comparison::offer(const Change& change, ByteSpan payload, uint64_t serial) 
   if (change.kind == ChangeKind::remove_body) {
     live_bodies_.erase(change.body().id);
     writer_.add(change);
-  } else if (change.kind == ChangeKind::remove_segment || change.kind == ChangeKind::remove_queue) {
+  } else if (change.kind == ChangeKind::remove_segment) {
+    // The follower may have more of a segment that is not compared yet.
+    Change removal = change;
+    if (!(change.segment < compared_until_)) removal.flags |= damage_flag(change.segment);
+    writer_.add(removal);
+  } else if (change.kind == ChangeKind::remove_queue) {
     writer_.add(change);
   } else if (!theirs_.trouble.empty()) {
     return;

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "storage/body_store.h"
 #include "storage/change_log.h"
 
 namespace tarry {
@@ -28,23 +29,30 @@ class FollowerFetch {
   }
 
  private:
+  /// Returns false if no follower could be asked.
+  bool ask(const Change& wanted, uint32_t bytes);
+
   ChangeLog& log_;
   ChangeLog::Fetch asked_;
-  std::set<std::string> useless_;
+  int waits_ = 0;  // for the present answer
+  std::set<std::string> useless_, silent_;
 };
 
-/// Replaces the damaged blocks in a range of a body file with a follower's. It blocks.
+/// Replaces a range of a damaged or missing body file with a follower's. It blocks.
 class BodyMending {
  public:
   /// `offset` must be the start of a block.
-  BodyMending(ChangeLog& log, BodyReference body, uint32_t offset, uint32_t bytes);
+  BodyMending(BodyStore& store, StoredBody& body, uint32_t offset, uint32_t bytes);
 
-  /// After `arrived`, the caller has to verify the range again, because the write may have failed.
-  FollowerFetch::Outcome run(FileSystem& files, const std::string& data_dir);
+  /// Returns "" when it has done what it can, or why it has to be called again.
+  std::string run(const std::string& damage);
 
  private:
+  [[nodiscard]] FileError write(const std::string& path);
+
+  BodyStore& store_;
+  StoredBody& body_;
   FollowerFetch fetch_;
-  const BodyReference body_;
   const uint32_t offset_, size_;
   std::vector<std::byte> bytes_;
 };

@@ -3,6 +3,8 @@
 #include <cinttypes>
 #include <cstdio>
 #include <sstream>
+#include <string_view>
+#include <utility>
 #include <vector>
 
 #include "storage/journal_codec.h"
@@ -15,6 +17,7 @@ namespace {
 
 constexpr char kInventoryName[] = "/inventory";
 constexpr char kInventoryWord[] = "tarrymq-inventory";
+constexpr std::string_view kHeldPrefix = "/held/";
 constexpr int kInventoryVersion = 1;
 
 uint32_t text_checksum(const std::string& text) {
@@ -39,18 +42,34 @@ FileError list_sizes(FileSystem& files, const std::string& data_dir, const std::
   return {};
 }
 
-}  // namespace
-
-FileError Inventory::write(FileSystem& files, const std::string& data_dir,
-                           const std::string& definitions, const Sizes& journal) {
-  std::string lines = "definitions " + (definitions.empty() ? "?" : definitions) + "\n";
-  if (FileError error = list_sizes(files, data_dir, "/queues", lines)) return error;
+FileError write_inventory(FileSystem& files, const std::string& data_dir, std::string lines,
+                          const Inventory::Sizes& journal) {
   for (const auto& [name, bytes] : journal)
     lines += std::to_string(bytes) + " " + kJournalDirectory + "/" + name + "\n";
   char head[64];
   std::snprintf(head, sizeof head, "%s %d %08" PRIx32 "\n", kInventoryWord, kInventoryVersion,
                 text_checksum(lines));
   return replace_file(files, data_dir + kInventoryName, as_bytes(head + lines));
+}
+
+}  // namespace
+
+FileError Inventory::write(FileSystem& files, const std::string& data_dir,
+                           const std::string& definitions, const Sizes& journal) {
+  std::string lines = "definitions " + (definitions.empty() ? "?" : definitions) + "\n";
+  if (FileError error = list_sizes(files, data_dir, "/queues", lines)) return error;
+  return write_inventory(files, data_dir, std::move(lines), journal);
+}
+
+FileError Inventory::write_held(FileSystem& files, const std::string& data_dir,
+                                const std::map<SegmentKey, uint32_t>& held, const Sizes& journal) {
+  std::ostringstream lines;
+  lines << "definitions ?\n";
+  for (const auto& [key, end] : held) {
+    lines << end << ' ' << kHeldPrefix << key.queue_id << ' ' << unsigned{key.lane} << ' '
+          << key.number << '\n';
+  }
+  return write_inventory(files, data_dir, lines.str(), journal);
 }
 
 FileError Inventory::remove(FileSystem& files, const std::string& data_dir) {
@@ -87,6 +106,14 @@ Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir
   if (inventory.definitions_ == "?") inventory.definitions_.clear();
   uint64_t size = 0;
   while (in >> size && in.get() && std::getline(in, word)) {
+    if (word.starts_with(kHeldPrefix)) {
+      SegmentKey key;
+      unsigned lane = 0;
+      std::istringstream(word.substr(kHeldPrefix.size())) >> key.queue_id >> lane >> key.number;
+      key.lane = static_cast<uint8_t>(lane);
+      inventory.held_[key] = static_cast<uint32_t>(size);
+      continue;
+    }
     const size_t slash = word.rfind('/');
     inventory.sizes_[data_dir + word.substr(0, slash)][word.substr(slash + 1)] = size;
   }

@@ -4,6 +4,7 @@
 #include <map>
 #include <string>
 
+#include "storage/journal_codec.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -24,16 +25,23 @@ class Inventory {
   /// `definitions`: their fingerprint, one word. `journal`: where each of its files ends.
   [[nodiscard]] static FileError write(FileSystem& files, const std::string& data_dir,
                                        const std::string& definitions, const Sizes& journal);
+  /// Writes a follower's. Its files may have unfinished tails, so `held` says instead where the
+  /// whole records of each segment end.
+  [[nodiscard]] static FileError write_held(FileSystem& files, const std::string& data_dir,
+                                            const std::map<SegmentKey, uint32_t>& held,
+                                            const Sizes& journal);
 
   /// The files in `directory` (a lane's or the journal's) at the last stop. Null: nothing is known
   /// about it.
   const Sizes* of(const std::string& directory) const;
   const std::map<std::string, Sizes>& by_directory() const { return sizes_; }
+  const std::map<SegmentKey, uint32_t>& held() const { return held_; }
   /// The fingerprint of the definitions at the last stop; "" if it is not known.
   const std::string& definitions() const { return definitions_; }
 
  private:
   std::map<std::string, Sizes> sizes_;
+  std::map<SegmentKey, uint32_t> held_;
   std::string definitions_;
 };
 

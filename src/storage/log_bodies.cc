@@ -40,13 +40,10 @@ class LogBodies::Check final : public Reading {
 
   std::string run() override {
     BodyFile::Read read = body->verify(done_, kStepBytes);
-    if (read.damaged && may_be_on_followers()) {
+    if (read.damaged && store_.changes != nullptr && body->reference().persistent()) {
       if (!mending_)
-        mending_.emplace(*store_.changes, body->reference(), static_cast<uint32_t>(done_),
-                         static_cast<uint32_t>(kStepBytes));
-      const auto outcome = mending_->run(store_.files(), store_.options().data_dir);
-      if (outcome == FollowerFetch::Outcome::waiting)
-        return FollowerFetch::waiting_text(read.failure);
+        mending_.emplace(store_, *body, static_cast<uint32_t>(done_), uint32_t{kStepBytes});
+      if (std::string failure = mending_->run(read.failure); !failure.empty()) return failure;
       read = body->verify(done_, kStepBytes);
       if (read.damaged) store_.changes->gave_up_body(body->reference());
     }
@@ -59,11 +56,6 @@ class LogBodies::Check final : public Reading {
   }
 
  private:
-  bool may_be_on_followers() const {
-    return store_.changes != nullptr && body->reference().persistent() &&
-           body->health != StoredBody::Health::missing_at_start;
-  }
-
   BodyStore& store_;
   std::optional<BodyMending> mending_;
 };

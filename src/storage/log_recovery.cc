@@ -58,6 +58,7 @@ FileError LogRecovery::run() {
       return error;
     }
   }
+  report_lost_ends();
   if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
   shard_.list_resting(log_);
   return {};

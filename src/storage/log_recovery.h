@@ -72,6 +72,7 @@ class LogRecovery {
     return {log_.options.queue_id, log_.options.lane, number};
   }
   void report_vanished(const std::vector<DirectoryEntry>& entries);
+  void report_lost_ends();
   void finish_removal(uint32_t number, const Found& found);
   [[nodiscard]] FileError put_aside_acks(uint32_t number, const Found& found);
   [[nodiscard]] FileError open_stream(uint32_t number, bool ack_log,

@@ -63,6 +63,21 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
   }
 }
 
+/// Without the inventory of a follower, a lost end would look like a torn tail.
+void LogRecovery::report_lost_ends() {
+  const auto& held = shard_.impl().inventory.held();
+  if (!log_.options.durable || shard_.impl().writing) return;
+  for (auto one = held.lower_bound(key_of(0)), last = held.upper_bound(key_of(UINT32_MAX));
+       one != last; ++one) {
+    const Segment* segment = log_.find(one->first.number);
+    if (segment != nullptr && segment->end >= one->second) continue;
+    const std::string base = segment_base_name(log_.options.directory, one->first.number);
+    report_file(
+        LogStream::part_name(base, false, 0),
+        "is damaged; at the last stop its records ended at byte " + std::to_string(one->second));
+  }
+}
+
 FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   // An earlier leader may have used numbers of which this node has never heard.
   constexpr uint32_t kNumbersBetweenLeaders = 1000;

@@ -1,6 +1,9 @@
 #include "storage/loss_mark.h"
 
+#include <algorithm>
+
 #include "storage/record_codec.h"
+#include "storage/segment_files.h"
 #include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/replace_file.h"
@@ -13,8 +16,19 @@ std::string loss_mark_path(const std::string& data_dir) { return data_dir + "/" 
 }  // namespace
 
 Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data_dir,
-                                      const Inventory& inventory) {
+                                      const Inventory& inventory,
+                                      const std::vector<SurveyedSegment>& found) {
   bool lost = false;
+  for (const auto& [key, end] : inventory.held()) {
+    const auto segment = std::ranges::lower_bound(found, key, {}, &SurveyedSegment::key);
+    if (segment != found.end() && segment->key == key && segment->extent.records_end >= end)
+      continue;
+    lost = true;
+    log_for("storage")->error(
+        "{}.seg is damaged, because at the last stop its records ended at byte {}; this node will "
+        "repair it from the leader",
+        segment_base_name(log_directory(data_dir, key), key.number), end);
+  }
   for (const auto& [directory, sizes] : inventory.by_directory()) {
     if (!directory.starts_with(data_dir + "/queues/")) continue;  // The journal checks its own.
     for (const auto& [name, bytes] : sizes) {

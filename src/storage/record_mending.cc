@@ -48,10 +48,9 @@ std::string RecordMending::run() {
     if (outcome == FollowerFetch::Outcome::waiting)
       return FollowerFetch::waiting_text(files_->records().path(offset_) + " is damaged");
   }
-  if (std::string failure = drop_what_is_intact_here(); !failure.empty() || bytes_.empty())
-    return failure;
-  write();
-  return await_write();
+  if (std::string failure = drop_what_is_intact_here(); !failure.empty()) return failure;
+  is_intact_ = bytes_.empty();  // Then only what the log had read was wrong.
+  return !is_intact_ && write() ? await_write() : "";
 }
 
 size_t RecordMending::intact_bytes() const {
@@ -83,20 +82,22 @@ std::string RecordMending::drop_what_is_intact_here() {
 }
 
 /// The journal takes the bytes, because the damaged ones may be in it or in a file.
-void RecordMending::write() {
+bool RecordMending::write() {
   Barrier& barrier = *store_.barrier;
-  (void)barrier.run([&barrier, files = files_, offset = offset_, bytes = std::move(bytes_)] {
-    Journal& journal = barrier.journal();
-    if (files->dropped()) return;
-    if (!std::exchange(files->journaled, true)) journal.index().adopt(files);
-    for (size_t at = 0; at < bytes.size(); at += kFetchedBytesMax) {
-      const size_t size = std::min<size_t>(kFetchedBytesMax, bytes.size() - at);
-      files->records().overwrite_in(journal, offset + at, ByteSpan(bytes).subspan(at, size));
-    }
-  });
+  const bool taken =
+      barrier.run([&barrier, files = files_, offset = offset_, bytes = std::move(bytes_)] {
+        Journal& journal = barrier.journal();
+        if (files->dropped()) return;
+        if (!std::exchange(files->journaled, true)) journal.index().adopt(files);
+        for (size_t at = 0; at < bytes.size(); at += kFetchedBytesMax) {
+          const size_t size = std::min<size_t>(kFetchedBytesMax, bytes.size() - at);
+          files->records().overwrite_in(journal, offset + at, ByteSpan(bytes).subspan(at, size));
+        }
+      });
   const auto readable = std::make_shared<std::promise<void>>();
   readable_ = readable->get_future();
   barrier.when_readable([readable] { readable->set_value(); });
+  return taken;
 }
 
 std::string RecordMending::await_write() {
@@ -107,7 +108,7 @@ std::string RecordMending::await_write() {
     return store_.barrier->out_of_room() ? ""
                                          : path + " is damaged, and its repair is not written yet";
   }
-  mended_ = true;
+  is_intact_ = true;
   store_.barrier->request_write_back(files_->key());
   log_for("storage")->error("{} was damaged at byte {}, and was repaired with a follower's copy",
                             path, offset_);
@@ -117,7 +118,7 @@ std::string RecordMending::await_write() {
 void RecordMending::finish() {
   finished_ = true;
   bytes_ = std::vector<std::byte>();
-  if (Segment* repaired = mended_ ? log->find(segment) : nullptr) log->forget_windows(*repaired);
+  if (Segment* repaired = is_intact_ ? log->find(segment) : nullptr) log->forget_windows(*repaired);
   if (log->waker) log->waker();
 }
 

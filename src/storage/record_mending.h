@@ -29,7 +29,8 @@ class RecordMending final : public LogReading {
   size_t intact_bytes() const;
   bool lacks_rest_of_first_record() const;
   std::string drop_what_is_intact_here();
-  void write();
+  /// Returns false if the store is being closed.
+  bool write();
   std::string await_write();
 
   Store::Impl& store_;
@@ -38,7 +39,7 @@ class RecordMending final : public LogReading {
   FollowerFetch fetch_;
   std::vector<std::byte> bytes_;
   std::future<void> readable_;
-  bool mended_ = false;
+  bool is_intact_ = false;
   bool finished_ = false;  // It belongs to the shard.
 };
 

@@ -52,8 +52,22 @@ ReplicaStore::ReplicaStore(const StoreOptions& options, FileSystem& files, const
 ReplicaStore::~ReplicaStore() {
   ReplicaStore::leave();
   definitions_.reset();
-  (void)disk_->flush();  // What it cannot write was not acknowledged.
-  disk_.reset();         // It calls back, so it ends before the other members.
+  // What it cannot write was not acknowledged.
+  const bool flushed = disk_->flush().empty();
+  if (disk_->finish() && flushed && loaded_) write_inventory();
+  disk_.reset();  // It calls back, so it ends before the other members.
+}
+
+/// The next start can then tell a damaged end from a torn one. Without it, that start only knows
+/// as much as after a crash.
+void ReplicaStore::write_inventory() {
+  std::map<SegmentKey, uint32_t> held;
+  for (const auto& [key, segment] : segments_.all()) {
+    if (segment.files->records().on_disk() && (segment.extent.sealed || segment.ends_with_record))
+      held.emplace_hint(held.end(), key, segment.extent.records_end);
+  }
+  (void)Inventory::write_held(disk_->files(), disk_->options().data_dir, held,
+                              disk_->barrier().journal().written_ends());
 }
 
 Result<void, ReplicaFailure> ReplicaStore::check_definitions(const Inventory& inventory) {
@@ -91,7 +105,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   if (!found) return ReplicaFailure{found.error().code, found.error().text};
   if (std::string failure = bodies_.load(); !failure.empty()) return failed(std::move(failure));
 
-  const auto has_loss = mark_losses(files, data_dir, *inventory);
+  const auto has_loss = mark_losses(files, data_dir, *inventory, *found);
   if (!has_loss) return failed(has_loss.error());
 
   remove_leftovers(files, data_dir);
@@ -110,6 +124,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   barrier.check_free_space();
   damaged |= scrub_.step(kScrubbedAtStartBytes);
   status_.damaged = damaged;
+  loaded_ = true;
   return {};
 }
 

@@ -32,6 +32,7 @@ class ReplicaStore final : public Replica {
                std::unique_ptr<FileLock> lock, bool manual);
   Result<void, ReplicaFailure> load(bool with_definitions);
   Result<void, ReplicaFailure> check_definitions(const Inventory& inventory);
+  void write_inventory();
 
   /// With `failure`, the follower is in trouble whatever its disk says now.
   void begin_comparison(std::string failure = {});
@@ -59,7 +60,7 @@ class ReplicaStore final : public Replica {
   std::vector<HeldFrame> large_frames_;  // Their memory is used again.
   uint64_t received_position_ = 0, marked_position_ = 0;
   std::deque<Mark> marks_;
-  bool urgent_ = false;
+  bool urgent_ = false, loaded_ = false;
 
   std::optional<SteadyTime> unsynced_since_, refusing_since_;
   SteadyTime next_second_, next_attempt_, next_comparison_, next_scrub_, next_scrub_pass_;

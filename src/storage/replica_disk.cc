@@ -30,10 +30,11 @@ ReplicaDisk::ReplicaDisk(const StoreOptions& options, FileSystem& files, bool ma
   barrier_.attach(link_);
 }
 
-ReplicaDisk::~ReplicaDisk() {
+bool ReplicaDisk::finish() {
   barrier_.detach(link_);
-  (void)barrier_.finish();  // What could not be written was not acknowledged.
+  const bool written = barrier_.finish();
   removal_thread_.stop();
+  return written;
 }
 
 uint64_t ReplicaDisk::add(BarrierCall call) {

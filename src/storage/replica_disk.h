@@ -17,7 +17,7 @@ class ReplicaDisk {
   /// runs on another thread.
   ReplicaDisk(const StoreOptions& options, FileSystem& files, bool manual,
               std::function<void()> on_durable);
-  ~ReplicaDisk();
+  ~ReplicaDisk() = default;
   ReplicaDisk(const ReplicaDisk&) = delete;
   ReplicaDisk& operator=(const ReplicaDisk&) = delete;
 
@@ -44,6 +44,8 @@ class ReplicaDisk {
   /// reason why it could not.
   std::string flush();
   void each_second();
+  /// Ends all work. Call it once, last. Returns true if everything was written.
+  bool finish();
 
  private:
   void take_back(const std::vector<std::unique_ptr<Submission>>& done);

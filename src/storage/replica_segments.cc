@@ -125,6 +125,7 @@ Applied ReplicaSegments::write(Segment& segment, const Change& change, ByteSpan 
     extent.acks_end = end;
   } else if (change.has(Change::kEndsRecord)) {
     extent.records_end = std::max(extent.records_end, end);
+    if (extent.records_end == end) segment.ends_with_record = !change.has(Change::kDoubtful);
   }
   return {};
 }
@@ -211,7 +212,7 @@ Applied ReplicaSegments::cut(Segment& segment, const Change& change) {
     if (change.offset == kFileHeaderBytes) extent.acks_digest = 0;
   } else {
     extent.records_end = std::min(extent.records_end, change.offset);
-    extent.sealed = false;
+    extent.sealed = segment.ends_with_record = false;
   }
   LogStream& bytes = ack_log ? segment.files->acks() : segment.files->records();
   if (const FileError error = bytes.cut(change.offset, disk_.barrier().journal()))

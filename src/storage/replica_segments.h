@@ -44,6 +44,8 @@ class ReplicaSegments {
     uint32_t punches = 0;
     uint32_t known_damage_at = 0;  // The leader has been asked for these bytes once.
     bool just_verified = false;
+    /// A record ends the extent, and not a skipped range, which a start would cut off.
+    bool ends_with_record = false;
   };
 
   explicit ReplicaSegments(ReplicaDisk& disk) : disk_(disk) {}

@@ -77,6 +77,7 @@ std::string ReplicaSegments::take_over(SurveyedSegment& found) {
   segment.records.size = found.records.size;
   segment.acks.size = found.acks.size;
   segment.just_verified = found.scanned;
+  segment.ends_with_record = found.ends_with_record;
   SegmentFiles& own = *segment.files;
   if (!found.records.parts.empty())
     own.records().restore(std::move(found.records.parts), found.records.size, false);

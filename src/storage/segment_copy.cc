@@ -169,7 +169,8 @@ void SegmentCopy::begin_acks() {
 /// the beginning of ours, it gets all of ours, and changes only the bytes that differ.
 std::string SegmentCopy::check_acks(int64_t& budget) {
   const uint32_t their_end = theirs_.extent.acks_end;
-  const bool is_prefix = at_ == their_end && digest_ == theirs_.extent.acks_digest;
+  const bool is_prefix =
+      at_ == their_end && digest_ == theirs_.extent.acks_digest && !theirs_.acks_rest;
   if (!is_prefix && at_ < ours_.acks_end) {
     const uint32_t end = at_ < their_end ? std::min(their_end, ours_.acks_end) : ours_.acks_end;
     std::vector<std::byte> bytes(std::min(end - at_, kCopyPieceBytes));

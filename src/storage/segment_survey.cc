@@ -214,7 +214,8 @@ SegmentSurvey::Outcome SegmentSurvey::measure_records(SurveyedSegment& segment,
     extent.records_end = next;
   if (segment.scanned && extent.records_end < size) {
     const auto last = scanner.whole_record(extent.records_end);
-    if (last && last->kind == RecordKind::record) extent.records_end += last->length;
+    segment.ends_with_record = last && last->kind == RecordKind::record;
+    if (segment.ends_with_record) extent.records_end += last->length;
   }
   extent.sealed = has_footer && extent.records_end == summary->footer_offset;
   segment.damaged = !extent.sealed && extent.records_end < size &&

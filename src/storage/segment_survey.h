@@ -29,6 +29,7 @@ struct SurveyedSegment {
   bool body_files = false;
   bool retired = false, journaled = false;
   bool scanned = false;  // Its records were verified, and not taken on the word of a trailer.
+  bool ends_with_record = false;  // The scan has ended at a whole record that nothing follows.
   bool damaged = false;  // Intact records follow the extent. Otherwise any rest is a torn tail.
   std::vector<std::string> paths;       // of all its files, in the order of their removal
   std::vector<std::string> void_paths;  // Nothing in these counts.

@@ -207,7 +207,7 @@ def rot(cluster: Cluster, node: Node, body: bytes) -> None:
 
 def row_36_an_elected_node_that_finds_damage_gives_way_and_is_repaired(cluster: Cluster) -> None:
     old, rotten, _ = cluster.form()
-    messages = Messages("backlog", 100_000).add(old, 30)
+    messages = Messages("backlog", 200).add(old, 10)   # A start reads all of so few messages.
     rot(cluster, rotten, messages.body(3))
     cluster.ctl(old, "cluster", "hand-over", "--timeout", "1", rotten.name)
     cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")

@@ -197,13 +197,18 @@ class ClusterWorld {
   /// Nobody was told of the last changes, so the new leader may or may not have them. A follower
   /// may still have the other outcome until the next commit, after which this one is promised.
   void learn_what_survived() {
+    const auto is_certain = [](const auto& one) {
+      return one.second.durable && one.second.settle_asked == one.second.settle_durable;
+    };
+    if (std::ranges::all_of(leader_->promises, is_certain)) return;
     const std::unique_ptr<FaultyFileSystem> copy = files[leader_index_].clone();
     copy->reboot(Survives::everything, 1);
     const auto world = make_world(*copy);
     ASSERT_TRUE(world->start());
     const StorageWorld::Found found = world->look();
-    for (auto& [id, promise] : leader_->promises) {
-      if (promise.durable && promise.settle_asked == promise.settle_durable) continue;
+    for (auto& one : leader_->promises) {
+      if (is_certain(one)) continue;
+      auto& [id, promise] = one;
       promise.durable = false;
       promise.park_durable = false;
       promise.settle_asked = !found.counters.contains(id);

@@ -170,12 +170,40 @@ TEST(ReplicationDamage, Row36_ARepairOfTheLeaderSurvivesAPowerCut) {
 }
 
 TEST(ReplicationDamage, Row36_ALeaderRepairsABodyFileWithAFollowersCopy) {
+  for (const bool is_missing : {false, true}) {
+    ClusterWorld world(kNoJournal);
+    world.leader().body_bytes = 1'700'000;
+    world.publish_in_body_file();
+    world.commit();
+    const std::string path = world.paths(1, "/bodies/").front();
+    if (is_missing) {
+      ASSERT_FALSE(world.files[1].unlink(path));
+    } else {
+      world.files[1].flip_byte(path, 1'600'000);
+    }
+    fill_and_fail_over(world, 0);
+    int failures = 2;
+    world.files[1].set_fault([&](const std::string& kind, const std::string& file) {
+      const bool fails = kind == "write" && file == path && failures-- > 0;
+      return fails ? make_error_code(boost::system::errc::io_error) : FileError{};
+    });
+    EXPECT_THAT(drain_with_followers(world), testing::ElementsAre(1));
+    EXPECT_LT(failures, 0);
+    world.files[1].set_fault({});
+  }
+}
+
+TEST(ReplicationDamage, ALeaderAsksAnotherFollowerIfOneIsSilent) {
   ClusterWorld world(kNoJournal);
-  world.leader().body_bytes = 1'700'000;
-  world.publish_in_body_file();
-  fill_and_fail_over(world, 0);
-  world.files[1].flip_byte(world.paths(1, "/bodies/").front(), 1'600'000);
-  EXPECT_THAT(drain_with_followers(world), testing::ElementsAre(1));
+  fill_and_fail_over(world, 30);
+  world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 40);
+  Fetched first;
+  for (int i = 0; i < 20 && world.leader().peek(first) == Fetch::pending; ++i) {
+    world.follower(2).exchange();  // Node 0 is asked first.
+    world.leader().pass_time(5000);
+  }
+  ASSERT_EQ(world.leader().peek(first), Fetch::ok);
+  EXPECT_EQ(world.leader().id_of(first), 1u);
 }
 
 TEST(ReplicationDamage, ALeaderKeepsADamagedMessageUntilItsFollowersCanAnswer) {
@@ -220,6 +248,8 @@ TEST(ReplicationDamage, ALeadersDamagedAckLogDoesNotReplaceAFollowers) {
   world.files[0].flip_byte(world.paths(0, ".ack").front(), kFileHeaderBytes + 12);
   world.rejoin(2);
   world.run();
+  world.follower(2).work(int64_t{25} * 3'600'000);  // Its daily check makes it compare again.
+  world.run();
   world.expect_promises_kept(world.files[2], ClusterWorld::Survives::everything);
 }
 
@@ -245,6 +275,30 @@ TEST(ReplicationDamage, Row36_ADamagedNodeYieldsOnceBeforeItChangesAnything) {
   world.files[1].flip_byte(world.paths(1, ".seg").front(), kFileHeaderBytes + 140);
   EXPECT_FALSE(starts());
   EXPECT_TRUE(starts());
+}
+
+TEST(ReplicationDamage, Row36_ADamagedEndOfAFollowerIsNotTakenForATornTail) {
+  for (const JournalSizes& journal : {kNoJournal, JournalSizes{}}) {
+    for (const bool is_elected : {false, true}) {
+      SCOPED_TRACE(testing::Message() << journal.write_bytes << " " << is_elected);
+      ClusterWorld world(journal, 1u << 20);
+      world.publish(1);
+      world.commit();
+      const bool in_file = journal.write_bytes == 0;
+      world.files[1].flip_byte(world.paths(1, in_file ? ".seg" : ".jnl").front(), 110);
+      world.follower(1).close();
+      StorageWorld elected(world.files[1]);
+      elected.on_opened = [&world](Store& store) {
+        (void)replicate(store, {.clock = &world.clock, .yields_if_damaged = true});
+      };
+      EXPECT_FALSE(is_elected && elected.start());
+      elected.stop();
+      world.rejoin(1);
+      EXPECT_TRUE(world.follower(1).replica->status().damaged);
+      world.expect_equal_stores();
+      world.expect_promises_kept(world.files[1], ClusterWorld::Survives::nothing);
+    }
+  }
 }
 
 TEST(ReplicationDamage, ANodeRemembersThatAFileHasShrunkSinceItsCleanStop) {

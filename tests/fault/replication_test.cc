@@ -5,6 +5,7 @@
 
 #include "fault/cluster_world.h"
 #include "storage/journal_snapshot.h"
+#include "storage/loss_mark.h"
 #include "storage/record_scanner.h"
 
 namespace tarry {
@@ -437,6 +438,11 @@ void disturb(ClusterWorld& world, std::mt19937& random) {
   StorageWorld& leader = world.leader();
   const size_t other = (world.leader_index() + 1 + random() % 2) % ClusterWorld::kNodes;
   TestFollower& follower = world.follower(other);
+  // A power cut may leave a hole in records that were never confirmed. It counts as damage, and a
+  // follower that has those records keeps them.
+  const auto has_hole = [&world](size_t node) {
+    return testing::Value(world.digest(node), testing::Contains(HasSubstr("DAMAGE")));
+  };
   const auto choice = random() % 100;
   if (choice < 14) return world.publish(1 + random() % 12);
   if (choice < 16) return world.publish_in_body_file();
@@ -459,13 +465,14 @@ void disturb(ClusterWorld& world, std::mt19937& random) {
     follower.work(static_cast<int64_t>(random() % 150));
   } else if (choice < 88) {
     world.commit();
-    // A power cut may leave a hole in records that were never confirmed. It counts as damage, and
-    // a follower that has those records keeps them.
-    const bool has_hole =
-        testing::Value(world.digest(world.leader_index()), testing::Contains(HasSubstr("DAMAGE")));
-    if (random() % 2 == 0 && !has_hole) world.expect_equal_stores();
-  } else if (choice < 90) {
+    if (random() % 2 == 0 && !has_hole(world.leader_index())) world.expect_equal_stores();
+  } else if (choice < 89) {
     world.rejoin(other);
+  } else if (choice < 90) {
+    // A clean stop at any moment must not look like damage.
+    follower.close();
+    world.rejoin(other);
+    EXPECT_FALSE(has_loss_mark(world.files[other], "/d") && !has_hole(other));
   } else if (choice < 93) {
     world.cut_power(other, any_cut(), seed);
     world.rejoin(other);
