@@ -125,6 +125,7 @@ class Barrier {
     std::function<void()> each_second;  // called on the barrier's thread
     bool manual = false;                // It has no thread. A follower or a test calls run_round().
     bool cleaner_pauses = true;
+    bool numbers_return = false;  // A removed segment's number may be used again, as on a follower.
   };
   Barrier(FileSystem& files, Options options);
   ~Barrier();

@@ -108,6 +108,9 @@ void Barrier::unlink_ack_log(SegmentFiles& files) {
     log_for("storage")->warn("could not unlink an ack log in {}: {}", files.directory(),
                              error.message());
   }
+  // Another leader may use the number again. A mark that came back after a power cut would then
+  // remove the new segment, so nothing more is acknowledged until the directory is synced.
+  if (options_.numbers_return) journal_link_.directories.insert(files.directory());
 }
 
 void Barrier::remove_queue(QueueId id, Task removed) {

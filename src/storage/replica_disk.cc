@@ -23,7 +23,8 @@ ReplicaDisk::ReplicaDisk(const StoreOptions& options, FileSystem& files, bool ma
                        .journal = options.journal,
                        .each_second = [this] { remover_.retry(); },
                        .manual = true,
-                       .cleaner_pauses = !manual}) {
+                       .cleaner_pauses = !manual,
+                       .numbers_return = true}) {
   link_.done = std::bind_front(&ReplicaDisk::take_back, this);
   link_.wants_room = [] {};
   barrier_.replicate(nullptr);

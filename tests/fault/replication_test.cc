@@ -134,6 +134,24 @@ TEST_P(Replication, ASegmentThatAFollowerHasRemovedComesBackWithItsEvents) {
   world.expect_equal_stores();
 }
 
+TEST_P(Replication, TwoLeadersMayUseTheSameSegmentNumber) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  world.commit();
+  world.fail_over_to(1);
+  world.publish(40);
+  for (int i = 0; i < 5; ++i) world.leader().settle(world.leader().deliver());
+  world.write_locally();
+  const std::vector<std::string> unconfirmed = world.digest(1);
+  world.fail_over_to(2);
+  world.publish();
+  world.commit();
+  const auto name_of = [](const std::string& line) { return line.substr(0, line.find(" inc")); };
+  ASSERT_THAT(unconfirmed, testing::Contains(HasSubstr(name_of(world.digest(2).back()))));
+  for (const PowerCut how : FaultyFileSystem::kAllWays)
+    world.expect_promises_kept(world.files[1], how);
+}
+
 TEST_P(Replication, AFailoverSendsOnlyTheFooter) {
   ClusterWorld world(GetParam(), 1u << 20);
   world.publish(500);
@@ -431,8 +449,9 @@ TEST(ReplicationLimits, AFollowerThatFallsBehindGetsTheRestFromTheFiles) {
   world.expect_equal_stores();
 }
 
-/// Does one random thing to a cluster.
-void disturb(ClusterWorld& world, std::mt19937& random) {
+/// Does one random thing to a cluster. A `stormy` run has about three times as many crashes and
+/// failovers.
+void disturb(ClusterWorld& world, std::mt19937& random, bool stormy) {
   const auto any_cut = [&] { return FaultyFileSystem::kAllWays[random() % 8]; };
   const auto seed = static_cast<uint32_t>(random());
   StorageWorld& leader = world.leader();
@@ -443,7 +462,7 @@ void disturb(ClusterWorld& world, std::mt19937& random) {
   const auto has_hole = [&world](size_t node) {
     return testing::Value(world.digest(node), testing::Contains(HasSubstr("DAMAGE")));
   };
-  const auto choice = random() % 100;
+  const auto choice = stormy && random() % 3 == 0 ? 88 + random() % 12 : random() % 100;
   if (choice < 14) return world.publish(1 + random() % 12);
   if (choice < 16) return world.publish_in_body_file();
   if (choice < 26) {
@@ -480,7 +499,8 @@ void disturb(ClusterWorld& world, std::mt19937& random) {
     if (random() % 2 == 0) world.cut_power(other, any_cut(), seed);
     world.fail_over_to(random() % 4 == 0 ? world.leader_index() : other, any_cut());
   } else {
-    world.expect_promises_kept(world.files[random() % ClusterWorld::kNodes], any_cut(), seed);
+    for (const FaultyFileSystem& disk : world.files)
+      world.expect_promises_kept(disk, any_cut(), seed);
   }
 }
 
@@ -493,7 +513,7 @@ TEST_P(Replication, EveryNodeAlwaysHoldsWhatWasConfirmed) {
     ClusterWorld world(GetParam());
     for (int step = 0; step < 300 && !HasFailure(); ++step) {
       SCOPED_TRACE(testing::Message() << "seed " << seed << ", step " << step);
-      disturb(world, random);
+      disturb(world, random, seed % 2 == 0);
     }
   }
 }
