@@ -80,6 +80,7 @@ Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
     segment_bytes_ = next_segment_bytes();
   }
   segment_opened_ = shard_.shard().steady_now();
+  next_number_ = std::max(next_number_, shard_.impl().origin_floor.load());
   Segment* segment = new_segment(next_number_++, random_incarnation(), body_file);
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.

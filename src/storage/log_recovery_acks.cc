@@ -1,4 +1,5 @@
 #include <algorithm>
+#include <atomic>
 
 #include "storage/log_recovery.h"
 #include "storage/store_impl.h"
@@ -6,6 +7,19 @@
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
+namespace {
+
+/// If the source's segment is gone and its number were given again, the next start would drop the
+/// new message at that position as moved.
+void keep_numbers_above(const Origin& origin, std::atomic<uint32_t>& floor) {
+  // The origin has not been verified yet, and no clock gives a number in the upper half.
+  if (origin.queue == QueueId{} || origin.segment > UINT32_MAX / 2) return;
+  uint32_t seen = floor.load();
+  while (seen <= origin.segment && !floor.compare_exchange_weak(seen, origin.segment + 1)) {
+  }
+}
+
+}  // namespace
 
 FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   Stream stream(files_, segment_base_name(log_.options.directory, opening.number), true);
@@ -228,6 +242,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         Position position{segment.number, i, offset};
         log_.recovered_origins.push_back({origin, position});
         log_.open_moves_[origin] = position;
+        keep_numbers_above(origin, shard_.impl().origin_floor);
         ++segment.open_moves;
       }
     }

@@ -101,6 +101,8 @@ struct Store::Impl {
   std::atomic<uint32_t> shards_behind_with_spills{0};
   /// Above every segment number of a log that was destroyed: its names may still be on the way out.
   std::atomic<uint32_t> segment_floor{0};
+  /// Above every segment number that an open move named at the start. Its source may be gone.
+  std::atomic<uint32_t> origin_floor{0};
   uint64_t journal_damage = 0;  // the number of findings at the start
   Inventory inventory;  // of the last clean stop; not changed while shards run
   std::function<std::string()> open_databases;  // RocksStores::begin_writing

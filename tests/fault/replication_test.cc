@@ -152,6 +152,20 @@ TEST_P(Replication, TwoLeadersMayUseTheSameSegmentNumber) {
     world.expect_promises_kept(world.files[1], how);
 }
 
+TEST_P(Replication, ANewLeaderAvoidsTheSegmentNumberThatAnOpenMoveNames) {
+  ClusterWorld world(GetParam());
+  world.publish(3);
+  world.commit();
+  // An earlier leader used the number that the next one would choose, and that segment is gone.
+  const Origin origin{QueueId{1}, 0, world.leader().deliver().position.segment + 1001, 0};
+  ASSERT_TRUE(world.leader().append(1000, 1, &origin));
+  world.commit();
+  world.fail_over_to(1);
+  world.publish();
+  for (int i = 0; i < 3; ++i) (void)world.leader().deliver();
+  EXPECT_GT(world.leader().deliver().position.segment, origin.segment);
+}
+
 TEST_P(Replication, AFailoverSendsOnlyTheFooter) {
   ClusterWorld world(GetParam(), 1u << 20);
   world.publish(500);
