@@ -448,7 +448,7 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
   for (BarrierLink* link : syncing) sync_names(*link);
   std::erase_if(syncing, [this](auto* link) { return link->failing || journal_link_.failing; });
   for (BarrierLink* link : syncing) link->sync_wanted = link->anything_unsynced = false;
-  if (journal_.pending()) mark_unsynced(journal_link_);
+  if (journal_.pending() || !journal_link_.directories.empty()) mark_unsynced(journal_link_);
   return syncing;
 }
 

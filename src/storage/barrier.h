@@ -182,6 +182,11 @@ class Barrier {
   void replicate(ChangeLog* changes);
   /// Runs `task` on the barrier's thread once all that was submitted before can be read back.
   void when_readable(Task task);
+  /// Returns true while a removed segment's mark may still be on the disk. It is for a barrier
+  /// without a thread.
+  bool has_unfinished_removals() const {
+    return !forgetting_.empty() || !journal_link_.directories.empty();
+  }
   /// On a leader, it returns for how long the present round has been running, or 0.
   int64_t round_age_ms() const;
 

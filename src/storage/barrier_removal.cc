@@ -110,7 +110,9 @@ void Barrier::unlink_ack_log(SegmentFiles& files) {
   }
   // Another leader may use the number again. A mark that came back after a power cut would then
   // remove the new segment, so nothing more is acknowledged until the directory is synced.
-  if (options_.numbers_return) journal_link_.directories.insert(files.directory());
+  if (!options_.numbers_return) return;
+  journal_link_.directories.insert(files.directory());
+  mark_unsynced(journal_link_);
 }
 
 void Barrier::remove_queue(QueueId id, Task removed) {

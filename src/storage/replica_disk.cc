@@ -87,12 +87,13 @@ bool ReplicaDisk::round(bool sync) {
 }
 
 std::string ReplicaDisk::flush() {
-  constexpr int kRoundsMax = 5;  // It takes three, and more if a sync fails once.
+  constexpr int kRoundsMax = 6;  // It takes three, and more if a sync fails once.
   const auto readable = std::make_shared<bool>(false);
   for (int n = 0; n < kRoundsMax; ++n) {
     (void)run_round(true, true);
     if (n == 0) barrier_.when_readable([readable] { *readable = true; });
-    if (*readable && !has_unsynced() && !journal_changed_) return {};
+    if (*readable && !has_unsynced() && !journal_changed_ && !barrier_.has_unfinished_removals())
+      return {};
   }
   const std::string reason = journal_changed_ ? journal_failure_ : barrier_.alarm_reason();
   return reason.empty() ? "could not write to " + options_.data_dir : reason;

@@ -43,11 +43,6 @@ void ReplicaSegments::begin_comparison(ChangeFrameWriter& holdings) {
   }
 }
 
-void ReplicaSegments::end_comparison() {
-  comparing_ = false;
-  leaving_.clear();
-}
-
 Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const HeldFrame& frame) {
   if (change.kind == ChangeKind::remove_queue) {
     remove_queue(change.segment.queue_id);
@@ -82,17 +77,33 @@ Applied ReplicaSegments::create(const Change& change, Segment*& created) {
   if (change.offset != kFileHeaderBytes || change.incarnation == 0)
     return malformed_change("the middle of an unknown segment");
   const auto other = segments_.find(change.segment);
-  const bool has_other = other != segments_.end();
-  if (Applied problem = has_other ? remove(other->second, change) : Applied{}) return problem;
-  // The files of an earlier segment with this number have the same names.
-  if (has_other || leaving_.contains(change.segment)) {
-    if (Applied problem = disk_problem(disk_.flush())) return problem;
-    leaving_.clear();
+  if (other != segments_.end()) {
+    if (Applied problem = remove(other->second, change)) return problem;
+    leaving_.insert(change.segment);
   }
+  if (Applied problem = disk_problem(finish_earlier_removals(change.segment))) return problem;
   created = &add(change.segment, change.incarnation, change.has(Change::kBodyFiles));
   if (change.has(Change::kPooled) && disk_.options().durability == Durability::fsync)
     created->files->records().use_pool(disk_.pool());
   return {};
+}
+
+/// An earlier leader may have used the same number, or deleted the queue without an answer. What is
+/// left to do of those removals would take the new segment along.
+std::string ReplicaSegments::finish_earlier_removals(const SegmentKey& key) {
+  const std::string directory = log_directory(disk_.options().data_dir, key);
+  const std::string mark = LogStream::retired_name(segment_base_name(directory, key.number));
+  const auto queue = vanishing_queues_.find(key.queue_id);
+  const bool is_vanishing = queue != vanishing_queues_.end();
+  if (!is_vanishing && !leaving_.contains(key) && !disk_.files().status(mark)) return {};
+  if (std::string failure = disk_.flush(); !failure.empty()) return failure;
+  leaving_.clear();
+  if (is_vanishing) {
+    if (!*queue->second) disk_.removal_thread().wait();
+    if (!*queue->second) return directory + " has not been removed yet";
+    vanishing_queues_.erase(queue);
+  }
+  return disk_.files().status(mark) ? "could not remove " + mark + "; restart this node" : "";
 }
 
 Applied ReplicaSegments::write(Segment& segment, const Change& change, ByteSpan bytes,
@@ -242,7 +253,8 @@ void ReplicaSegments::remove_queue(uint64_t id) {
   for (auto first = segments_.lower_bound({id, 0, 0});
        first != segments_.end() && first->first.queue_id == id;)
     (void)remove((first++)->second, {});
-  removed_queues_.emplace_back(disk_.mark(), id);
+  const auto gone = vanishing_queues_[id] = std::make_shared<std::atomic<bool>>(false);
+  removed_queues_.push_back({disk_.mark(), id, gone});
 }
 
 }  // namespace tarry

@@ -57,7 +57,7 @@ class ReplicaSegments {
 
   /// Requires a flushed disk, or a follower that takes only removals.
   void begin_comparison(ChangeFrameWriter& holdings);
-  void end_comparison();
+  void end_comparison() { comparing_ = false; }
   /// `payload` lies in `frame`, unless the change is no write.
   Applied apply(const Change& change, ByteSpan payload, const HeldFrame& frame);
   /// Returns up to `bytes` bytes of the records, or none if they cannot be read.
@@ -72,11 +72,17 @@ class ReplicaSegments {
     uint64_t incarnation = 0;
     std::vector<OrdinalRun> gone;
   };
+  struct RemovedQueue {
+    uint64_t batch = 0;
+    uint64_t id = 0;
+    std::shared_ptr<std::atomic<bool>> gone;
+  };
   std::string take_over(SurveyedSegment& found);
   std::string discard(const SurveyedSegment& found);
   Segment& add(const SegmentKey& key, uint64_t incarnation, bool body_files);
   Segment* find(const Change& change);
   Applied create(const Change& change, Segment*& created);
+  std::string finish_earlier_removals(const SegmentKey& key);
 
   Applied write(Segment& segment, const Change& change, ByteSpan bytes, const HeldFrame& frame);
   Applied footer(Segment& segment, const Change& change, ByteSpan bytes);
@@ -94,10 +100,12 @@ class ReplicaSegments {
   ReplicaDisk& disk_;
   std::map<SegmentKey, Segment> segments_;
   bool comparing_ = false;
-  std::set<SegmentKey>
-      leaving_;  // These were removed in this comparison, and may still have files.
+  /// These were removed in the last comparison, and may still have files.
+  std::set<SegmentKey> leaving_;
   std::set<uint64_t> maybe_empty_queues_;
-  std::deque<std::pair<uint64_t, uint64_t>> removed_queues_;  // the batch and the queue's id
+  std::deque<RemovedQueue> removed_queues_;
+  /// By the id of a removed queue, it says whether the queue's directory is gone for good.
+  std::map<uint64_t, std::shared_ptr<std::atomic<bool>>> vanishing_queues_;
   std::map<SegmentKey, Punch> punches_;
   const std::shared_ptr<std::atomic<int>> running_punches_ = std::make_shared<std::atomic<int>>(0);
 };

@@ -96,17 +96,20 @@ std::string ReplicaSegments::take_over(SurveyedSegment& found) {
 }
 
 void ReplicaSegments::on_durable() {
-  for (; !removed_queues_.empty() && disk_.is_durable(removed_queues_.front().first);
+  for (; !removed_queues_.empty() && disk_.is_durable(removed_queues_.front().batch);
        removed_queues_.pop_front()) {
-    const std::string directory = disk_.options().data_dir + "/queues/" +
-                                  queue_directory_name(removed_queues_.front().second);
-    disk_.remover().remove(directory, {});
+    const std::string directory =
+        disk_.options().data_dir + "/queues/" + queue_directory_name(removed_queues_.front().id);
+    disk_.remover().remove(directory, [gone = removed_queues_.front().gone] { *gone = true; });
   }
 }
 
 void ReplicaSegments::each_second() {
+  std::erase_if(vanishing_queues_, [](const auto& queue) { return queue.second->load(); });
   if (comparing_) return;
-  remove_empty_directories();
+  if (!leaving_.empty() && disk_.flush().empty()) leaving_.clear();
+  // The unlink of a mark cannot be synced when its directory is gone.
+  if (!disk_.barrier().has_unfinished_removals()) remove_empty_directories();
   // The events that say which records are gone have to be durable before the holes.
   if (punches_.empty() || !disk_.flush().empty()) return;
   for (auto wanted = punches_.begin(); wanted != punches_.end();)

@@ -1,6 +1,7 @@
 #include "storage/set_aside.h"
 
 #include <algorithm>
+#include <array>
 #include <set>
 
 #include "storage/definition_reader.h"
@@ -49,11 +50,27 @@ FileError copy_stream_to(FileSystem& files, LogStream& stream, uint32_t size,
   return files.rename(path + ".new", path);
 }
 
+/// Returns where a segment's copy goes. Another leader's segment of that number may be there.
+std::string directory_for_original(FileSystem& files, const std::string& data_dir,
+                                   const SegmentFiles& segment) {
+  const std::string root = originals_directory(data_dir);
+  std::string usual = log_directory(root, segment.key());
+  const std::string base = segment_base_name(usual, segment.key().number);
+  const auto file = files.open(LogStream::part_name(base, false, 0), FileSystem::Open::read);
+  std::array<std::byte, kFileHeaderBytes> bytes{};
+  FileHeader header;
+  if (!file || !(*file)->pread(bytes, 0) ||
+      decode_file_header(bytes, header) != HeaderCheck::good ||
+      header.incarnation == segment.incarnation())
+    return usual;
+  return log_directory(fmt::format("{}-{:016x}", root, segment.incarnation()), segment.key());
+}
+
 }  // namespace
 
 std::string set_segment_aside(FileSystem& files, const std::string& data_dir, SegmentFiles& segment,
                               uint32_t records_bytes, uint32_t acks_bytes) {
-  const std::string directory = log_directory(originals_directory(data_dir), segment.key());
+  const std::string directory = directory_for_original(files, data_dir, segment);
   const std::string base = segment_base_name(directory, segment.key().number);
   std::set<std::string> changed{directory};
   FileError error = make_directories(files, data_dir, directory, changed);

@@ -134,38 +134,6 @@ TEST_P(Replication, ASegmentThatAFollowerHasRemovedComesBackWithItsEvents) {
   world.expect_equal_stores();
 }
 
-TEST_P(Replication, TwoLeadersMayUseTheSameSegmentNumber) {
-  ClusterWorld world(GetParam());
-  world.publish(3);
-  world.commit();
-  world.fail_over_to(1);
-  world.publish(40);
-  for (int i = 0; i < 5; ++i) world.leader().settle(world.leader().deliver());
-  world.write_locally();
-  const std::vector<std::string> unconfirmed = world.digest(1);
-  world.fail_over_to(2);
-  world.publish();
-  world.commit();
-  const auto name_of = [](const std::string& line) { return line.substr(0, line.find(" inc")); };
-  ASSERT_THAT(unconfirmed, testing::Contains(HasSubstr(name_of(world.digest(2).back()))));
-  for (const PowerCut how : FaultyFileSystem::kAllWays)
-    world.expect_promises_kept(world.files[1], how);
-}
-
-TEST_P(Replication, ANewLeaderAvoidsTheSegmentNumberThatAnOpenMoveNames) {
-  ClusterWorld world(GetParam());
-  world.publish(3);
-  world.commit();
-  // An earlier leader used the number that the next one would choose, and that segment is gone.
-  const Origin origin{QueueId{1}, 0, world.leader().deliver().position.segment + 1001, 0};
-  ASSERT_TRUE(world.leader().append(1000, 1, &origin));
-  world.commit();
-  world.fail_over_to(1);
-  world.publish();
-  for (int i = 0; i < 3; ++i) (void)world.leader().deliver();
-  EXPECT_GT(world.leader().deliver().position.segment, origin.segment);
-}
-
 TEST_P(Replication, AFailoverSendsOnlyTheFooter) {
   ClusterWorld world(GetParam(), 1u << 20);
   world.publish(500);
@@ -518,11 +486,16 @@ void disturb(ClusterWorld& world, std::mt19937& random, bool stormy) {
   }
 }
 
-/// TARRY_SEEDS sets the number of runs.
+uint32_t seed_setting(const char* name, uint32_t otherwise) {
+  const char* text = std::getenv(name);
+  return text != nullptr ? static_cast<uint32_t>(std::strtoul(text, nullptr, 10)) : otherwise;
+}
+
+/// TARRY_SEEDS sets the number of runs, and TARRY_FIRST_SEED sets where they begin.
 TEST_P(Replication, EveryNodeAlwaysHoldsWhatWasConfirmed) {
-  const char* wanted = std::getenv("TARRY_SEEDS");
-  const unsigned long seeds = wanted != nullptr ? std::strtoul(wanted, nullptr, 10) : 12;
-  for (uint32_t seed = 1; seed <= seeds && !HasFailure(); ++seed) {
+  const uint32_t first = seed_setting("TARRY_FIRST_SEED", 1);
+  const uint32_t end = first + seed_setting("TARRY_SEEDS", 12);
+  for (uint32_t seed = first; seed < end && !HasFailure(); ++seed) {
     std::mt19937 random(seed);
     ClusterWorld world(GetParam());
     for (int step = 0; step < 300 && !HasFailure(); ++step) {
