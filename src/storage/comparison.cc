@@ -68,7 +68,7 @@ void Comparison::offer_body(const Change& change, ByteSpan payload) {
   if (is_live_body) writer_.add(change, payload);
   if (change.offset + payload.size() < body.size) return;
   // Before the bodies are listed, the list needs to know which of them the follower has got.
-  if (stage_ < Stage::bodies && body.id >= body_cursor_) return;
+  if (stage_ < Stage::segments && body.id >= body_cursor_) return;
   live_bodies_.erase(body.id);
   if (!is_live_body) bodies_.push_back(body);  // It was begun before this comparison.
 }
@@ -115,7 +115,8 @@ Comparison::Step Comparison::step() {
     case Stage::definitions:
       return compare_definitions();
     case Stage::segments:
-      if (!batch_readable_) return begin_batch();
+      // A follower that is elected now should not find records whose bodies it lacks.
+      if (!batch_readable_) return has_bodies ? copy_body() : begin_batch();
       return batch_.empty() ? finish_batch() : copy_batch();
     case Stage::missing_bodies:
       return list_missing_bodies();
@@ -213,7 +214,7 @@ Comparison::Step Comparison::estimate() {
         segment.extent, holding_of(key, segment.extent.incarnation).extent);
   }
   if (ours == catalog_.segments.end()) {
-    stage_ = Stage::segments;
+    stage_ = Stage::missing_bodies;
   } else {
     cursor_ = ours->first;
   }
@@ -283,7 +284,7 @@ Comparison::Step Comparison::begin_batch() {
   batch_until_ = at_end ? kBeyondAllSegments : ours->first;
   if (batch_.empty()) {
     compared_until_ = batch_until_;
-    if (at_end) stage_ = Stage::missing_bodies;
+    if (at_end) stage_ = Stage::bodies;
     return count > 0 || at_end ? Step::advanced : Step::waiting;
   }
   lock.unlock();
@@ -393,7 +394,7 @@ Comparison::Step Comparison::list_missing_bodies() {
   }
   const bool is_last = ours == catalog_.body_sizes.end();
   body_cursor_ = is_last ? 0 : ours->first;
-  if (is_last) stage_ = Stage::bodies;
+  if (is_last) stage_ = Stage::segments;
   return Step::advanced;
 }
 

@@ -56,8 +56,8 @@ class Comparison {
     definitions,
     surplus,
     estimate,
-    segments,
     missing_bodies,
+    segments,
     bodies,
     live,
     stopped

@@ -379,6 +379,24 @@ TEST_P(Replication, Row38_AnAcknowledgementThatOnlyTheLeaderHadIsForgotten) {
   EXPECT_TRUE(again.redelivered);
 }
 
+TEST_P(Replication, AComparisonSendsABodyBeforeItsRecord) {
+  ClusterWorld world(GetParam());
+  world.commit();
+  world.follower(2).disconnect();
+  world.publish_in_body_file();
+  world.write_locally();
+  world.rejoin(2);
+  world.expect_promises_kept_throughout(2, [&] {
+    TestFollower& follower = world.follower(2);
+    for (int i = 0; i < 30; ++i) {
+      (void)(follower.deliver_up() || follower.deliver_down() || follower.step_leader());
+      world.leader().round();
+      follower.work(200);
+    }
+  });
+  world.expect_equal_stores();
+}
+
 TEST_P(Replication, ABodyThatWasBegunBeforeTheFollowerCameIsSentWhole) {
   ClusterWorld world(GetParam());
   const std::string text = world.leader().body(1);
