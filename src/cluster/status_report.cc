@@ -14,7 +14,8 @@ void add_leaders_knowledge(const Leader& leader, ClusterMember& member) {
   member.lag_ms = progress.lag_ms;
   member.copied_bytes = progress.copied_bytes;
   member.bytes_to_copy = progress.bytes_to_copy;
-  if (!progress.trouble.empty()) member.trouble = progress.trouble;
+  member.disk_alarm = !progress.trouble.empty();
+  if (member.disk_alarm) member.trouble = progress.trouble;
   if (peer == nullptr) return;
   member.running = member.connected = true;
   member.role = NodeRole::follower;

@@ -39,6 +39,8 @@ def row_20_a_follower_with_a_full_disk_says_so_and_goes_on_by_itself(cluster: Cl
     messages = Messages().add(leader)
     cluster.wait_for_member(full, lambda member: member["trouble"] and member["connected"] and not member["in_sync"],
                             "is connected, out of sync and in trouble")
+    alarms = [node["name"].rpartition("@")[2] for node in leader.get("nodes") if node["disk_free_alarm"]]
+    check(alarms == [full.name], alarms)
     Messages("large", 100_000).add(leader, 5)
     full.set_disk_fault("0")
     end_level(cluster, messages)

@@ -36,6 +36,7 @@ struct ClusterMember {
   int64_t lag_ms = 0;
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
   std::string trouble;
+  bool disk_alarm = false;  // It cannot store the leader's changes, and `trouble` says why.
 };
 
 struct ClusterStatus {

@@ -134,7 +134,7 @@ Json follower_json(const ClusterMember& member) {
            {"has_figures", false},
            {"being_drained", false},
            {"mem_alarm", false},
-           {"disk_free_alarm", false},
+           {"disk_free_alarm", member.disk_alarm},
            {"os_pid", "0"},
            {"rates_mode", "none"},
            {"partitions", Json::array()},
