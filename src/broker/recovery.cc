@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <latch>
 #include <map>
+#include <new>
 #include <set>
 
 #include "broker/declare.h"
@@ -40,6 +41,14 @@ struct Returning {
   CheckedQueue checked;
   std::shared_ptr<QueueEntry> entry;
 };
+
+/// glibc extends the heap of a thread with a system call for each page. Taking and returning one
+/// large block extends it in one step, and touches none of the memory.
+void grow_thread_heap() {
+  constexpr size_t kStepBytes = size_t{512} << 10;
+  void* volatile block = ::operator new(kStepBytes, std::nothrow);
+  ::operator delete(block);
+}
 
 class Recovery {
  public:
@@ -318,7 +327,10 @@ void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueI
   size_t opened = 0;
   for (Returning& r : returning_) {
     if (core_.shard_index_of(r.id) != shard) continue;
-    if (opened++ % kQueuesPerCheck == 0 && !obstacle().empty()) return;
+    if (opened++ % kQueuesPerCheck == 0) {
+      if (!obstacle().empty()) return;
+      grow_thread_heap();
+    }
     QueueSettings settings = core_.registry.effective(r.checked.identity, *r.entry);
     r.entry->handle =
         core_.queue_shards[shard]->recover(r.id, r.checked.identity, std::move(settings), origins);
