@@ -19,6 +19,7 @@ import os
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
 from typing import Any, Callable, Iterator
 
@@ -123,8 +124,10 @@ def join(network: Network, options: argparse.Namespace) -> None:
     def load(name: str, seconds: float) -> "subprocess.Popen[str]":
         return start_perf(leader, name, *SCENARIOS["T3"], "--rate", options.join_load, "--seconds", seconds)
 
-    with temporary_cluster(options.broker, network) as cluster:
+    with tempfile.TemporaryDirectory(dir=options.new_node_in) as own_disk, \
+            temporary_cluster(options.broker, network) as cluster:
         leader, follower, new = cluster.prepare(cluster_copy_rate=options.copy_rate)
+        new.settings["data_dir"] = own_disk
         cluster.start(leader)
         cluster.start(follower)
         backlog = Messages("backlog", 64 << 10)
@@ -204,6 +207,7 @@ def main() -> None:
     parser.add_argument("--gigabytes", type=float, default=2)
     parser.add_argument("--join-load", type=int, default=0, help="messages/s of T3 during the copy; 0 is full speed")
     parser.add_argument("--copy-rate", type=int, default=0, help="the setting cluster_copy_rate")
+    parser.add_argument("--new-node-in", help="a directory on another disk, for the data of the node that joins")
     options = parser.parse_args()
     if unknown := set(options.parts) - set(PARTS) | set(options.scenarios.split(",")) - set(SCENARIOS):
         parser.error(f"there is no {', '.join(sorted(unknown))}")
