@@ -55,8 +55,9 @@ void Commands::close() {
 
 bool Commands::refused_without_lead(const Done& done) const {
   if (leads() && !closed_) return false;
-  done(Refusal{RefusalKind::unavailable,
-               "This command needs a leader, and this node does not lead at the moment."});
+  done(Refusal{
+      RefusalKind::unavailable,
+      "This command needs a leader, and this node reaches none. The cluster's status says why."});
   return true;
 }
 

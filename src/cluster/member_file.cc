@@ -4,6 +4,7 @@
 
 #include <cerrno>
 
+#include "cluster/recovery_plan.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/storage/replace_file.h"
 
@@ -91,6 +92,14 @@ std::string check_standalone(FileSystem& files, const std::string& data_dir) {
       "the data directory {} belongs to node {} of the cluster {}, but etcd_endpoints is not set; "
       "set it, or run tarrymq --leave-cluster to use this data without the cluster",
       data_dir, (*record)->node, (*record)->cluster);
+}
+
+std::string describe_member(FileSystem& files, const std::string& data_dir) {
+  const auto record = read_member(files, data_dir);
+  if (!record || !*record || (*record)->cluster_id.empty()) return "";
+  return fmt::format(
+      "This was node {}. {} Unless it was the last leader, other nodes may have later messages.",
+      (*record)->node, describe_data((*record)->data_epoch, (*record)->data_time_ms));
 }
 
 Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& data_dir) {

@@ -48,16 +48,20 @@ InSyncTokens newest_known_set(const ClusterView& view, const std::string& cluste
 }
 
 std::string describe_loss(const NodeRecord& node) {
-  const std::string extent = node.data_epoch == 0
-                                 ? "It has not recorded how far its data goes."
-                                 : fmt::format("Its data is from epoch {} and goes up to about {}.",
-                                               node.data_epoch, utc_text(node.data_time_ms));
-  return extent +
-         " Whatever was confirmed later is lost, and the other nodes replace their data with its "
-         "copy.";
+  const std::string loss = node.role == NodeRole::leader
+                               ? "It still leads, so nothing that it has confirmed is lost."
+                               : describe_data(node.data_epoch, node.data_time_ms) +
+                                     " Whatever was confirmed later is lost.";
+  return loss + " The other nodes replace their data with its copy, and then are members again.";
 }
 
 }  // namespace
+
+std::string describe_data(uint64_t data_epoch, uint64_t data_time_ms) {
+  if (data_epoch == 0) return "It has not recorded how far its data goes.";
+  return fmt::format("Its data is from epoch {} and goes up to about {}.", data_epoch,
+                     utc_text(data_time_ms));
+}
 
 Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, const ClusterView& view,
                                                 const MemberRecord& member) {
@@ -100,7 +104,11 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
     best = &node;
     plan.node = name;
   }
-  if (best == nullptr) return std::string("No running node has a complete copy of any age.");
+  if (best == nullptr) {
+    return std::string(
+        "No running node has a complete copy of any age. Start a node that still has its data, or "
+        "found a new cluster with a backup.");
+  }
 
   if (same_cluster) plan.state = *view.state;
   plan.state.format = format != 0 ? format : best->format_min;

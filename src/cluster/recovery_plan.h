@@ -14,6 +14,9 @@ struct RecoveryPlan {
   std::string loss;    // sentences that say what may be lost
 };
 
+/// Returns a sentence about a node, which says how far its data goes.
+std::string describe_data(uint64_t data_epoch, uint64_t data_time_ms);
+
 /// The error says in a sentence why a recovery is not needed or not possible.
 Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, const ClusterView& view,
                                                 const MemberRecord& member);

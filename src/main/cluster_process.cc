@@ -364,12 +364,20 @@ int run_cluster_node(const CommandLine& command_line, const Settings& settings,
 }
 
 int change_membership(CommandLine::Action action, const Settings& settings) {
+  const bool sets_aside = action == CommandLine::Action::set_data_aside;
+  if (sets_aside && posix_file_system().status(settings.data_dir).error() ==
+                        boost::system::errc::no_such_file_or_directory) {
+    std::printf("tarrymq: the data directory %s does not exist yet\n", settings.data_dir.c_str());
+    return kExitWell;
+  }
+  const std::string member = cluster::describe_member(posix_file_system(), settings.data_dir);
   // The membership goes first, so that a node never counts as in sync without its data.
   const auto left = cluster::leave_cluster(posix_file_system(), settings.data_dir);
   if (!left) return fail(kExitRefused, left.error());
   std::string line = "the data directory " + settings.data_dir +
                      (*left ? " no longer belongs to a cluster" : " does not belong to a cluster");
-  if (action == CommandLine::Action::set_data_aside) {
+  if (!member.empty()) line += "\n" + member;
+  if (sets_aside) {
     const auto has_data = holds_broker_data(posix_file_system(), settings.data_dir);
     line = "the data directory " + settings.data_dir + " holds no data";
     if (!has_data || *has_data) {

@@ -220,6 +220,8 @@ def row_39_publishers_wait_while_too_few_nodes_are_in_sync(cluster: Cluster) -> 
         with contextlib.suppress(Gone):
             check(not any(isinstance(event, Confirm) for event in client.events(LEASE_S)), "one node alone confirmed")
         check(leader.metrics().get("min_in_sync_nodes") == 2, f"the metrics are {leader.metrics()}")
+        report = cluster.ctl_ok(leader, "status")
+        check("Confirms need 2 nodes in sync" in report, report)
         followers[0].start()
         with contextlib.suppress(Gone):
             client.wait_for_confirms()

@@ -157,7 +157,7 @@ def a_member_runs_alone_only_after_it_has_left(cluster: Cluster) -> None:
     status, output = follower.run_to_end(alone=True)
     check(status == 2 and "--leave-cluster" in output, f"it ended with {status}: {output}")
     status, output = follower.run_to_end("--leave-cluster")
-    check(status == 0, f"it ended with {status}: {output}")
+    check(status == 0 and "other nodes may have later messages" in output, f"it ended with {status}: {output}")
     follower.start(alone=True)
     messages.verify(follower)
 

@@ -167,7 +167,8 @@ void hand_over_lead(const Session& session, std::string node) {
   });
   const std::string leader = after.value("leader", "");
   if (node.empty() ? leader == before.value("leader", "") : leader != node)
-    throw Failure{kExitRefused, "the hand-over did not go as planned. " + leader_sentence(after)};
+    throw Failure{kExitRefused, "the hand-over did not go as planned. " + leader_sentence(after) +
+                                    " The logs of the nodes say why."};
   print_cluster_outcome(session, leader_sentence(after), after);
 }
 

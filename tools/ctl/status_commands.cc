@@ -41,6 +41,10 @@ void status(Session& session) {
     });
     line("Cluster", cell(at_path(overview, "cluster_name")) + ", " + std::to_string(in_sync) +
                         " of " + counted(members.size(), "node") + " in sync");
+    const Answer cluster = session.client().try_call("GET", "/api/cluster");
+    const std::string problem =
+        cluster.status == 200 ? cluster.json().value("waiting_for", "") : "";
+    if (!problem.empty()) line("Problem", cell(problem));
   }
   line("Up for", in_days(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
@@ -184,9 +188,12 @@ void ping_broker(Session& session, bool no_login) {
   if (no_login) {
     session.target.user.clear();
     const Answer answer = session.client().try_call("GET", kAnything);
-    if (answer.status >= 500)
-      throw Failure{kExitRefused,
-                    "the broker responded with HTTP status " + std::to_string(answer.status)};
+    if (answer.status >= 500) {
+      const Json reason = at_path(Json::parse(answer.body, nullptr, false), "reason");
+      throw Failure{kExitRefused, "the broker responded with HTTP status " +
+                                      std::to_string(answer.status) +
+                                      (reason.is_string() ? ": " + cell(reason) : "")};
+    }
   } else {
     (void)session.client().get(kAnything);
   }

@@ -13,6 +13,9 @@ namespace tarry::cluster {
 /// Returns "" if a broker without cluster settings may use the directory, or the reason why not.
 std::string check_standalone(FileSystem& files, const std::string& data_dir);
 
+/// Returns sentences that say how far a member's data goes, or "" if that is not known.
+std::string describe_member(FileSystem& files, const std::string& data_dir);
+
 /// Makes a member's directory an ordinary one with the same data, and reports whether it was a
 /// member's. It fails while a broker uses the directory.
 Result<bool, std::string> leave_cluster(FileSystem& files, const std::string& data_dir);
