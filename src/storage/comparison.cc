@@ -340,6 +340,14 @@ Comparison::Step Comparison::copy_batch() {
   std::erase_if(changes, [this](const OwnedChange& one) {
     return catalog_.find(one.change.segment, one.change.incarnation) == nullptr;
   });
+  // A removed segment's ack log fails its checksum too, so damage is reported only now.
+  for (const OwnedChange& one : changes) {
+    const Change& change = one.change;
+    if (change.kind != ChangeKind::cut || !change.has(Change::kDoubtful)) continue;
+    log_for("storage")->error(
+        "{} is damaged; a follower keeps what it has of this ack log",
+        catalog_.find(change.segment, change.incarnation)->files->acks().path());
+  }
   if (!copies.empty()) {
     const SegmentFiles& files = copies.front().files();
     if (catalog_.find(files.key(), files.incarnation()) == nullptr) {

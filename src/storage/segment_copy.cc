@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "storage/record_scanner.h"
-#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
@@ -181,11 +180,8 @@ std::string SegmentCopy::check_acks(int64_t& budget) {
     budget -= static_cast<int64_t>(bytes.size());
     return {};
   }
-  if (!is_prefix && digest_ != ours_.acks_digest) {
-    log_for("storage")->error("{} is damaged; a follower keeps what it has of this ack log",
-                              files_->acks().path());
+  if (!is_prefix && digest_ != ours_.acks_digest)
     flags_ |= Change::kDoubtful | Change::kKeepOriginal;
-  }
   run_ = {is_prefix ? their_end : kFileHeaderBytes, ours_.acks_end, Change::kAckLog};
   stage_ = Stage::acks;
   return {};

@@ -243,6 +243,35 @@ TEST_P(Replication, Row27_ASegmentMayBeRemovedAtAnyStepOfItsCopy) {
   }
 }
 
+TEST(ReplicationReports, Row27_ASegmentThatIsRemovedDuringItsCopyIsNotReportedAsDamaged) {
+  for (int steps = 0; steps < 12; ++steps) {
+    ClusterWorld world(JournalSizes{});  // The segment's bytes stay in a journal of the usual size.
+    world.publish(3);
+    world.commit();
+    world.leader().settle(world.leader().deliver());
+    world.commit();
+    world.follower(2).disconnect();
+    world.wait_for_all_but(2);
+    world.leader().settle(world.leader().deliver());
+    world.commit();
+    world.cut_power(0, PowerCut::nothing);
+    world.lead(1);  // That seals the segment, so it goes with its last message.
+    (void)world.source().wait_for({}, false);
+    ASSERT_TRUE(set_log_level("error"));
+    const uint64_t before = last_log_line();
+    world.rejoin(2);
+    for (int i = 0; i < steps; ++i) {
+      (void)(world.follower(2).deliver_up() || world.follower(2).step_leader());
+      world.leader().round();
+    }
+    world.leader().settle(world.leader().deliver());
+    for (int i = 0; i < 3; ++i) world.write_locally();
+    ASSERT_THAT(world.digest(1), IsEmpty());
+    world.run();
+    EXPECT_THAT(recent_log_lines(before, 10, "error"), IsEmpty()) << steps;
+  }
+}
+
 TEST_P(Replication, Row28_NoConfirmWaitsForACopyAndItsRateIsLimited) {
   FaultyFileSystem leader_files, follower_files;
   ManualClock clock;
