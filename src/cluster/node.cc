@@ -190,9 +190,8 @@ bool RunningNode::accept_state(const ClusterState& state) {
   if (member_.has_standalone_data() && !state.has_in_sync(options.node, member_.record().token)) {
     context_.fail(fmt::format(
         "the data directory {} holds the data of a broker that ran alone, and joining the cluster "
-        "{} would replace it; to keep this data, found a new cluster with it by choosing another "
-        "cluster_name or by deleting the old cluster's keys in etcd; to give it up and join, run "
-        "tarrymq --set-data-aside",
+        "{} would replace it; run tarrymq --set-data-aside to give this data up and join, or "
+        "choose another cluster_name to found a new cluster with this data",
         options.data_dir, options.cluster));
     return false;
   }
