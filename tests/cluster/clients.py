@@ -25,7 +25,7 @@ class Client(Wire):
     def __init__(self, node: Node, stop: Optional[threading.Event] = None, port: int = 0,
                  tls: Optional[ssl.SSLContext] = None, **options: Any) -> None:
         self.stop = stop or threading.Event()
-        self.unconfirmed = Unconfirmed()
+        self.unconfirmed, self.nacked = Unconfirmed(), False
         self.closed: Optional[Closed] = None
         try:
             super().__init__(port or node.amqp_port, node.host.address, timeout=5 if stop else DEADLINE_S, tls=tls,
@@ -52,8 +52,16 @@ class Client(Wire):
             events = super().poll(max(0.001, min(0.1, end - time.monotonic())))
             self.closed = next((event for event in events if isinstance(event, Closed)), None)
             events = [event for event in events if not isinstance(event, Closed)]
+            self.note_confirms(events)
             if events or (time.monotonic() >= end and not self.closed):
                 return events
+
+    def note_confirms(self, events: list[Any]) -> None:
+        """A confirm may come before or after a delivery, so it must count whichever method is waiting."""
+        for event in events:
+            if isinstance(event, Confirm):
+                self.unconfirmed.settle(event)
+                self.nacked = self.nacked or not event.ok
 
     def events(self, timeout: float) -> list[Any]:
         return list(self.take_early() or self.poll(timeout))
@@ -73,17 +81,13 @@ class Client(Wire):
 
     def wait_for_confirms(self) -> None:
         """Other events stay for later."""
-        end, others = time.monotonic() + DEADLINE_S, []
-        while len(self.unconfirmed) > 0:
+        end, events = time.monotonic() + DEADLINE_S, self.take_early()
+        while len(self.unconfirmed) > 0 and not self.nacked:
             check(time.monotonic() < end, f"no confirm came in {DEADLINE_S} s")
-            for event in self.events(1):
-                if not isinstance(event, Confirm):
-                    others.append(event)
-                elif event.ok:
-                    self.unconfirmed.settle(event)
-                else:
-                    raise Gone("a publish got basic.nack")
-        self.early += others
+            events += self.poll(1)
+        self.early = [event for event in events if not isinstance(event, Confirm)]
+        if self.nacked:
+            raise Gone("a publish got basic.nack")
 
     def wait_for_end_without_confirm(self) -> None:
         def has_ended() -> bool:
