@@ -66,6 +66,57 @@ std::string directory_for_original(FileSystem& files, const std::string& data_di
   return log_directory(fmt::format("{}-{:016x}", root, segment.incarnation()), segment.key());
 }
 
+/// Returns the names that hold a broker's data in a directory. The definitions come last, so that
+/// an interrupted move leaves a directory that still has data.
+Result<std::vector<std::string>> data_names_in(FileSystem& files, const std::string& directory) {
+  std::vector<std::string> names;
+  for (const char* name :
+       {"inventory", kLossMarkName, "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
+    const std::string path = directory + "/" + name;
+    const auto status = files.status(path);
+    if (!status && is_absent(status.error())) continue;
+    if (!status) return status.error();
+    if (std::string_view(name) == "queues") {  // Whoever locks a data directory creates it.
+      const auto queues = files.list(path);
+      if (queues && queues->empty()) continue;
+    }
+    names.emplace_back(name);
+  }
+  return names;
+}
+
+FileError move_durably(FileSystem& files, const std::string& name, const std::string& from,
+                       const std::string& to) {
+  const std::string target = to + "/" + name;
+  // A power cut may have left a file under both names, and rename() would then keep both.
+  if (files.status(target)) (void)files.unlink(target);
+  FileError error = files.rename(from + "/" + name, target);
+  if (!error) error = files.sync_directory(to);
+  return error ? error : files.sync_directory(from);
+}
+
+std::string numbered_directory(const std::string& data_dir, int number) {
+  return data_dir + kSetAsideDirectory + "/" + std::to_string(number);
+}
+
+/// Returns 0 if the first number is free.
+int last_number_set_aside(FileSystem& files, const std::string& data_dir) {
+  int last = 0;
+  while (files.status(numbered_directory(data_dir, last + 1))) ++last;
+  return last;
+}
+
+/// Gives a directory below `set-aside` the first free number, and returns its new path.
+Result<std::string> finish_directory(FileSystem& files, const std::string& data_dir,
+                                     const std::string& partial) {
+  const std::string target =
+      numbered_directory(data_dir, last_number_set_aside(files, data_dir) + 1);
+  FileError error = files.rename(partial, target);
+  if (!error) error = files.sync_directory(data_dir + kSetAsideDirectory);
+  if (error) return {boost::system::in_place_error, error};
+  return {boost::system::in_place_value, target};
+}
+
 }  // namespace
 
 std::string set_segment_aside(FileSystem& files, const std::string& data_dir, SegmentFiles& segment,
@@ -114,22 +165,34 @@ Result<std::string, ReplicaFailure> set_data_aside(FileSystem& files, const std:
   };
   const auto lock = take_data_directory(data_dir, files, nullptr);
   if (!lock) return failed(lock.error());
-  std::string target;
-  for (int n = 1; target.empty() || files.status(target); ++n)
-    target = data_dir + kSetAsideDirectory + "/" + std::to_string(n);
+  const std::string partial = data_dir + kSetAsideDirectory + "/partial";
+  const auto present = data_names_in(files, data_dir), moved = data_names_in(files, partial);
+  if (!present || !moved) return failed(present ? moved.error() : present.error());
+  const int last = last_number_set_aside(files, data_dir);
+  if (present->empty() && moved->empty() && last != 0) {  // An earlier call has done the work.
+    if (const FileError error = files.sync_directory(data_dir + kSetAsideDirectory))
+      return failed(error);
+    return numbered_directory(data_dir, last);
+  }
+  // If the directory has been used since a call was interrupted, the two sets must not be mixed.
+  const auto is_directory_in_both = [&](const std::string& name) {
+    const auto status = files.status(partial + "/" + name);
+    return status && status->directory;
+  };
+  if (std::ranges::any_of(*present, is_directory_in_both)) {
+    if (const auto finished = finish_directory(files, data_dir, partial); !finished)
+      return failed(finished.error());
+  }
   std::set<std::string> changed;
-  FileError error = make_directories(files, data_dir, target, changed);
+  FileError error = make_directories(files, data_dir, partial, changed);
   if (!error) error = sync_directories(files, changed);
-  // The definitions go last, so that an interrupted call leaves a directory that still has data.
-  for (const char* name :
-       {"inventory", kLossMarkName, "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
-    if (error) return failed(error);
-    error = files.rename(data_dir + "/" + name, target + "/" + name);
-    if (is_absent(error)) error = {};
-    if (!error) error = sync_directories(files, {target, data_dir});
+  for (const std::string& name : *present) {
+    if (!error) error = move_durably(files, name, data_dir, partial);
   }
   if (error) return failed(error);
-  return target;
+  const auto target = finish_directory(files, data_dir, partial);
+  if (!target) return failed(target.error());
+  return *target;
 }
 
 }  // namespace tarry

@@ -145,6 +145,7 @@ Result<bool> holds_broker_data(FileSystem& files, const std::string& data_dir);
 
 /// Moves the definitions and messages into a new directory below `set-aside`, and returns its path.
 /// The error is a line for the operator. It fails if a store or a replica has the directory open.
+/// The next call completes one that was interrupted, and returns the same path.
 Result<std::string, ReplicaFailure> set_data_aside(FileSystem& files, const std::string& data_dir);
 
 }  // namespace tarry
