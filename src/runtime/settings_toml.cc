@@ -29,6 +29,22 @@ bool takes_any_text(std::string_view name) {
   });
 }
 
+/// Joins an array of strings with commas if the setting is a list.
+std::optional<std::string> joined_list(std::string_view name, const toml::node& node) {
+  const auto is_this_list = [name](const SettingRow& row) {
+    return row.name == name && row.is_list;
+  };
+  const toml::array* items = node.as_array();
+  if (items == nullptr || std::ranges::none_of(setting_rows(), is_this_list)) return std::nullopt;
+  std::string text;
+  for (const toml::node& item : *items) {
+    const auto word = item.value_exact<std::string>();
+    if (!word) return std::nullopt;
+    text += (text.empty() ? "" : ",") + *word;
+  }
+  return text;
+}
+
 }  // namespace
 
 Result<SettingLayer, SettingError> read_settings_toml(std::string_view toml, std::string source) {
@@ -52,9 +68,11 @@ Result<SettingLayer, SettingError> read_settings_toml(std::string_view toml, std
       layer.values.emplace_back(name, std::to_string(*number));
     } else if (auto flag = node.value_exact<bool>()) {
       layer.values.emplace_back(name, *flag ? "true" : "false");
+    } else if (auto list = joined_list(name, node)) {
+      layer.values.emplace_back(name, *list);
     } else if (!node.is_value()) {
-      // No setting is of such a type; an unknown table or list is first of all an unknown name. The
-      // library's own text for them breaks the language's rules at an infinity within.
+      // No other setting is of such a type; an unknown table or list is first of all an unknown
+      // name. The library's own text for them breaks the language's rules at an infinity within.
       const char* shown = node.is_array() ? "[...]" : "{...}";
       if (takes_any_text(name)) {
         return SettingError{"bad setting " + name + " = " + shown + " (from " + source + ", line " +

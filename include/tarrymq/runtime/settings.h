@@ -50,6 +50,7 @@ struct SettingRow {
   std::string_view choices = "";  // of words: "a|b|c"; "" means any text
   bool needs_restart = true;      // false: SIGHUP is enough
   bool may_be_empty = false;      // of free texts
+  bool is_list = false;           // Commas separate its items, and the file may give an array.
 };
 std::span<const SettingRow> setting_rows();
 /// `data_dir` -> `data-dir` and `TARRYMQ_DATA_DIR`.

@@ -212,13 +212,28 @@ TEST(Settings, TomlListsAndTablesAreNamedWithoutWhatIsInThem) {
 }
 
 TEST(Settings, TomlListsAndTablesAreNoTexts) {
-  for (const auto& [toml, shown] : std::map<std::string, std::string>{
-           {"tls_ca = [\"a.pem\", \"b.pem\"]", "[...]"}, {"bind = {a = 1}", "{...}"}}) {
+  for (const auto& [toml, shown] :
+       std::map<std::string, std::string>{{"tls_ca = [\"a.pem\", \"b.pem\"]", "[...]"},
+                                          {"bind = {a = 1}", "{...}"},
+                                          {"etcd_endpoints = [\"a\", 2]", "[...]"}}) {
     auto read = read_settings_toml("\n" + toml, "f.toml");
     ASSERT_FALSE(read.has_value()) << toml;
     EXPECT_EQ(read.error().line, "bad setting " + toml.substr(0, toml.find(' ')) + " = " + shown +
                                      " (from f.toml, line 2): must be a string");
   }
+}
+
+TEST(Settings, AListMayBeATomlArray) {
+  const auto read = read_settings_toml(
+      "etcd_endpoints = [\r\n  \"http://a:2379\",\r\n  'http://b:2379',\r\n]\r\n"
+      "http_proxy_protocol_trusted_sources = []\r\n"
+      "proxy_protocol_trusted_sources = [\"10.0.0.0/8\", \"::1\"]\r\n",
+      "f.toml");
+  ASSERT_TRUE(read.has_value()) << read.error().line;
+  const decltype(read->values) expected{{"etcd_endpoints", "http://a:2379,http://b:2379"},
+                                        {"http_proxy_protocol_trusted_sources", ""},
+                                        {"proxy_protocol_trusted_sources", "10.0.0.0/8,::1"}};
+  EXPECT_EQ(read->values, expected);
 }
 
 TEST(Settings, TheEnvironmentIsReadByPrefixAlone) {
