@@ -10,6 +10,7 @@
 #include "main/machine_memory.h"
 #include "main/node_requests.h"
 #include "main/part_settings.h"
+#include "main/port_probe.h"
 #include "main/process_steps.h"
 #include "main/restart_watch.h"
 #include "main/standby_ports.h"

@@ -150,9 +150,8 @@ std::string Daemon::probe_ports() const {
                             {"https_port", settings_.https_port},
                             {"metrics_port", settings_.metrics_port}}) {
     if (port == 0) continue;
-    auto line = probe_port(settings_.bind, static_cast<uint16_t>(port));
-    if (!line.empty())
-      return "cannot listen on " + host_and_port(settings_.bind, port) + " (" + name + "): " + line;
+    auto line = probe_port(settings_.bind, static_cast<uint16_t>(port), name);
+    if (!line.empty()) return line;
   }
   return {};
 }

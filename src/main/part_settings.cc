@@ -1,16 +1,13 @@
 #include "main/part_settings.h"
 
+#include "main/port_probe.h"
+
 #include <sys/resource.h>
 
 #include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
-
-std::string host_and_port(const std::string& host, uint64_t port) {
-  bool ipv6 = host.find(':') != std::string::npos;
-  return (ipv6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
-}
 
 std::string client_ports_text(const Settings& settings) {
   std::string text;

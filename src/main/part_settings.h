@@ -18,8 +18,6 @@ namespace tarry {
 /// The next leader waits while this one closes its clients, so they get only this long.
 inline constexpr uint32_t kLeaderGoodbyeMs = 200;
 
-std::string host_and_port(const std::string& host, uint64_t port);
-
 /// Returns "amqp 127.0.0.1:5672, http 127.0.0.1:15672, " for the ports that are turned on.
 std::string client_ports_text(const Settings& settings);
 

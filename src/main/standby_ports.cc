@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "main/part_settings.h"
+#include "main/port_probe.h"
 
 namespace tarry {
 
@@ -21,7 +22,11 @@ std::string StandbyPorts::open(const Settings& settings, const DescriptorBudget&
       static_cast<uint32_t>(std::max(budget.http_connections / 2, budget.metrics_connections));
   set_cluster_access(http, settings, control);
   std::optional<uint16_t> metrics_port;
-  if (settings.metrics_port != 0) metrics_port = static_cast<uint16_t>(settings.metrics_port);
+  if (settings.metrics_port != 0) {
+    metrics_port = static_cast<uint16_t>(settings.metrics_port);
+    std::string line = probe_port(settings.bind, *metrics_port, "metrics_port");
+    if (!line.empty()) return line;
+  }
   auto server = StandbyServer::start(http, metrics_port);
   if (!server) return server.error();
   server_ = std::move(*server);
