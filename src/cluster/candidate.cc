@@ -1,11 +1,13 @@
 #include "cluster/candidate.h"
 
+#include <algorithm>
+
 namespace tarry::cluster {
 namespace {
 
 /// An empty node waits this long for one that starts at the same time and brings data.
 constexpr int64_t kFoundingPauseMs = 200;
-constexpr int64_t kSuccessorHeadStartMs = 1000, kDamagedDelayMs = 2000, kDiskProofMs = 3000;
+constexpr int64_t kSuccessorHeadStartMs = 3000, kUnfitDelayMs = 2000, kDiskProofMs = 3000;
 
 }  // namespace
 
@@ -107,11 +109,20 @@ bool Candidate::lets_rivals_go_first() const {
   if (others.contains(last) && !session_.view().find(last)->trouble.empty()) others.erase(last);
   if (successor == context_.options.node || others.empty()) return false;
   if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
-  const Replica::Status status = replica_.status();
-  const int64_t delay_ms = status.damaged || !status.trouble.empty() ? kDamagedDelayMs
-                           : successor.empty()                       ? 0
-                                                                     : kSuccessorHeadStartMs;
+  const int64_t delay_ms = (successor.empty() ? 0 : kSuccessorHeadStartMs) +
+                           (is_less_fit_than(others) ? kUnfitDelayMs : 0);
   return context_.since_ms(*vacant_since_ms_) < delay_ms;
+}
+
+bool Candidate::is_less_fit_than(const std::set<std::string>& others) const {
+  const Replica::Status status = replica_.status();
+  if (status.damaged || !status.trouble.empty() || !follower_.address_problem().empty())
+    return true;
+  // A leader with a disk alarm blocks all publishers. The nodes' disks often fill up together.
+  return status.disk_alarm && std::ranges::any_of(others, [this](const std::string& name) {
+           const ClusterView::Registered* rival = session_.view().find(name);
+           return !rival->disk_alarm && rival->trouble.empty();
+         });
 }
 
 bool Candidate::disk_works() {

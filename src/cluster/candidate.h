@@ -37,6 +37,8 @@ class Candidate {
   /// Returns the other running nodes that could be elected.
   std::set<std::string> rivals() const;
   bool lets_rivals_go_first() const;
+  /// Reports whether one of these rivals would probably make a better leader.
+  bool is_less_fit_than(const std::set<std::string>& others) const;
   /// Reports whether the disk has just taken a write, and otherwise causes one.
   bool disk_works();
   void claim_lead(ClusterState state);

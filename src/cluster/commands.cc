@@ -74,7 +74,7 @@ std::string Commands::ready_successor(const std::string& wanted) const {
   const InSyncSet& set = leader_->set();
   if (!session_.reachable() || !set.is_stored()) return "";
   std::string best;
-  int64_t best_lag_ms = 0;
+  std::pair<bool, int64_t> best_drawbacks;
   for (const auto& [node, token] : set.state().in_sync) {
     const std::string id = member_id(node, token);
     if (!wanted.empty() && node != wanted) continue;
@@ -82,9 +82,10 @@ std::string Commands::ready_successor(const std::string& wanted) const {
     const ClusterView::Registered* entry = session_.view().find(node);
     if (entry == nullptr || (wanted.empty() && !entry->trouble.empty())) continue;
     const FollowerProgress progress = leader_->source().progress(id);
-    if (!progress.live || (!best.empty() && progress.lag_ms >= best_lag_ms)) continue;
+    const std::pair drawbacks(entry->disk_alarm, progress.lag_ms);
+    if (!progress.live || (!best.empty() && drawbacks >= best_drawbacks)) continue;
     best = node;
-    best_lag_ms = progress.lag_ms;
+    best_drawbacks = drawbacks;
   }
   return best;
 }
@@ -112,7 +113,7 @@ void Commands::hand_over(const std::string& node, Done done) {
     return "Node " + context_.options.node + " hands the lead over to " + successor + ".";
   };
   begin({std::move(done), attempt,
-         conflict_refusal(node.empty() ? "No other node is in sync."
+         conflict_refusal(node.empty() ? "No other node is in sync and free of trouble."
                                        : "Node " + node + " is not in sync.")});
 }
 

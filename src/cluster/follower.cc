@@ -73,6 +73,7 @@ void Follower::dial() {
   fate_.dialed_ms = context_.now_ms();
   ControlMessage hello = introduction(context_, ControlMessage::Type::hello);
   hello.token = durable.token;
+  hello.address = context_.options.address;
   hello.cluster_id = durable.cluster_id;
   hello.epoch = target_->epoch;
   hello.data_epoch = told_data_epoch_ = member_.durable_data_epoch();
@@ -102,6 +103,7 @@ void Follower::handle(const PeerLink::Arrival& arrival) {
     stamp_ms_ = message.stamp_ms;
     send_pong();
     take_time(arrival);
+    note_address_problem(message.text);
     if (welcomed_ && replica_.status().live) {
       fate_.failures = 0;
       fate_.problem.clear();
@@ -129,6 +131,12 @@ void Follower::take_time(const PeerLink::Arrival& ping) {
   if (ping.message.type == ControlMessage::Type::ping && welcomed_ && status.live &&
       status.trouble.empty())
     member_.note_data(target_->epoch, WallTime{time_ns}.floor_ms());
+}
+
+void Follower::note_address_problem(const std::string& problem) {
+  if (!problem.empty() && problem != fate_.address_problem)
+    context_.log->warn("this node could not lead, because {}", problem);
+  fate_.address_problem = problem;
 }
 
 void Follower::send_pong() {

@@ -33,6 +33,8 @@ class Follower {
   bool leader_silent() const;
   /// Names the node that the leader wants to be succeeded by, or is "".
   const std::string& successor() const { return fate_.successor; }
+  /// Says why the leader cannot reach this node at its advertised address, or is "".
+  const std::string& address_problem() const { return fate_.address_problem; }
   /// Says in a sentence why this node does not follow the leader.
   std::string waiting_for() const;
 
@@ -49,11 +51,12 @@ class Follower {
     int failures = 0;      // of attempts in a row
     int64_t heard_ms = kLongAgo, dialed_ms = kLongAgo;
     std::optional<int64_t> time_ahead_ns;
-    std::string successor, problem;
+    std::string successor, problem, address_problem;
   };
   void dial();
   void handle(const PeerLink::Arrival& arrival);
   void take_time(const PeerLink::Arrival& ping);
+  void note_address_problem(const std::string& problem);
   void link_ended(const LinkEnd& end);
   void drop_link();
   void note_problem(const std::string& problem);

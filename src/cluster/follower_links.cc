@@ -28,7 +28,7 @@ void FollowerLinks::add(std::shared_ptr<FeedLink> link, const ControlMessage& he
     if (peer.instance == hello.instance) peer.link->close("it has connected again");
   }
   peers_.push_back({std::move(link), hello.node, hello.token, hello.instance,
-                    member_id(hello.node, hello.token)});
+                    member_id(hello.node, hello.token), AddressCheck(context_, hello)});
   Peer& peer = peers_.back();
   peer.reports_data_epoch = hello.protocol_max >= kLinkProtocolWithDataEpoch;
   peer.has_recorded_data = !peer.reports_data_epoch || hello.data_epoch == epoch_;
@@ -43,8 +43,9 @@ bool FollowerLinks::is_first_of_its_node(const Peer& peer) const {
 
 void FollowerLinks::step(const std::optional<NodeHost::Started>& started) {
   for (Peer& peer : peers_) read(peer);
-  peers_.remove_if([&](const Peer& peer) {
+  peers_.remove_if([&](Peer& peer) {
     const auto end = peer.link->end();
+    if (end || peer.leaving) peer.address.stop();
     if (end && peer.served && !peer.leaving && !end->text.empty())
       context_.log->info("the link to {} has ended: {}", peer.node, end->text);
     return end.has_value();
@@ -61,14 +62,17 @@ void FollowerLinks::step(const std::optional<NodeHost::Started>& started) {
       peer.link->serve(*started->source, peer.id, welcome);
       context_.log->info("{} has connected as a follower", peer.node);
     }
+    if (peer.served) peer.address.step();
     const int64_t silent_ms = peer.link->silent_ms();
     if (peer.served) histories_[peer.id].heard_ms = context_.now_ms() - silent_ms;
     if (silent_ms > context_.options.follower_timeout_ms) {
       peer.link->close(fmt::format("no answer for {} ms", silent_ms));
     } else if (context_.since_ms(peer.pinged_ms) >= context_.ping_interval_ms()) {
       peer.pinged_ms = context_.now_ms();
-      peer.link->send(
-          {.type = ControlMessage::Type::ping, .stamp_ms = peer.pinged_ms, .time_ns = time_ns});
+      peer.link->send({.type = ControlMessage::Type::ping,
+                       .text = peer.address.problem(),
+                       .stamp_ms = peer.pinged_ms,
+                       .time_ns = time_ns});
     }
   }
 }

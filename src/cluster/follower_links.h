@@ -7,6 +7,7 @@
 #include <set>
 #include <string>
 
+#include "cluster/address_check.h"
 #include "cluster/peer_link.h"
 
 namespace tarry::cluster {
@@ -33,6 +34,7 @@ class FollowerLinks {
   struct Peer {
     std::shared_ptr<FeedLink> link;
     std::string node, token, instance, id;
+    AddressCheck address;
     bool served = false, leaving = false, released = false;
     bool reports_data_epoch = false;
     bool has_recorded_data = false;  // of this epoch; it is assumed of a program that does not say

@@ -1,5 +1,6 @@
 #include "cluster/local_replica.h"
 
+#include "cluster/recovery_plan.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry::cluster {
@@ -52,13 +53,36 @@ class LocalReplica::LeaderLink final : public PeerLink {
 };
 
 void LocalReplica::step(const ClusterView& view) {
-  if (busy_ || closed_ || is_open() || member_.durable().cluster_id.empty()) return;
+  if (busy_ || closed_ || member_.durable().cluster_id.empty()) return;
+  if (member_.record().missed_recovery) return step_after_missed_recovery(view);
+  if (is_open()) return;
   if (!unusable()) return open();
+  if (member_.saved() && another_serves(view)) set_aside();
+}
 
-  // The damaged data may be all that is left, so it stays until another node serves.
-  if (!member_.saved() || !view.leader || !view.fault_for(member_.record()).empty()) return;
+void LocalReplica::step_after_missed_recovery(const ClusterView& view) {
+  const MemberRecord& member = member_.record();
+  if (is_open()) {
+    busy_ = true;
+    release([this] { busy_ = false; });
+  } else if (member.data_epoch == 0) {
+    if (member_.saved()) set_aside();
+  } else if (another_serves(view)) {
+    context_.log->warn(
+        "the cluster was recovered without this node, which may have confirmed messages that the "
+        "cluster now lacks, so the node sets its data aside. {}",
+        describe_data(member.data_epoch, member.data_time_ms));
+    // This has to be durable first, so that no recovery picks a directory that is half moved.
+    member_.take_new_token();
+    member_.note_data(0, 0);
+  }
+}
+
+/// The data that is to be set aside may be all that is left, so it stays until this is true.
+bool LocalReplica::another_serves(const ClusterView& view) {
+  if (!view.leader || !view.fault_for(member_.record()).empty()) return false;
   const ClusterView::Registered* leader = view.find(view.leader->node);
-  if (leader != nullptr && leader->role == NodeRole::leader && answers(*leader)) set_aside();
+  return leader != nullptr && leader->role == NodeRole::leader && answers(*leader);
 }
 
 bool LocalReplica::answers(const ClusterView::Registered& leader) {
@@ -107,14 +131,22 @@ void LocalReplica::open() {
 
 void LocalReplica::set_aside() {
   busy_ = true;
+  member_.release_store_lock();
   context_.on_disk([this] { return context_.ports.host.set_data_aside(); },
                    [this](const Result<std::string, ReplicaFailure>& moved) {
                      busy_ = false;
                      if (!moved) return context_.fail(moved.error().text);
-                     context_.log->warn("the damaged data was moved to {}", *moved);
+                     if (unusable()) {
+                       context_.log->warn("the damaged data was moved to {}", *moved);
+                     } else {
+                       context_.log->warn(
+                           "this node's data was moved to {}; to read its messages, start a broker "
+                           "without cluster settings on that directory",
+                           *moved);
+                     }
                      damage_.clear();
                      was_set_aside_ = true;
-                     member_.note_data(0, 0);
+                     member_.note_data_set_aside();
                    });
 }
 
@@ -124,6 +156,10 @@ Replica::Status LocalReplica::status() const {
 }
 
 std::string LocalReplica::waiting_for() const {
+  if (member_.record().missed_recovery) {
+    return "The cluster was recovered without this node, which sets its data aside when another "
+           "node leads.";
+  }
   if (!unusable()) return "This node is opening its data directory.";
   return "This node's data is damaged (" + damage_ + "), so it waits for another node to lead.";
 }
@@ -134,8 +170,12 @@ std::shared_ptr<PeerLink> LocalReplica::admit(const ControlMessage& hello) {
 }
 
 void LocalReplica::close(std::function<void()> done) {
-  shut_out();
   closed_ = true;
+  release(std::move(done));
+}
+
+void LocalReplica::release(std::function<void()> done) {
+  shut_out();
   opened_ = nullptr;
   context_.on_disk(
       [this] {

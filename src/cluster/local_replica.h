@@ -21,7 +21,8 @@ class LocalReplica {
  public:
   LocalReplica(NodeContext& context, MemberFile& member) : context_(context), member_(member) {}
 
-  /// Opens the replica once the node has joined, and replaces one that cannot be opened.
+  /// Opens the replica once the node has joined. It first sets data aside that cannot be opened, or
+  /// that may have messages which a recovery has given up.
   void step(const ClusterView& view);
   bool is_open() const { return opened_ != nullptr; }
   /// Reports whether the data cannot be used and waits to be set aside.
@@ -42,7 +43,10 @@ class LocalReplica {
   void open();
   /// The key of a leader that has died stays for a while, so this asks the process itself.
   bool answers(const ClusterView::Registered& leader);
+  bool another_serves(const ClusterView& view);
+  void step_after_missed_recovery(const ClusterView& view);
   void set_aside();
+  void release(std::function<void()> done);
 
   NodeContext& context_;
   MemberFile& member_;

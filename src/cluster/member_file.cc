@@ -210,6 +210,10 @@ void MemberFile::note_state(const ClusterState& state) {
   if (record_.cluster_id == state.cluster_id && record_.seen == state.version &&
       record_.seen_in_sync == state.in_sync && record_.seen_format == state.format)
     return;
+  // A later recovery may choose this node after all.
+  record_.missed_recovery =
+      !state.has_in_sync(record_.node, record_.token) &&
+      (record_.missed_recovery || has_missed_recovery(record_, state.recovery));
   record_.cluster_id = state.cluster_id;
   record_.seen = state.version;
   record_.seen_in_sync = state.in_sync;
@@ -223,6 +227,12 @@ void MemberFile::note_data(uint64_t epoch, uint64_t time_ms) {
   record_.data_epoch = epoch;
   record_.data_time_ms = time_ms;
   if (new_epoch || (due && saved())) touch();
+}
+
+void MemberFile::note_data_set_aside() {
+  record_.data_epoch = record_.data_time_ms = 0;
+  record_.missed_recovery = false;
+  touch();
 }
 
 void MemberFile::take_new_token() {

@@ -43,6 +43,7 @@ class MemberFile {
   void note_state(const ClusterState& state);
   /// Notes how far the data goes. It is written with the next change, or after some seconds.
   void note_data(uint64_t epoch, uint64_t time_ms);
+  void note_data_set_aside();
   /// Makes the node a stranger to the set of nodes in sync.
   void take_new_token();
   /// Causes a write even if nothing has changed.

@@ -275,8 +275,10 @@ NodeRecord RunningNode::own_record() const {
     record.data_time_ms = data.data_time_ms;
   }
   const Replica::Status replica = replica_.status();
+  record.disk_alarm = replica.disk_alarm;
   record.trouble = replica.trouble.empty() ? member_.error() : replica.trouble;
   if (record.trouble.empty() && replica.damaged) record.trouble = "some of its data is damaged";
+  if (record.trouble.empty() && !leader_) record.trouble = follower_.address_problem();
   if (record.trouble.empty() && !has_followed_ && record.role == NodeRole::waiting)
     record.trouble = options.restart.start_error;
   return record;

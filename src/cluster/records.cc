@@ -101,6 +101,8 @@ void each_field(RecordOf<ClusterState> auto& state, auto& field) {
   field("members", state.members);
   field("format", state.format);
   field("recovering", state.recovering);
+  field("recovery_epoch", state.recovery.epoch);
+  field("recovery_weighed", state.recovery.weighed);
 }
 
 void each_field(RecordOf<LeaderRecord> auto& record, auto& field) {
@@ -125,6 +127,7 @@ void each_field(RecordOf<NodeRecord> auto& record, auto& field) {
   field("data_epoch", record.data_epoch);
   field("data_time_ms", record.data_time_ms);
   field("standalone_data", record.standalone_data);
+  field("disk_alarm", record.disk_alarm);
   field("trouble", record.trouble);
 }
 
@@ -139,6 +142,7 @@ void each_field(RecordOf<MemberRecord> auto& record, auto& field) {
   field("unsynced_boot_id", record.unsynced_boot_id);
   field("data_epoch", record.data_epoch);
   field("data_time_ms", record.data_time_ms);
+  field("missed_recovery", record.missed_recovery);
 }
 
 void each_field(RecordOf<ControlMessage> auto& message, auto& field) {
@@ -149,6 +153,7 @@ void each_field(RecordOf<ControlMessage> auto& message, auto& field) {
   field("cluster_id", message.cluster_id);
   field("version", message.version);
   field("text", message.text);
+  field("address", message.address);
   field("epoch", message.epoch);
   field("data_epoch", message.data_epoch);
   field("protocol_min", message.protocol_min);

@@ -33,6 +33,15 @@ struct StateVersion {
 /// Gives the token of each node in sync.
 using InSyncTokens = std::map<std::string, std::string>;
 
+/// The last time that an operator made a node lead although no node in sync could be elected.
+struct LastRecovery {
+  uint64_t epoch = 0;  // that the recovery began; 0 if there was none
+  /// The nodes whose data the operator has given up knowingly, as member_id() names them.
+  std::set<std::string> weighed;
+
+  bool operator==(const LastRecovery&) const = default;
+};
+
 /// The key `state`.
 struct ClusterState {
   std::string cluster_id;
@@ -45,6 +54,7 @@ struct ClusterState {
   std::set<std::string> members;               // all that have been in sync and are not forgotten
   uint32_t format = 0;
   bool recovering = false;  // One node is enough until the configured minimum is reached again.
+  LastRecovery recovery;
   std::string original;     // the text that was read, whose unknown fields are written back
 
   bool operator==(const ClusterState&) const = default;
@@ -80,6 +90,7 @@ struct NodeRecord {
   uint32_t seen_format = 0;
   uint64_t data_epoch = 0, data_time_ms = 0;
   bool standalone_data = false;  // It brings the data of a broker that ran alone.
+  bool disk_alarm = false;       // as in Replica::Status
   std::string trouble;
 
   bool operator==(const NodeRecord&) const = default;
@@ -97,6 +108,9 @@ struct MemberRecord {
   /// The boot in which the node acknowledged data without syncing it, or "" after a clean stop.
   std::string unsynced_boot_id;
   uint64_t data_epoch = 0, data_time_ms = 0;
+  /// The data may have confirmed messages that a recovery has given up, so no leader may replace
+  /// it.
+  bool missed_recovery = false;
 };
 
 /// The versions of the messages below that this program speaks.
@@ -107,11 +121,11 @@ inline constexpr uint32_t kLinkProtocolWithDataEpoch = 2;
 struct ControlMessage {
   enum class Type : uint8_t {
     unknown,   // It comes from a newer program and is ignored.
-    hello,     // A node asks to follow the leader of `epoch`.
+    hello,     // A node asks to follow the leader of `epoch`, and names its own `address`.
     probe,     // A node asks which process listens here. The answer is `refuse`.
     refuse,    // `text` says why. The link is closed after it.
     welcome,   // Frames of changes follow.
-    ping,      // The leader sends it with `stamp_ms` and its broker time.
+    ping,      // It has `stamp_ms` and the broker time. `text` says why `address` does not work.
     pong,      // The follower repeats the last `stamp_ms`.
     leaving,   // The follower is about to stop.
     released,  // The leader answers that it may.
@@ -119,6 +133,7 @@ struct ControlMessage {
   };
   Type type = Type::unknown;
   std::string node = {}, token = {}, instance = {}, cluster_id = {}, version = {}, text = {};
+  std::string address = {};
   uint64_t epoch = 0, data_epoch = 0;
   uint32_t protocol_min = 0, protocol_max = 0, format_min = 0, format_max = 0;
   int64_t stamp_ms = 0, time_ns = 0;

@@ -47,12 +47,29 @@ InSyncTokens newest_known_set(const ClusterView& view, const std::string& cluste
   return set;
 }
 
+/// A running node that was last in sync without the chosen one has missed an earlier recovery, of
+/// which the coordinator may know nothing any more.
+std::set<std::string> weighed_nodes(const ClusterView& view, const std::string& cluster_id,
+                                    const std::string& chosen) {
+  std::set<std::string> ids;
+  for (const auto& [name, node] : view.nodes) {
+    const auto own = node.seen_in_sync.find(name);
+    const bool went_on_without_it = own != node.seen_in_sync.end() && own->second == node.token &&
+                                    !node.seen_in_sync.contains(chosen);
+    if (node.cluster_id == cluster_id && !went_on_without_it)
+      ids.insert(member_id(name, node.token));
+  }
+  return ids;
+}
+
 std::string describe_loss(const NodeRecord& node) {
   const std::string loss = node.role == NodeRole::leader
                                ? "It still leads, so nothing that it has confirmed is lost."
                                : describe_data(node.data_epoch, node.data_time_ms) +
                                      " Whatever was confirmed later is lost.";
-  return loss + " The other nodes replace their data with its copy, and then are members again.";
+  return loss +
+         " The other nodes replace their data with its copy, and then are members again. A node "
+         "that is not running now first sets its data aside, because it may have later messages.";
 }
 
 }  // namespace
@@ -61,6 +78,13 @@ std::string describe_data(uint64_t data_epoch, uint64_t data_time_ms) {
   if (data_epoch == 0) return "It has not recorded how far its data goes.";
   return fmt::format("Its data is from epoch {} and goes up to about {}.", data_epoch,
                      utc_text(data_time_ms));
+}
+
+bool has_missed_recovery(const MemberRecord& member, const LastRecovery& recovery) {
+  // The member file cannot prove that the node has nothing later, because a follower goes on
+  // acknowledging while it cannot read the state.
+  return member.data_epoch != 0 && member.seen.epoch < recovery.epoch &&
+         !recovery.weighed.contains(member_id(member.node, member.token));
 }
 
 Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, const ClusterView& view,
@@ -120,6 +144,7 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
   plan.state.in_sync = {{plan.node, best->token}};
   plan.state.members = {plan.node};
   plan.state.recovering = true;
+  plan.state.recovery = {plan.state.version.epoch, weighed_nodes(view, cluster_id, plan.node)};
   plan.loss = describe_loss(*best);
   return plan;
 }

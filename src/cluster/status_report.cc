@@ -14,8 +14,10 @@ void add_leaders_knowledge(const Leader& leader, ClusterMember& member) {
   member.lag_ms = progress.lag_ms;
   member.copied_bytes = progress.copied_bytes;
   member.bytes_to_copy = progress.bytes_to_copy;
-  member.disk_alarm = !progress.trouble.empty();
-  if (member.disk_alarm) member.trouble = progress.trouble;
+  if (!progress.trouble.empty()) {
+    member.disk_alarm = true;
+    member.trouble = progress.trouble;
+  }
   if (peer == nullptr) return;
   member.running = member.connected = true;
   member.role = NodeRole::follower;
@@ -53,7 +55,10 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
       member.format_max = node->format_max;
       member.data_epoch = node->data_epoch;
       member.data_time_ms = node->data_time_ms;
+      member.disk_alarm = node->disk_alarm;
       member.trouble = node->trouble;
+      if (member.disk_alarm && member.trouble.empty())
+        member.trouble = "its disk is nearly full or failing";
     }
     if (leader == nullptr || !leader->serves()) continue;
     if (name == me)

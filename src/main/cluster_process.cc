@@ -4,6 +4,7 @@
 
 #include <cstdio>
 #include <future>
+#include <mutex>
 
 #include "main/daemon.h"
 #include "main/load_definitions.h"
@@ -48,9 +49,7 @@ class ClusterProcess final : public cluster::NodeHost {
   Result<std::unique_ptr<Replica>, ReplicaFailure> open_replica() override {
     return tarry::open_replica(replica_options_, posix_file_system(), clock_);
   }
-  Result<std::string, ReplicaFailure> set_data_aside() override {
-    return tarry::set_data_aside(posix_file_system(), replica_options_.data_dir);
-  }
+  Result<std::string, ReplicaFailure> set_data_aside() override;
   void start_broker(std::function<void(Result<Started, std::string>)> done) override {
     restart_watch_.watch_rules(static_cast<int64_t>(settings_.cluster_lease_seconds) * 1000 +
                                kRestartPatienceMs);
@@ -83,7 +82,7 @@ class ClusterProcess final : public cluster::NodeHost {
   std::string where() const;
   void promote(const NodeRequests::Open& open);
   void reassure_service_manager();
-  void keep_clock_file(const NodeRequests::Open& open, bool force);
+  void keep_clock_file(bool force);
   void reload();
   /// Closes the clients, lets the broker write what it has if `flush` is set, and stops the node.
   void leave(bool flush);
@@ -99,6 +98,7 @@ class ClusterProcess final : public cluster::NodeHost {
   const SystemClock clock_;
   ClusterSettings cluster_;
   StoreOptions replica_options_;
+  std::mutex time_file_mutex_;
   BrokerTimeFile time_file_;
   std::optional<Settings> reloaded_;  // with the last usable certificates that SIGHUP has named
   ClientPortTls spare_tls_;
@@ -232,7 +232,7 @@ int ClusterProcess::run() {
         daemon_->block_publishers(blocked_, "too few nodes of the cluster are in sync");
       daemon_->tick();
     } else if (!daemon_) {
-      keep_clock_file(open, false);
+      keep_clock_file(false);
     }
     if (!daemon_ || daemon_->responsive()) (void)manager_.alive();
   }
@@ -275,9 +275,17 @@ void ClusterProcess::reassure_service_manager() {
 }
 
 /// A follower records the leader's time, for the case that it is elected after a restart.
-void ClusterProcess::keep_clock_file(const NodeRequests::Open& open, bool force) {
-  if (!open.time_ahead_ns) return;
-  time_file_.keep(SystemClock(offset_for_time_ahead(*open.time_ahead_ns)), force);
+void ClusterProcess::keep_clock_file(bool force) {
+  const std::lock_guard lock(time_file_mutex_);
+  if (const auto ahead_ns = requests_->peek().time_ahead_ns)
+    time_file_.keep(SystemClock(offset_for_time_ahead(*ahead_ns)), force);
+}
+
+/// A clock file without definitions counts as damage, so none is written until the node follows.
+Result<std::string, ReplicaFailure> ClusterProcess::set_data_aside() {
+  const std::lock_guard lock(time_file_mutex_);
+  requests_->change([](NodeRequests::Open& open) { open.time_ahead_ns.reset(); });
+  return tarry::set_data_aside(posix_file_system(), replica_options_.data_dir);
 }
 
 void ClusterProcess::reload() {
@@ -332,7 +340,7 @@ bool ClusterProcess::stop() {
   log_for("main")->info("stopping");
   leave(true);
   end_threads();
-  if (!daemon_) keep_clock_file(requests_->peek(), true);
+  if (!daemon_) keep_clock_file(true);
   const bool flushed = !daemon_ || daemon_->stop();
   daemon_.reset();
   if (flushed) node_->record_clean_stop();

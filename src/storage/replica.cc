@@ -130,7 +130,9 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
 
 Replica::Status ReplicaStore::status() const {
   const std::lock_guard lock(status_mutex_);
-  return status_;
+  Status status = status_;
+  status.disk_alarm = disk_->barrier().disk_alarm();
+  return status;
 }
 
 void ReplicaStore::follow(std::shared_ptr<ChangeChannel> leader) {

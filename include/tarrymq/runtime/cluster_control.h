@@ -30,13 +30,13 @@ struct ClusterMember {
   uint32_t format_min = 0, format_max = 0;  // the formats that it can read and write
   /// The epoch of the last leader whose data it held completely, and the broker time of that.
   uint64_t data_epoch = 0, data_time_ms = 0;
+  std::string trouble;      // why it cannot keep up or could not lead, or ""
+  bool disk_alarm = false;  // A follower's disk is nearly full or fails, and `trouble` says so.
   // Only the leader knows the rest.
   bool connected = false;
   uint64_t lag_bytes = 0;
   int64_t lag_ms = 0;
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
-  std::string trouble;
-  bool disk_alarm = false;  // It cannot store the leader's changes, and `trouble` says why.
 };
 
 struct ClusterStatus {

@@ -123,6 +123,8 @@ class Replica {
     bool live = false;     // The comparison with the present leader is complete.
     bool damaged = false;  // It has found damage that no leader has repaired yet.
     std::string trouble;   // as in FollowerProgress
+    /// A broker on this disk would block its publishers. The replica may still have room.
+    bool disk_alarm = false;
   };
   /// Any thread may call this one.
   virtual Status status() const = 0;

@@ -110,6 +110,133 @@ TEST_F(ClusterRecovery, AnOutdatedNodeThatWasElectedByAnOldBackupIsNoticedAndNot
   EXPECT_TRUE(std::ranges::includes(sim["a"].disk.synced, sim.confirmed));
 }
 
+/// Node c has fallen behind before a and b confirm more and lose power. Only c is started again.
+class ClusterMissedRecovery : public ClusterRecovery {
+ protected:
+  void leave_only_c() {
+    form();
+    sim.stop("c");
+    ASSERT_TRUE(becomes("ab", 1000));
+    sim.run(1000);
+    cut_all_power();
+    sim.accepts_loss = true;
+    before_ = sim.confirmed;
+    ASSERT_FALSE(std::ranges::includes(sim["c"].disk.written, before_));
+    ASSERT_EQ(choice_among("c"), "c");
+  }
+  void recover_c() { ASSERT_THAT(recover("c", true), HasSubstr("done: Node c")); }
+  bool has_all_from_before(const Records& records) const {
+    return std::ranges::includes(records, before_);
+  }
+
+ private:
+  Records before_;
+};
+
+TEST_F(ClusterMissedRecovery, ANodeThatReturnsKeepsWhatTheRecoveryGaveUp) {
+  leave_only_c();
+  recover_c();
+  for (const char* name : {"a", "b"}) sim.start(name);
+  ASSERT_TRUE(becomes("abc", 5000));
+  for (const char* name : {"a", "b"}) {
+    EXPECT_TRUE(has_all_from_before(sim[name].set_aside)) << name;
+    sim.cut_power(name);
+    sim.start(name);
+    sim.run(5000);
+    EXPECT_EQ(sim[name].times_set_aside, 1) << name;
+  }
+  EXPECT_EQ(sim.in_sync(), "abc");
+  EXPECT_EQ(sim["c"].times_set_aside, 0);
+}
+
+TEST_F(ClusterMissedRecovery, TheDataIsKeptWhenThePowerFailsAtAnyMoment) {
+  leave_only_c();
+  recover_c();
+  for (int64_t ms = 1; sim["a"].member().data_epoch != 0 || sim["a"].member().missed_recovery;
+       ++ms) {
+    ASSERT_LT(ms, 300);
+    sim.cut_power("a");
+    sim.start("a");
+    sim.run(ms);
+    ASSERT_TRUE(has_all_from_before(sim["a"].disk.synced) ||
+                has_all_from_before(sim["a"].set_aside));
+  }
+  EXPECT_TRUE(has_all_from_before(sim["a"].set_aside));
+  EXPECT_TRUE(becomes("ac", 8000));
+}
+
+TEST_F(ClusterMissedRecovery, ANodeThatHasOpenedItsDataWithoutEtcdKeepsItToo) {
+  leave_only_c();
+  recover_c();
+  sim.run(1000);
+  sim.etcd.away = true;
+  sim.start("a");
+  ASSERT_TRUE(sim.run_until(1000, [&] { return sim["a"].process->has_replica; }));
+  sim.etcd.away = false;
+  ASSERT_TRUE(becomes("ac", 10'000));
+  EXPECT_TRUE(has_all_from_before(sim["a"].set_aside));
+}
+
+TEST_F(ClusterMissedRecovery, ASecondRecoveryCanStillPickTheNodeThatReturned) {
+  leave_only_c();
+  recover_c();
+  sim.cut_power("c");
+  ASSERT_EQ(choice_among("a"), "a");
+  EXPECT_TRUE(sim["a"].member().missed_recovery);
+  ASSERT_THAT(recover("a", true), HasSubstr("done: Node a"));
+  EXPECT_TRUE(sim.confirms_within(2000));
+  EXPECT_TRUE(has_all_from_before(sim["a"].disk.synced));
+  EXPECT_EQ(sim["a"].times_set_aside, 0);
+}
+
+TEST_F(ClusterMissedRecovery, ARunningNodeKeepsItsDataIfEtcdHasForgottenTheFirstRecovery) {
+  leave_only_c();
+  recover_c();
+  ASSERT_TRUE(sim.confirms_within(2000));
+  sim.etcd.data = {};
+  ASSERT_EQ(choice_among("ca"), "c");
+  recover_c();
+  ASSERT_TRUE(becomes("ac", 5000));
+  EXPECT_TRUE(has_all_from_before(sim["a"].set_aside));
+}
+
+TEST_F(ClusterRecovery, AFollowerThatNeverReadTheLastChangeOfTheSetKeepsItsData) {
+  form();
+  sim.etcd.cut_off = {"b"};
+  sim.stop("c");
+  ASSERT_TRUE(becomes("ab", 1000));
+  sim.run(1000);
+  cut_all_power();
+  sim.accepts_loss = true;
+  const Records before = sim.confirmed;
+  ASSERT_TRUE(sim["b"].member().seen_in_sync.contains("c"));
+  sim.etcd.cut_off = {};
+  ASSERT_EQ(choice_among("c"), "c");
+  ASSERT_THAT(recover("c", true), HasSubstr("done:"));
+  sim.start("b");
+  ASSERT_TRUE(becomes("bc", 5000));
+  EXPECT_TRUE(std::ranges::includes(sim["b"].set_aside, before));
+}
+
+TEST_F(ClusterRecovery, TheFollowersOfARunningLeaderDoNotSetTheirDataAside) {
+  form();
+  sim.etcd.data = {};
+  ASSERT_EQ(choice_among("abc"), "a");
+  ASSERT_THAT(recover("a", true), HasSubstr("done:"));
+  ASSERT_TRUE(becomes("abc", 5000));
+  for (const auto& [name, machine] : sim.machines) EXPECT_EQ(machine.times_set_aside, 0) << name;
+}
+
+TEST_F(ClusterRecovery, ANodeThatTheRecoveryHasWeighedDoesNotSetItsDataAside) {
+  for (const char* name : {"a", "b", "c"}) sim[name].options.syncs = false;
+  form();
+  cut_all_power();  // Each node takes a new token.
+  const std::string choice = choice_among("abc");
+  ASSERT_THAT(recover("a", true), HasSubstr("done: Node " + choice));
+  ASSERT_TRUE(becomes("abc", 5000));
+  for (const auto& [name, machine] : sim.machines) EXPECT_EQ(machine.times_set_aside, 0) << name;
+}
+
 TEST(ClusterStateHistory, OnlyTheEpochsWithoutAGapDecideWhetherAStateDescendsFromAnother) {
   ClusterState state;
   state.version = {1, 4, "first"};

@@ -49,6 +49,7 @@ struct SimMachine {
   NodeOptions options;
   std::unique_ptr<FaultyFileSystem> files = std::make_unique<FaultyFileSystem>();
   SimDisk disk;
+  Records set_aside;
   std::string start_error;  // The broker refuses to start with this line.
   std::string port_error;   // The broker starts, and then fails to open its ports with this line.
   bool speaks_first_protocol = false;
@@ -73,6 +74,8 @@ class SimProcess final : public NodeHost {
   }
   Result<std::unique_ptr<Replica>, ReplicaFailure> open_replica() override;
   Result<std::string, ReplicaFailure> set_data_aside() override {
+    if (has_replica) return ReplicaFailure{make_error_code(StoreError::locked), "it is in use"};
+    machine_.set_aside.insert(machine_.disk.written.begin(), machine_.disk.written.end());
     machine_.disk = {};
     ++machine_.times_set_aside;
     return std::string("/data/set-aside/1");

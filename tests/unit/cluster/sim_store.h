@@ -18,6 +18,7 @@ struct SimDisk {
   bool used = false;        // A store has been created on it.
   int64_t sync_ms = 2;
   bool hangs = false, full = false;
+  bool nearly_full = false;  // A broker would raise its disk alarm.
   bool damaged = false, unreadable = false;
 };
 
@@ -88,7 +89,7 @@ class SimReplica final : public Replica {
     return pending_.empty() || disk_.full ? 100 : pending_.front().first - time_.now_ms();
   }
   Status status() const override {
-    return {live_, disk_.damaged, disk_.full ? "its disk is full" : ""};
+    return {live_, disk_.damaged, disk_.full ? "its disk is full" : "", disk_.nearly_full};
   }
 
  private:

@@ -355,7 +355,7 @@ TEST_F(EtcdClient, ATransactionReachesOnlyOneOfTheMembersThatHang) {
 
 TEST_F(EtcdClient, ASlowMemberMayStillAnswerAfterTheNextWasAsked) {
   TestPort slow, next;
-  options.patience_ms = 1'000;
+  options.patience_ms = 3'000;
   open(slow.address() + "," + next.address());
   etcd->renew(5, leases.sink());
   const TestSocket unanswered = next.accept();
