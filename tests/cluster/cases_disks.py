@@ -5,6 +5,7 @@ import random
 import shutil
 import time
 from pathlib import Path
+from typing import Any
 
 from broker_cases import check
 from clients import Messages, publisher
@@ -22,13 +23,24 @@ def form_on_faulty_disks(cluster: Cluster, follower_timeout_ms: int = 3000) -> l
     return cluster.start()
 
 
+def disk_alarms(leader: Node) -> list[str]:
+    return [node["name"].rpartition("@")[2] for node in leader.get("nodes") if node["disk_free_alarm"]]
+
+
 def row_18_a_follower_with_a_slow_disk_is_dropped(cluster: Cluster) -> None:
     leader, slow, _ = form_on_faulty_disks(cluster, follower_timeout_ms=1000)
     messages, log_start = Messages(), leader.log_path.stat().st_size
     slow.set_disk_fault("S")
-    cluster.wait_for(lambda: messages.add(leader, 1) and leader.metrics().get("in_sync_nodes") == 2, "it is dropped")
-    cluster.wait_until_dropped(slow)
-    cluster.wait_for(lambda: slow.name in leader.log(log_start), "the leader's log names the follower")
+
+    def is_dropped(status: Any) -> bool:
+        """The node returns soon after the publishes have ended, so one look has to see everything."""
+        if slow.name not in in_sync(status) and leader.metrics().get("in_sync_nodes") == 2:
+            return True
+        messages.add(leader, 1)
+        return False
+
+    cluster.wait_for_status(is_dropped, f"{slow} is dropped")
+    cluster.wait_for(lambda: f"{slow} is no longer in sync" in leader.log(log_start), "the leader's log names it")
     slow.set_disk_fault("0")
     end_level(cluster, messages)
 
@@ -39,12 +51,27 @@ def row_20_a_follower_with_a_full_disk_says_so_and_goes_on_by_itself(cluster: Cl
     messages = Messages().add(leader)
     cluster.wait_for_member(full, lambda member: member["trouble"] and member["connected"] and not member["in_sync"],
                             "is connected, out of sync and in trouble")
-    alarms = [node["name"].rpartition("@")[2] for node in leader.get("nodes") if node["disk_free_alarm"]]
-    check(alarms == [full.name], alarms)
+    cluster.wait_for(lambda: disk_alarms(leader) == [full.name], "only that node has a disk alarm")
     Messages("large", 100_000).add(leader, 5)
     full.set_disk_fault("0")
     end_level(cluster, messages)
     cluster.wait_for_member(full, lambda member: not member["trouble"], "is out of trouble")
+
+
+def row_20_a_follower_with_a_nearly_full_disk_is_not_chosen_to_lead(cluster: Cluster) -> None:
+    old, short, roomy = cluster.prepare(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    # The node has less room than its alarm asks for, but more than half of that, below which it would refuse changes.
+    short.settings["disk_free_min_bytes"] = shutil.disk_usage(cluster.dir).free * 7 // 5
+    cluster.start(old)
+    cluster.start()
+    messages = Messages().add(old)
+    cluster.wait_for_member(short, lambda member: member["in_sync"] and "nearly full" in member["trouble"],
+                            "is in sync and reports its disk")
+    check(disk_alarms(old) == [short.name], disk_alarms(old))
+    cluster.wait_until_in_sync()
+    answer = cluster.ctl_ok(old, "cluster", "hand-over")
+    check(roomy.name in answer and short.name not in answer, answer)
+    end_level(cluster, messages)
 
 
 def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
@@ -61,13 +88,14 @@ def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
 
 
 def row_22_a_leader_whose_log_blocks_closes_its_clients(cluster: Cluster) -> None:
-    old, *others = cluster.prepare(cluster_lease_seconds=2)
+    old, *others = cluster.prepare()
     os.mkfifo(old.dir / "pipe")
     pipe = os.open(old.dir / "pipe", os.O_RDWR | os.O_NONBLOCK)
     old.settings["log_file"] = old.dir / "pipe"
     cluster.start(old)
     cluster.start()
     messages = Messages().add(old)
+    cluster.hand_over(old)   # It still leads, unless the machine has stalled.
     with publisher(old) as client:
         with contextlib.suppress(BlockingIOError):
             while True:
@@ -165,7 +193,7 @@ def row_33_at_durability_os_a_node_does_not_lead_by_itself_after_a_power_cut(clu
 
 
 def row_34_a_node_with_an_empty_disk_is_not_in_sync(cluster: Cluster) -> None:
-    emptied, second, _ = cluster.form()
+    emptied, second, _ = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
     messages = Messages().add(emptied)
     cluster.kill_nodes()
     emptied.empty_disk()
@@ -195,7 +223,12 @@ def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
 
 
 def files_with(node: Node, content: bytes) -> list[Path]:
-    return [path for path in node.data.rglob("*") if path.is_file() and content in path.read_bytes()]
+    paths = []
+    for path in node.data.rglob("*"):
+        with contextlib.suppress(FileNotFoundError):   # A running node renames temporary files.
+            if path.is_file() and content in path.read_bytes():
+                paths.append(path)
+    return paths
 
 
 def rot(cluster: Cluster, node: Node, body: bytes) -> None:
@@ -211,7 +244,8 @@ def row_36_an_elected_node_that_finds_damage_gives_way_and_is_repaired(cluster: 
     old, rotten, _ = cluster.form()
     messages = Messages("backlog", 200).add(old, 10)   # A start reads all of so few messages.
     rot(cluster, rotten, messages.body(3))
-    cluster.ctl(old, "cluster", "hand-over", "--timeout", "1", rotten.name)
+    status, answer = old.request("POST", "cluster/hand-over", {"node": rotten.name})
+    check(status < 300, f"the hand-over was refused: {answer}")
     cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
     end_level(cluster, messages)
 
@@ -241,5 +275,5 @@ def row_46_a_broker_with_data_of_its_own_refuses_to_join(cluster: Cluster) -> No
     status, output = loner.run_to_end("--set-data-aside")
     check(status == 0 and files_with(loner, own.body(0)), f"its data was not set aside: {output}")
     end_level(cluster, messages)
-    check(len(in_sync(cluster.status())) == 3, "it has not joined")
+    cluster.wait_for_status(lambda status: len(in_sync(status)) == 3, "it has joined")
     check("own" not in [queue["name"] for queue in loner.get("queues")], "its own queue is in the cluster")

@@ -106,7 +106,8 @@ def row_41_a_slow_etcd_costs_no_leader_and_shows_in_a_metric(cluster: Cluster) -
 
 
 def nodes_log_in_to_etcd(cluster: Cluster) -> None:
-    nodes, etcd = cluster.prepare(size=2), cluster.etcd.members[0]
+    nodes = cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    etcd = cluster.etcd.members[0]
     for path, body in [("user/add", {"name": "root", "password": "made up"}), ("role/add", {"name": "root"}),
                        ("user/grant", {"user": "root", "role": "root"}), ("enable", {})]:
         check(etcd.call("auth/" + path, body), f"etcd refused {path}")

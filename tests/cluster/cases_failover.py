@@ -104,9 +104,11 @@ def leave_one_behind(cluster: Cluster) -> tuple[Node, list[Node], Messages, Mess
 
 
 def row_07_a_node_that_is_out_of_sync_waits_and_says_for_whom(cluster: Cluster) -> None:
+    def names_all(sentence: str) -> bool:
+        return all(node.name in sentence for node in others)
+
     behind, others, early, late = leave_one_behind(cluster)
-    sentence = check_that_it_waits(cluster, behind)
-    check(all(node.name in sentence for node in others), f"it says {sentence!r}")
+    cluster.wait_for(lambda: names_all(check_that_it_waits(cluster, behind)), "it says for whom it waits")
     status, answer = behind.request("GET", "overview")
     check(status == 503 and others[0].name in str(answer), f"its API answers {status} {answer}")
     check(cluster.start(others[0])[0] is others[0], "the node that was out of sync leads")
@@ -123,6 +125,22 @@ def row_08_recover_makes_a_node_lead_that_was_out_of_sync(cluster: Cluster) -> N
     for node in others:
         node.empty_disk()
     end_level(cluster, early)
+
+
+def row_08_a_node_that_returns_after_a_recovery_keeps_its_later_messages(cluster: Cluster) -> None:
+    behind, others, early, late = leave_one_behind(cluster)
+    check_that_it_waits(cluster, behind)
+    recover(cluster, behind)
+    cluster.leader(among=[behind])
+    end_level(cluster, early)
+    check("late" not in [queue["name"] for queue in behind.get("queues")], "the cluster has the later queue")
+    cluster.kill_nodes()
+    for node in others:
+        kept = node.data / "set-aside/1"
+        check(f"this node's data was moved to {kept};" in node.log(), f"the log of {node} does not name {kept}")
+        node.settings["data_dir"] = kept
+        node.start(alone=True)
+        late.verify(node)
 
 
 def row_11_a_follower_that_only_the_leader_cannot_reach_is_dropped(cluster: Cluster) -> None:
@@ -249,6 +267,7 @@ def row_40_clients_are_held_while_nobody_leads(cluster: Cluster) -> None:
 
     check(not is_greeted(), "a client was greeted while nobody led")
     if not is_greeted(meanwhile=etcd.resume):
+        cluster.leader()   # The port is closed for a moment while an elected node starts.
         cluster.wait_for(is_greeted, "a client is passed on")
     end_level(cluster, Messages())
 
@@ -305,7 +324,7 @@ def row_47_confirms_do_not_wait_for_a_follower_that_was_stopped(cluster: Cluster
 
 def two_nodes_go_on_when_either_dies(cluster: Cluster) -> None:
     messages = Messages()
-    cluster.prepare(size=2)
+    cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
     for victim in 0, 1:
         nodes = cluster.start()
         messages.add(nodes[1])

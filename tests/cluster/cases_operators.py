@@ -15,9 +15,9 @@ import pika
 from broker_cases import TESTS, check
 from clients import Client, Messages, Refused
 from harness import Cluster, in_sync
-from ports import free_ports
+from ports import free_port, free_ports
 from servers import DEADLINE_S, ENVIRONMENT, GUEST, send
-from steps import end_level, under_load, wait_for_confirms
+from steps import LONG_TIMEOUT_MS, end_level, under_load, wait_for_confirms
 from wire import Gone, Wire
 
 
@@ -133,6 +133,42 @@ def a_node_with_a_wrong_secret_gets_no_data(cluster: Cluster) -> None:
     end_level(cluster, messages)
 
 
+def a_wrong_address_is_reported_before_the_node_leads(cluster: Cluster) -> None:
+    leader, wrong = cluster.prepare(size=2)
+    address = f"{wrong.host.address}:{free_port()}"
+    wrong.cluster_settings["cluster_advertise"] = address
+    cluster.start(leader)
+    cluster.start()
+    report = f"the leader cannot reach it at {address}: "
+    cluster.wait_for_member(wrong, lambda member: member["trouble"].startswith(report), "reports its address")
+    check(all(report in node.log() for node in cluster.nodes), "a node does not log the address")
+    wrong.stop()
+    del wrong.cluster_settings["cluster_advertise"]
+    cluster.start()
+    cluster.wait_for_member(wrong, lambda member: not member["trouble"], "is out of trouble")
+    cluster.hand_over(wrong)
+    end_level(cluster, Messages())
+
+
+def a_node_that_cannot_start_or_serve_says_why(cluster: Cluster) -> None:
+    [node] = cluster.prepare(size=1)
+    status, output = node.run_to_end("--set-data-aside")
+    check(status == 0 and "does not exist yet" in output and not node.data.exists(), f"{status}: {output}")
+    node.start()
+    cluster.leader()
+    second = cluster.add_node()
+    second.host = node.host
+    second.settings.update(bind=node.host.address, metrics_port=node.metrics_port)
+    second.cluster_settings["cluster_bind"] = f"{node.host.address}:{second.cluster_port}"
+    status, output = second.run_to_end()
+    check(status == 2 and f":{node.metrics_port} (metrics_port): " in output, f"{status}: {output}")
+    node.kill()
+    cluster.etcd.kill()
+    node.start()
+    done = cluster.ctl(node, "ping", "--no-login")
+    check(done.returncode == 1 and "503: " in done.stdout and "etcd" in done.stdout, done.stdout)
+
+
 def a_backup_founds_a_new_cluster(cluster: Cluster) -> None:
     _, follower, _ = cluster.form()
     messages = Messages().add(follower)
@@ -163,7 +199,7 @@ def a_member_runs_alone_only_after_it_has_left(cluster: Cluster) -> None:
 
 
 def tarrymqctl_shows_and_changes_the_cluster(cluster: Cluster) -> None:
-    leader, second, third = cluster.form()
+    leader, second, third = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
     table = cluster.ctl_ok(second, "cluster", "status")
     check(all(word in table for word in (leader.name, second.name, third.name, "leader", "follower")), table)
     status = json.loads(cluster.ctl_ok(third, "--format", "json", "cluster", "status"))
@@ -183,7 +219,7 @@ def tarrymqctl_shows_and_changes_the_cluster(cluster: Cluster) -> None:
 
 
 def the_nodes_the_health_checks_and_the_metrics_show_a_lost_node(cluster: Cluster) -> None:
-    leader, follower, lost = cluster.form()
+    leader, follower, lost = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
 
     def running() -> dict[str, bool]:
         return {node["name"].rpartition("@")[2]: node["running"] for node in follower.get("nodes")}

@@ -15,7 +15,7 @@ from clients import Messages, publisher, with_client
 from harness import Cluster
 from ports import free_port
 from servers import DEADLINE_S, Node
-from steps import under_load, wait_for_confirms
+from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
 
 def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
@@ -25,7 +25,7 @@ def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
 
 
 def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
-    for node in cluster.prepare():
+    for node in cluster.prepare(cluster_follower_timeout_ms=LONG_TIMEOUT_MS):
         node.binary = cluster.older_binary
     leader, first, second = cluster.start()
 

@@ -182,9 +182,11 @@ class Messages:
     def read(self, node: Node) -> list[int]:
         """Returns the numbers in the queue, and checks that each message is one that was sent."""
         def is_unused() -> bool:
-            return bool(with_client(node, lambda client: client.declare(1, self.queue))[1] == 0)
+            with_client(node, lambda client: client.declare(1, self.queue))
+            queue = node.get("queues/%2F/" + self.queue)
+            return bool(queue["consumers"] == 0 and queue["messages_unacknowledged"] == 0)
 
-        wait_for(is_unused, f"{self.queue} has no consumer")
+        wait_for(is_unused, f"no consumer holds messages of {self.queue}")
         numbers = []
         for delivery in with_client(node, lambda client: list(read_all(client, self.queue))):
             digits = delivery.body[1:].partition(b">")[0]

@@ -184,7 +184,8 @@ class Cluster:
         return done.stdout
 
     def hand_over(self, target: Node) -> None:
-        self.ctl_ok(self.leader(), "cluster", "hand-over", target.name)
+        status = self.wait_for_status(lambda status: status["coordinator_reachable"], "the leader reaches etcd")
+        self.ctl_ok(self.named(status["node"]), "cluster", "hand-over", target.name)
         self.leader(among=[target])
 
     def digest(self, node: Node) -> Optional[list[str]]:

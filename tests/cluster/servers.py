@@ -106,10 +106,15 @@ class Server:
         check(status == 0, f"{self} stopped with status {status}")
 
     def pause(self) -> None:
+        def has_stopped(thread: Path) -> bool:
+            try:
+                return (thread / "stat").read_text().rpartition(") ")[2][0] in "TZX"
+            except (FileNotFoundError, ProcessLookupError):   # It has ended since it was listed.
+                return True
+
         os.kill(self.pid, signal.SIGSTOP)
         self.paused = True
-        wait_for(lambda: all(stat.read_text().rpartition(") ")[2][0] in "TZ"
-                             for stat in Path(f"/proc/{self.pid}/task").glob("*/stat")), f"{self} is paused")
+        wait_for(lambda: all(map(has_stopped, Path(f"/proc/{self.pid}/task").iterdir())), f"{self} is paused")
 
     def resume(self) -> None:
         os.kill(self.pid, signal.SIGCONT)
