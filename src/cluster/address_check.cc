@@ -17,7 +17,7 @@ void AddressCheck::step() {
     if (answer->message.instance == instance_) return note_success();
     note_failure("node " + answer->message.node + " answers there");
   } else if (const auto end = probe_->end()) {
-    note_failure(end->text);
+    note_failure(without_address(end->text, address_));
   } else if (probe_->silent_ms() > context_.options.follower_timeout_ms) {
     note_failure("nothing answers there");
   }
@@ -42,7 +42,7 @@ void AddressCheck::note_failure(const std::string& cause) {
   if (!is_certain || !problem_.empty()) return;
   problem_ = fmt::format("the leader cannot reach it at {}: {}; check its cluster_advertise",
                          address_, cause);
-  context_.log->warn("{} follows, but could not lead, because {}", node_, problem_);
+  context_.log->warn("{} follows, but would not be able to lead, because {}", node_, problem_);
 }
 
 }  // namespace tarry::cluster

@@ -96,6 +96,11 @@ void Commands::hand_over(const std::string& node, Done done) {
   if (!node.empty() && !is_known(node)) return done(unknown_node_refusal(node));
   if (!node.empty() && !is_running(node))
     return done(conflict_refusal("Node " + node + " is not running."));
+  if (const FollowerLinks::Peer* peer = leader_->links().served_node(node);
+      peer != nullptr && !peer->address.problem().empty()) {
+    return done(conflict_refusal("Node " + node + " would not be able to lead, because " +
+                                 peer->address.problem() + "."));
+  }
   if (!session_.reachable()) {
     return done(
         Refusal{RefusalKind::unavailable,

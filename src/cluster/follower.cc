@@ -135,7 +135,7 @@ void Follower::take_time(const PeerLink::Arrival& ping) {
 
 void Follower::note_address_problem(const std::string& problem) {
   if (!problem.empty() && problem != fate_.address_problem)
-    context_.log->warn("this node could not lead, because {}", problem);
+    context_.log->warn("this node would not be able to lead, because {}", problem);
   fate_.address_problem = problem;
 }
 
@@ -157,7 +157,7 @@ void Follower::link_ended(const LinkEnd& end) {
     context_.log->warn("the link to the leader {} has ended: {}", target_->node, end.text);
   }
   ++fate_.failures;
-  note_problem(end.text);
+  note_problem(without_address(end.text, target_->address));
   drop_link();
 }
 

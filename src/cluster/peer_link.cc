@@ -100,6 +100,11 @@ ControlMessage introduction(const NodeContext& context, ControlMessage::Type typ
   return message;
 }
 
+std::string without_address(const std::string& cause, const std::string& address) {
+  const std::string prefix = address + ": ";
+  return cause.starts_with(prefix) ? cause.substr(prefix.size()) : cause;
+}
+
 std::shared_ptr<PeerLink> probe(NodeContext& context, const std::string& address) {
   auto link =
       std::make_shared<PeerLink>(context, introduction(context, ControlMessage::Type::probe));

@@ -66,6 +66,9 @@ class PeerLink : public LinkReceiver {
 /// Returns a message that says which process this is and what it can speak.
 ControlMessage introduction(const NodeContext& context, ControlMessage::Type type);
 
+/// Removes the address with which the cause of a failed connection may begin.
+std::string without_address(const std::string& cause, const std::string& address);
+
 inline constexpr int64_t kProbeIntervalMs = 1000;
 
 /// Asks which process listens at an address. Its answer is the first message of the link.

@@ -76,8 +76,9 @@ std::string describe_loss(const NodeRecord& node) {
 
 std::string describe_data(uint64_t data_epoch, uint64_t data_time_ms) {
   if (data_epoch == 0) return "It has not recorded how far its data goes.";
-  return fmt::format("Its data is from epoch {} and goes up to about {}.", data_epoch,
-                     utc_text(data_time_ms));
+  return fmt::format(
+      "Its data is from epoch {} and goes up to about {}, or 10 seconds further after a crash.",
+      data_epoch, utc_text(data_time_ms));
 }
 
 bool has_missed_recovery(const MemberRecord& member, const LastRecovery& recovery) {

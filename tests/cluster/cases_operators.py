@@ -139,7 +139,7 @@ def a_wrong_address_is_reported_before_the_node_leads(cluster: Cluster) -> None:
     wrong.cluster_settings["cluster_advertise"] = address
     cluster.start(leader)
     cluster.start()
-    report = f"the leader cannot reach it at {address}: "
+    report = f"the leader cannot reach it at {address}: cannot connect"
     cluster.wait_for_member(wrong, lambda member: member["trouble"].startswith(report), "reports its address")
     check(all(report in node.log() for node in cluster.nodes), "a node does not log the address")
     wrong.stop()

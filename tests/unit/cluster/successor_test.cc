@@ -100,6 +100,7 @@ TEST_F(ClusterSuccessor, TheReportEndsWhenAFirewallIsOpened) {
   sim.run(3000);
   EXPECT_THAT(member("b").trouble, HasSubstr("cannot reach it at b: refused"));
   EXPECT_EQ(hand_over("a", ""), "conflict: No other node is in sync and free of trouble.");
+  EXPECT_THAT(hand_over("a", "b"), HasSubstr("conflict: Node b would not be able to lead"));
   sim.wires.refusing = {};
   EXPECT_TRUE(sim.run_until(11'000, [&] { return member("b").trouble.empty(); }));
 }
