@@ -10,6 +10,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "support"))
 import pytest_suite  # noqa: E402
 import sources  # noqa: E402
+from broker import free_ports  # noqa: E402
 from report import Skip, play  # noqa: E402
 
 
@@ -29,6 +30,8 @@ def suite(report, folder):
     # Each test comes with and without a name for the connection, and with and without TLS: once will do.
     sources.edit(tree, [("for name, url in amqp_urls.items():", 'for name, url in [("amqp", AMQP_URL)]:')],
                  "tests/conftest.py")
+    # The kernel may give port 59999 to anybody, but the test expects a refusal there.
+    sources.edit(tree, [(":59999/", ":%d/" % free_ports(1)[0])], "tests/test_connection.py")
     describe(tree)
     pytest_suite.run(report, tree, ["tests"], os.path.join(HERE, "skips", "aiormq.txt"), 450,
                      {"AMQP_URL": sys.argv[1], "TEST_QUICK": "1", "PYTEST_ADDOPTS": "-p aiomisc_pytest -o asyncio_mode=auto"},

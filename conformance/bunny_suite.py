@@ -60,6 +60,9 @@ def suite(report, broker, folder, certificates):
     helper = os.path.join(tree, "spec", "spec_helper.rb")
     sources.edit(tree, [("require 'bundler'", ""), ("Bundler.require(:default, :test)", "")], "spec/spec_helper.rb")
     check(os.path.exists(helper), "no spec_helper.rb")
+    # The kernel also gives port 38000 to clients, so a client that expects a refusal there can connect to itself.
+    sources.edit(tree, [("port: 38000", "port: %d" % free_ports(1)[0])],
+                 "spec/higher_level_api/integration/connection_spec.rb")
     # The default ports, which most specs rely on.
     with open(os.path.join(tree, "port.rb"), "w") as file:
         file.write('require "amq/protocol/client"\n')
