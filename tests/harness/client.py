@@ -1,15 +1,27 @@
-"""The dumb client of tests/support/wire.py with what the scripts of this folder do all the time."""
-import os
+"""The raw AMQP client of wire.py, with what the tests do all the time."""
 import re
 import struct
-import sys
-import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tests", "support"))
-from report import check  # noqa: E402
-from wire import Closed, Delivery, Method, Wire, short, table  # noqa: E402
+from .checks import DEADLINE_S, check, until
+from .wire import Closed, Delivery, Method, Wire, short, table
 
-DEADLINE_S = 60
+
+def connect(broker):
+    """Returns a connection whose channel 1 is open."""
+    wire = Wire(broker.amqp)
+    wire.open()
+    return wire
+
+
+def receive(wire, count):
+    got = []
+
+    def complete():
+        got.extend(event for event in wire.take_early() + wire.poll(0.02) if isinstance(event, Delivery))
+        return len(got) >= count
+
+    until(complete, f"fewer than {count} messages were delivered", pause_s=0)
+    return got
 
 
 class Client(Wire):
@@ -22,16 +34,13 @@ class Client(Wire):
 
     def next(self, kind, what="event"):
         """The next event of that kind; others are kept for their turn."""
-        end = time.monotonic() + DEADLINE_S
-        while True:
-            for i, event in enumerate(self.kept):
-                if isinstance(event, kind):
-                    return self.kept.pop(i)
+        def found():
             self.kept += self.take_early()
-            if any(isinstance(e, kind) for e in self.kept):
-                continue
-            check(time.monotonic() < end, "no %s; came: %s" % (what, self.kept))
-            self.kept += self.poll(0.2)
+            if not any(isinstance(e, kind) for e in self.kept):
+                self.kept += self.poll(0.2)
+            return [i for i, e in enumerate(self.kept) if isinstance(e, kind)]
+
+        return self.kept.pop(until(found, lambda: "no %s; came: %s" % (what, self.kept), pause_s=0)[0])
 
     def refused(self, code, pattern="", connection=False):
         closed = self.next(Closed, "close with %d" % code)
@@ -68,17 +77,18 @@ class Client(Wire):
     def get(self, queue, no_ack=True):
         """The message, or None."""
         self.method(1, 60, 70, b"\0\0" + short(queue) + bytes([no_ack]))
-        end = time.monotonic() + DEADLINE_S
-        while time.monotonic() < end:
+
+        def answer():
             self.kept += self.take_early() + self.poll(0.2)
             for i, event in enumerate(self.kept):
                 if isinstance(event, Delivery) and not event.consumer:
                     return self.kept.pop(i)
                 if isinstance(event, Method) and (event.cls, event.mid) == (60, 72):
-                    self.kept.pop(i)
-                    return None
+                    return self.kept.pop(i)
                 check(not isinstance(event, Closed), "closed: %s" % (event,))
-        check(False, "no answer to basic.get")
+
+        event = until(answer, "no answer to basic.get", pause_s=0)
+        return event if isinstance(event, Delivery) else None
 
     def send(self, exchange, key, body=b"m", flags=0, properties=b"", publish_flags=0, ch=1):
         """A publish with raw property flags and bytes."""

@@ -1,6 +1,9 @@
 """Certificates for tests, made by the openssl command in a directory of the test's own."""
 import os
+import ssl
 import subprocess
+
+from .ports import free_port
 
 
 class Authority:
@@ -32,3 +35,14 @@ class Authority:
 
 
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
+
+
+def enable_tls(broker):
+    """Gives the next start an AMQPS port. Returns the port and a context that trusts its certificate."""
+    port, cert, key = free_port(), broker.dir + "/cert.pem", broker.dir + "/key.pem"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=localhost", "-out", cert, "-keyout", key], check=True, capture_output=True)
+    broker.flags += ["--amqps-port", str(port), "--tls-cert", cert, "--tls-key", key]
+    context = ssl.create_default_context(cafile=cert)
+    context.check_hostname = False
+    return port, context

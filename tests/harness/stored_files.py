@@ -3,7 +3,7 @@ import struct
 from pathlib import Path
 from typing import Iterator, NamedTuple
 
-from process import Broker
+from .broker import Broker
 
 APPLIED_KIND, COPY_FLAG = 3, 2
 RECORD_HEAD = struct.Struct("<4xII4xBB26x")

@@ -20,7 +20,7 @@ import threading
 from pathlib import Path
 
 from broker_cases import check, faulty_disk
-from process import Broker
+from .broker import Broker
 
 MIB = 1 << 20
 CLONE_NEWNS = 0x20000

@@ -1,0 +1,21 @@
+"""Libraries that a broker preloads to meet a faulty disk or clock."""
+import os
+import subprocess
+
+from .broker import ROOT, Broker
+
+
+def preload(broker: Broker, source: str) -> dict[str, str]:
+    """Compiles a C file below tests/ and returns the environment that preloads it."""
+    library = os.path.join(broker.dir, "shim.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-w", "-o", library, os.path.join(ROOT, "tests", source), "-ldl"],
+                   check=True)
+    return {"LD_PRELOAD": library}
+
+
+def faulty_disk(broker: Broker, fault: str) -> dict[str, str]:
+    """Returns the environment in which the data directory has one of the faults of disk_shim.c."""
+    word = os.path.join(broker.dir, "word")
+    with open(word, "w") as file:
+        file.write(fault)
+    return {**preload(broker, "fault/disk_shim.c"), "DISK_SHIM_WORD": word, "DISK_SHIM_DIR": broker.data}
