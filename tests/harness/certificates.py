@@ -13,7 +13,8 @@ class Authority:
         self.directory, self.name = directory, name
         self.cert, self._key = self.path(name + end), self.path(name + ".key")
         self._openssl("req", "-x509", *NEW_KEY, "-keyout", self._key, "-out", self.cert, "-days", "30",
-                      "-subj", "/O=TarryMQ test/CN=" + name, "-addext", "basicConstraints=critical,CA:TRUE")
+                      "-subj", "/O=TarryMQ test/CN=" + name, "-addext", "basicConstraints=critical,CA:TRUE",
+                      "-addext", "keyUsage=critical,keyCertSign")   # Python 3.13 insists on it.
 
     def path(self, name):
         return os.path.join(self.directory, name)
