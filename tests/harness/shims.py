@@ -3,10 +3,12 @@ import os
 import subprocess
 
 from .broker import ROOT, Broker
+from .checks import need
 
 
 def preload(broker: Broker, source: str) -> dict[str, str]:
     """Compiles a C file below tests/ and returns the environment that preloads it."""
+    need("cc")
     library = os.path.join(broker.dir, "shim.so")
     subprocess.run(["cc", "-shared", "-fPIC", "-w", "-o", library, os.path.join(ROOT, "tests", source), "-ldl"],
                    check=True)
@@ -19,3 +21,9 @@ def faulty_disk(broker: Broker, fault: str) -> dict[str, str]:
     with open(word, "w") as file:
         file.write(fault)
     return {**preload(broker, "fault/disk_shim.c"), "DISK_SHIM_WORD": word, "DISK_SHIM_DIR": broker.data}
+
+
+def set_fault(broker: Broker, fault: str) -> None:
+    """Changes the fault of faulty_disk(), also for a broker that is running."""
+    with open(os.path.join(broker.dir, "word"), "r+") as file:   # The shim has mapped it, so it must not be truncated.
+        file.write(fault)

@@ -4,31 +4,26 @@
         broker.start()
         ...
 
-Both apply to every start inside the block and kill the broker at its end. They add to `broker.args` and
+Both apply to every start inside the block and kill the broker at its end. They add to `broker.flags` and
 `broker.environment`, so set those first. Each prints a line that says how it enforces its limit.
 SMALL_MACHINE_NO_CGROUP=1 and SMALL_MACHINE_NO_MOUNT=1 force the modes that need no privileges.
 """
 import contextlib
-import ctypes
 import errno
 import os
 import resource
 import subprocess
-import sys
 import tempfile
 import threading
 from pathlib import Path
+from typing import Iterator
 
-from broker_cases import check, faulty_disk
 from .broker import Broker
+from .checks import check
+from .process import Process
+from .shims import faulty_disk, set_fault
 
 MIB = 1 << 20
-CLONE_NEWNS = 0x20000
-
-
-def _kill(broker: Broker) -> None:
-    if broker.p and broker.p.poll() is None:
-        broker.kill()
 
 
 def _make_cgroup(size: int) -> Path | None:
@@ -74,13 +69,13 @@ class SmallMachine:
     def __enter__(self) -> "SmallMachine":
         if not os.environ.get("SMALL_MACHINE_NO_CGROUP"):
             self.cgroup = _make_cgroup(self.memory_mib * MIB)
-        if not self.cgroup and "--memory-limit-bytes" not in self.broker.args:
-            self.broker.args += ["--memory-limit-bytes", str(self.memory_mib * MIB // 10 * 6)]
+        if not self.cgroup and "--memory-limit-bytes" not in self.broker.flags:
+            self.broker.flags += ["--memory-limit-bytes", str(self.memory_mib * MIB // 10 * 6)]
         if self.descriptors:
             self.broker.limits[resource.RLIMIT_NOFILE] = self.descriptors
         self.broker.before_exec = self._confine
         self._watcher.start()
-        print(f"machine: {self.memory_mib} MiB, {self.mode}", file=sys.stderr, flush=True)
+        print(f"machine: {self.memory_mib} MiB, {self.mode}")
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -89,7 +84,7 @@ class SmallMachine:
         try:
             self.check()   # also after another error, which a killed broker would explain
         finally:
-            _kill(self.broker)
+            Process.end(self.broker)   # Broker.end would also remove its directory.
             self.broker.before_exec = None
             if self.cgroup:
                 self.cgroup.rmdir()
@@ -101,7 +96,7 @@ class SmallMachine:
     def peak_mib(self) -> float:
         """Returns the largest resident size of all starts so far."""
         with contextlib.suppress(OSError):
-            if self.broker.p and self.broker.p.returncode is None:
+            if self.broker.process and self.broker.process.returncode is None:
                 self._peak_mib = max(self.broker.peak_mib(), self._peak_mib)
         return self._peak_mib
 
@@ -126,34 +121,53 @@ class SmallMachine:
             os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
 
 
+@contextlib.contextmanager
+def mounted(broker: Broker, *arguments: str) -> Iterator[Path | None]:
+    """Puts the data directory on the file system that `mount ARGUMENTS` gives, and kills the broker at the end.
+
+    It yields the root of the file system, or None where mounting is not allowed. The mount is in the namespace of a
+    process of its own, so it ends with that process however the test ends. Others reach it through /proc.
+    """
+    holder, root = Process(Path(broker.dir, "mount.log")), Path(broker.dir, "disk")
+    with tempfile.TemporaryDirectory(dir=broker.dir) as point:
+        script = 'mount "$@" "$0" && cd "$0" && echo && exec sleep infinity'
+        holder.spawn(["unshare", "--mount", "sh", "-c", script, point, *arguments], stdout=subprocess.PIPE)
+        try:
+            if real := holder.process.stdout.readline():
+                root.symlink_to(f"/proc/{holder.pid}/cwd")
+                (root / "data").mkdir()
+                Path(broker.data).symlink_to(root / "data")
+            yield root if real else None
+        finally:
+            Process.end(broker)
+            holder.end()
+            holder.process.stdout.close()
+
+
 class SmallDisk:
     """Puts the data directory on a disk that the test can fill. Enter it before the first start.
 
-    The disk is an ext4 image, because the pages of a tmpfs would count as the broker's memory. It is mounted in a
-    namespace that only the calling thread and its later threads and children see. Where that fails, `real` is false:
-    the disk has no size, and disk_shim.c fails all writes between fill() and make_room().
+    The disk is an ext4 image, because the pages of a tmpfs would count as the broker's memory. Where it cannot be
+    mounted, `real` is false: the disk has no size, and disk_shim.c fails all writes between fill() and make_room().
     """
 
     def __init__(self, broker: Broker, size_mib: int) -> None:
         self.broker, self.size_mib, self.real = broker, size_mib, False
         self._root = Path(broker.dir, "disk")
         self._ballast = self._root / "ballast"
+        self._mount = contextlib.ExitStack()
 
     def __enter__(self) -> "SmallDisk":
-        self.real = not os.environ.get("SMALL_MACHINE_NO_MOUNT") and self._mount()
-        if self.real:
-            (self._root / "data").mkdir()
-            Path(self.broker.dir, "data").symlink_to(self._root / "data")
-        else:
-            self.broker.environment = {**(self.broker.environment or {}), **faulty_disk(self.broker, "0")}
+        self.real = not os.environ.get("SMALL_MACHINE_NO_MOUNT") and self._mount_image()
+        if not self.real:
+            self.broker.environment.update(faulty_disk(self.broker, "0"))
         mode = f"{self.size_mib} MiB of ext4" if self.real else "simulated by the disk shim (no mount)"
-        print(f"disk: {mode}", file=sys.stderr, flush=True)
+        print(f"disk: {mode}")
         return self
 
     def __exit__(self, *_: object) -> None:
-        _kill(self.broker)
-        if self.real:
-            subprocess.run(["umount", "--lazy", self._root], check=True)
+        Process.end(self.broker)
+        self._mount.close()
 
     def free_bytes(self) -> int:
         status = os.statvfs(self._root if self.real else self.broker.dir)
@@ -162,7 +176,7 @@ class SmallDisk:
     def fill(self, leave_bytes: int = 0) -> None:
         """Takes the free space, as another program would. Calling it again takes what was freed since."""
         if not self.real:
-            return self._tell_shim("F")
+            return set_fault(self.broker, "F")
         with open(self._ballast, "ab") as file:
             step = self.size_mib * MIB
             while (step := min(step, self.free_bytes() - leave_bytes)) > 0:
@@ -176,26 +190,17 @@ class SmallDisk:
     def make_room(self, some_bytes: int = 0) -> None:
         """Gives back what fill() took, or only `some_bytes` of it."""
         if not self.real:
-            return self._tell_shim("0")
+            return set_fault(self.broker, "0")
         if some_bytes:
             return os.truncate(self._ballast, self._ballast.stat().st_size - some_bytes)
         self._ballast.unlink(missing_ok=True)
 
-    def _tell_shim(self, fault: str) -> None:
-        with open(self.broker.environment["DISK_SHIM_WORD"], "r+") as file:
-            file.write(fault)
-
-    def _mount(self) -> bool:
-        if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
-            return False
-        self._root.mkdir()
+    def _mount_image(self) -> bool:
         with tempfile.NamedTemporaryFile(dir=self.broker.dir) as image:
             image.truncate(self.size_mib * MIB)
             try:
-                for command in (["mount", "--make-rprivate", "/"],
-                                ["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-J", "size=4", image.name],
-                                ["mount", "-o", "loop", image.name, str(self._root)]):
-                    subprocess.run(command, check=True, capture_output=True)
+                subprocess.run(["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-J", "size=4", image.name], check=True,
+                               capture_output=True)
+                return bool(self._mount.enter_context(mounted(self.broker, "-o", "loop", image.name)))
             except (OSError, subprocess.CalledProcessError):
                 return False
-        return True

@@ -18,7 +18,7 @@ class Place(NamedTuple):
     body_bytes: int   # A message of this size goes there if it is the queue's only unconfirmed one.
 
     def files(self, broker: Broker) -> list[Path]:
-        return sorted(Path(broker.dir, "data").glob("journal/*.jnl" if self is JOURNAL else "queues/*/*/*.seg"))
+        return sorted(Path(broker.data).glob("journal/*.jnl" if self is JOURNAL else "queues/*/*/*.seg"))
 
 
 JOURNAL = Place("the journal", ".jnl", "/queues", 50_000)
