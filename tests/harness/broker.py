@@ -65,6 +65,7 @@ class Broker(Process):
             if self.process.returncode != 2:
                 raise
             return self.log()
+        self.kill()
         raise Fail("the broker started")
 
     def end(self) -> None:
