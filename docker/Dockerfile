@@ -7,7 +7,7 @@
 FROM debian:12 AS build
 WORKDIR /src
 COPY . .
-RUN tools/setup --package && tools/package
+RUN tools/setup package && tools/package
 
 FROM debian:12-slim
 COPY --from=build /src/build/release/tarrymq_*.deb /tmp/
