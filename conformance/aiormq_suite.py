@@ -1,17 +1,19 @@
-#!/usr/bin/python3
-"""aiormq's own tests (the client below aio-pika), from Debian's source. Usage: aiormq_suite.py AMQP_URL. See
-skips/aiormq.txt for those that are left out. The plugin of pytest that they want is not in Debian: aiormq/ has the part
-of it that they use."""
+"""aiormq's own tests (the client below aio-pika), from Debian's source. See skips/aiormq.txt for those that are left
+out. The plugin of pytest that they want is not in Debian: aiormq/ has the part of it that they use.
+
+    tools/test conformance/aiormq_suite.py
+"""
 import os
 import subprocess
 import sys
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-import pytest_suite  # noqa: E402
-import sources  # noqa: E402
-from broker import free_ports  # noqa: E402
-from report import Skip, play  # noqa: E402
+import pytest
+
+import pytest_suite
+import sources
+from harness import free_port, skip
+
+pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
 
 def describe(tree):
@@ -23,19 +25,16 @@ def describe(tree):
         file.write("Metadata-Version: 2.1\nName: %s\nVersion: %s\n" % (name, version))
 
 
-def suite(report, folder):
-    if subprocess.run(["/usr/bin/python3", "-c", "import pamqp, yarl, pytest_asyncio"], stderr=subprocess.DEVNULL).returncode:
-        raise Skip("python3-pamqp, python3-yarl and python3-pytest-asyncio are not all installed")
+def test(report, folder, url):
+    if subprocess.run([sys.executable, "-c", "import pamqp, yarl, pytest_asyncio"], stderr=subprocess.DEVNULL).returncode:
+        skip("python3-pamqp, python3-yarl and python3-pytest-asyncio are not all installed")
     tree = sources.unpack("aiormq", folder)
     # Each test comes with and without a name for the connection, and with and without TLS: once will do.
     sources.edit(tree, [("for name, url in amqp_urls.items():", 'for name, url in [("amqp", AMQP_URL)]:')],
                  "tests/conftest.py")
     # The kernel may give port 59999 to anybody, but the test expects a refusal there.
-    sources.edit(tree, [(":59999/", ":%d/" % free_ports(1)[0])], "tests/test_connection.py")
+    sources.edit(tree, [(":59999/", ":%d/" % free_port())], "tests/test_connection.py")
     describe(tree)
-    pytest_suite.run(report, tree, ["tests"], os.path.join(HERE, "skips", "aiormq.txt"), 450,
-                     {"AMQP_URL": sys.argv[1], "TEST_QUICK": "1", "PYTEST_ADDOPTS": "-p aiomisc_pytest -o asyncio_mode=auto"},
-                     [os.path.join(HERE, "aiormq")])
-
-
-play("aiormq-suite", suite)
+    pytest_suite.run(report, tree, ["tests"], "aiormq.txt",
+                     {"AMQP_URL": url, "TEST_QUICK": "1", "PYTEST_ADDOPTS": "-p aiomisc_pytest -o asyncio_mode=auto"},
+                     [os.path.join(sources.HERE, "aiormq")])

@@ -1,25 +1,23 @@
-#!/usr/bin/python3
-"""The tests of AnyEvent::RabbitMQ (Perl) that want a broker, from Debian's source. Usage: anyevent_suite.py AMQP_URL. Its
-protocol header is the one of 0-9."""
-import os
+"""The tests of AnyEvent::RabbitMQ (Perl) that want a broker, from Debian's source. Its protocol header is the one of 0-9.
+
+    tools/test conformance/anyevent_suite.py
+"""
 import re
-import subprocess
-import sys
 import urllib.parse
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-import sources  # noqa: E402
-from report import play  # noqa: E402
+import pytest
+
+import sources
+
+pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
 SCRIPTS = ("04_anyevent.t", "05_multi_channel.t", "06_close.t")
-SCRIPT_S = 200
 
 
-def suite(report, folder):
-    sources.run(["perl", "-MAnyEvent", "-MNet::AMQP", "-MTest::Exception", "-MFile::ShareDir", "-e", "1"], 20)
+def test(report, folder, url):
+    sources.run(["perl", "-MAnyEvent", "-MNet::AMQP", "-MTest::Exception", "-MFile::ShareDir", "-e", "1"], 60)
     tree = sources.unpack("anyevent-rabbitmq", folder)
-    port = urllib.parse.urlsplit(sys.argv[1]).port
+    port = urllib.parse.urlsplit(url).port
     sources.edit(tree, [("5672", str(port))], *["xt/" + name for name in SCRIPTS])
     for script in SCRIPTS:
         tap(report, tree, script)
@@ -27,9 +25,7 @@ def suite(report, folder):
 
 def tap(report, tree, script):
     """One script, whose output is TAP: "ok N - NAME", "not ok N - NAME", at some place the plan "1..N"."""
-    done = subprocess.run(["timeout", "-k", "5", str(SCRIPT_S), "perl", "-Ilib", "xt/" + script], cwd=tree,
-                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    output = done.stdout.decode(errors="replace")
+    status, output = sources.run_suite(report, ["perl", "-Ilib", "xt/" + script], cwd=tree)
     skipped = re.search(r"^1\.\.0 # SKIP (.*)", output, re.M)
     if skipped:
         return report.say("FAIL", script, "left itself out: " + skipped.group(1))
@@ -37,8 +33,5 @@ def tap(report, tree, script):
     for bad, number, name in results:
         report.say("FAIL" if bad else "PASS", "%s %s %s" % (script, number, name))
     plan = re.search(r"^1\.\.(\d+)", output, re.M)
-    if done.returncode != 0 or not plan or int(plan.group(1)) != len(results):
-        report.say("FAIL", script, "ended with %d after %d tests: %s" % (done.returncode, len(results), output[-300:]))
-
-
-play("anyevent-suite", suite)
+    if status != 0 or not plan or int(plan.group(1)) != len(results):
+        report.say("FAIL", script, "ended with %d after %d tests: %s" % (status, len(results), output[-300:]))

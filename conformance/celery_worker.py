@@ -1,52 +1,25 @@
-#!/usr/bin/python3
-"""A real Celery worker (Debian's) against a broker of this script's own. A line "PASS|FAIL|SKIP celery: NAME" for each check.
+"""A real Celery worker (Debian's) against a broker of this script's own.
 
 Nothing waits for a time: every wait is for an event, with a deadline; delays are lower bounds.
+
+    tools/test conformance/celery_worker.py
 """
+import contextlib
+import importlib
 import os
-import signal
-import subprocess
 import sys
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
+import kombu.pools
+import pytest
+from kombu import Connection, Queue
 
-DEADLINE_S = 120
+from harness import ROOT, Broker, Process, cases, check, until
 
+pytestmark = [pytest.mark.clients, pytest.mark.together]
 
-def until(what, holds):
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
-        found = holds()
-        if found:
-            return found
-        check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-        time.sleep(0.05)
-
-
-class Worker:
-    """One process, so that the order of what it does is the order in which it was delivered."""
-
-    def __init__(self, folder):
-        self.log_path = os.path.join(folder, "worker.log")
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(
-                ["/usr/bin/python3", "-m", "celery", "-A", "conformance_tasks", "worker", "-c", "1", "-n", "one@conformance",
-                 "--without-mingle", "-l", "INFO"],
-                cwd=os.path.join(HERE, "celery_app"), env=dict(os.environ, C_FORCE_ROOT="1"),
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def end(self):
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGQUIT)   # at once, and with its pool
-            try:
-                self.process.wait(10)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
+WAIT_S = 120
+APP_PATH = [os.path.join(ROOT, "conformance", name) for name in ("celery_app", "workers")]
 
 
 class Bench:
@@ -68,9 +41,8 @@ class Bench:
 
     def dead_letters(self, count):
         """The next ones of the dead-letter queue, taken from it."""
-        from kombu import Connection
         found = []
-        with Connection(os.environ["AMQP_URL"]) as connection:
+        with Connection(self.broker.url) as connection:
             queue = self.dead_queue(connection.channel())
 
             def more():
@@ -78,11 +50,10 @@ class Bench:
                 if message:
                     found.append(message)
                 return len(found) >= count
-            until("%d dead letters" % count, more)
+            until(more, "%d dead letters" % count, WAIT_S)
         return found
 
     def dead_queue(self, channel):
-        from kombu import Queue
         queue = Queue("conformance.dead", self.tasks.dead, durable=True)(channel)
         queue.declare()
         return queue
@@ -90,13 +61,13 @@ class Bench:
 
 def results(bench):
     sent = [bench.tasks.add.delay(i, i) for i in range(50)]
-    got = [r.get(timeout=DEADLINE_S) for r in sent]
+    got = [r.get(timeout=WAIT_S) for r in sent]
     check(got == [2 * i for i in range(50)], "results %r" % got)
 
 
 def retries(bench):
     result = bench.tasks.fails_first.delay("flaky", 3, 0.3)
-    check(result.get(timeout=DEADLINE_S) == 3, "retries %r" % result.result)
+    check(result.get(timeout=WAIT_S) == 3, "retries %r" % result.result)
     at = bench.times("flaky")
     check(len(at) == 4, "ran %d times" % len(at))
     gaps = [b - a for a, b in zip(at, at[1:])]
@@ -105,7 +76,7 @@ def retries(bench):
 
 def retries_end(bench):
     result = bench.tasks.always_fails.delay("hopeless")
-    error = result.get(timeout=DEADLINE_S, propagate=False)
+    error = result.get(timeout=WAIT_S, propagate=False)
     check(isinstance(error, KeyError), "result %r" % error)
     check(len(bench.times("hopeless")) == 3, "ran %d times, not 3" % len(bench.times("hopeless")))
 
@@ -113,14 +84,14 @@ def retries_end(bench):
 def many_etas(bench):
     """Celery raises its prefetch by one for each ETA that it holds, so that other tasks go on."""
     waiting = [bench.tasks.noted.apply_async(("held.%d" % n,), countdown=3600) for n in range(5)]
-    check(bench.tasks.add.delay(1, 2).get(timeout=DEADLINE_S) == 3, "a task behind five ETAs")
+    check(bench.tasks.add.delay(1, 2).get(timeout=WAIT_S) == 3, "a task behind five ETAs")
     bench.app.control.revoke([r.id for r in waiting], destination=["one@conformance"])
 
 
 def eta(bench):
     began = time.time()
     late, soon = (bench.tasks.noted.apply_async(("eta.%d" % n,), countdown=n) for n in (2, 1))
-    check(soon.get(timeout=DEADLINE_S) == "eta.1" and late.get(timeout=DEADLINE_S) == "eta.2", "results")
+    check(soon.get(timeout=WAIT_S) == "eta.1" and late.get(timeout=WAIT_S) == "eta.2", "results")
     for n in (1, 2):
         check(bench.times("eta.%d" % n)[0] - began >= n - 0.05, "eta.%d ran %.3f s after it was sent"
               % (n, bench.times("eta.%d" % n)[0] - began))
@@ -128,7 +99,7 @@ def eta(bench):
 
 def lost_worker(bench):
     result = bench.tasks.dies_first.delay("dies")
-    check(result.get(timeout=DEADLINE_S) == "second life", "result %r" % result.result)
+    check(result.get(timeout=WAIT_S) == "second life", "result %r" % result.result)
     check(len(bench.times("dies")) == 2, "ran %d times" % len(bench.times("dies")))
 
 
@@ -140,36 +111,36 @@ def priorities(bench):
         return queues and [q["name"] for q in queues]
 
     control.cancel_consumer("conformance.priority", destination=["one@conformance"])
-    until("cancelled", lambda: "conformance.priority" not in (consumed() or ["conformance.priority"]))
+    until(lambda: "conformance.priority" not in (consumed() or ["conformance.priority"]), "cancelled", WAIT_S)
     names = {}
     sent = []
     for priority in (1, 9, 5, 1, 9, 5, 0):
         name = "priority.%d.%d" % (priority, len(names))
         names[name] = priority
         sent.append(bench.tasks.noted.apply_async((name,), queue="conformance.priority", priority=priority))
-    control.add_consumer("conformance.priority", reply=True, timeout=DEADLINE_S, destination=["one@conformance"])
+    control.add_consumer("conformance.priority", reply=True, timeout=WAIT_S, destination=["one@conformance"])
     for r in sent:
-        r.get(timeout=DEADLINE_S)
+        r.get(timeout=WAIT_S)
     ran = bench.order(names)
     check(ran == sorted(names, key=lambda n: -names[n]), "order %r" % ran)
 
 
 def remote_control(bench):
     control = bench.app.control
-    pong = until("ping", lambda: control.ping(timeout=1, destination=["one@conformance"]))
+    pong = until(lambda: control.ping(timeout=1, destination=["one@conformance"]), "ping", WAIT_S)
     check(pong == [{"one@conformance": {"ok": "pong"}}], "ping %r" % pong)
-    queues = until("queues", lambda: control.inspect(timeout=2).active_queues())
+    queues = until(lambda: control.inspect(timeout=2).active_queues(), "queues", WAIT_S)
     check("conformance.priority" in [q["name"] for q in queues["one@conformance"]], "queues %r" % queues)
-    registered = until("tasks", lambda: control.inspect(timeout=2).registered())
+    registered = until(lambda: control.inspect(timeout=2).registered(), "tasks", WAIT_S)
     check("conformance_tasks.add" in registered["one@conformance"], "tasks %r" % registered)
 
 
 def revoke(bench):
     waits = bench.tasks.noted.apply_async(("revoked",), countdown=3600)
-    until("scheduled", lambda: any(t["request"]["id"] == waits.id for t in
-                                   (bench.app.control.inspect(timeout=1).scheduled() or {}).get("one@conformance", [])))
-    bench.app.control.revoke(waits.id, reply=True, timeout=DEADLINE_S, destination=["one@conformance"])
-    revoked = until("revoked", lambda: waits.id in (bench.app.control.inspect(timeout=1).revoked() or {}).get("one@conformance", []))
+    until(lambda: any(t["request"]["id"] == waits.id for t in
+                      (bench.app.control.inspect(timeout=1).scheduled() or {}).get("one@conformance", [])), "scheduled", WAIT_S)
+    bench.app.control.revoke(waits.id, reply=True, timeout=WAIT_S, destination=["one@conformance"])
+    revoked = until(lambda: waits.id in (bench.app.control.inspect(timeout=1).revoked() or {}).get("one@conformance", []), "revoked", WAIT_S)
     check(revoked and bench.times("revoked") == [], "it ran")
 
 
@@ -193,15 +164,15 @@ def the_brokers_retries(bench):
 def restart(bench):
     """What waits and what was delivered and not acknowledged is there after a restart, and the worker comes back by itself."""
     waits = bench.tasks.noted.apply_async(("restart.eta",), countdown=8)
-    until("scheduled", lambda: any(t["request"]["id"] == waits.id for t in
-                                   (bench.app.control.inspect(timeout=1).scheduled() or {}).get("one@conformance", []))
-          or bench.times("restart.eta"))   # a worker that answers late
+    until(lambda: any(t["request"]["id"] == waits.id for t in
+                      (bench.app.control.inspect(timeout=1).scheduled() or {}).get("one@conformance", []))
+          or bench.times("restart.eta"), "scheduled", WAIT_S)   # a worker that answers late
     status = bench.broker.stop()
     check(status == 0, "the broker's status %d" % status)
     bench.broker.start()
     bench.tasks.noted.apply_async(("restart.later",), retry=True)
-    until("the task sent after the restart", lambda: bench.times("restart.later"))
-    until("the task that waited over the restart", lambda: bench.times("restart.eta"))
+    until(lambda: bench.times("restart.later"), "the task sent after the restart", WAIT_S)
+    until(lambda: bench.times("restart.eta"), "the task that waited over the restart", WAIT_S)
 
 
 CHECKS = (
@@ -220,32 +191,42 @@ CHECKS = (
 )
 
 
-def main():
-    report = Report("celery")
+@contextlib.contextmanager
+def application(url):
+    """Imports the worker's module for the sending side, and afterwards closes the connections that Celery keeps."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AMQP_URL", url)
+        patch.setattr(sys, "path", APP_PATH + sys.path)
+        tasks = importlib.import_module("conformance_tasks")
     try:
-        import celery
-    except ImportError:
-        report.say("SKIP", "all", "python3-celery is not installed")
-        report.end()
-    with scratch() as folder, Broker(folder) as broker:
-        os.environ["AMQP_URL"], os.environ["LEDGER"] = broker.url, os.path.join(folder, "ledger")
-        sys.path.insert(0, os.path.join(HERE, "celery_app"))
-        import conformance_tasks as tasks
-        bench = Bench(broker, tasks.app, tasks, os.environ["LEDGER"])
+        yield tasks
+    finally:
+        del sys.modules["conformance_tasks"]
+        if results := tasks.app.backend.result_consumer._connection:
+            results.collect()
+        kombu.pools.reset()
+        tasks.app.close()
+
+
+@pytest.fixture(scope="module")
+def bench():
+    pytest.importorskip("celery")
+    with Broker() as broker, application(broker.url) as tasks:
+        bench = Bench(broker, tasks.app, tasks, os.path.join(broker.dir, "ledger"))
         with tasks.app.connection_for_write() as connection:
             bench.dead_queue(connection.channel())
-        worker = Worker(folder)
+        worker = Process(os.path.join(broker.dir, "worker.log"), {
+            "AMQP_URL": broker.url, "LEDGER": bench.ledger, "PYTHONPATH": os.pathsep.join(APP_PATH), "C_FORCE_ROOT": "1"})
+        # One process, so that the order of what it does is the order in which it was delivered.
+        worker.spawn([sys.executable, "-m", "celery", "-A", "conformance_tasks", "worker", "-c", "1", "-n", "one@conformance",
+                      "--without-mingle", "-l", "INFO"], cwd=broker.dir, start_new_session=True)
         try:
-            until("the worker", lambda: tasks.app.control.ping(timeout=0.5))
-            report.run(CHECKS, bench)
+            until(lambda: tasks.app.control.ping(timeout=0.5), "the worker", WAIT_S)
+            yield bench
         finally:
-            worker.end()
-        if report.failed:
-            with open(worker.log_path, errors="replace") as log:
-                print("-- Celery %s, the worker's log, its end:\n%s" % (celery.__version__, "".join(log.readlines()[-40:])),
-                      file=sys.stderr)
-            print("-- the broker's log, its end:\n" + broker.log_end(), file=sys.stderr)
-    report.end()
+            worker.end_group()
 
 
-main()
+@cases(CHECKS)
+def test(case, bench):
+    case(bench)

@@ -1,30 +1,31 @@
-#!/usr/bin/python3
 """Runs the frameworks' pages under docs/: each page's commands and code, exactly as written, with a real worker.
 
-Usage: framework_pages.py NAME, where NAME is a key of FRAMEWORKS or "commands". The latter runs the commands of the
-pages whose frameworks cannot be installed. It prints "PASS|FAIL NAME-page: check" for each check.
+Of the pages whose frameworks cannot be installed, only the commands are run.
+
+    tools/test conformance/framework_pages.py
+    tools/test conformance/framework_pages.py::test_celery
 """
+import contextlib
 import functools
 import json
-import os
-import signal
 import sys
 import textwrap
 import time
 import uuid
-from typing import Callable
+from typing import Any, Callable, Iterator
 
 import pika
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-from broker import Broker, scratch  # noqa: E402
-from examples import example, shell  # noqa: E402
-from framework_rig import WORKERS, Call, Rig  # noqa: E402
-from report import Report, check  # noqa: E402
+from examples import example, shell
+from framework_rig import WORKERS, Call, Rig
+from harness import Broker, cases, check, need, steps
+from sources import npm_packages
+
+pytestmark = pytest.mark.clients
 
 DELAYS_S = (0.5, 1, 2)  # Every page's rule has this schedule.
-Check = tuple[str, Callable[[], None]]
+Check = tuple[str, Callable[[Any], None]]
 
 
 def replaced(text: str, old: str, new: str) -> str:
@@ -49,6 +50,7 @@ class Framework:
     """The checks that every framework gets. They run in order, and each leaves the work queue empty."""
     page: str
     queue = "orders"
+    require: Callable[[], object] = staticmethod(lambda: None)  # Skips the case if the framework is missing.
 
     def __init__(self, rig: Rig) -> None:
         self.rig = rig
@@ -91,16 +93,18 @@ class Framework:
         check(name.encode() in body and (death["queue"], death["reason"]) == (self.queue, reason),
               f"the dead letter is {body!r} with {death}")
 
-    def checks(self) -> list[Check]:
+    @classmethod
+    def checks(cls) -> list[Check]:
         return [
-            ("the rule and the policy cover only the work queue of a running worker", self.set_rule),
-            ("retries are counted and never early, and the limit dead-letters", self.retries),
-            *self.own_checks(),
-            ("a killed worker's message is requeued at once and counted, and the worker can declare again", self.crash),
-            ("on a new queue of the type all, a killed worker's message waits", self.crash_with_type),
+            ("the rule and the policy cover only the work queue of a running worker", cls.set_rule),
+            ("retries are counted and never early, and the limit dead-letters", cls.retries),
+            *cls.own_checks(),
+            ("a killed worker's message is requeued at once and counted, and the worker can declare again", cls.crash),
+            ("on a new queue of the type all, a killed worker's message waits", cls.crash_with_type),
         ]
 
-    def own_checks(self) -> list[Check]:
+    @classmethod
+    def own_checks(cls) -> list[Check]:
         return []
 
     def set_rule(self) -> None:
@@ -140,7 +144,7 @@ class Framework:
         headers, _ = self.rig.take(self.queue)
         check(time.monotonic() - killed >= DELAYS_S[0], "the message came back early")
         check(headers["x-delivery-count"] == 1, f"the headers are {headers}")
-        self.rig.until("the retry is counted", lambda: self.scheduled() == 1)
+        self.rig.until(lambda: self.scheduled() == 1, "the retry is counted")
 
 
 class Pika(Framework):
@@ -157,6 +161,7 @@ class Pika(Framework):
 
 class Amqplib(Framework):
     page = "amqplib"
+    require = staticmethod(lambda: npm_packages("npm"))
 
     def start(self, with_type: bool = False) -> None:
         text = self.example("worker")
@@ -169,6 +174,7 @@ class Amqplib(Framework):
 
 class NestGolevelup(Framework):
     page = "nestjs"
+    require = staticmethod(lambda: npm_packages("npm"))
 
     def source(self) -> str:
         return self.program("nestjs_golevelup.js")
@@ -186,8 +192,9 @@ class NestGolevelup(Framework):
     def body(self, name: str) -> str:
         return json.dumps({"pattern": "order", "data": name})
 
-    def own_checks(self) -> list[Check]:
-        return [("a request that fails is not requeued", self.failed_request)]
+    @classmethod
+    def own_checks(cls) -> list[Check]:
+        return [("a request that fails is not requeued", cls.failed_request)]
 
     def request(self, queue: str) -> None:
         """Sends a request whose handler throws, and checks that it runs once."""
@@ -209,8 +216,9 @@ class NestMicroservice(NestGolevelup):
     def source(self, service: str = "") -> str:
         return replaced(self.program("nestjs_microservice.js"), "// EXAMPLES", service or self.example("service"))
 
-    def checks(self) -> list[Check]:
-        return [*super().checks(), ("with the default of noAck, a rule retries nothing", self.defaults)]
+    @classmethod
+    def checks(cls) -> list[Check]:
+        return [*super().checks(), ("with the default of noAck, a rule retries nothing", cls.defaults)]
 
     def failed_request(self) -> None:
         self.request(self.queue)
@@ -230,6 +238,7 @@ class NestMicroservice(NestGolevelup):
 class Celery(Framework):
     page = "celery"
     queue = "celery"
+    require = staticmethod(lambda: pytest.importorskip("celery"))
 
     def start(self, with_type: bool = False) -> None:
         setup = self.example("settings") + self.example("class") + "order_base = RequeueOnError\n"
@@ -254,12 +263,14 @@ class Celery(Framework):
         names = " ".join(self.rig.queues())
         check("celeryev." in names and ".celery.pidbox" in names, f"the worker has only the queues {names}")
 
-    def own_checks(self) -> list[Check]:
-        return [("a task whose process dies waits, other failures are dead letters, and nothing loops", self.settings)]
+    @classmethod
+    def own_checks(cls) -> list[Check]:
+        return [("a task whose process dies waits, other failures are dead letters, and nothing loops", cls.settings)]
 
-    def checks(self) -> list[Check]:
+    @classmethod
+    def checks(cls) -> list[Check]:
         return [*super().checks(),
-                ("with the defaults, a rule retries nothing, but it counts the returns of an ETA task", self.defaults)]
+                ("with the defaults, a rule retries nothing, but it counts the returns of an ETA task", cls.defaults)]
 
     def settings(self) -> None:
         scheduled = self.scheduled()
@@ -300,6 +311,7 @@ class Celery(Framework):
 class Symfony(Framework):
     page = "symfony"
     queue = "messages"
+    require = staticmethod(lambda: need("php", "/usr/share/php/Symfony/Bundle/FrameworkBundle/autoload.php"))
 
     def start(self, with_type: bool = False) -> None:
         settings = self.example("settings")
@@ -333,12 +345,14 @@ class Symfony(Framework):
         serialized = f'O:{len(envelope)}:"{envelope}":2:{{{stamps}{message}{order}}}'
         return serialized.replace("\\", "\\\\").replace('"', '\\"').replace("\0", "\\0")
 
-    def own_checks(self) -> list[Check]:
-        return [("unrecoverable and recoverable exceptions keep their meaning", self.marked_exceptions)]
+    @classmethod
+    def own_checks(cls) -> list[Check]:
+        return [("unrecoverable and recoverable exceptions keep their meaning", cls.marked_exceptions)]
 
-    def checks(self) -> list[Check]:
+    @classmethod
+    def checks(cls) -> list[Check]:
         return [*super().checks(),
-                ("with the stock transport, a rule retries nothing and each failure is a dead letter", self.defaults)]
+                ("with the stock transport, a rule retries nothing and each failure is a dead letter", cls.defaults)]
 
     def set_rule(self) -> None:
         """Follows the page's order: the old worker stops, the rule is set, and the changed worker starts."""
@@ -372,7 +386,8 @@ class Symfony(Framework):
         check(self.scheduled() == 0, "a retry was scheduled")
 
 
-def commands_of(rig: Rig, page: str, work_queue: str, *other_queues: str) -> None:
+def commands_of(names: tuple[str, ...], rig: Rig) -> None:
+    page, work_queue, *other_queues = names
     if page == "laravel":
         shell(rig.broker, example("laravel-type", FRAMEWORK_PAGES))
     else:
@@ -383,8 +398,8 @@ def commands_of(rig: Rig, page: str, work_queue: str, *other_queues: str) -> Non
     check_coverage(rig, page, {work_queue})
 
 
-def command_checks(rig: Rig) -> list[Check]:
-    return [(f"the commands for {names[0]} cover only its work queue", functools.partial(commands_of, rig, *names))
+def command_checks() -> list[Check]:
+    return [(f"the commands for {names[0]} cover only its work queue", functools.partial(commands_of, names))
             for names in (
                 ("laravel", "default", "default.delay.5000", "default.failed"),
                 ("spring", "orders", "orders.dlq", "spring.gen-MRBv9sqISkuCiPfOYfpo4g"),
@@ -393,26 +408,32 @@ def command_checks(rig: Rig) -> list[Check]:
 
 FRAMEWORK_PAGES = tuple(f"docs/{name}.md" for name in (
     "amqplib", "celery", "laravel", "masstransit", "nestjs", "pika", "spring-amqp", "symfony-messenger"))
-FRAMEWORKS = {"pika": Pika, "amqplib": Amqplib, "nestjs": NestMicroservice, "golevelup": NestGolevelup,
-              "celery": Celery, "symfony": Symfony}
 
 
-def main() -> None:
-    name = sys.argv[1]
-    report = Report(f"{name}-page")
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with scratch() as folder, Broker(folder) as broker:
-        rig = Rig(folder, broker)
-        try:
-            for step in command_checks(rig) if name == "commands" else FRAMEWORKS[name](rig).checks():
-                report.run([step])
-                if report.failed:  # The later checks build on this one.
-                    print(f"-- the worker's log, its end:\n{rig.log.read_text()[-3000:]}", file=sys.stderr)
-                    break
-        finally:
-            rig.kill_worker()
-    report.end()
+@pytest.fixture(scope="module")
+def framework(request: Any) -> Iterator[Framework]:
+    request.param.require()
+    with Broker() as broker, contextlib.closing(Rig(broker)) as rig:
+        yield request.param(rig)
 
 
-if __name__ == "__main__":
-    main()
+def steps_of(kind: type[Framework]) -> Any:
+    @steps(kind.checks())
+    @pytest.mark.parametrize("framework", [kind], ids=["page"], indirect=True)
+    def test(case: Any, framework: Framework) -> None:
+        case(framework)
+    return test
+
+
+test_celery = steps_of(Celery)
+test_symfony = steps_of(Symfony)
+test_nestjs = steps_of(NestMicroservice)
+test_golevelup = steps_of(NestGolevelup)
+test_amqplib = steps_of(Amqplib)
+test_pika = steps_of(Pika)
+
+
+@cases(command_checks())
+def test_commands(case: Any, broker: Broker) -> None:
+    with contextlib.closing(Rig(broker.start())) as rig:
+        case(rig)

@@ -1,21 +1,22 @@
-#!/usr/bin/python3
-"""The functional tests of RabbitMQ's Java client, from Debian's source package, with Debian's build of the client. Usage:
-java_client_suite.py AMQP_URL. See skips/java-client.txt for those that are left out."""
+"""The functional tests of RabbitMQ's Java client, from Debian's source package, with Debian's build of the client. See
+skips/java-client.txt for those that are left out.
+
+    tools/test conformance/java_client_suite.py
+"""
 import fnmatch
 import glob
 import os
 import re
-import subprocess
-import sys
 import urllib.parse
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-import sources  # noqa: E402
-from report import Skip, check, play, skip_list  # noqa: E402
+import pytest
+
+import sources
+from harness import check, need
+
+pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
 JARS = ["amqp-client", "junit4", "hamcrest-all", "mockito-core", "slf4j-api", "slf4j-nop", "hamcrest"]
-SUITE_S = 500
 PACKAGE = "com/rabbitmq/client/test/functional"
 # Not to be compiled here, or without tests of its own.
 NO_CLASSES = ("Metrics", "FunctionalTests", "ExchangeDeletePredeclared", "Nowait")
@@ -80,9 +81,7 @@ def give_it_time(root):
 def prepare(tree, folder):
     """Compiles the tests; their class names and the class path."""
     jars = ["/usr/share/java/%s.jar" % name for name in JARS]
-    missing = [jar for jar in jars if not os.path.exists(jar)]
-    if missing:
-        raise Skip("not installed: " + ", ".join(missing))
+    need(*jars)
     root = os.path.join(tree, "src", "test", "java")
     os.remove(os.path.join(root, PACKAGE, "Metrics.java"))
     port = 'setPort(Integer.getInteger("amqp.port"));'
@@ -105,7 +104,7 @@ def prepare(tree, folder):
     os.makedirs(out)
     path = ":".join([out] + jars)
     sources.run(["javac", "-nowarn", "-d", out, "-cp", path, "-sourcepath", root, *files,
-                 os.path.join(HERE, "java", "Lines.java")], 120)
+                 os.path.join(sources.HERE, "java", "Lines.java")], sources.BUILD_S)
     classes = []
     for path_of_class in files:
         with open(path_of_class) as file:
@@ -116,11 +115,11 @@ def prepare(tree, folder):
     return classes, path
 
 
-def suite(report, folder):
-    url = urllib.parse.urlparse(sys.argv[1])
+def test(report, folder, url):
+    url = urllib.parse.urlparse(url)
     classes, path = prepare(sources.unpack("java-client", folder), folder)
     left_out = {}
-    for pattern, reason in skip_list(os.path.join(HERE, "skips", "java-client.txt")):
+    for pattern, reason in sources.skip_list("java-client.txt"):
         name, _, method = pattern.partition(".")
         fits = fnmatch.filter(classes, name)
         check(fits, "%s fits no class" % pattern)
@@ -131,17 +130,12 @@ def suite(report, folder):
             left_out.update((c + "." + method, reason) for c in fits)
     command = ["java", "-Xmx256m", "-Damqp.port=%d" % url.port, "-cp", path, "Lines"]
     command += [PACKAGE.replace("/", ".") + "." + name for name in classes] + ["-"] + sorted(left_out)
-    done = subprocess.run(["timeout", "-k", "5", str(SUITE_S), *command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT)
+    status, output = sources.run_suite(report, command)
     for name, reason in left_out.items():
         report.say("SKIP", name, reason)
-    for line in done.stdout.decode(errors="replace").splitlines():
+    for line in output.splitlines():
         told = re.match(r"(PASS|FAIL|SKIP) (\S+)(?: -- (.*))?$", line)
         if told:
             report.say(told.group(1), told.group(2), told.group(3) or "")
-    if done.returncode != 0 or report.passed < 150:
-        report.say("FAIL", "the suite", "ended with %d after %d tests: %s"
-                   % (done.returncode, report.passed, done.stdout[-300:].decode(errors="replace")))
-
-
-play("java-client-suite", suite)
+    passed = report.count("PASS")
+    check(status == 0 and passed >= 150, "ended with %d after %d tests: %s" % (status, passed, output[-300:]))

@@ -1,32 +1,29 @@
-#!/usr/bin/python3
-"""kombu (Debian's) as its users have it, against a broker of this script's own. A line "PASS|FAIL|SKIP kombu: NAME" for each
-check. Nothing waits for a time: every wait is for an event, with a deadline.
+"""kombu (Debian's) as its users have it. Nothing waits for a time: every wait is for an event, with a deadline.
+
+    tools/test conformance/kombu_client.py
 """
-import os
+import contextlib
 import socket
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, scratch  # noqa: E402
-from report import Fail, Report, check  # noqa: E402
+import kombu
+import pytest
+from kombu.mixins import ConsumerMixin
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Fail, cases, check, free_port, until
+
+pytestmark = pytest.mark.clients
 
 
-def until(connection, what, holds):
-    deadline = time.monotonic() + DEADLINE_S
-    while not holds():
-        check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-        try:
+def drain_until(connection, holds, what):
+    def drain():
+        with contextlib.suppress(socket.timeout):
             connection.drain_events(timeout=0.2)
-        except socket.timeout:
-            pass
+    until(lambda: holds() or drain(), what, pause_s=0)
 
 
 def connect(broker, **more):
-    import kombu
     return kombu.Connection("pyamqp://guest:guest@127.0.0.1:%d//" % broker.amqp, **more)
 
 
@@ -47,7 +44,6 @@ def simple_queues(broker):
 
 
 def exchange_types(broker):
-    import kombu
     cases = {
         "direct": (("a", "a", 1), ("a", "b", 0)),
         "topic": (("t.*", "t.1", 1), ("t.*", "t.1.2", 0), ("t.#", "t.1.2", 1)),
@@ -71,7 +67,6 @@ def exchange_types(broker):
 
 
 def ttl_and_priority(broker):
-    import kombu
     with connect(broker, transport_options={"confirm_publish": True}) as connection:
         channel = connection.channel()
         producer = kombu.Producer(channel)
@@ -79,9 +74,7 @@ def ttl_and_priority(broker):
         producer.publish({}, routing_key="kombu.ttl", declare=[by_message], expiration=0.05)
         producer.publish({}, routing_key="kombu.ttl.queue", declare=[by_queue])
         for queue in (by_message, by_queue):
-            deadline = time.monotonic() + DEADLINE_S
-            while queue(channel).queue_declare(passive=True).message_count:
-                check(time.monotonic() < deadline, "%s did not expire" % queue.name)
+            until(lambda: not queue(channel).queue_declare(passive=True).message_count, "%s did not expire" % queue.name)
         queue = kombu.Queue("kombu.priority", max_priority=10)
         for priority in (6, 3, 9, 3):
             producer.publish({"p": priority}, routing_key=queue.name, declare=[queue], priority=priority)
@@ -90,8 +83,7 @@ def ttl_and_priority(broker):
 
 
 def failover(broker):
-    import kombu
-    nobody, = free_ports(1)
+    nobody = free_port()
     with kombu.Connection("pyamqp://127.0.0.1:%d;pyamqp://guest:guest@127.0.0.1:%d" % (nobody, broker.amqp)) as connection:
         connection.ensure_connection(max_retries=3, interval_start=0, interval_step=0.1)
         check(connection.connected, "not connected")
@@ -102,7 +94,6 @@ def failover(broker):
 
 
 def rejects_and_requeues(broker):
-    import kombu
     with connect(broker, transport_options={"confirm_publish": True}) as connection:
         channel = connection.channel()
         dead = kombu.Queue("kombu.dead")
@@ -123,7 +114,7 @@ def rejects_and_requeues(broker):
 
         with kombu.Consumer(channel, [work], callbacks=[refuse], prefetch_count=1), \
                 kombu.Consumer(channel, [dead], callbacks=[bury]):
-            until(connection, "the dead letter", lambda: graves)
+            drain_until(connection, lambda: graves, "the dead letter")
         check(graves[0]["reason"] == "delivery_limit" and [n for _, n in seen] == [0, 1, 2], "%r %r" % (graves, seen))
         gaps = [b - a for (a, _), (b, _) in zip(seen, seen[1:])]
         check(gaps[0] >= 0.1 and gaps[1] >= 0.2, "gaps %r" % gaps)
@@ -131,7 +122,6 @@ def rejects_and_requeues(broker):
 
 def a_prefetch_that_grows(broker):
     """What Celery does while it holds tasks for later: without it, it would stand still behind the first ones."""
-    import kombu
     with connect(broker, transport_options={"confirm_publish": True}) as connection:
         channel = connection.channel()
         queue = kombu.Queue("kombu.prefetch")
@@ -142,10 +132,10 @@ def a_prefetch_that_grows(broker):
         consumer = kombu.Consumer(channel, [queue], callbacks=[lambda body, message: held.append(message)])
         consumer.qos(prefetch_count=2, apply_global=not connection.qos_semantics_matches_spec)
         with consumer:
-            until(connection, "two", lambda: len(held) == 2)
+            drain_until(connection, lambda: len(held) == 2, "two")
             for more in (3, 4):
                 consumer.qos(prefetch_count=more, apply_global=not connection.qos_semantics_matches_spec)
-                until(connection, "one more", lambda: len(held) == more)
+                drain_until(connection, lambda: len(held) == more, "one more")
             check(queue(channel).queue_declare(passive=True).message_count == 1, "over the prefetch")
             for message in held:
                 message.ack()
@@ -153,8 +143,6 @@ def a_prefetch_that_grows(broker):
 
 def a_consumer_over_a_restart(broker):
     """ConsumerMixin: reconnects by itself and consumes again."""
-    import kombu
-    from kombu.mixins import ConsumerMixin
     queue = kombu.Queue("kombu.mixin", durable=True)
 
     class Consumer(ConsumerMixin):
@@ -166,6 +154,10 @@ def a_consumer_over_a_restart(broker):
         def get_consumers(self, Consumer, channel):
             return [Consumer([queue], callbacks=[self.on_message], prefetch_count=1)]
 
+        def on_connection_error(self, *_):
+            if self.should_stop:   # The case has failed while the broker was down.
+                raise SystemExit
+
         def on_message(self, body, message):
             self.seen.append((body, message.delivery_info["redelivered"]))
             if len(self.seen) > 1:   # the first one is never acknowledged
@@ -176,24 +168,23 @@ def a_consumer_over_a_restart(broker):
     thread.start()
 
     def wait(what, count):
-        deadline = time.monotonic() + DEADLINE_S
-        while len(consumer.seen) < count:
-            check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-            time.sleep(0.02)
+        until(lambda: len(consumer.seen) >= count, what)
 
     def publish(body):
         with connect(broker, transport_options={"confirm_publish": True}) as connection:
             kombu.Producer(connection.channel()).publish(body, routing_key=queue.name, declare=[queue], delivery_mode=2)
 
-    publish("one")
-    wait("the first delivery", 1)
-    check(broker.stop() == 0, "no clean stop")
-    broker.start()
-    wait("the redelivery", 2)
-    publish("two")
-    wait("a delivery after", 3)
-    consumer.should_stop = True
-    thread.join(DEADLINE_S)
+    try:
+        publish("one")
+        wait("the first delivery", 1)
+        check(broker.stop() == 0, "no clean stop")
+        broker.start()
+        wait("the redelivery", 2)
+        publish("two")
+        wait("a delivery after", 3)
+    finally:
+        consumer.should_stop = True
+        thread.join(DEADLINE_S)
     check(consumer.seen == [("one", False), ("one", True), ("two", False)], "seen %r" % consumer.seen)
 
 
@@ -208,18 +199,6 @@ CHECKS = (
 )
 
 
-def main():
-    report = Report("kombu")
-    try:
-        import kombu  # noqa: F401
-    except ImportError:
-        report.say("SKIP", "all", "python3-kombu is not installed")
-        report.end()
-    with scratch() as folder, Broker(folder) as broker:
-        report.run(CHECKS, broker)
-        if report.failed:
-            print("-- the broker's log, its end:\n" + broker.log_end(), file=sys.stderr)
-    report.end()
-
-
-main()
+@cases(CHECKS)
+def test(case, broker):
+    case(broker.start())

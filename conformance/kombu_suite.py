@@ -1,22 +1,22 @@
-#!/usr/bin/python3
-"""kombu's own integration tests over py-amqp. Usage: kombu_suite.py AMQP_URL. See skips/kombu.txt for those that are left
-out. (Where Debian's mirror does not have its source package, kombu_client.py is what speaks for it.)"""
-import os
-import sys
+"""kombu's own integration tests over py-amqp. See skips/kombu.txt for those that are left out.
+
+    tools/test conformance/kombu_suite.py
+"""
 import urllib.parse
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-import pytest_suite  # noqa: E402
-import sources  # noqa: E402
-from report import play  # noqa: E402
+import pytest
+
+import pytest_suite
+import sources
+from harness import free_port
+
+pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
 
-def suite(report, folder):
-    url = urllib.parse.urlparse(sys.argv[1])
+def test(report, folder, url):
+    url = urllib.parse.urlparse(url)
     tree = sources.unpack("kombu", folder)
-    pytest_suite.run(report, tree, ["t/integration/test_py_amqp.py"], os.path.join(HERE, "skips", "kombu.txt"), 300,
+    # Another case may have port 12345, but the tests expect a refusal there.
+    sources.edit(tree, [(":12345", ":%d" % free_port())], "t/integration/test_py_amqp.py")
+    pytest_suite.run(report, tree, ["t/integration/test_py_amqp.py"], "kombu.txt",
                      {"RABBITMQ_HOST": url.hostname, "RABBITMQ_5672_TCP": str(url.port)})
-
-
-play("kombu-suite", suite)

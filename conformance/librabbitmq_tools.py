@@ -1,36 +1,30 @@
-#!/usr/bin/python3
-"""TarryMQ with librabbitmq's command-line tools (Debian's amqp-tools). Usage: librabbitmq_tools.py AMQP_URL.
+"""TarryMQ with librabbitmq's command-line tools (Debian's amqp-tools).
 
-What the tools can't do (declare with arguments, delete what a check has made) is done with pika. A line
-"PASS|FAIL librabbitmq: name" for each check. Every wait has a deadline.
+What the tools can't do (declare with arguments, delete what a check has made) is done with pika.
+
+    tools/test conformance/librabbitmq_tools.py
 """
+import functools
 import subprocess
-import sys
 
 import pika
+import pytest
 
-URL = sys.argv[1]
-DEADLINE_S = 60
+from harness import DEADLINE_S, cases, check, need, until
 
-
-class Fail(Exception):
-    pass
+pytestmark = pytest.mark.clients
 
 
-def check(condition, why):
-    if not condition:
-        raise Fail(why)
-
-
-def tool(name, *arguments, stdin=b"", expect=0):
-    done = subprocess.run([name, "--url", URL, *arguments], input=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+def run_tool(url, name, *arguments, stdin=b"", expect=0):
+    need(name)
+    done = subprocess.run([name, "--url", url, *arguments], input=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                           timeout=DEADLINE_S)
     if expect is not None:
         check(done.returncode == expect, "%s ended with %d: %s" % (name, done.returncode, done.stderr.decode()[:200]))
     return done
 
 
-def publish_and_get(channel, queue):
+def publish_and_get(tool, channel, queue):
     tool("amqp-declare-queue", "-d", "-q", queue)
     tool("amqp-publish", "-r", queue, "-p", "-C", "text/plain", "-H", "kind: test", "-b", "hello")
     got = tool("amqp-get", "-q", queue)
@@ -39,7 +33,7 @@ def publish_and_get(channel, queue):
     tool("amqp-get", "-q", queue, expect=2)
 
 
-def publish_lines_and_consume(channel, queue):
+def publish_lines_and_consume(tool, channel, queue):
     channel.queue_declare(queue, durable=True)
     lines = b"".join(b"line %d\n" % i for i in range(50))
     tool("amqp-publish", "-r", queue, "-l", stdin=lines)
@@ -49,7 +43,7 @@ def publish_lines_and_consume(channel, queue):
     check(left == 0, "%d messages were not acknowledged" % left)
 
 
-def one_mebibyte(channel, queue):
+def one_mebibyte(tool, channel, queue):
     channel.queue_declare(queue, durable=True)
     body = bytes((i * 31 + (i >> 8)) & 0xFF for i in range(1 << 20))
     tool("amqp-publish", "-r", queue, "-p", stdin=body)
@@ -57,7 +51,7 @@ def one_mebibyte(channel, queue):
     check(got.stdout == body, "the body has changed (%d bytes)" % len(got.stdout))
 
 
-def failing_command_ends_in_the_dead_letter(channel, queue):
+def failing_command_ends_in_the_dead_letter(tool, channel, queue):
     """The tool leaves a delivery unacknowledged when its command fails; its connection ends: redelivered at once,
     counted, and over the limit a dead letter."""
     dead = queue + ".dead"
@@ -71,18 +65,14 @@ def failing_command_ends_in_the_dead_letter(channel, queue):
             tool("amqp-consume", "-q", queue, "-c", "1", "false", expect=None)
         found = []
         channel.basic_consume(dead, lambda _, m, p, body: found.append((p, body)), auto_ack=True)
-        for _ in range(DEADLINE_S * 5):
-            if found:
-                break
-            channel.connection.process_data_events(time_limit=0.2)
-        check(found, "no dead letter")
+        until(lambda: channel.connection.process_data_events(time_limit=0.2) or found, "no dead letter", pause_s=0)
         death = found[0][0].headers["x-death"][0]
         check(found[0][1] == b"poison" and death["reason"] == "delivery_limit", "x-death %r" % death)
     finally:
         channel.queue_delete(dead)
 
 
-def unknown_queue_is_an_error(channel, queue):
+def unknown_queue_is_an_error(tool, channel, queue):
     done = tool("amqp-get", "-q", queue + ".missing", expect=None)
     check(done.returncode not in (0, 2), "status %d" % done.returncode)
     check(b"404" in done.stderr or b"NOT_FOUND" in done.stderr, "said %r" % done.stderr[:200])
@@ -97,23 +87,11 @@ CHECKS = (
 )
 
 
-def main():
-    failed = 0
-    connection = pika.BlockingConnection(pika.URLParameters(URL))
-    for number, (name, run) in enumerate(CHECKS):
-        channel = connection.channel()
-        queue = "conformance.librabbitmq.%d" % number
+@cases(CHECKS)
+def test(case, url):
+    queue = "conformance.librabbitmq." + case.__name__
+    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
         try:
-            run(channel, queue)
-            print("PASS librabbitmq: %s" % name, flush=True)
-        except Exception as error:  # whatever it is, it is this check's verdict
-            failed += 1
-            print("FAIL librabbitmq: %s: %s %s" % (name, type(error).__name__, error), flush=True)
-        if connection.is_closed:
-            connection = pika.BlockingConnection(pika.URLParameters(URL))
-        connection.channel().queue_delete(queue)
-    connection.close()
-    return 1 if failed else 0
-
-
-sys.exit(main())
+            case(functools.partial(run_tool, url), connection.channel(), queue)
+        finally:
+            connection.channel().queue_delete(queue)

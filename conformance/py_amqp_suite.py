@@ -1,17 +1,19 @@
-#!/usr/bin/python3
 """py-amqp's own integration tests, each of them plain and over TLS, against a broker of this script's own. See
-skips/py-amqp.txt for those that are left out."""
+skips/py-amqp.txt for those that are left out.
+
+    tools/test conformance/py_amqp_suite.py
+"""
 import os
 import shutil
-import sys
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-import pytest_suite  # noqa: E402
-import sources  # noqa: E402
-from broker import Broker, free_ports, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from report import play  # noqa: E402
+import pytest
+
+import pytest_suite
+import sources
+from harness import free_port
+from harness.certificates import Authority
+
+pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
 
 def put_certificates(authority, tree):
@@ -26,18 +28,14 @@ def put_certificates(authority, tree):
             out.write("-----BEGIN CERTIFICATE-----\nbroken\n-----END CERTIFICATE-----\n")
 
 
-def suite(report, folder):
+def test(report, folder, broker):
     tree = sources.unpack("py-amqp", folder)
-    amqps = free_ports(1)[0]
-    with scratch() as home:
-        authority = Authority(home)
-        cert, key = authority.sign("server", "server", "DNS:localhost,IP:127.0.0.1")
-        put_certificates(authority, tree)
-        with Broker(home, "--amqps-port", str(amqps), "--tls-cert", cert, "--tls-key", key, "--tls-ca", authority.cert,
-                    "--tls-verify", "peer") as broker:
-            pytest_suite.run(report, tree, ["t/integration"], os.path.join(HERE, "skips", "py-amqp.txt"), 300,
-                             {"RABBITMQ_HOST": "127.0.0.1", "RABBITMQ_5672_TCP": str(broker.amqp),
-                              "RABBITMQ_5671_TCP": str(amqps)})
-
-
-play("py-amqp-suite", suite)
+    amqps = free_port()
+    authority = Authority(broker.dir)
+    cert, key = authority.sign("server", "server", "DNS:localhost,IP:127.0.0.1")
+    put_certificates(authority, tree)
+    broker.flags += ["--amqps-port", str(amqps), "--tls-cert", cert, "--tls-key", key, "--tls-ca", authority.cert,
+                     "--tls-verify", "peer"]
+    broker.start()
+    pytest_suite.run(report, tree, ["t/integration"], "py-amqp.txt",
+                     {"RABBITMQ_HOST": "127.0.0.1", "RABBITMQ_5672_TCP": str(broker.amqp), "RABBITMQ_5671_TCP": str(amqps)})

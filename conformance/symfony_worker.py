@@ -1,68 +1,42 @@
-#!/usr/bin/python3
-"""A real worker of Symfony Messenger (Debian's) against a broker of this script's own. A line "PASS|FAIL|SKIP symfony: NAME"
-for each check.
+"""A real worker of Symfony Messenger (Debian's) against a broker of this script's own.
 
 Symfony builds a queue for each delay, with a TTL, that dead-letters back and expires itself soon after. Nothing waits
 for a time: every wait is for an event, with a deadline; delays are lower bounds.
+
+    tools/test conformance/symfony_worker.py
 """
 import os
-import shutil
-import signal
 import subprocess
-import sys
 import time
 
 import pika
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check, one_line  # noqa: E402
+from harness import ROOT, Process, cases, check, need, until
 
-DEADLINE_S = 120
+pytestmark = pytest.mark.clients
+
+WAIT_S = 120
 RETRY_DELAYS_S = (0.2, 0.4, 0.8)   # of the strategy in symfony/app.php
-APP = os.path.join(HERE, "symfony", "app.php")
-
-
-def until(what, holds):
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
-        found = holds()
-        if found:
-            return found
-        check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-        time.sleep(0.05)
-
-
-class Worker:
-    def __init__(self, folder):
-        self.log_path = os.path.join(folder, "worker.log")
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(["php", APP, "messenger:consume", "async", "plain", "--sleep=0.05"],
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def end(self):
-        if self.process.poll() is None:
-            self.process.kill()
-        self.process.wait()
-
-    def log_end(self):
-        with open(self.log_path, errors="replace") as log:
-            return "".join(log.readlines()[-30:])
+APP = os.path.join(ROOT, "conformance", "symfony", "app.php")
 
 
 class Bench:
-    def __init__(self, folder, broker):
-        self.folder, self.broker = folder, broker
-        self.ledger = os.environ["LEDGER"] = os.path.join(folder, "ledger")
-        os.environ["AMQP_DSN"] = "amqp://guest:guest@127.0.0.1:%d/%%2f" % broker.amqp
+    def __init__(self, broker):
+        self.broker = broker
+        self.ledger = os.path.join(broker.dir, "ledger")
+        self.environment = {"LEDGER": self.ledger, "AMQP_DSN": "amqp://guest:guest@127.0.0.1:%d/%%2f" % broker.amqp}
+        self.worker = Process(os.path.join(broker.dir, "worker.log"), self.environment)
         self.app("setup")
-        self.worker = Worker(folder)
+        self.start_worker()
+
+    def start_worker(self):
+        self.worker.spawn(["php", APP, "messenger:consume", "async", "plain", "--sleep=0.05"])
 
     def app(self, *arguments):
         done = subprocess.run(["php", APP, *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=DEADLINE_S)
-        check(done.returncode == 0, "app.php %s: %s" % (arguments[0], one_line(done.stdout.decode(errors="replace"))))
+                              stderr=subprocess.STDOUT, timeout=WAIT_S, env={**os.environ, **self.environment})
+        check(done.returncode == 0, "app.php %s: %s" % (arguments[0], done.stdout.decode(errors="replace")))
 
     def send(self, transport, name, failures=0, delay_ms=0):
         """When it was sent, at the earliest."""
@@ -84,7 +58,7 @@ class Bench:
         connection = pika.BlockingConnection(pika.URLParameters(self.broker.url))
         try:
             channel = connection.channel()
-            return until("a message in " + queue, lambda: (lambda got: got if got[0] else None)(channel.basic_get(queue, auto_ack=True)))
+            return until(lambda: (lambda got: got if got[0] else None)(channel.basic_get(queue, auto_ack=True)), "a message in " + queue, WAIT_S)
         finally:
             connection.close()
 
@@ -92,13 +66,13 @@ class Bench:
 def handled(bench):
     for n in range(5):
         bench.send("async", "plain.%d" % n)
-    until("five messages", lambda: all(bench.runs("plain.%d" % n) for n in range(5)))
+    until(lambda: all(bench.runs("plain.%d" % n) for n in range(5)), "five messages", WAIT_S)
     check(all(len(bench.runs("plain.%d" % n)) == 1 for n in range(5)), "one came twice")
 
 
 def every_round(bench):
     bench.send("async", "flaky", failures=3)
-    runs = until("four rounds", lambda: (lambda r: r if len(r) == 4 else None)(bench.runs("flaky")))
+    runs = until(lambda: (lambda r: r if len(r) == 4 else None)(bench.runs("flaky")), "four rounds", WAIT_S)
     check([retry for retry, _ in runs] == [0, 1, 2, 3], "retries %r" % runs)
     gaps = [b - a for (_, a), (_, b) in zip(runs, runs[1:])]
     check(all(gap >= delay for gap, delay in zip(gaps, RETRY_DELAYS_S)), "gaps %r" % gaps)
@@ -114,8 +88,8 @@ def failure_transport(bench):
 def two_delays(bench):
     slow = bench.send("async", "slow", delay_ms=3000)
     fast = bench.send("async", "fast", delay_ms=500)
-    until("the fast one", lambda: bench.runs("fast"))
-    until("the slow one", lambda: bench.runs("slow"))
+    until(lambda: bench.runs("fast"), "the fast one", WAIT_S)
+    until(lambda: bench.runs("slow"), "the slow one", WAIT_S)
     check(bench.runs("fast")[0][1] - fast >= 0.5 and bench.runs("slow")[0][1] - slow >= 3, "too early")
     check(len(bench.runs("fast")) == 1 and len(bench.runs("slow")) == 1, "one came twice")
 
@@ -131,15 +105,17 @@ def rejected(bench):
 
 def restart(bench):
     """A worker ends when its connection is lost, and its supervisor starts another: here that is us."""
+    bench.send("async", "before")
+    until(lambda: bench.runs("before"), "the worker is connected", WAIT_S)
     began = bench.send("async", "waits", delay_ms=4000)
     check(bench.broker.stop() == 0, "no clean stop")
     bench.broker.start()
-    until("the worker's end", lambda: bench.worker.process.poll() is not None)
-    bench.worker = Worker(bench.folder)
-    until("what waited over the restart", lambda: bench.runs("waits"))
+    until(lambda: not bench.worker.running(), "the worker's end", WAIT_S)
+    bench.start_worker()
+    until(lambda: bench.runs("waits"), "what waited over the restart", WAIT_S)
     check(bench.runs("waits")[0][1] - began >= 4, "too early")
     bench.send("async", "after", failures=1)
-    until("a retry after the restart", lambda: len(bench.runs("after")) == 2)
+    until(lambda: len(bench.runs("after")) == 2, "a retry after the restart", WAIT_S)
 
 
 CHECKS = (
@@ -152,26 +128,11 @@ CHECKS = (
 )
 
 
-def main():
-    report = Report("symfony")
-    missing = [what for what, there in (
-        ("php-cli", shutil.which("php")),
-        ("php-symfony-amqp-messenger", os.path.exists("/usr/share/php/Symfony/Component/Messenger/Bridge/Amqp/autoload.php")),
-    ) if not there]
-    if missing:
-        report.say("SKIP", "all", "not installed: " + ", ".join(missing))
-        report.end()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with scratch() as folder, Broker(folder) as broker:
-        bench = Bench(folder, broker)
-        try:
-            report.run(CHECKS, bench)
-        finally:
-            bench.worker.end()
-        if report.failed:
-            print("-- the worker's log, its end:\n%s\n-- the broker's log, its end:\n%s"
-                  % (bench.worker.log_end(), broker.log_end()), file=sys.stderr)
-    report.end()
-
-
-main()
+@cases(CHECKS)
+def test(case, broker):
+    need("php", "/usr/share/php/Symfony/Component/Messenger/Bridge/Amqp/autoload.php")
+    bench = Bench(broker.start())
+    try:
+        case(bench)
+    finally:
+        bench.worker.end()

@@ -1,15 +1,12 @@
 """Tasks of celery_worker.py. What they did goes to the file $LEDGER, a line "NAME TIME" each time."""
 import os
 import signal
-import sys
 import time
 
 from celery import Celery
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "workers"))
-from pool_acceptance import MarkingRequest, wait_until_accepted  # noqa: E402
+from pool_acceptance import MarkingRequest, wait_until_accepted
 
 app = Celery("conformance", broker=os.environ["AMQP_URL"], backend="rpc://")
 dead = Exchange("conformance.dead", "fanout", durable=True)

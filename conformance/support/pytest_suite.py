@@ -1,33 +1,31 @@
 """Runs a suite that is written for pytest, and tells each of its tests to a Report."""
+import json
 import os
-import subprocess
+import sys
 import xml.etree.ElementTree
+from pathlib import Path
 
-from report import Skip, one_line
+import sources
+from harness import check
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def run(report, tree, tests, skips, seconds, environment=None, python_path=()):
-    """`tests`: paths below `tree`; `skips`: the skip list's file. Debian's python3 and pytest."""
-    try:
-        subprocess.run(["/usr/bin/python3", "-c", "import pytest"], check=True, stderr=subprocess.DEVNULL)
-    except (OSError, subprocess.CalledProcessError):
-        raise Skip("python3-pytest is not installed")
+def run(report, tree, tests, skips, environment=None, python_path=()):
+    """`tests`: paths below `tree`, which is in the report's folder; `skips`: the name of the skip list."""
+    # A suite without settings of its own finds these empty ones before ours, wherever the temporary folder is.
+    Path(report.folder, "pytest.ini").write_text("[pytest]\n")
     result = os.path.join(tree, "result.xml")
-    path = os.pathsep.join([tree, HERE, *python_path])
-    done = subprocess.run(
-        ["timeout", "-k", "5", str(seconds), "/usr/bin/python3", "-m", "pytest", "-q", "--no-header", "--tb=short",
-         "-p", "no:cacheprovider", "-p", "pytest_skips", "--junitxml", result, "-W", "ignore", *tests],
-        cwd=tree, env=dict(os.environ, PYTHONPATH=path, SKIP_LIST=skips, **(environment or {})),
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    output = done.stdout.decode(errors="replace")
-    try:
-        cases = xml.etree.ElementTree.parse(result).getroot().iter("testcase")
-    except (OSError, xml.etree.ElementTree.ParseError):
-        report.say("FAIL", "the suite", "ended with %d: %s" % (done.returncode, one_line(output[-600:], 600)))
-        return
-    for case in cases:
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    status, output = sources.run_suite(
+        report, [sys.executable, "-m", "pytest", "-q", "--no-header", "--tb=short", "--rootdir", tree, "--confcutdir", tree,
+                 "-p", "no:cacheprovider", "-p", "no:xdist", "-p", "no:timeout", "-p", "pytest_skips",
+                 "--junitxml", result, "-W", "ignore", *tests],
+        cwd=tree, env=dict(inherited, PYTHONPATH=os.pathsep.join([tree, HERE, *python_path]),
+                           SKIP_LIST=json.dumps(sources.skip_list(skips)), **(environment or {})))
+    ending = "ended with %d: %s" % (status, output[-600:])
+    check(os.path.exists(result), ending)
+    for case in xml.etree.ElementTree.parse(result).getroot().iter("testcase"):
         name = "%s.%s" % (case.get("classname").rpartition(".")[2], case.get("name"))
         bad = case.find("failure") if case.find("failure") is not None else case.find("error")
         skipped = case.find("skipped")
@@ -37,5 +35,4 @@ def run(report, tree, tests, skips, seconds, environment=None, python_path=()):
             report.say("SKIP", name, skipped.get("message"))
         else:
             report.say("PASS", name)
-    if done.returncode != 0 and report.failed == 0:
-        report.say("FAIL", "the suite", "ended with %d: %s" % (done.returncode, one_line(output[-600:], 600)))
+    check(status == 0 or report.count("FAIL"), ending)

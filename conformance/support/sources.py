@@ -9,16 +9,18 @@ import shutil
 import subprocess
 import tarfile
 
-from broker import ROOT
-from report import Skip, one_line
+import pytest
 
+from harness import ROOT, Process, check, free_ports, need, skip
+
+HERE = os.path.join(ROOT, "conformance")
 KEPT = os.path.join(ROOT, "build", "conformance")
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 # What: (source package, version, release of Debian that has it, folder in the archive). The versions are pinned here.
 SOURCES = {
     "pika": ("python-pika", "1.3.2-1", "trixie", "pika-1.3.2"),
     "py-amqp": ("python-amqp", "5.3.1-2", "trixie", "amqp-5.3.1"),
-    "kombu": ("kombu", "5.2.4-1", "bookworm", "kombu-5.2.4"),
+    "kombu": ("kombu", "5.5.3-1", "trixie", "kombu-5.5.3"),
     "java-client": ("rabbitmq-java-client", "5.0.0-1.1", "bookworm", "rabbitmq-java-client-5.0.0"),
     "bunny": ("ruby-bunny", "2.23.0-1", "trixie", "ruby-amqp-bunny-*"),
     "anyevent-rabbitmq": ("libanyevent-rabbitmq-perl", "1.22~dfsg-1", "bookworm", "AnyEvent-RabbitMQ-1.22"),
@@ -26,23 +28,66 @@ SOURCES = {
     "php-amqp": ("php-amqp", "1.11.0-5", "bookworm", "amqp-1.11.0"),
     "librabbitmq": ("librabbitmq", "0.11.0-1+deb12u2", "bookworm", "rabbitmq-c-0.11.0"),
 }
+# The limits for compiling and for running a suite, and for the whole case. They allow for a busy machine.
+BUILD_S, SUITE_S = 900, 1800
+TIME_LIMIT = pytest.mark.timeout(3600)
 
 
 def run(arguments, seconds, **more):
-    """Its output; Skip if it does not come to a good end."""
+    """Returns its output, and skips the case if it does not succeed."""
     try:
         done = subprocess.run(arguments, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               timeout=seconds, **more)
     except FileNotFoundError:
-        raise Skip("%s is not there" % arguments[0])
+        skip("%s is not there" % arguments[0])
     except subprocess.TimeoutExpired:
-        raise Skip("%s: nothing within %d s" % (" ".join(arguments[:2]), seconds))
+        skip("%s: nothing within %d s" % (" ".join(arguments[:2]), seconds))
     text = done.stdout.decode(errors="replace")
     if done.returncode != 0:
         errors = [line for line in text.splitlines() if line.startswith("E:")] or text.splitlines()[-3:]
         errors = re.sub(r"\[IP[^]]*\]", "", " ".join(errors))
-        raise Skip("%s failed: %s" % (" ".join(arguments[:2]), one_line(errors)))
+        skip("%s failed: %s" % (" ".join(arguments[:2]), " ".join(errors.split())[:400]))
     return text
+
+
+def run_suite(report, command, **popen):
+    """Returns the exit status and the output. Nothing that the suite has started outlives it."""
+    suite = Process(os.path.join(report.folder, "suite.log"))
+    earlier = os.path.getsize(suite.log_path) if suite.log() else 0
+    suite.spawn(command, start_new_session=True, **popen)
+    try:
+        return suite.wait(SUITE_S), suite.log(earlier)
+    finally:
+        suite.end_group()
+
+
+def skip_list(path):
+    """[(pattern, reason)] of a file in skips/ with lines "PATTERN -- REASON"; "#" begins a comment."""
+    entries = []
+    with open(os.path.join(HERE, "skips", path)) as file:
+        for number, line in enumerate(file, 1):
+            if line.strip() and not line.startswith("#"):
+                pattern, dash, reason = line.strip().partition(" -- ")
+                check(dash and reason, "%s:%d: no reason" % (path, number))
+                entries.append((pattern.strip(), reason))
+    return entries
+
+
+def npm_packages(name):
+    """Returns this folder of conformance/, with the packages of its lock file. Skips the case if they can't be had."""
+    need("node")
+    folder = os.path.join(HERE, name)
+    pinned, installed = (os.path.join(folder, file) for file in ("package-lock.json", "node_modules/.package-lock.json"))
+    with open(pinned) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(installed) or os.path.getmtime(pinned) > os.path.getmtime(installed):
+            run(["npm", "ci", "--ignore-scripts"], 300, cwd=folder)
+    return folder
+
+
+def with_ports(count):
+    """Returns an environment in which ports.js has this many ports to give out."""
+    return dict(os.environ, TARRY_TEST_PORTS=" ".join(map(str, free_ports(count))))
 
 
 def mirror():
@@ -52,7 +97,7 @@ def mirror():
         words = line.split()
         if words[:2] == ["bookworm", "main"] and len(words) == 3:
             return words[2]
-    raise Skip("apt has no Debian 12 to take source packages from")
+    skip("apt has no Debian 12 to take source packages from")
 
 
 def apt_environment():
@@ -83,7 +128,7 @@ def apt_environment():
 
 
 def unpack(what, into):
-    """Puts the tree of SOURCES[what] below the folder `into`; its path. Skip if it can't be had."""
+    """Puts the tree of SOURCES[what] below the folder `into`; its path. Skips the case if it can't be had."""
     package, version, release, folder = SOURCES[what]
     archive = os.path.join(KEPT, "sources", "%s-%s.tar.gz" % (package, version))
     os.makedirs(os.path.dirname(archive), exist_ok=True)
@@ -98,17 +143,17 @@ def unpack(what, into):
             try:
                 run(["apt-get", "-q", "source", "--download-only", "--tar-only", "%s=%s" % (package, version)], 120,
                     env=environment, cwd=box)
-            except Skip as reason:   # of several archives the one that is wanted may have come all the same
+            except pytest.skip.Exception as reason:   # of several archives the one that is wanted may have come all the same
                 said = str(reason)
             tars = [name for name in os.listdir(box) if ".orig.tar." in name]
             if len(tars) != 1:
-                raise Skip("%s %s: no archive: %s" % (package, version, said))
+                skip("%s %s: no archive: %s" % (package, version, said))
             os.replace(os.path.join(box, tars[0]), archive)
     with tarfile.open(archive) as tar:
         tar.extractall(into)
     trees = glob.glob(os.path.join(into, folder))
     if len(trees) != 1:
-        raise Skip("the source package %s %s has no folder %s" % (package, version, folder))
+        skip("the source package %s %s has no folder %s" % (package, version, folder))
     return trees[0]
 
 
