@@ -1,24 +1,33 @@
 #!/usr/bin/python3
 """Publishes one message with pika, rejects it until it reaches the delivery limit, and shows the dead letter.
 
-Usage: demo.py AMQP_PORT [HOST]
+It starts a temporary broker for that. tools/run --demo calls it.
+
+    tools/demo.py BROKER [FLAGS FOR THE BROKER...]
 """
+import os
+import signal
+import subprocess
 import sys
+import tempfile
 import time
 
 import pika
 
+# The package harness needs pytest, which the demo does without.
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "tests", "harness"))
+from ports import free_ports  # noqa: E402
+
 LIMIT, MIN_MS, MULTIPLIER, MAX_MS = 5, 200, 2, 3000
-DEADLINE_S = 40
+DEADLINE_S, HANG_S, STOP_S = 40, 120, 20
 
 
-def planned_ms(attempt):
+def planned_ms(attempt: int) -> int:
     return min(MIN_MS * MULTIPLIER ** (attempt - 1), MAX_MS)
 
 
-def main():
-    host = sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1"
-    connection = pika.BlockingConnection(pika.ConnectionParameters(host, int(sys.argv[1])))
+def show_retries(port: int) -> int:
+    connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port))
     channel = connection.channel()
     channel.confirm_delivery()
     channel.queue_declare("failed-messages", durable=True)
@@ -79,6 +88,33 @@ def main():
     well = attempt == LIMIT + 1 and not early and not wrong and death["reason"] == "delivery_limit"
     print("\n%s: %d deliveries, %d early, reason %s" % ("done" if well else "WRONG", attempt, early, death["reason"]))
     return 0 if well else 1
+
+
+def main() -> int:
+    if len(sys.argv) < 2:
+        print(__doc__, file=sys.stderr)
+        return 2
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"The demo did not end within {HANG_S} s."))
+    signal.alarm(HANG_S)
+    amqp, http = free_ports(2)
+    with tempfile.TemporaryDirectory() as data, tempfile.TemporaryFile("w+", errors="replace") as log:
+        broker = subprocess.Popen(["setpriv", "--pdeathsig", "TERM", sys.argv[1], "--data-dir", data,
+                                   "--amqp-port", str(amqp), "--http-port", str(http), *sys.argv[2:]],
+                                  stdout=subprocess.PIPE, stderr=log, start_new_session=True)
+        try:
+            status = show_retries(amqp) if broker.stdout and b" ready: " in broker.stdout.readline() else 1
+        finally:
+            broker.terminate()
+            try:
+                broker.wait(STOP_S)
+            except subprocess.TimeoutExpired:
+                broker.kill()
+            if broker.wait() != 0:
+                status = 1
+                log.seek(0)
+                sys.stderr.write(log.read())
+    return status
 
 
 sys.exit(main())

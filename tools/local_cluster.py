@@ -144,6 +144,8 @@ class LocalCluster:
             print(f"  {node.name}   amqp://guest:guest@{HOST}:{amqp}/   http://{HOST}:{api}/   pid {node.process.pid}")
         pid = next(server.process.pid for server in self.servers if server.name == leader)
         ctl = os.path.relpath(Path(self.broker).with_name("tarrymqctl"))
+        if not os.path.exists(ctl):
+            print("\ntarrymqctl is still being built. A line will say when it is ready.")
         print(f"""
 The data and the logs are in {self.top}. To watch a failover, run these in another terminal:
 
