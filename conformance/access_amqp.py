@@ -1,23 +1,20 @@
-#!/usr/bin/python3
 """Who may do what over AMQP: every operation for users who lack a right, with the refusal in RabbitMQ's words; log-ins that
 are refused, and what happens to those who are there when their rights change. With brokers of its own.
+
+Run it with `tools/test conformance/access_amqp.py`.
 """
-import base64
 import json
-import os
-import re
 import struct
-import sys
 import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client, exchange_declare, publish_args, queue_declare  # noqa: E402
-from wire import Closed, Delivery, Gone, short, table  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import cases, check
+from harness.client import Client, exchange_declare, publish_args, queue_declare
+from harness.wire import Delivery, Gone, short, table
+
+pytestmark = pytest.mark.core
+
 ALL, NONE = ".*", "^$"
 # Users who lack one right, and one who has none of them (but may open the vhost).
 USERS = {"all": (ALL, ALL, ALL), "no-configure": (NONE, ALL, ALL), "no-write": (ALL, NONE, ALL), "no-read": (ALL, ALL, NONE),
@@ -45,12 +42,7 @@ class World:
         self.owner.bind_exchange("x-other", "x", "bound")
 
     def http(self, method, path, body=None):
-        request = urllib.request.Request("http://127.0.0.1:%d/api/%s" % (self.broker.http, path), method=method,
-                                         data=None if body is None else json.dumps(body).encode(),
-                                         headers={"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(),
-                                                  "Content-Type": "application/json"})
-        answer = urllib.request.urlopen(request, timeout=DEADLINE_S).read()
-        return json.loads(answer) if answer else None
+        return self.broker.api(path, body, method)
 
     def user(self, name, *rights, vhost="%2F"):
         self.http("PUT", "users/" + name, {"password": "pw-" + name, "tags": ""})
@@ -239,8 +231,7 @@ def names_write_no_log_lines(world):
     said, _ = told(world.broker.amqp, user="x\n2026-01-01T00:00:00.000+0000 info main: forged\x1b[2J", password="y")
     check(said, "logged in")
     world.broker.logged(r"\\x0a2026-01-01.*refused")
-    with open(world.broker.log_path, errors="replace") as log:
-        lines = log.read().split("\n")
+    lines = world.broker.log().split("\n")
     check(not any(line.startswith("2026-01-01") or "\x1b" in line for line in lines), "a forged line: %s" % lines[-5:])
 
 
@@ -321,30 +312,19 @@ def a_tag_counts_while_connected(world):
     client.close()
 
 
-def closed_with(client, code, pattern):
-    end = time.monotonic() + DEADLINE_S
-    while time.monotonic() < end:
-        client.kept += client.take_early() + client.poll(0.1)
-        for event in client.kept:
-            if isinstance(event, Closed):
-                check(event.connection and event.code == code and re.search(pattern, event.text), "%s" % (event,))
-                return
-    check(False, "not closed; came: %s" % client.kept)
-
-
 def who_is_deleted_is_thrown_out(world):
     world.user("leaver", ALL, ALL, ALL)
     client = world.client("leaver")
     queue = client.temp()
     client.consume(1, queue, "t")
     world.http("DELETE", "users/leaver")
-    closed_with(client, 320, "user 'leaver' (is|was) deleted")
+    client.refused(320, "user 'leaver' (is|was) deleted", connection=True)
     check(told(world.broker.amqp, user="leaver", password="pw-leaver")[0], "who was deleted logs in")
     world.http("PUT", "vhosts/doomed", {})
     world.user("tenant", ALL, ALL, ALL, vhost="doomed")
     client = world.client("tenant", vhost="doomed")
     world.http("DELETE", "vhosts/doomed")
-    closed_with(client, 320, "vhost 'doomed' (is|was) deleted")
+    client.refused(320, "vhost 'doomed' (is|was) deleted", connection=True)
 
 
 def a_consumer_of_who_may_not_read_any_more_gets_no_more_queues(world):
@@ -371,11 +351,11 @@ def passwords_change(world):
         check(told(world.broker.amqp, user="changer", password=password)[0], "without a password: %r" % password)
 
 
-report = Report("access-amqp")
-with scratch() as folder, Broker(folder) as one:
-    everybody = World(one)
-    report.run([(f.__name__.replace("_", " "), f) for f in (
-        matrix, nothing_was_done_that_was_refused, topics, log_ins, names_write_no_log_lines, vhosts, rights_change_while_connected,
-        a_tag_counts_while_connected, who_is_deleted_is_thrown_out,
-        a_consumer_of_who_may_not_read_any_more_gets_no_more_queues, passwords_change)], everybody)
-report.end()
+CASES = [matrix, nothing_was_done_that_was_refused, topics, log_ins, names_write_no_log_lines, vhosts,
+         rights_change_while_connected, a_tag_counts_while_connected, who_is_deleted_is_thrown_out,
+         a_consumer_of_who_may_not_read_any_more_gets_no_more_queues, passwords_change]
+
+
+@cases(CASES)
+def test(case, broker):
+    case(World(broker.start()))

@@ -1,21 +1,19 @@
-#!/usr/bin/python3
 """Who may do what over HTTP: every route of the description for nobody, a wrong password, each tag, a user without the vhost
 and users who lack a right; requests that come from another site; headers. With a broker of its own.
+
+Run it with `tools/test conformance/access_http.py`.
 """
-import base64
-import http.client
 import json
-import os
 import re
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import cases, check, until
+from harness.client import Client
+
+pytestmark = pytest.mark.core
+
 ALL, NONE = ".*", "^$"
 LEVELS = ("management", "policymaker", "monitoring", "administrator")
 WRITES = ("PUT", "POST", "DELETE")
@@ -91,15 +89,9 @@ class World:
     def call(self, method, path, body=None, user=None, password=None, headers=None):
         """(status, headers, text)."""
         fields = {"Content-Type": "application/json", **(headers or {})}
-        if user is not None:
-            password = password or ("guest" if user == "guest" else "pw-" + user)
-            fields["Authorization"] = "Basic " + base64.b64encode(("%s:%s" % (user, password)).encode()).decode()
-        connection = http.client.HTTPConnection("127.0.0.1", self.broker.http, timeout=DEADLINE_S)
-        connection.request(method, path, None if body is None else json.dumps(body), fields)
-        answer = connection.getresponse()
-        text = answer.read().decode(errors="replace")
-        connection.close()
-        return answer.status, answer.headers, text
+        login = None if user is None else "%s:%s" % (user, password or ("guest" if user == "guest" else "pw-" + user))
+        answer = self.broker.request(method, path, body, fields, login=login)
+        return answer.status, answer.headers, answer.raw.decode(errors="replace")
 
     def operations(self):
         """(method, path as described, path with values) of all there are."""
@@ -224,19 +216,10 @@ def a_header_narrows_lists_to_a_vhost(world):
     world.must("DELETE", "/api/vhosts/other")
 
 
-def only_one(look):
-    """What look() shows once those that were closed before are gone from it."""
-    end = time.monotonic() + DEADLINE_S
-    while len(shown := look()) != 1:
-        check(time.monotonic() < end, "not one: %s" % shown)
-        time.sleep(0.02)
-    return shown
-
-
 def others_connections(world):
     """A connection is its own user's and the administrator's to close, and monitoring's to see."""
     client = Client(world.broker.amqp)
-    [shown] = only_one(lambda: [c for c in world.must("GET", "/api/connections") if c["user"] == "guest"])
+    [shown] = until(lambda: [c for c in world.must("GET", "/api/connections") if c["user"] == "guest"], "it is listed")
     name = "/api/connections/" + shown["name"].replace(" ", "%20").replace(">", "%3E")
     for user, sees in (("management", False), ("policymaker", False), ("monitoring", True), ("administrator", True)):
         for path in (name, name + "/channels", name.replace("connections", "channels") + "%20(1)", "/api/connections/username/guest"):
@@ -372,13 +355,16 @@ def headers_of_every_answer(world):
         check(headers["Strict-Transport-Security"] is None, "HSTS without TLS")
 
 
-report = Report("access-http")
-with scratch() as folder, Broker(folder) as one:
-    everybody = World(one)
-    report.run([(f.__name__.replace("_", " "), f) for f in (
-        what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_narrows_lists_to_a_vhost, others_connections,
-        rights_in_the_vhost, a_policy_sends_nowhere_where_its_maker_may_not_write, changes_count_at_once,
-        refusals_take_their_time, other_sites, headers_of_every_answer)], everybody)
-with scratch() as folder, Broker(folder, "--login-failure-delay-ms", "0") as one:
-    report.run([(who_is_nobody.__name__.replace("_", " "), who_is_nobody)], World(one))
-report.end()
+CASES = [what_each_tag_may, without_the_vhost, lists_across_vhosts, a_header_narrows_lists_to_a_vhost,
+         others_connections, rights_in_the_vhost, a_policy_sends_nowhere_where_its_maker_may_not_write,
+         changes_count_at_once, refusals_take_their_time, other_sites, headers_of_every_answer]
+
+
+@cases(CASES)
+def test(case, broker):
+    case(World(broker.start()))
+
+
+def test_who_is_nobody(broker):
+    broker.flags += ["--login-failure-delay-ms", "0"]
+    who_is_nobody(World(broker.start()))

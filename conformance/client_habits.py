@@ -1,20 +1,18 @@
-#!/usr/bin/python3
-"""What clients send and rely on: names read from files, misspelt arguments, odd values and the order of replies."""
-import json
-import os
-import struct
-import sys
-import time
-import urllib.error
-import urllib.request
-from functools import partial
-from typing import Any, Callable
+"""What clients send and rely on: names read from files, misspelt arguments, odd values and the order of replies.
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import DEADLINE_S, Client, exchange_declare, queue_declare  # noqa: E402
-from wire import Delivery, Method, short, table  # noqa: E402
+Run it with `tools/test conformance/client_habits.py`.
+"""
+import contextlib
+import struct
+from typing import Any
+
+import pytest
+
+from harness import cases, check, until
+from harness.client import Client, exchange_declare, queue_declare
+from harness.wire import Delivery, Method, short, table
+
+pytestmark = pytest.mark.core
 
 TICKET = b"\0\0"
 DURABLE = 2
@@ -28,14 +26,8 @@ class Site:
         self.client = Client(broker.amqp, capabilities=["consumer_cancel_notify"])
 
     def http(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        request = urllib.request.Request(f"http://127.0.0.1:{self.broker.http}/api/{path}", method=method,
-                                         headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="},
-                                         data=None if body is None else json.dumps(body).encode())
-        try:
-            with urllib.request.urlopen(request, timeout=DEADLINE_S) as answer:
-                return answer.status, json.loads(answer.read() or "null")
-        except urllib.error.HTTPError as error:
-            return error.code, json.loads(error.read())
+        response = self.broker.request(method, "/api/" + path, body)
+        return response.status, response.body
 
     def status(self, method: str, path: str, body: Any = None) -> int:
         return self.http(method, path, body)[0]
@@ -212,21 +204,14 @@ def rejections_of_a_channel(site: Site) -> None:
     c.method(1, 60, 90, struct.pack(">QB", 5, 1))
     c.send("amq.retry", "6")
     c.call(1, 60, 110, b"\1", (60, 111))  # basic.recover returns the last one.
-    port, end = c.s.getsockname()[1], time.monotonic() + DEADLINE_S
-    while True:
-        channel, = [one for one in site.get("channels") if one["connection_details"]["peer_port"] == port]
-        if channel["messages_unacknowledged"] == 0 and channel["message_stats"]["reject"] >= 4:
-            break
-        check(time.monotonic() < end, channel)
-    equal([channel["message_stats"][name] for name in ("ack", "reject")], [2, 4])
+    port = c.s.getsockname()[1]
 
+    def channel() -> Any:
+        shown, = [one for one in site.get("channels") if one["connection_details"]["peer_port"] == port]
+        return shown
 
-def at_site(broker: Any, case: Callable[[Site], None]) -> None:
-    site = Site(broker)
-    try:
-        case(site)
-    finally:
-        site.client.close()
+    until(lambda: (now := channel())["messages_unacknowledged"] == 0 and now["message_stats"]["reject"] >= 4, channel)
+    equal([channel()["message_stats"][name] for name in ("ack", "reject")], [2, 4])
 
 
 CASES = (
@@ -243,11 +228,8 @@ CASES = (
 )
 
 
-def main() -> None:
-    report = Report("client-habits")
-    with scratch() as folder, Broker(folder) as broker:
-        report.run([(name, partial(at_site, broker, case)) for name, case in CASES])
-    report.end()
-
-
-main()
+@cases(CASES)
+def test(case, broker):
+    site = Site(broker.start())
+    with contextlib.closing(site.client):
+        case(site)

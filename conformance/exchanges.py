@@ -1,39 +1,29 @@
-#!/usr/bin/python3
 """Exchange types, delayed messages and deduplication on a bare socket, with a broker of its own that is also killed.
 
 Delays are lower bounds to the millisecond; that something has not come is asked for while it cannot have.
+
+Run it with `tools/test conformance/exchanges.py`.
 """
-import json
+import contextlib
 import os
 import struct
-import sys
 import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import DEADLINE_S, Client, exchange_declare, queue_declare  # noqa: E402
-from wire import Confirm, Delivery, Returned, short, table  # noqa: E402
+import pytest
 
-BROKER = None
+from harness import cases, check, until
+from harness.client import Client, exchange_declare, queue_declare
+from harness.wire import Confirm, Delivery, Returned, short, table
+
+pytestmark = pytest.mark.core
+
 LATE_MS = 30000  # how late something may be on a busy machine
 
 
-def connect():
-    return Client(BROKER.amqp)
-
-
-def http(path, body=None):
-    request = urllib.request.Request("http://127.0.0.1:%d/api/%s" % (BROKER.http, path),
-                                     headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="},
-                                     data=None if body is None else json.dumps(body).encode())
-    return json.load(urllib.request.urlopen(request, timeout=DEADLINE_S))
-
-
-def cpu_seconds():
+def cpu_seconds(broker):
+    """Broker.cpu_seconds counts clock ticks, which are longer than what is compared here."""
     total = 0
-    tasks = "/proc/%d/task" % BROKER.process.pid
+    tasks = "/proc/%d/task" % broker.pid
     for task in os.listdir(tasks):
         with open(os.path.join(tasks, task, "schedstat")) as file:
             total += int(file.read().split()[0])
@@ -196,12 +186,12 @@ def topic_with_many_bindings(c):
 
     def seconds(name, count):
         """Of the broker's threads: what else the machine does is left out."""
-        began = cpu_seconds()
+        began = cpu_seconds(c.broker)
         for i in range(count):
             c.publish(1, name, "a.%d.c.d" % i, b"", persistent=False)
         c.flush()
         c.sync()
-        return cpu_seconds() - began
+        return cpu_seconds(c.broker) - began
 
     for name in ("t-few", "t-many"):
         seconds(name, 200)
@@ -256,14 +246,10 @@ def every_number_saturates(c):
     bodies = [c.next(Delivery).body for _ in range(6)]
     check(bodies[:4] == [b"now"] * 4 and sorted(bodies[4:]) == [b"soon", b"sooner"], "%s" % bodies)
     check(time.monotonic() - began >= 0.030, "early")
-    end = time.monotonic() + DEADLINE_S
-    while True:   # figures follow
-        waiting = http("queues/%2F/amq.delayed-d2")
-        if waiting["messages"] == 9:
-            break
-        check(time.monotonic() < end, "listed: %s" % waiting)
+    until(lambda: c.broker.api("queues/%2F/amq.delayed-d2")["messages"] == 9, "nine messages are listed")
+    waiting = c.broker.api("queues/%2F/amq.delayed-d2")
     check(waiting["internal"], "listed: %s" % waiting)
-    listed = http("queues/%2F/amq.delayed-d2/delayed")
+    listed = c.broker.api("queues/%2F/amq.delayed-d2/delayed")
     now = time.time() * 1000
     check(listed["total_count"] == 9 and all(now + 2e9 < m["due_at"] < 2.6e14 for m in listed["items"]), "listed: %s" % listed)
     for bad in ("5 s", True, None, {}, [5]):
@@ -300,7 +286,7 @@ def delayed_declarations(c):
     c.refused(403, "internal")
     c.call(1, 40, 20, b"\0\0" + short("d3") + b"\0", (40, 21))
     delayed(c, "d3", "direct")  # its name is free at once, and the new one is empty
-    check(http("queues/%2F/amq.delayed-d3")["messages"] == 0, "not empty")
+    check(c.broker.api("queues/%2F/amq.delayed-d3")["messages"] == 0, "not empty")
 
 
 def inner_types_and_keys(c):
@@ -322,7 +308,7 @@ def inner_types_and_keys(c):
     sent = {"routing_key": "a.b", "payload": "http", "payload_encoding": "string",
             "properties": {"headers": {"x-delay": 50, "CC": ["x.1"], "BCC": ["y"]}}}
     began = time.monotonic()
-    check(http("exchanges/%2F/d-topic/publish", sent) == {"routed": True}, "not routed")
+    check(c.broker.api("exchanges/%2F/d-topic/publish", sent) == {"routed": True}, "not routed")
     for d in (c.next(Delivery), c.next(Delivery), c.next(Delivery)):
         check(d.body == b"http" and "BCC" not in d.headers and d.headers["CC"] == ["x.1"], "%s" % (d,))
     check(time.monotonic() - began >= 0.050, "early")
@@ -358,7 +344,7 @@ def mandatory_delayed(c):
     c.send_headers("d-m", "later", {"x-delay": 3000}, b"later")  # bound before it is due
     confirmed(c, 2)
     c.bind(queue, "d-m", "later")
-    check(http("queues/%2F/amq.delayed-d-m")["messages"] <= 2, "the returned one waits")
+    check(c.broker.api("queues/%2F/amq.delayed-d-m")["messages"] <= 2, "the returned one waits")
     c.consume(1, queue, "t", no_ack=True)
     check([c.next(Delivery).body for _ in range(2)] == [b"kept", b"later"], "deliveries")
     check(not [e for e in c.kept if isinstance(e, Returned)], "returned too: %s" % c.kept)
@@ -396,10 +382,10 @@ def delayed_survives_a_kill(c):
     c.flush()
     confirmed(c, count)
     c.sync()
-    BROKER.kill()
+    c.broker.kill()
     c.close()
-    BROKER.start()
-    again = connect()
+    c.broker.start()
+    again = Client(c.broker.amqp)
     due = [i for i in range(count) if i % 3]
     again.consume(1, "q-kill", "t")
     got = []
@@ -411,16 +397,16 @@ def delayed_survives_a_kill(c):
         again.ack(1, d.tag)
     again.sync()
     check(sorted(got) == due, "doubled or lost: %d, %d different" % (len(got), len(set(got))))
-    end = time.monotonic() + DEADLINE_S
-    while http("queues/%2F/amq.delayed-d-kill")["messages"] != count - len(due):
-        check(time.monotonic() < end, "waiting after the restart")
+    until(lambda: c.broker.api("queues/%2F/amq.delayed-d-kill")["messages"] == count - len(due),
+          "waiting after the restart")
     check(again.depth(1, "q-kill") == 0, "more in the queue")
     again.call(1, 40, 20, b"\0\0" + short("d-kill") + b"\0", (40, 21))
     again.call(1, 50, 40, b"\0\0" + short("q-kill") + b"\0", (50, 41))
     again.close()
-    check(BROKER.stop() == 0, "no clean stop")
-    BROKER.start()
-    check(not [q for q in http("queues") if "kill" in q["name"]], "queues: %s" % [q["name"] for q in http("queues")])
+    check(c.broker.stop() == 0, "no clean stop")
+    c.broker.start()
+    names = [q["name"] for q in c.broker.api("queues")]
+    check(not [name for name in names if "kill" in name], "queues: %s" % names)
 
 
 # -- Deduplication
@@ -442,8 +428,8 @@ def dedup_in_a_queue(c):
     check(bodies == [b"a", b"b", b"5", b"c", b"a", b"b", b"without", b"without"], "%s" % bodies)
 
 
-def unroutable():
-    return http("overview")["message_stats"].get("drop_unroutable", 0)
+def unroutable(c):
+    return c.broker.api("overview")["message_stats"].get("drop_unroutable", 0)
 
 
 def dedup_in_an_exchange(c):
@@ -452,7 +438,7 @@ def dedup_in_an_exchange(c):
     c.bind(one, "dd")
     c.bind(two, "dd")
     c.confirm(1)
-    dropped = unroutable()
+    dropped = unroutable(c)
     began = time.monotonic()
     for _ in range(5):
         c.send_headers("dd", "k", {"id": "x"}, b"x", mandatory=True)
@@ -462,17 +448,14 @@ def dedup_in_an_exchange(c):
     check(taken - began > 0.2 or (depth(c, one), depth(c, two)) == (2, 2), "%d, %d" % (depth(c, one), depth(c, two)))
     check(not [e for e in c.kept if isinstance(e, Returned)], "a duplicate was returned")
     before = depth(c, one)
-    while time.monotonic() - taken < 0.25:  # until the cache has forgotten x
-        c.sync()
+    until(lambda: time.monotonic() - taken >= 0.25, "the cache has forgotten x")
     c.send_headers("dd", "k", {"id": "x"}, b"x")
     c.send_headers("dd", "k", {"id": "y"}, b"y")
     confirmed(c, 2)
     check(depth(c, one) == before + 1, "%d after %d" % (depth(c, one), before))
     c.send("", "no-such-queue", b"dropped")
-    end = time.monotonic() + DEADLINE_S
-    while unroutable() == dropped:
-        check(time.monotonic() < end, "a message to nowhere is not counted")
-    check(unroutable() == dropped + 1, "%d duplicates count as unroutable" % (unroutable() - dropped - 1))
+    until(lambda: unroutable(c) != dropped, "a message to nowhere is not counted")
+    check(unroutable(c) == dropped + 1, "%d duplicates count as unroutable" % (unroutable(c) - dropped - 1))
 
 
 def dedup_in_a_transaction(c):
@@ -549,22 +532,8 @@ CHECKS = (
 )
 
 
-def main():
-    global BROKER
-    report, only = Report("exchanges"), sys.argv[1:]
-
-    def with_client(function):
-        def run():
-            client = connect()
-            try:
-                function(client)
-            finally:
-                client.close()
-        return run
-
-    with scratch() as folder, Broker(folder) as BROKER:
-        report.run([(name, with_client(function)) for name, function in CHECKS if not only or function.__name__ in only])
-    report.end()
-
-
-main()
+@cases(CHECKS)
+def test(case, broker):
+    with contextlib.closing(Client(broker.start().amqp)) as client:
+        client.broker = broker
+        case(client)

@@ -1,9 +1,10 @@
-#!/usr/bin/python3
 """Clients that mean harm, or are broken: the broker's memory stays bounded, others are undisturbed, and what was hit says
 so and counts (tarrymq_limit_hits_total). With brokers of its own; a few thousand sockets on loopback.
 
 Each flood runs while a well-behaved client publishes with confirms and consumes; it must get every message, none of them
 later than a generous bound. Memory is the broker's resident set.
+
+Run it with `tools/test conformance/floods.py`.
 """
 import os
 import re
@@ -11,21 +12,22 @@ import select
 import socket
 import ssl
 import struct
-import sys
 import threading
 import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, in_folder  # noqa: E402
-from certificates import Authority  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client, publish_args, queue_declare  # noqa: E402
-from wire import Confirm, Delivery, Gone, long, short, table  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Broker, cases, check, free_port, parameter, until
+from harness.certificates import Authority
+from harness.client import Client, publish_args, queue_declare
+from harness.wire import Confirm, Delivery, Gone, long, short, table
+
+pytestmark = pytest.mark.faults
+
 LATE_S = 5.0           # generous: the machine may be busy with other things
 MB = 1 << 20
+# A sanitizer's memory is in the broker's: what it may take is not what these checks are for.
+MEMORY_FACTOR = parameter("memory_factor", 1)
 HEADER = b"AMQP\0\0\x09\x01"
 
 
@@ -38,29 +40,14 @@ def method(channel, cls, mid, args=b""):
 
 
 def resident(broker):
-    with open("/proc/%d/status" % broker.process.pid) as file:
-        return int(re.search(r"^VmRSS:\s+(\d+) kB", file.read(), re.M).group(1)) << 10
+    return broker.rss_mib() * MB
 
 
 def hits(broker, limit):
-    request = urllib.request.Request("http://127.0.0.1:%d/metrics" % broker.http, headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
-    with urllib.request.urlopen(request, timeout=DEADLINE_S) as answer:
-        found = re.search(r'^tarrymq_limit_hits_total\{limit="%s"\} (\S+)' % limit, answer.read().decode(), re.M)
+    metrics = broker.request("GET", "/metrics").text
+    found = re.search(r'^tarrymq_limit_hits_total\{limit="%s"\} (\S+)' % limit, metrics, re.M)
     check(found, "no counter of %s in /metrics" % limit)
     return int(float(found.group(1)))
-
-# A sanitizer's memory is in the broker's: what it may take is not what these checks are for.
-MEMORY_FACTOR = int(os.environ.get("MEMORY_FACTOR", "1"))
-
-
-def wait_for(what, condition):
-    end = time.monotonic() + DEADLINE_S
-    while time.monotonic() < end:
-        found = condition()
-        if found:
-            return found
-        time.sleep(0.05)
-    check(False, "not in %d s: %s" % (DEADLINE_S, what))
 
 
 class Neighbour:
@@ -179,17 +166,18 @@ def slow_handshakes(folder):
             before = resident(broker)
             slow = [socket.create_connection(("127.0.0.1", broker.amqp), DEADLINE_S) for _ in range(200)]
             handshake = HEADER + method(0, 10, 11, table({"x": "y" * 3000}))
-            began, left = time.monotonic(), list(slow)
-            for at in range(len(handshake)):
+            unsent, left = iter(handshake), list(slow)
+
+            def all_closed():
+                byte = bytes([next(unsent)])
                 for s in list(left):
                     try:
-                        s.send(handshake[at:at + 1])
+                        s.send(byte)
                     except ConnectionError:
                         left.remove(s)
-                if not left:
-                    break
-                check(time.monotonic() - began < DEADLINE_S, "still open")
-                time.sleep(0.05)
+                return not left
+
+            until(all_closed, "still open", pause_s=0.05)
             bounded(broker, before, 64 * MB, "200 slow handshakes")
         check(hits(broker, "handshake_timeout") >= 200, "they are not counted")
 
@@ -198,11 +186,11 @@ def too_many(folder):
     with Broker(folder, "--connections-max", "50", "--handshake-timeout-ms", "600000") as broker:
         with Neighbour(broker):
             crowd = [socket.create_connection(("127.0.0.1", broker.amqp), DEADLINE_S) for _ in range(80)]
-            wait_for("31 closed", lambda: hits(broker, "connections") >= 31)
+            until(lambda: hits(broker, "connections") >= 31, "31 closed")
             check(hits(broker, "connections") == 31, "%d were refused, expected 31" % hits(broker, "connections"))
         for s in crowd:
             s.close()
-        wait_for("room again", lambda: try_client(broker))
+        until(lambda: try_client(broker), "room again")
         broker.logged("connections_max is 50")
 
 
@@ -303,7 +291,7 @@ def one_byte_writes(folder):
                 s.send(stream[at:at + 1])
             expect(s, 20, 11)
             client.next(Confirm)
-            check(client.get(queue).body == b"x" * 6000 and wait_for("it is there", lambda: client.get(queue)).body == body, "another body")
+            check(client.get(queue).body == b"x" * 6000 and until(lambda: client.get(queue), "it is there").body == body, "another body")
             bounded(broker, before, 32 * MB, "one byte at a time")
 
 
@@ -348,7 +336,7 @@ def unread(folder):
                 s.sendall(method(1, 20, 10, b"\0") + method(1, 60, 20, b"\0\0" + short("much") + short("deaf") + b"\x02" + table({})))
                 deaf.append(s)
             rounds = neighbour.rounds + 500   # turns enough for what would go wrong
-            wait_for("the neighbour goes on", lambda: neighbour.rounds >= rounds or neighbour.error)
+            until(lambda: neighbour.rounds >= rounds or neighbour.error, "the neighbour goes on")
             bounded(broker, before, 256 * MB, "20 deaf consumers")
             for s in deaf:
                 s.close()
@@ -367,12 +355,12 @@ def unread_answers(folder):
                 frame(2, 1, struct.pack(">HHQH", 60, 0, len(body), 0)) + frame(3, 1, body)
             s.sendall(method(1, 20, 10, b"\0"))
             s.setblocking(False)
-            sent, until = 0, neighbour.rounds + 300
-            while sent < 300 * MB and neighbour.rounds < until and not neighbour.error:
+            sent, last_round = 0, neighbour.rounds + 300
+            while sent < 300 * MB and neighbour.rounds < last_round and not neighbour.error:
                 try:
                     at = sent % len(returned)
                     sent += s.send(returned[at:])
-                    until = neighbour.rounds + 300   # turns enough to take more, if it would
+                    last_round = neighbour.rounds + 300   # turns enough to take more, if it would
                 except BlockingIOError:
                     time.sleep(0.001)
             check(sent < 64 * MB, "it goes on taking what it cannot answer")
@@ -404,7 +392,7 @@ def http_limits(folder):
             closed = len(poller.poll(DEADLINE_S * 1000))
             for s in crowd:
                 s.close()
-            wait_for("room again", lambda: room(broker))
+            until(lambda: room(broker), "room again")
             check(hits(broker, "http_connections") > 0, "%d closed, none counted" % closed)
             bounded(broker, before, 64 * MB, "1100 HTTP connections")
 
@@ -423,7 +411,7 @@ def half_handshakes(folder):
     ca = Authority(folder)
     cert, key = ca.sign("server", "server", "DNS:localhost")
     context = ssl.create_default_context(cafile=ca.cert)
-    https = free_ports(1)[0]
+    https = free_port()
 
     def served(secured):
         ask = b"GET /api/whoami HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n"
@@ -452,29 +440,26 @@ def half_handshakes(folder):
 
 def room(broker):
     try:
-        hits(broker, "frame_max")
-        return True
+        return broker.request("GET", "/metrics").status == 200
     except OSError:
         return False
 
 
-def main():
-    report = Report("floods")
-    only = sys.argv[1:]   # words of names; all without
-    checks = [("half-open connections", in_folder(half_open)),
-              ("slow handshakes", in_folder(slow_handshakes)),
-              ("more connections than allowed", in_folder(too_many)),
-              ("giant frames and bodies", in_folder(giant_frames)),
-              ("deep and wide tables", in_folder(tables)),
-              ("one byte a write", in_folder(one_byte_writes)),
-              ("65,535 channels", in_folder(many_channels)),
-              ("deliveries that nobody reads", in_folder(unread)),
-              ("answers that nobody reads", in_folder(unread_answers)),
-              ("HTTP: headers, bodies, connections", in_folder(http_limits)),
-              ("HTTPS: half handshakes", in_folder(half_handshakes))]
-    report.run([c for c in checks if not only or any(word in c[0] for word in only)])
-    report.end()
+CASES = (
+    ("half-open connections", half_open),
+    ("slow handshakes", slow_handshakes),
+    ("more connections than allowed", too_many),
+    ("giant frames and bodies", giant_frames),
+    ("deep and wide tables", tables),
+    ("one byte a write", one_byte_writes),
+    ("65,535 channels", many_channels),
+    ("deliveries that nobody reads", unread),
+    ("answers that nobody reads", unread_answers),
+    ("HTTP: headers, bodies, connections", http_limits),
+    ("HTTPS: half handshakes", half_handshakes),
+)
 
 
-if __name__ == "__main__":
-    main()
+@cases(CASES)
+def test(case, folder):
+    case(folder)

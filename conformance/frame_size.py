@@ -1,15 +1,16 @@
-#!/usr/bin/python3
-"""No frame that the broker sends is larger than the frame_max of its connection (docs/frame-size.md)."""
-import os
-import sys
-from functools import partial
+"""No frame that the broker sends is larger than the frame_max of its connection (docs/frame-size.md).
+
+Run it with `tools/test conformance/frame_size.py`.
+"""
 from typing import Any, Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client, queue_declare  # noqa: E402
-from wire import Delivery, Returned, short, table  # noqa: E402
+import pytest
+
+from harness import cases, check
+from harness.client import Client, queue_declare
+from harness.wire import Delivery, Returned, short, table
+
+pytestmark = pytest.mark.core
 
 SMALLEST = 4096
 TRACE = "\u20ac" * 20000
@@ -104,6 +105,8 @@ def close_texts(small: Any, _: Any) -> None:
 
 
 def with_clients(broker: Any, case: Callable[[Any, Any], None]) -> None:
+    broker.flags += ["--large-message-bytes", "131072"]
+    broker.start()
     small, large = Client(broker.amqp, frame_max=SMALLEST), Client(broker.amqp)
     try:
         case(small, large)
@@ -123,12 +126,11 @@ CASES = (
 )
 
 
-def main() -> None:
-    report = Report("frame-size")
-    with scratch() as folder, Broker(folder, "--large-message-bytes", "131072") as broker:
-        report.run([(name, partial(with_clients, broker, case)) for name, case in CASES])
-        report.run([("the log names the cause", partial(broker.logged, "shortening the headers.*frame_max of 4096"))])
-    report.end()
+@cases(CASES)
+def test(case, broker):
+    with_clients(broker, case)
 
 
-main()
+def test_the_log_names_the_cause(broker):
+    with_clients(broker, larger_publisher)
+    broker.logged("shortening the headers.*frame_max of 4096")

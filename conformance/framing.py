@@ -1,22 +1,23 @@
-#!/usr/bin/python3
-"""Framing on a bare socket. Usage: framing.py AMQP_URL.
+"""Framing on a bare socket.
 
 What a client sends is one string of bytes per case, from the protocol header on. It is sent in one write, byte by byte
 and cut at places that differ from case to case; the answers must be the same, frame by frame, and those of the case.
+
+Run it with `tools/test conformance/framing.py`.
 """
-import os
 import random
 import socket
 import struct
-import sys
 import urllib.parse
+from functools import partial
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.join(HERE, "support"), os.path.join(HERE, "..", "tests", "support")]
-from report import Fail, Report  # noqa: E402
-from wire import long, short, table  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Fail, cases
+from harness.wire import long, short, table
+
+pytestmark = pytest.mark.core
+
 HEADER = b"AMQP\0\0\x09\x01"
 FRAME_MAX = 4096  # what these clients tune to
 
@@ -243,7 +244,7 @@ CASES = (
 )
 
 
-def play(address, seed, data, expected):
+def play(seed, data, expected, address):
     for how in (one_write, byte_by_byte, cut_anywhere):
         said = transcript(address, how, data, seed)
         if said and said[-1] == "reset":  # the broker had thrown away what it closed over
@@ -252,13 +253,7 @@ def play(address, seed, data, expected):
             raise Fail("%s: %s, expected %s" % (how.__name__, said, expected))
 
 
-def main():
-    url = urllib.parse.urlparse(sys.argv[1])
-    address = (url.hostname, url.port or 5672)
-    report = Report("framing")
-    report.run([(name, lambda seed=seed, data=data, expected=expected: play(address, seed, data, expected))
-                for seed, (name, data, expected) in enumerate(CASES)])
-    report.end()
-
-
-main()
+@cases([(name, partial(play, seed, data, expected)) for seed, (name, data, expected) in enumerate(CASES)])
+def test(case, url):
+    parts = urllib.parse.urlparse(url)
+    case((parts.hostname, parts.port or 5672))

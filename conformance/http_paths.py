@@ -1,17 +1,18 @@
-#!/usr/bin/python3
-"""Checks how requests name things, such as bindings and channels, and requests that cover many objects."""
-import http.client
+"""Checks how requests name things, such as bindings and channels, and requests that cover many objects.
+
+Run it with `tools/test conformance/http_paths.py`.
+"""
+import contextlib
 import json
-import os
-import sys
 from typing import Any
-from urllib.parse import quote, urljoin
+from urllib.parse import urljoin
 
 import pika
+import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
+from harness import Broker, Http, cases, check, quote
+
+pytestmark = pytest.mark.core
 
 PAIR = "/api/bindings/%2F/e/amq.topic/q/q"
 # RabbitMQ 4.2.5 gives these routing keys the same properties_key, except for the last two.
@@ -25,17 +26,14 @@ KEYS = {
 class Api:
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self.link = http.client.HTTPConnection("127.0.0.1", broker.http, timeout=DEADLINE_S)
+        self.link = Http(broker.http, keep_alive=True)
         self.location = ""
 
     def call(self, status: int, method: str, target: str, body: Any = None, **headers: str) -> Any:
-        headers["Authorization"] = "Basic Z3Vlc3Q6Z3Vlc3Q="
-        self.link.request(method, target, None if body is None else json.dumps(body), headers)
-        answer = self.link.getresponse()
-        text = answer.read()
-        check(answer.status == status, f"{method} {target}: {answer.status}, expected {status}: {text!r}")
-        self.location = answer.getheader("Location", "")
-        return json.loads(text) if text else None
+        answer = self.link.request(method, target, body, headers)
+        check(answer.status == status, f"{method} {target}: {answer.status}, expected {status}: {answer.raw!r}")
+        self.location = answer.headers.get("Location", "")
+        return json.loads(answer.raw) if answer.raw else None
 
     def bind(self, key: str, arguments: Any = None) -> None:
         self.call(201, "POST", PAIR, {"routing_key": key, "arguments": arguments})
@@ -48,10 +46,6 @@ class Api:
         self.call(201, "PUT", "/api/queues/%2F/q", {})
 
 
-def encode(text: str) -> str:
-    return quote(text, safe="")
-
-
 def a_key_works_as_listed_and_encoded_again(api: Api) -> None:
     for arguments in None, {"x": 1}:
         for again in False, True:
@@ -60,7 +54,7 @@ def a_key_works_as_listed_and_encoded_again(api: Api) -> None:
             left = api.listed()
             check(arguments or left == KEYS, left)
             for key, name in list(left.items()):
-                sent = encode(name) if again else name
+                sent = quote(name) if again else name
                 api.call(204, "DELETE", f"{PAIR}/{sent}")
                 del left[key]
                 check(api.listed() == left, f"deleting {sent} left {api.listed()}")
@@ -85,7 +79,7 @@ def a_key_that_is_encoded_again_is_never_ambiguous(api: Api) -> None:
     for key in "#", "%23", "%2523", "a b", "a+b", "a%2Bb":
         api.bind(key)
     for key, name in api.listed().items():
-        check(api.call(200, "GET", f"{PAIR}/{encode(name)}")["routing_key"] == key, name)
+        check(api.call(200, "GET", f"{PAIR}/{quote(name)}")["routing_key"] == key, name)
     api.unbind_all()
 
 
@@ -93,9 +87,9 @@ def the_keys_of_earlier_releases_work(api: Api) -> None:
     """They were the routing key itself, with the same hash of the arguments."""
     for key in KEYS.keys() - {"", "~"}:
         api.bind(key)
-        api.call(204, "DELETE", f"{PAIR}/{encode(key)}")
+        api.call(204, "DELETE", f"{PAIR}/{quote(key)}")
         api.bind(key, {"x": 1})
-        api.call(204, "DELETE", f"{PAIR}/{encode(key)}~MBbJjAqk-e5Dx3AkHEtN")
+        api.call(204, "DELETE", f"{PAIR}/{quote(key)}~MBbJjAqk-e5Dx3AkHEtN")
     check(api.listed() == {}, api.listed())
 
 
@@ -160,10 +154,10 @@ def a_channel_shows_only_its_own_consumers(api: Api) -> None:
         check(len({one["consumer_tag"] for one in api.call(200, "GET", "/api/consumers")}) == 601, "some are missing")
         name = api.call(200, "GET", "/api/connections")[0]["name"]
         for number, tags in (1, [f"c{n}" for n in range(600)]), (2, ["other"]):
-            details = api.call(200, "GET", "/api/channels/" + encode(f"{name} ({number})"))["consumer_details"]
+            details = api.call(200, "GET", "/api/channels/" + quote(f"{name} ({number})"))["consumer_details"]
             check(sorted(one["consumer_tag"] for one in details) == sorted(tags), f"channel {number}: {details}")
         for wrong in "(3)", "(01)", "(1) ", "(65537)", "(":
-            api.call(404, "GET", "/api/channels/" + encode(f"{name} {wrong}"))
+            api.call(404, "GET", "/api/channels/" + quote(f"{name} {wrong}"))
         details = api.call(200, "GET", "/api/queues/%2F/own0?consumer_details_max=2")["consumer_details"]
         check(len(details) == 2, details)
         api.call(400, "GET", "/api/queues/%2F/own0?consumer_details_max=few")
@@ -214,19 +208,17 @@ def the_version_is_a_string(api: Api) -> None:
     check(version == api.call(200, "GET", "/api/overview")["product_version"], version)
 
 
-def main() -> None:
-    report = Report("http-paths")
-    with scratch() as folder, Broker(folder) as broker:
-        api = Api(broker)
+CASES = [a_key_works_as_listed_and_encoded_again, the_empty_key_and_the_tilde_are_told_apart,
+         a_key_that_is_encoded_again_is_never_ambiguous, the_keys_of_earlier_releases_work,
+         the_default_exchange_has_such_keys_too, the_location_is_relative_and_leads_to_the_binding,
+         one_of_many_bindings_is_found_by_its_hash, the_bindings_of_a_pair_are_selected_by_key,
+         a_channel_shows_only_its_own_consumers, many_users_and_permissions_change_in_one_request,
+         a_large_get_keeps_the_order, an_absolute_uri_is_accepted, the_version_is_a_string]
+
+
+@cases(CASES)
+def test(case, broker):
+    api = Api(broker.start())
+    with contextlib.closing(api.link):
         api.call(201, "PUT", "/api/queues/%2F/q", {})
-        report.run([(one.__name__.replace("_", " "), one) for one in (
-            a_key_works_as_listed_and_encoded_again, the_empty_key_and_the_tilde_are_told_apart,
-            a_key_that_is_encoded_again_is_never_ambiguous, the_keys_of_earlier_releases_work,
-            the_default_exchange_has_such_keys_too, the_location_is_relative_and_leads_to_the_binding,
-            one_of_many_bindings_is_found_by_its_hash, the_bindings_of_a_pair_are_selected_by_key,
-            a_channel_shows_only_its_own_consumers, many_users_and_permissions_change_in_one_request,
-            a_large_get_keeps_the_order, an_absolute_uri_is_accepted, the_version_is_a_string)], api)
-    report.end()
-
-
-main()
+        case(api)

@@ -1,21 +1,19 @@
-#!/usr/bin/python3
 """Memory and disk alarms: publishers are told and stopped, consumers are not. Limits of a vhost. With brokers of its own.
 
 The disk alarm is raised by a file that takes the room away, and ends when the file does.
+
+Run it with `tools/test conformance/limits.py`.
 """
-import json
 import os
 import struct
-import sys
-import time
-import urllib.error
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, Skip, check  # noqa: E402
-from wire_client import DEADLINE_S, Client, queue_declare  # noqa: E402
-from wire import Confirm, Delivery, Gone, Method, short  # noqa: E402
+import pytest
+
+from harness import Broker, cases, check, holds_within, skip, until
+from harness.client import Client, queue_declare
+from harness.wire import Confirm, Delivery, Gone, Method, short
+
+pytestmark = pytest.mark.faults
 
 GB = 1 << 30
 DURABLE_EXCLUSIVE = 6  # flags of queue.declare
@@ -28,29 +26,24 @@ def publisher(broker, **options):
     return c
 
 
-def told(c, which, within=DEADLINE_S):
-    end = time.monotonic() + within
-    while time.monotonic() < end:
+def told(c, which):
+    def found():
         c.kept += c.take_early() + c.poll(0.1)
-        for i, e in enumerate(c.kept):
-            if isinstance(e, Method) and (e.channel, e.cls, e.mid) == which:
-                return c.kept.pop(i).args
-    check(False, "not told %s; came: %s" % (which, c.kept))
+        return [i for i, e in enumerate(c.kept) if isinstance(e, Method) and (e.channel, e.cls, e.mid) == which]
+
+    return c.kept.pop(until(found, lambda: "not told %s; came: %s" % (which, c.kept), pause_s=0)[0]).args
 
 
 def confirmed(c, seconds, before=()):
     """{tag: ok} of the confirms that come within that time."""
-    end, out = time.monotonic() + seconds, {}
-    while True:
-        for e in [e for e in c.kept if isinstance(e, Confirm)]:
-            c.kept.remove(e)
-            for tag in range(1 if e.multiple else e.tag, e.tag + 1):
-                if tag not in before:
-                    out.setdefault(tag, e.ok)
-        left = end - time.monotonic()
-        if left <= 0:
-            return out
-        c.kept += c.take_early() + c.poll(left)
+    holds_within(lambda: c.kept.extend(c.take_early() + c.poll(0.1)), seconds, pause_s=0)
+    out = {}
+    for e in [e for e in c.kept if isinstance(e, Confirm)]:
+        c.kept.remove(e)
+        for tag in range(1 if e.multiple else e.tag, e.tag + 1):
+            if tag not in before:
+                out.setdefault(tag, e.ok)
+    return out
 
 
 def silent(c):
@@ -58,25 +51,16 @@ def silent(c):
     check(not c.kept, "came: %s" % c.kept)
 
 
-def http(broker, method, path, body=None):
-    request = urllib.request.Request("http://127.0.0.1:%d/api/%s" % (broker.http, path), method=method,
-                                     data=None if body is None else json.dumps(body).encode(),
-                                     headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q=", "Content-Type": "application/json"})
-    answer = urllib.request.urlopen(request, timeout=DEADLINE_S).read()
-    return json.loads(answer) if answer else None
-
-
 def refusal(broker, method, path, body=None):
     """(status, reason) of a request that has to fail."""
-    try:
-        check(False, "%s %s: %s" % (method, path, http(broker, method, path, body)))
-    except urllib.error.HTTPError as error:
-        return error.code, json.load(error)["reason"]
+    status, answer = broker.request(method, "/api/" + path, body)
+    check(status >= 400, "%s %s: %s" % (method, path, answer))
+    return status, answer["reason"]
 
 
 def http_publishing(broker):
     """[(path, body)] for both routes that add messages. They go to a new queue, q-http."""
-    http(broker, "PUT", "queues/%2F/q-http", {"durable": True, "arguments": {"x-delayed-retry-min": 1000}})
+    broker.api("queues/%2F/q-http", {"durable": True, "arguments": {"x-delayed-retry-min": 1000}}, "PUT")
     message = {"routing_key": "q-http", "payload": "m", "payload_encoding": "string", "properties": {}}
     return [("exchanges/%2F/amq.default/publish", message),
             ("queues/%2F/q-http/delayed", {"messages": [dict(message, delay_ms=10 ** 9)]})]
@@ -86,13 +70,13 @@ def http_is_refused(broker, requests, alarm):
     for path, body in requests:
         status, reason = refusal(broker, "POST", path, body)
         check(status == 503 and alarm in reason, "%s: %d %s" % (path, status, reason))
-    queue = http(broker, "GET", "queues/%2F/q-http")
+    queue = broker.api("queues/%2F/q-http")
     check(queue["messages"] + queue["messages_delayed"] == 0, "a refused message was stored")
 
 
-def memory():
+def memory(folder):
     """The limit is below what any process needs, so the alarm is on as soon as somebody looks."""
-    with scratch() as folder, Broker(folder, "--memory-limit-bytes", "1") as broker:
+    with Broker(folder, "--memory-limit-bytes", "1") as broker:
         scout = publisher(broker)
         scout.publish(1, "", "q-none", b"", flush=True)
         told(scout, BLOCKED)
@@ -119,12 +103,12 @@ def memory():
         silent(deaf)
         silent(consumer)
         check(consumer.depth(1, queue) == 0, "the second publish was taken")
-        end = time.monotonic() + DEADLINE_S
-        while True:   # the scout's connection may be listed a little longer than it is there
-            states = sorted(c["state"] for c in http(broker, "GET", "connections"))
-            if states == ["blocked", "blocked", "running"]:
-                break
-            check(time.monotonic() < end, "states %s" % states)
+
+        def states():
+            return sorted(c["state"] for c in broker.api("connections"))
+
+        # The scout's connection may be listed a little longer than it is there.
+        until(lambda: states() == ["blocked", "blocked", "running"], lambda: "states %s" % states())
         check(broker.stop() == 0, "no clean stop")
 
 
@@ -133,76 +117,73 @@ def room_on(folder):
     return st.f_bavail * st.f_frsize
 
 
-def disk():
-    with scratch() as folder:
-        free = room_on(folder)
-        if free < 3 * GB:
-            raise Skip("less than 3 GB are free")
-        with Broker(folder, "--disk-free-min-bytes", str(free - GB)) as broker:
-            one, early, consumer = publisher(broker), publisher(broker), publisher(broker)
-            plain = Client(broker.amqp, capabilities=["connection.blocked"])  # no confirms: a loss would be silent
-            queue = consumer.temp(name="q-alarm", flags=DURABLE_EXCLUSIVE)
-            dying = consumer.temp({"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}, "q-dying", DURABLE_EXCLUSIVE)
-            for key, body in ((queue, b"early"), (dying, b"dead")):
-                early.publish(1, "", key, body, flush=True)
-                check(early.next(Confirm).ok, "refused before the alarm")
-            held = consumer.get(dying, no_ack=False)
-            over_http = http_publishing(broker)
-            hog = os.open(os.path.join(folder, "hog"), os.O_CREAT | os.O_WRONLY)
+def disk(folder):
+    free = room_on(folder)
+    if free < 3 * GB:
+        skip("less than 3 GB are free")
+    with Broker(folder, "--disk-free-min-bytes", str(free - GB)) as broker:
+        one, early, consumer = publisher(broker), publisher(broker), publisher(broker)
+        plain = Client(broker.amqp, capabilities=["connection.blocked"])  # no confirms: a loss would be silent
+        queue = consumer.temp(name="q-alarm", flags=DURABLE_EXCLUSIVE)
+        dying = consumer.temp({"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}, "q-dying", DURABLE_EXCLUSIVE)
+        for key, body in ((queue, b"early"), (dying, b"dead")):
+            early.publish(1, "", key, body, flush=True)
+            check(early.next(Confirm).ok, "refused before the alarm")
+        held = consumer.get(dying, no_ack=False)
+        over_http = http_publishing(broker)
+        hog = os.open(os.path.join(folder, "hog"), os.O_CREAT | os.O_WRONLY)
+        try:
             try:
-                try:
-                    os.posix_fallocate(hog, 0, 2 * GB)
-                except OSError as error:
-                    raise Skip("cannot take room away: %s" % error)
-                reason = told(early, BLOCKED)
-                check(b"disk" in reason, "reason %r" % reason)
-                broker.logged(r"disk alarm: \d+ bytes are free on the disk of .*, but disk_free_min_bytes is %d"
-                              % (free - GB))
-                http_is_refused(broker, over_http, "disk alarm")
-                consumer.consume(1, queue, "t")
-                d = consumer.next(Delivery)
-                check(d.body == b"early", "%s" % (d,))
-                consumer.ack(1, d.tag)
-                # There is room still: what was under way when publishers were stopped is not lost.
-                consumer.method(1, 60, 90, struct.pack(">QB", held.tag, 0))
-                plain.publish(1, "", queue, b"plain", flush=True)
-                told(plain, BLOCKED)
-                under_way = sorted(consumer.next(Delivery).body for _ in range(2))
-                check(under_way == [b"dead", b"plain"], "%s" % under_way)
-                confirms, last = {}, 0
-                while last in confirms or not last:  # the first one that comes under the alarm is the last one that is taken
-                    check(last < 20, "all were taken: %s" % confirms)
-                    last += 1
-                    one.publish(1, "", queue, b"%d" % last, flush=True)
-                    confirms.update(confirmed(one, 0.5, confirms))
-                told(one, BLOCKED)
-                consumer.sync()
-                early.sync()  # told, but it may do all but publish
-            finally:
-                os.close(hog)
-                os.unlink(os.path.join(folder, "hog"))
-            end = time.monotonic() + DEADLINE_S
-            told(one, UNBLOCKED)
-            told(early, UNBLOCKED)
-            answers = [http(broker, "POST", path, body) for path, body in over_http]
-            check(answers == [{"routed": True}, {"parked": 1}], "after the alarm: %s" % answers)
-            while last not in confirms:
-                confirms.update(confirmed(one, 0.1, confirms))
-                check(time.monotonic() < end, "the publishes that had to wait: %s" % confirms)
-            check(confirms[last], "the publish that had to wait was refused: %s" % confirms)
-            expected = [b"%d" % tag for tag in sorted(confirms) if confirms[tag]]
-            bodies = [consumer.next(Delivery).body for _ in expected]
-            check(bodies == expected, "%s, expected %s" % (bodies, expected))
-            silent(consumer)
-            check(broker.stop() == 0, "no clean stop")
+                os.posix_fallocate(hog, 0, 2 * GB)
+            except OSError as error:
+                skip("cannot take room away: %s" % error)
+            reason = told(early, BLOCKED)
+            check(b"disk" in reason, "reason %r" % reason)
+            broker.logged(r"disk alarm: \d+ bytes are free on the disk of .*, but disk_free_min_bytes is %d"
+                          % (free - GB))
+            http_is_refused(broker, over_http, "disk alarm")
+            consumer.consume(1, queue, "t")
+            d = consumer.next(Delivery)
+            check(d.body == b"early", "%s" % (d,))
+            consumer.ack(1, d.tag)
+            # There is room still: what was under way when publishers were stopped is not lost.
+            consumer.method(1, 60, 90, struct.pack(">QB", held.tag, 0))
+            plain.publish(1, "", queue, b"plain", flush=True)
+            told(plain, BLOCKED)
+            under_way = sorted(consumer.next(Delivery).body for _ in range(2))
+            check(under_way == [b"dead", b"plain"], "%s" % under_way)
+            confirms, last = {}, 0
+            while last in confirms or not last:  # the first one that comes under the alarm is the last one that is taken
+                check(last < 20, "all were taken: %s" % confirms)
+                last += 1
+                one.publish(1, "", queue, b"%d" % last, flush=True)
+                confirms.update(confirmed(one, 0.5, confirms))
+            told(one, BLOCKED)
+            consumer.sync()
+            early.sync()  # told, but it may do all but publish
+        finally:
+            os.close(hog)
+            os.unlink(os.path.join(folder, "hog"))
+        told(one, UNBLOCKED)
+        told(early, UNBLOCKED)
+        answers = [broker.api(path, body) for path, body in over_http]
+        check(answers == [{"routed": True}, {"parked": 1}], "after the alarm: %s" % answers)
+        until(lambda: confirms.update(confirmed(one, 0.1, confirms)) or last in confirms,
+              lambda: "the publishes that had to wait: %s" % confirms, pause_s=0)
+        check(confirms[last], "the publish that had to wait was refused: %s" % confirms)
+        expected = [b"%d" % tag for tag in sorted(confirms) if confirms[tag]]
+        bodies = [consumer.next(Delivery).body for _ in expected]
+        check(bodies == expected, "%s, expected %s" % (bodies, expected))
+        silent(consumer)
+        check(broker.stop() == 0, "no clean stop")
 
 
-def vhost():
-    with scratch() as folder, Broker(folder) as broker:
-        http(broker, "PUT", "vhosts/v", {})
-        http(broker, "PUT", "permissions/v/guest", {"configure": ".*", "write": ".*", "read": ".*"})
-        http(broker, "PUT", "vhost-limits/v/max-queues", {"value": 2})
-        http(broker, "PUT", "vhost-limits/v/max-connections", {"value": 1})
+def vhost(folder):
+    with Broker(folder) as broker:
+        broker.api("vhosts/v", {}, "PUT")
+        broker.api("permissions/v/guest", {"configure": ".*", "write": ".*", "read": ".*"}, "PUT")
+        broker.api("vhost-limits/v/max-queues", {"value": 2}, "PUT")
+        broker.api("vhost-limits/v/max-connections", {"value": 1}, "PUT")
         c = Client(broker.amqp, vhost="v")
         try:
             Client(broker.amqp, vhost="v")
@@ -218,47 +199,48 @@ def vhost():
         c.call(1, 50, 40, b"\0\0" + short("q1") + b"\0", (50, 41))
         c.temp(name="q3")
         c.close()
-        end = time.monotonic() + DEADLINE_S
-        while True:  # its place is free soon after it
+
+        def admitted():
             try:
-                c = Client(broker.amqp, vhost="v")
-                break
+                return Client(broker.amqp, vhost="v")
             except Gone:
-                check(time.monotonic() < end, "the place of a closed connection is not free")
-        http(broker, "DELETE", "vhost-limits/v/max-connections")
-        http(broker, "DELETE", "vhost-limits/v/max-queues")
+                return None
+
+        c = until(admitted, "the place of a closed connection is not free")
+        broker.api("vhost-limits/v/max-connections", method="DELETE")
+        broker.api("vhost-limits/v/max-queues", method="DELETE")
         another = Client(broker.amqp, vhost="v")
         for i in range(3):
             another.temp()
         check(broker.stop() == 0, "no clean stop")
 
 
-def connection_limit():
+def connection_limit(folder):
     checks = ["health/checks/below-node-connection-limit", "health/checks/ready-to-serve-clients"]
-    with scratch() as folder, Broker(folder, "--connections-max", "2") as broker:
+    with Broker(folder, "--connections-max", "2") as broker:
         first = Client(broker.amqp)
         for path in checks:
-            http(broker, "GET", path)
+            broker.api(path)
         second = Client(broker.amqp)
         for path in checks:
             status, reason = refusal(broker, "GET", path)
             check(status == 503 and "node connection limit is reached" in reason, "%s: %d %s" % (path, status, reason))
         second.close()
-        end = time.monotonic() + DEADLINE_S
-        while http(broker, "GET", "drain")["connections"] > 1:
-            check(time.monotonic() < end, "the closed connection still counts")
+        until(lambda: broker.api("drain")["connections"] <= 1, "the closed connection still counts")
         for path in checks:
-            http(broker, "GET", path)
+            broker.api(path)
         first.close()
 
 
-def main():
-    report = Report("limits")
-    report.run([("over the memory limit publishers are told and stopped, consumers are not", memory),
-                ("without room on the disk too, and it ends by itself", disk),
-                ("a vhost takes so many queues and connections and no more", vhost),
-                ("the health checks fail while connections_max is reached", connection_limit)])
-    report.end()
+CASES = (
+    ("over the memory limit publishers are told and stopped, consumers are not", memory),
+    ("without room on the disk too, and it ends by itself", disk),
+    ("a vhost takes so many queues and connections and no more", vhost),
+    ("the health checks fail while connections_max is reached", connection_limit),
+)
 
 
-main()
+# The disk's free space belongs to the whole machine.
+@cases(CASES, marks={"without room on the disk too, and it ends by itself": pytest.mark.alone})
+def test(case, folder):
+    case(folder)

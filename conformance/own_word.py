@@ -1,37 +1,22 @@
-#!/usr/bin/python3
 """What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-rules 35, 36, 41).
 
-Starts brokers of its own ($TARRYMQ). A line "PASS|FAIL own-word: name" for each check. It runs several examples of
-docs/retries.md and docs/dead-letters.md; doc_examples.py runs the others. Every wait is for an event, with a deadline.
+It runs several examples of docs/retries.md and docs/dead-letters.md; doc_examples.py runs the others. Every wait is for
+an event, with a deadline.
+
+Run it with `tools/test conformance/own_word.py`.
 """
-import base64
 import contextlib
 import json
-import os
-import sys
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
 
 import pika
 import pika.exceptions
+import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from examples import example, shell  # noqa: E402
+from examples import example, shell
+from harness import Fail, cases, check, need, until
 
-DEADLINE_S = 60
 HOUR_MS = 3600000
-
-
-class Fail(Exception):
-    pass
-
-
-def check(condition, why):
-    if not condition:
-        raise Fail(why)
 
 
 @contextlib.contextmanager
@@ -46,33 +31,8 @@ def connect(broker):
             pass   # the broker was killed meanwhile
 
 
-def http(broker, method, path, body=None):
-    """Status and JSON."""
-    request = urllib.request.Request("http://127.0.0.1:%d/api%s" % (broker.http, path), method=method,
-                                     data=None if body is None else json.dumps(body).encode())
-    request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
-    request.add_header("Content-Type", "application/json")
-    try:
-        with urllib.request.urlopen(request, timeout=DEADLINE_S) as answer:
-            text = answer.read()
-            return answer.status, json.loads(text) if text else None
-    except urllib.error.HTTPError as error:
-        text = error.read()
-        return error.code, json.loads(text) if text else None
-
-
-def until(what, holds):
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
-        value = holds()
-        if value:
-            return value
-        check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-        time.sleep(0.02)
-
-
 def figures(broker, queue):
-    return http(broker, "GET", "/queues/%%2F/%s" % queue)[1]
+    return broker.api("queues/%2F/" + queue)
 
 
 def declare(channel, name, **arguments):
@@ -93,7 +53,7 @@ def get(channel, queue):
     def one():
         method, properties, body = channel.basic_get(queue)
         return method and (method, properties.headers or {}, body.decode())
-    return until("a message in " + queue, one)
+    return until(one, "a message in " + queue)
 
 
 def drain(channel, queue, count):
@@ -146,7 +106,7 @@ def refused(broker, part, speak, queue="refusals", **arguments):
         tag = get(channel, queue)[0].delivery_tag
         victim = speak(channel, other, tag) or channel
         try:
-            until("a channel.close", lambda: victim.basic_qos(prefetch_count=1))
+            until(lambda: victim.basic_qos(prefetch_count=1), "a channel.close")
             raise Fail("not refused")
         except pika.exceptions.ChannelClosedByBroker as error:
             check(error.reply_code == 406 and part in error.reply_text, "%d %s" % (error.reply_code, error.reply_text))
@@ -175,6 +135,7 @@ def errors_settle_nothing(broker):
 
 def the_exchange_is_not_to_be_changed(broker):
     with connect(broker) as connection:
+        declare(connection.channel(), "no-retries")
         for change in (lambda c: c.exchange_declare("amq.retry", "x-retry", durable=True),
                        lambda c: c.exchange_delete("amq.retry"),
                        lambda c: c.queue_bind("no-retries", "amq.retry", "k"),
@@ -233,6 +194,7 @@ def confirmed_settlements_survive_kill_9(broker):
 
 
 def the_override_of_a_live_queue(broker):
+    need("curl")
     with connect(broker) as connection:
         channel = connection.channel()
         declare(channel, "orders", x_delayed_retry_min=HOUR_MS, x_delivery_limit=5)
@@ -242,14 +204,14 @@ def the_override_of_a_live_queue(broker):
         channel.basic_nack(get(channel, "orders")[0].delivery_tag)
         channel.tx_commit()
         shell(broker, example("override"))
-        status, shown = http(broker, "GET", "/queues/%2F/orders/retry")
+        status, shown = broker.request("GET", "/api/queues/%2F/orders/retry")
         check(status == 200 and shown["override"] == {"min": 1000, "limit": 3}, "%d %r" % (status, shown))
         check(shown["declared"]["min"] == HOUR_MS and shown["effective"]["min"] == 1000, "%r" % shown)
         check(shown["schedule"] == [1000, 2000, 3000] and shown["total_ms"] == 6000 and shown["deliveries_max"] == 4,
               "%r" % shown)
         broker.kill()
     broker.start()
-    check(http(broker, "GET", "/queues/%2F/orders/retry")[1] == shown, "changed by kill -9")
+    check(broker.api("queues/%2F/orders/retry") == shown, "changed by kill -9")
     with connect(broker) as connection:
         channel = connection.channel()
         declare(channel, "orders", x_delayed_retry_min=HOUR_MS, x_delivery_limit=5)   # what was declared rules equivalence
@@ -257,25 +219,27 @@ def the_override_of_a_live_queue(broker):
         channel.basic_nack(get(channel, "orders")[0].delivery_tag)
         (headers, body), = drain(channel, "orders", 1)
         check(body == "short" and headers["x-delivery-count"] == 1, "%s %r" % (body, headers))
-        until("one waits: the other one has kept its due time", lambda: figures(broker, "orders")["messages_delayed"] == 1)
+        until(lambda: figures(broker, "orders")["messages_delayed"] == 1,
+              "one waits: the other one has kept its due time")
         check(channel.basic_get("orders")[0] is None, "it did not wait")
-    status, _ = http(broker, "PUT", "/queues/%2F/orders/retry", {"min": 0})
+    status, _ = broker.request("PUT", "/api/queues/%2F/orders/retry", {"min": 0})
     check(status == 400, "a bad value: %d" % status)
-    check(http(broker, "DELETE", "/queues/%2F/orders/retry")[0] == 204, "delete")
-    check(http(broker, "GET", "/queues/%2F/orders/retry")[1]["effective"]["min"] == HOUR_MS, "still overridden")
+    check(broker.request("DELETE", "/api/queues/%2F/orders/retry").status == 204, "delete")
+    check(broker.api("queues/%2F/orders/retry")["effective"]["min"] == HOUR_MS, "still overridden")
 
 
 def the_documented_queue(broker):
     with connect(broker) as connection:
         channel = connection.channel()
         exec(example("queue"), {"channel": channel})
-        _, shown = http(broker, "GET", "/queues/%2F/orders/retry")
+        _, shown = broker.request("GET", "/api/queues/%2F/orders/retry")
         check(shown["schedule"] == [500, 1000, 2000, 4000, 8000], "not that of the picture: %r" % shown)
         for queue in ("orders", "failed-messages"):
             channel.queue_delete(queue)
 
 
 def the_preview_of_a_schedule(broker):
+    need("curl")
     shown = json.loads(shell(broker, example("preview")))
     check(shown == json.loads(example("preview-output")), "%r" % shown)
 
@@ -297,12 +261,12 @@ def at_least_once_loses_nothing(broker):
             publish(channel, "wait-full", "m%d" % i)
             publish(channel, "wait-none", "m%d" % i)
     for name in ("wait-full", "wait-none"):
-        until("%s held" % name, lambda: figures(broker, name)["messages_dead_lettering"] == count)
+        until(lambda: figures(broker, name)["messages_dead_lettering"] == count, "%s held" % name)
         check(figures(broker, name)["messages"] == 0, "%s: held letters are ready" % name)
     broker.kill()
     broker.start()
     for name in ("wait-full", "wait-none"):
-        until("%s held after kill -9" % name, lambda: figures(broker, name)["messages_dead_lettering"] == count)
+        until(lambda: figures(broker, name)["messages_dead_lettering"] == count, "%s held after kill -9" % name)
     with connect(broker) as connection:
         channel = connection.channel()
         declare(channel, "none")
@@ -313,7 +277,7 @@ def at_least_once_loses_nothing(broker):
         for headers, _ in came:
             check(headers["x-death"][0]["reason"] == "expired", "x-death %r" % headers["x-death"])
     for name in ("wait-full", "wait-none"):
-        until("%s has nothing left" % name, lambda: figures(broker, name)["messages_dead_lettering"] == 0)
+        until(lambda: figures(broker, name)["messages_dead_lettering"] == 0, "%s has nothing left" % name)
         dropped = figures(broker, name)["retry_stats"]["dropped"]
         check(not dropped, "%s: dropped %r" % (name, dropped))
 
@@ -364,39 +328,25 @@ def the_documented_consumer(broker):
         for body in ("good", "busy", "malformed", "surprise"):
             publish(channel, "example", body)
         channel.basic_consume("example", names["on_message"])
-        until("all handled", lambda: connection.process_data_events(0.05) or (
-            figures(broker, "example")["messages"] == 0 and figures(broker, "example")["messages_delayed"] == 2))
+        until(lambda: connection.process_data_events(0.05) or (
+            figures(broker, "example")["messages"] == 0 and figures(broker, "example")["messages_delayed"] == 2),
+            "all handled")
         (headers, body), = drain(channel, "failed", 1)
         check(body == "malformed" and headers["x-last-error"] == "no such account", "%s %r" % (body, headers))
         due_in_s = figures(broker, "example")["next_due_at"] / 1000 - time.time()
         over = time.monotonic() - began
         check(30 - over - 1 < due_in_s <= 30.5, "due in %.1f s, not 30 less %.1f" % (due_in_s, over))
-        last = http(broker, "GET", "/queues/%2F/example/delayed")[1]["items"][-1]
+        last = broker.api("queues/%2F/example/delayed")["items"][-1]
         check(last["last_error"] == "KeyError('iban')", "the unexpected exception: %r" % last)
 
 
 CHECKS = [a_delay_for_this_message, a_permanent_failure, errors_settle_nothing, the_exchange_is_not_to_be_changed,
           confirmed_settlements_survive_kill_9, the_documented_queue, the_override_of_a_live_queue, the_preview_of_a_schedule,
           at_least_once_loses_nothing, the_documented_consumer]
+WITH_CURL = (the_override_of_a_live_queue, the_preview_of_a_schedule)
 
 
-def main():
-    failed = 0
-    with scratch() as folder, Broker(folder) as broker:
-        for one in CHECKS:
-            name = one.__name__.replace("_", " ")
-            try:
-                one(broker)
-                print("PASS own-word: " + name, flush=True)
-            except Exception as error:
-                failed += 1
-                print("FAIL own-word: %s -- %s: %s" % (name, type(error).__name__, " ".join(str(error).split())[:400]), flush=True)
-                if broker.process.poll() is not None:
-                    broker.start()
-        if broker.stop() != 0:
-            failed += 1
-            print("FAIL own-word: the broker did not stop cleanly")
-    return 1 if failed else 0
-
-
-sys.exit(main())
+@cases(CHECKS, marks={one.__name__: pytest.mark.clients if one in WITH_CURL else pytest.mark.core for one in CHECKS})
+def test(case, broker):
+    case(broker.start())
+    check(broker.stop() == 0, "the broker did not stop cleanly")

@@ -1,25 +1,18 @@
-#!/usr/bin/python3
-"""TarryMQ with Debian's pika. Usage: pika_client.py AMQP_URL. A line "PASS|FAIL pika: name" for each check.
+"""TarryMQ with Debian's pika. Nothing waits for a time: every wait is for an event, with a deadline.
 
-Nothing waits for a time: every wait is for an event, with a deadline.
+Run it with `tools/test conformance/pika_client.py`.
 """
-import sys
 import time
 
 import pika
 import pika.exceptions
+import pytest
 
-DEADLINE_S = 60
+from harness import Fail, cases, check, until
+
+pytestmark = pytest.mark.core
+
 EXAMPLE_DELAYS_MS = (50, 100, 200, 400, 800)
-
-
-class Fail(Exception):
-    pass
-
-
-def check(condition, why):
-    if not condition:
-        raise Fail(why)
 
 
 def declare(channel, **arguments):
@@ -35,10 +28,7 @@ class Inbox:
         self.tag = channel.basic_consume(queue, lambda _, m, p, body: self.ready.append((m, p, body, time.monotonic())))
 
     def next(self, what):
-        deadline = time.monotonic() + DEADLINE_S
-        while not self.ready:
-            check(time.monotonic() < deadline, "%s: nothing within %d s" % (what, DEADLINE_S))
-            self.channel.connection.process_data_events(time_limit=0.2)
+        until(lambda: self.ready or self.channel.connection.process_data_events(time_limit=0.2), what, pause_s=0)
         return self.ready.pop(0)
 
 
@@ -148,18 +138,7 @@ CHECKS = (
 )
 
 
-def main():
-    failed = 0
-    for name, run in CHECKS:
-        try:
-            connection = pika.BlockingConnection(pika.URLParameters(sys.argv[1]))
-            run(connection)
-            connection.close()
-            print("PASS pika: %s" % name, flush=True)
-        except Exception as error:  # whatever it is, it is this check's verdict
-            failed += 1
-            print("FAIL pika: %s: %s %s" % (name, type(error).__name__, error), flush=True)
-    return 1 if failed else 0
-
-
-sys.exit(main())
+@cases(CHECKS)
+def test(case, url):
+    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+        case(connection)

@@ -1,25 +1,25 @@
-#!/usr/bin/python3
-"""Methods and errors of the protocol on a bare socket. Usage: protocol.py AMQP_URL [CHECK...].
+"""Methods and errors of the protocol on a bare socket. Every wait is for an event, with a deadline.
 
-Every wait is for an event, with a deadline.
+Run it with `tools/test conformance/protocol.py`.
 """
-import os
+import contextlib
 import re
 import struct
-import sys
 import time
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from report import Report, check  # noqa: E402
-from wire_client import DEADLINE_S, Client, exchange_declare, publish_args, queue_declare  # noqa: E402
-from wire import Closed, Confirm, Delivery, Method, Returned, long, short, table  # noqa: E402
+import pytest
 
-PORT = 5672
+from harness import DEADLINE_S, cases, check, until
+from harness.client import Client, exchange_declare, queue_declare
+from harness.wire import Closed, Confirm, Delivery, Method, Returned, long, short, table
+
+pytestmark = pytest.mark.core
 
 
-def connect():
-    return Client(PORT)
+def another(c):
+    """Returns a further client of the same broker."""
+    return Client(c.s.getpeername()[1])
 
 
 # -- Exchanges and queues: errors
@@ -130,7 +130,7 @@ def empty_name_means_the_last_declared(c):
 
 
 def exclusive_queues_are_locked(c):
-    other = connect()
+    other = another(c)
     q = other.temp(name="q-exclusive")
     whose = r"cannot obtain exclusive access to locked queue 'q-exclusive' in vhost '/'"
     for cls, mid, args in ((50, 10, queue_declare(q)), (50, 10, queue_declare(q, flags=1)), (50, 10, queue_declare(q, flags=0)),
@@ -146,17 +146,18 @@ def exclusive_queues_are_locked(c):
     c.next(Confirm)
     check(other.get(q) is not None, "not published")
     other.close()
-    end = time.monotonic() + DEADLINE_S
-    while True:  # its name is free soon after its connection
+
+    def declared():  # its name is free soon after its connection
         c.method(1, 50, 10, queue_declare(q))
         c.kept += c.poll(DEADLINE_S)
         event = c.kept.pop(0)
         if isinstance(event, Method):
-            break
+            return True
         check(isinstance(event, Closed) and event.code == 405, "declare of the freed name: %s" % (event,))
-        check(time.monotonic() < end, "the name of an exclusive queue is not freed")
         c.method(1, 20, 41)
         c.open(1)
+
+    until(declared, "the name of an exclusive queue is not freed")
 
 
 def no_wait_variants(c):
@@ -217,7 +218,7 @@ def pipelined_declarations(c):
     c.open(1)
     c.ask(50, 10, queue_declare("q-row-b", flags=1), 404, "no queue 'q-row-b'")
     # So it does when the connection ends by it.
-    other = connect()
+    other = another(c)
     other.method(1, 50, 10, queue_declare("q-row-a", flags=2), flush=False)
     other.method(1, 50, 11, b"", flush=False)
     other.flush()
@@ -227,7 +228,7 @@ def pipelined_declarations(c):
     check(isinstance(came[0], Method) and (came[0].cls, came[0].mid) == (50, 11), "first: %s" % came)
     check(isinstance(came[1], Closed) and came[1].connection, "second: %s" % came)
     # What ends the channel or the connection is answered last.
-    other = connect()
+    other = another(c)
     other.method(1, 50, 40, b"\0\0" + short("q-row-a") + b"\0", flush=False)
     other.method(1, 20, 40, struct.pack(">H", 200) + short("") + b"\0\0\0\0", flush=False)
     other.method(0, 10, 50, struct.pack(">H", 200) + short("") + b"\0\0\0\0", flush=False)
@@ -315,7 +316,7 @@ def recover(c):
     c.method(1, 60, 80, struct.pack(">QB", 0, 1))
     c.sync()
     check(not c.kept, "something after recover-async: %s" % c.kept)
-    other = connect()
+    other = another(c)
     other.ask(60, 100, b"\0", 540, "requeue=false", connection=True)
     c.ask(60, 110, b"\0", 540, "requeue=false", connection=True)
 
@@ -420,7 +421,7 @@ def reject_publish_nacks_and_no_multiple_spans_a_nack(c):
 
 def direct_reply_to(c):
     for name in ("amq.rabbitmq.reply-to", "amq.direct.reply-to"):
-        client, server = connect(), connect()
+        client, server = another(c), another(c)
         q = server.temp()
         client.send("", q, flags=1 << 9, properties=short(name))
         client.refused(406, "fast reply consumer does not exist")
@@ -483,7 +484,7 @@ def who_reads_a_close_ok_may_take_the_place(c):
     for q in queues:
         c.call(1, 50, 10, queue_declare(q, flags=0), (50, 11))
     for round_number in range(40):
-        client, other = connect(), connect()
+        client, other = another(c), another(c)
         for q in queues:
             client.call(1, 60, 20, b"\0\0" + short(q) + short("") + b"\4" + table(None), (60, 21))
         if round_number % 2:
@@ -492,6 +493,8 @@ def who_reads_a_close_ok_may_take_the_place(c):
             client.call(0, 10, 50, struct.pack(">H", 200) + short("") + b"\0\0\0\0", (10, 51))
         for q in reversed(queues):
             other.call(1, 60, 20, b"\0\0" + short(q) + short("") + b"\4" + table(None), (60, 21))
+        # The next round needs the places of these consumers.
+        other.call(0, 10, 50, struct.pack(">H", 200) + short("") + b"\0\0\0\0", (10, 51))
         client.close()
         other.close()
     for q in queues:
@@ -522,22 +525,7 @@ CHECKS = (
 )
 
 
-def main():
-    global PORT
-    PORT = urllib.parse.urlparse(sys.argv[1]).port or 5672
-    report, only = Report("protocol"), sys.argv[2:]
-
-    def with_client(function):
-        def run():
-            client = connect()
-            try:
-                function(client)
-            finally:
-                client.close()
-        return run
-
-    report.run([(name, with_client(function)) for name, function in CHECKS if not only or function.__name__ in only])
-    report.end()
-
-
-main()
+@cases(CHECKS)
+def test(case, url):
+    with contextlib.closing(Client(urllib.parse.urlparse(url).port or 5672)) as client:
+        case(client)

@@ -1,32 +1,24 @@
-#!/usr/bin/python3
 """The PROXY protocol, versions 1 and 2, on AMQP listeners, with brokers of its own: who the client is, byte by byte, what is
 no such header, and who may send one.
+
+Run it with `tools/test conformance/proxy.py`.
 """
-import json
-import os
 import re
 import socket
 import ssl
-import sys
 import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from proxy_headers import BAD, GOOD, START, tcp4, tcp6, v2  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client  # noqa: E402
-from wire import Gone  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Broker, cases, check, free_port
+from harness.certificates import Authority
+from harness.client import Client
+from harness.wire import Gone
+from proxy_headers import BAD, GOOD, START, tcp4, tcp6, v2
+
+pytestmark = pytest.mark.clients
+
 TRUSTED = ("--proxy-protocol-trusted-sources", "10.0.0.0/8, 127.0.0.0/8", "--default-user-loopback-only", "false")
-
-
-def connections(one):
-    request = urllib.request.Request("http://127.0.0.1:%d/api/connections" % one.http,
-                                     headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
-    return json.loads(urllib.request.urlopen(request, timeout=DEADLINE_S).read())
 
 
 def ended(s):
@@ -46,23 +38,23 @@ def dial(one, port=None):
     return s
 
 
-def who_the_client_is():
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+def who_the_client_is(folder):
+    with Broker(folder, *TRUSTED) as one:
         for name, header, address in GOOD:
             c = Client(one.amqp, before=header)
             own = c.s.getsockname()
             c.sync()
             expected = address or own
-            listed = {(shown["peer_host"], shown["peer_port"]): shown["name"] for shown in connections(one)}
+            listed = {(shown["peer_host"], shown["peer_port"]): shown["name"] for shown in one.api("connections")}
             check(expected in listed, "%s: %s" % (name, listed))
             check(listed[expected].startswith("%s:%d -> " % expected), "%s: %s" % (name, listed))
             c.close()
         check(one.stop() == 0, "no clean stop")
 
 
-def cut_anywhere():
+def cut_anywhere(folder):
     """Each header in two parts at every place, the second with the beginning of AMQP behind it; and byte by byte."""
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+    with Broker(folder, *TRUSTED) as one:
         for name, header, _ in GOOD:
             stream = header + START
             cuts = [[stream[:n], stream[n:]] for n in range(1, len(header) + 1)]
@@ -75,8 +67,8 @@ def cut_anywhere():
         check(one.stop() == 0, "no clean stop")
 
 
-def what_is_no_such_header():
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+def what_is_no_such_header(folder):
+    with Broker(folder, *TRUSTED) as one:
         for header, why in BAD:
             before = one.log_count("bad PROXY header: .*" + why)
             with dial(one) as s:
@@ -88,8 +80,8 @@ def what_is_no_such_header():
         check(one.stop() == 0, "no clean stop")
 
 
-def cut_off_or_never_whole():
-    with scratch() as folder, Broker(folder, *TRUSTED, "--handshake-timeout-ms", "400") as one:
+def cut_off_or_never_whole(folder):
+    with Broker(folder, *TRUSTED, "--handshake-timeout-ms", "400") as one:
         for _, header, _ in GOOD:
             for n in (1, 5, 6, 12, 15, len(header) - 1):
                 dial(one).close()
@@ -106,8 +98,8 @@ def cut_off_or_never_whole():
         check(one.stop() == 0, "no clean stop")
 
 
-def not_from_others():
-    with scratch() as folder, Broker(folder, "--proxy-protocol-trusted-sources", "10.0.0.0/8,::1") as one:
+def not_from_others(folder):
+    with Broker(folder, "--proxy-protocol-trusted-sources", "10.0.0.0/8,::1") as one:
         for n, (_, header, _) in enumerate(GOOD):
             with dial(one) as s:
                 s.sendall(header + START)
@@ -115,13 +107,13 @@ def not_from_others():
             one.logged(r"127\.0\.0\.1:\d+ refused: received a PROXY header from an address that is not in "
                        "proxy_protocol_trusted_sources", n + 1)
         c = Client(one.amqp)   # who comes without one is served as ever
-        check({s["peer_host"] for s in connections(one)} == {"127.0.0.1"}, "who is it?")
+        check({s["peer_host"] for s in one.api("connections")} == {"127.0.0.1"}, "who is it?")
         c.close()
         check(one.stop() == 0, "no clean stop")
 
 
-def off_by_default():
-    with scratch() as folder, Broker(folder) as one:
+def off_by_default(folder):
+    with Broker(folder) as one:
         for _, header, _ in GOOD:
             with dial(one) as s:
                 s.sendall(header + START)
@@ -130,9 +122,9 @@ def off_by_default():
         check(one.stop() == 0, "no clean stop")
 
 
-def guest_is_where_the_client_is():
+def guest_is_where_the_client_is(folder):
     """The default user may only come from this machine: by what the proxy says, not by where the proxy is."""
-    with scratch() as folder, Broker(folder, *TRUSTED[:2], "--login-failure-delay-ms", "0") as one:
+    with Broker(folder, *TRUSTED[:2], "--login-failure-delay-ms", "0") as one:
         for source, good in (("192.0.2.7", False), ("127.0.0.1", True), ("127.9.9.9", True)):
             header = v2(0x11, tcp4(source, "198.51.100.1", 50000, 5672))
             try:
@@ -144,32 +136,31 @@ def guest_is_where_the_client_is():
         check(one.stop() == 0, "no clean stop")
 
 
-def before_tls():
-    with scratch() as folder:
-        ca = Authority(folder)
-        cert, key = ca.sign("server", "server", "DNS:localhost")
-        amqps = free_ports(1)[0]
-        with Broker(folder, *TRUSTED, "--amqps-port", str(amqps), "--tls-cert", cert, "--tls-key", key) as one:
-            for name, header, address in GOOD:
-                s = dial(one, amqps)
-                s.sendall(header)
-                with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
-                    secured.sendall(START)
-                    check(secured.recv(7)[:1] == b"\x01", "%s: no connection.start" % name)
-            with dial(one, amqps) as s:
-                s.sendall(GOOD[0][1])
-                with ssl.create_default_context().wrap_socket(s, server_hostname="localhost",
-                                                              do_handshake_on_connect=False) as secured:
-                    try:
-                        secured.do_handshake()
-                        check(False, "an unknown authority was trusted")
-                    except ssl.SSLError:
-                        pass
-            one.logged(r"192\.0\.2\.7:51000 refused: TLS handshake failed")
-            check(one.stop() == 0, "no clean stop")
+def before_tls(folder):
+    ca = Authority(folder)
+    cert, key = ca.sign("server", "server", "DNS:localhost")
+    amqps = free_port()
+    with Broker(folder, *TRUSTED, "--amqps-port", str(amqps), "--tls-cert", cert, "--tls-key", key) as one:
+        for name, header, address in GOOD:
+            s = dial(one, amqps)
+            s.sendall(header)
+            with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
+                secured.sendall(START)
+                check(secured.recv(7)[:1] == b"\x01", "%s: no connection.start" % name)
+        with dial(one, amqps) as s:
+            s.sendall(GOOD[0][1])
+            with ssl.create_default_context().wrap_socket(s, server_hostname="localhost",
+                                                          do_handshake_on_connect=False) as secured:
+                try:
+                    secured.do_handshake()
+                    check(False, "an unknown authority was trusted")
+                except ssl.SSLError:
+                    pass
+        one.logged(r"192\.0\.2\.7:51000 refused: TLS handshake failed")
+        check(one.stop() == 0, "no clean stop")
 
 
-def failures_are_counted_for_each_client():
+def failures_are_counted_for_each_client(folder):
     """A cap of 5 failed log-ins a minute: the sixth is refused whatever its password is, but from other addresses not."""
     flags = (*TRUSTED, "--login-failures-per-minute", "5", "--login-failure-delay-ms", "0")
 
@@ -181,7 +172,7 @@ def failures_are_counted_for_each_client():
             return True
         except Gone:
             return False
-    with scratch() as folder, Broker(folder, *flags) as one:
+    with Broker(folder, *flags) as one:
         for bad, same, other in (("192.0.2.1", "192.0.2.1", "192.0.2.2"),
                                  ("2001:db8:0:1::1", "2001:db8:0:1:ffff::2", "2001:db8:0:2::1")):
             for n in range(5):
@@ -196,8 +187,10 @@ def failures_are_counted_for_each_client():
         check(one.stop() == 0, "no clean stop")
 
 
-report = Report("proxy")
-report.run([(f.__name__.replace("_", " "), f) for f in (
-    who_the_client_is, cut_anywhere, what_is_no_such_header, cut_off_or_never_whole, not_from_others, off_by_default,
-    guest_is_where_the_client_is, before_tls, failures_are_counted_for_each_client)])
-report.end()
+CASES = [who_the_client_is, cut_anywhere, what_is_no_such_header, cut_off_or_never_whole, not_from_others,
+         off_by_default, guest_is_where_the_client_is, before_tls, failures_are_counted_for_each_client]
+
+
+@cases(CASES)
+def test(case, folder):
+    case(folder)

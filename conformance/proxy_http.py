@@ -1,23 +1,24 @@
-#!/usr/bin/python3
 """The PROXY protocol, versions 1 and 2, on the listeners of the API and the pages, with brokers of its own: as proxy.py has it
 for AMQP.
+
+Run it with `tools/test conformance/proxy_http.py`.
 """
 import base64
-import os
 import re
 import socket
 import ssl
-import sys
+import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from proxy_headers import BAD, GOOD, tcp4, tcp6, v2  # noqa: E402
-from report import Report, check  # noqa: E402
-from wire_client import Client  # noqa: E402
-from wire import Gone  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Broker, cases, check, free_port
+from harness.certificates import Authority
+from harness.client import Client
+from harness.wire import Gone
+from proxy_headers import BAD, GOOD, tcp4, tcp6, v2
+
+pytestmark = pytest.mark.clients
+
 TRUSTED = ("--http-proxy-protocol-trusted-sources", "10.0.0.0/8, 127.0.0.0/8", "--login-failure-delay-ms", "0")
 FROM_AFAR = ("--default-user-loopback-only", "false")
 
@@ -65,9 +66,9 @@ def here(address):
     return address is None or address[0].startswith("127.")
 
 
-def the_default_user_is_where_the_client_is():
+def the_default_user_is_where_the_client_is(folder):
     """By what the proxy says, not by where the proxy is; for each request of the connection."""
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+    with Broker(folder, *TRUSTED) as one:
         for name, header, address in (*GOOD, ("this machine", b"PROXY TCP4 127.9.9.9 127.0.0.1 1 2\r\n", ("127.9.9.9", 1))):
             with dial(one) as s:
                 s.sendall(header)
@@ -78,9 +79,9 @@ def the_default_user_is_where_the_client_is():
         check(one.stop() == 0, "no clean stop")
 
 
-def cut_anywhere():
+def cut_anywhere(folder):
     """Each header in two parts at every place, the second with a request behind it; and byte by byte."""
-    with scratch() as folder, Broker(folder, *TRUSTED, *FROM_AFAR) as one:
+    with Broker(folder, *TRUSTED, *FROM_AFAR) as one:
         for name, header, _ in GOOD:
             stream = header + request()
             cuts = [[stream[:n], stream[n:]] for n in range(1, len(header) + 1)]
@@ -94,8 +95,8 @@ def cut_anywhere():
         check(one.stop() == 0, "no clean stop")
 
 
-def what_is_no_such_header():
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+def what_is_no_such_header(folder):
+    with Broker(folder, *TRUSTED) as one:
         for header, why in (*BAD, (request(), "does not start with a PROXY header")):
             before = one.log_count("bad PROXY header: .*" + why)
             with dial(one) as s:
@@ -106,8 +107,8 @@ def what_is_no_such_header():
         check(one.stop() == 0, "no clean stop")
 
 
-def cut_off():
-    with scratch() as folder, Broker(folder, *TRUSTED) as one:
+def cut_off(folder):
+    with Broker(folder, *TRUSTED) as one:
         for _, header, _ in GOOD:
             for n in (1, 5, 6, 12, 15, len(header) - 1):
                 dial(one).close()
@@ -122,9 +123,9 @@ def cut_off():
             s.close()
 
 
-def not_from_others():
+def not_from_others(folder):
     for flags in (("--http-proxy-protocol-trusted-sources", "10.0.0.0/8,::1"), ()):
-        with scratch() as folder, Broker(folder, *flags) as one:
+        with Broker(tempfile.mkdtemp(dir=folder), *flags) as one:
             for n, (name, header, _) in enumerate(GOOD):
                 with dial(one) as s:
                     s.sendall(header + request())
@@ -137,53 +138,52 @@ def not_from_others():
             check(one.stop() == 0, "no clean stop")
 
 
-def each_listener_has_its_own():
+def each_listener_has_its_own(folder):
     """The setting of AMQP is none of HTTP's, nor the other way round."""
     header = GOOD[0][1]
-    with scratch() as folder, Broker(folder, *TRUSTED, *FROM_AFAR) as one:
+    with Broker(folder, *TRUSTED, *FROM_AFAR) as one:
         Client(one.amqp).close()
         check(status(one, header) == 200, "HTTP")
         check(one.stop() == 0, "no clean stop")
-    with scratch() as folder, Broker(folder, "--proxy-protocol-trusted-sources", "127.0.0.0/8", *FROM_AFAR) as one:
+    with Broker(tempfile.mkdtemp(dir=folder), "--proxy-protocol-trusted-sources", "127.0.0.0/8", *FROM_AFAR) as one:
         Client(one.amqp, before=header).close()
         check(status(one, b"") == 200, "HTTP")
         check(one.stop() == 0, "no clean stop")
 
 
-def before_tls():
-    with scratch() as folder:
-        ca = Authority(folder)
-        cert, key = ca.sign("server", "server", "DNS:localhost")
-        https = free_ports(1)[0]
-        with Broker(folder, *TRUSTED, "--https-port", str(https), "--tls-cert", cert, "--tls-key", key) as one:
-            for name, header, address in GOOD:
-                s = dial(one, https)
-                for n in range(0, len(header), 7):
-                    s.sendall(header[n:n + 7])
-                with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
-                    for _ in range(2):
-                        secured.sendall(request())
-                        got = answer(secured)
-                        check(got and got[0] == (200 if here(address) else 401), "%s: %s" % (name, got))
-            # TLS at once, and a header within TLS
-            with dial(one, https) as s:
-                with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost",
-                                                                            do_handshake_on_connect=False) as secured:
-                    try:
-                        secured.do_handshake()
-                        check(False, "TLS without a header")
-                    except (ssl.SSLError, ConnectionError):
-                        pass
-            one.logged(r"127\.0\.0\.1 refused: bad PROXY header: the connection does not start with a PROXY header")
+def before_tls(folder):
+    ca = Authority(folder)
+    cert, key = ca.sign("server", "server", "DNS:localhost")
+    https = free_port()
+    with Broker(folder, *TRUSTED, "--https-port", str(https), "--tls-cert", cert, "--tls-key", key) as one:
+        for name, header, address in GOOD:
             s = dial(one, https)
-            s.sendall(GOOD[0][1])
+            for n in range(0, len(header), 7):
+                s.sendall(header[n:n + 7])
             with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
-                secured.sendall(GOOD[1][1] + request())
-                check(answer(secured)[0] == 400, "a second header")
-            check(one.stop() == 0, "no clean stop")
+                for _ in range(2):
+                    secured.sendall(request())
+                    got = answer(secured)
+                    check(got and got[0] == (200 if here(address) else 401), "%s: %s" % (name, got))
+        # TLS at once, and a header within TLS
+        with dial(one, https) as s:
+            with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost",
+                                                                        do_handshake_on_connect=False) as secured:
+                try:
+                    secured.do_handshake()
+                    check(False, "TLS without a header")
+                except (ssl.SSLError, ConnectionError):
+                    pass
+        one.logged(r"127\.0\.0\.1 refused: bad PROXY header: the connection does not start with a PROXY header")
+        s = dial(one, https)
+        s.sendall(GOOD[0][1])
+        with ssl.create_default_context(cafile=ca.cert).wrap_socket(s, server_hostname="localhost") as secured:
+            secured.sendall(GOOD[1][1] + request())
+            check(answer(secured)[0] == 400, "a second header")
+        check(one.stop() == 0, "no clean stop")
 
 
-def failures_are_counted_for_each_client():
+def failures_are_counted_for_each_client(folder):
     """Of HTTP and AMQP together. A cap of 5 a minute: the sixth is refused whatever its password is; from elsewhere it is not."""
     flags = (*TRUSTED, *FROM_AFAR, "--proxy-protocol-trusted-sources", "127.0.0.0/8", "--login-failures-per-minute", "5")
 
@@ -197,7 +197,7 @@ def failures_are_counted_for_each_client():
             return True
         except Gone:
             return False
-    with scratch() as folder, Broker(folder, *flags) as one:
+    with Broker(folder, *flags) as one:
         for bad, same, other in (("192.0.2.1", "192.0.2.1", "192.0.2.2"),
                                  ("2001:db8:0:1::1", "2001:db8:0:1:ffff::2", "2001:db8:0:2::1")):
             for n in range(5):
@@ -216,8 +216,10 @@ def failures_are_counted_for_each_client():
         check(one.stop() == 0, "no clean stop")
 
 
-report = Report("proxy-http")
-report.run([(f.__name__.replace("_", " "), f) for f in (
-    the_default_user_is_where_the_client_is, cut_anywhere, what_is_no_such_header, cut_off, not_from_others,
-    each_listener_has_its_own, before_tls, failures_are_counted_for_each_client)])
-report.end()
+CASES = [the_default_user_is_where_the_client_is, cut_anywhere, what_is_no_such_header, cut_off, not_from_others,
+         each_listener_has_its_own, before_tls, failures_are_counted_for_each_client]
+
+
+@cases(CASES)
+def test(case, folder):
+    case(folder)

@@ -1,11 +1,10 @@
-#!/usr/bin/python3
 """AMQPS and HTTPS over real sockets, with brokers and certificates of its own: versions, ciphers, clients' certificates and
 SASL EXTERNAL, a certificate for each name, what SIGHUP reads again, and settings that cannot work.
+
+Run it with `tools/test conformance/tls.py`.
 """
-import base64
 import contextlib
 import hashlib
-import http.client
 import json
 import os
 import re
@@ -13,18 +12,18 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
+import tempfile
 import time
 
 import pika
 import pika.exceptions
+import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import PROGRAM, Broker, free_ports, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from report import Report, Skip, check  # noqa: E402
+from harness import CTL, DEADLINE_S, Broker, Http, cases, check, free_port, free_ports, need
+from harness.certificates import Authority
 
-DEADLINE_S = 60
+pytestmark = [pytest.mark.clients, pytest.mark.together]
+
 LOCAL = "DNS:localhost,IP:127.0.0.1"
 
 
@@ -32,6 +31,7 @@ class World:
     """Everybody's certificates, made once."""
 
     def __init__(self, directory):
+        self.directory = directory
         self.ca = Authority(directory, "ca")
         self.stranger = Authority(directory, "stranger")
         self.server = self.ca.sign("server", "server", LOCAL)
@@ -40,21 +40,23 @@ class World:
         self.expired = self.ca.sign("expired", "guest", days=-1)
         self.forged = self.stranger.sign("forged", "guest")
 
+    def new_folder(self):
+        return tempfile.mkdtemp(dir=self.directory)
+
 
 @contextlib.contextmanager
 def broker(world, *flags, server=None):
     """A broker with AMQPS and HTTPS beside the rest."""
     cert, key = server or world.server
     amqps, https = free_ports(2)
-    with scratch() as folder:
-        one = Broker(folder, "--amqps-port", str(amqps), "--https-port", str(https), "--tls-cert", cert, "--tls-key", key,
-                     *flags)
-        one.amqps, one.https = amqps, https
-        with one:
-            yield one
-            if one.process.poll() is None:
-                status = one.stop()
-                check(status == 0, "stopped with %s: %s" % (status, one.log_end(5)))
+    one = Broker(world.new_folder(), "--amqps-port", str(amqps), "--https-port", str(https), "--tls-cert", cert,
+                 "--tls-key", key, *flags)
+    one.amqps, one.https = amqps, https
+    with one:
+        yield one
+        if one.running():
+            status = one.stop()
+            check(status == 0, "stopped with %s: %s" % (status, one.log_end(5)))
 
 
 def by_name(world, where="common_name"):
@@ -85,16 +87,10 @@ def refused(world, one, identity=None, credentials=None, **bounds):
     check(False, "the connection was accepted")
 
 
-def request(world, one, method, path, body=None, headers=None):
+def request(world, one, method, path, body=None):
     """(status, headers, body) of one call, over TLS."""
-    connection = http.client.HTTPSConnection("localhost", one.https, timeout=DEADLINE_S, context=context(world))
-    connection.request(method, path, None if body is None else json.dumps(body),
-                       {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(),
-                        "Content-Type": "application/json", **(headers or {})})
-    answer = connection.getresponse()
-    out = answer.status, answer.headers, answer.read()
-    connection.close()
-    return out
+    answer = Http(one.https, host="localhost", tls=context(world)).request(method, path, body)
+    return answer.status, answer.headers, answer.raw
 
 
 def s_client(one, *arguments, port=None):
@@ -105,7 +101,7 @@ def s_client(one, *arguments, port=None):
 
 
 def subject_shown(one, *arguments, port=None):
-    return re.search(r"subject=.*CN = (\S+)", s_client(one, *arguments, port=port)).group(1)
+    return re.search(r"subject=.*CN ?= ?(\S+)", s_client(one, *arguments, port=port)).group(1)
 
 
 # -- The checks
@@ -262,7 +258,7 @@ def external_is_who_the_certificate_says(world):
 
 
 def a_certificate_for_each_name(world):
-    with scratch() as names:
+    with tempfile.TemporaryDirectory() as names:
         theirs = Authority(names, "names-ca")
         directory = os.path.join(names, "sni")
         os.mkdir(directory)
@@ -281,13 +277,13 @@ def a_certificate_for_each_name(world):
             # A further name, at the next SIGHUP.
             for made in theirs.sign("made", "three.example", "DNS:three.example"):
                 os.rename(made, os.path.join(directory, "three.example" + os.path.splitext(made)[1]))
-            one.process.send_signal(signal.SIGHUP)
+            one.signal(signal.SIGHUP)
             one.logged("AMQPS reloaded its certificates")
             check(subject_shown(one, "-servername", "three.example") == "three.example", "the new name")
 
 
 def a_new_certificate_at_sighup(world):
-    with scratch() as folder:
+    with tempfile.TemporaryDirectory() as folder:
         cert, key = os.path.join(folder, "s.crt"), os.path.join(folder, "s.key")
 
         def put(pair):
@@ -300,7 +296,7 @@ def a_new_certificate_at_sighup(world):
             channel = early.channel()
             put(world.ca.sign("second", "second", LOCAL))
             check(subject_shown(one) == "server", "nothing changes before the signal")
-            one.process.send_signal(signal.SIGHUP)
+            one.signal(signal.SIGHUP)
             one.logged("SIGHUP: AMQPS reloaded its certificates")
             one.logged("SIGHUP: HTTPS reloaded its certificates")
             check(subject_shown(one) == "second" and subject_shown(one, port=one.https) == "second", "the new certificate")
@@ -308,7 +304,7 @@ def a_new_certificate_at_sighup(world):
             channel.queue_declare("still-there")   # who was connected stays so
             with open(cert, "w") as out:
                 out.write("-----BEGIN CERTIFICATE-----\nbroken\n-----END CERTIFICATE-----\n")
-            one.process.send_signal(signal.SIGHUP)
+            one.signal(signal.SIGHUP)
             one.logged(r"SIGHUP: AMQPS keeps its current certificates: tls_cert = \".*s.crt\"")
             one.logged(r"SIGHUP: HTTPS keeps its current certificates: tls_cert = \".*s.crt\"")
             check(subject_shown(one) == "second" and subject_shown(one, port=one.https) == "second", "it was kept")
@@ -334,7 +330,7 @@ def settings_that_cannot_work(world):
         out.write("no certificate\n")
     locked = world.ca.path("locked.key")
     subprocess.run(["openssl", "pkey", "-in", key, "-aes256", "-passout", "pass:secret", "-out", locked], check=True)
-    amqps = free_ports(1)[0]
+    amqps = free_port()
     for flags, words in (
             ((), ("tls_cert", "amqps_port needs a certificate")),
             (("--tls-cert", cert), ("tls_key", "needs a certificate and its key")),
@@ -352,15 +348,16 @@ def settings_that_cannot_work(world):
             (("--proxy-protocol-trusted-sources", "10.0.0.0/33"), ("tls_cert",)),
             (("--tls-cert", cert, "--tls-key", key, "--proxy-protocol-trusted-sources", "10.0.0.0/33"),
              ("proxy_protocol_trusted_sources", "10.0.0.0/33", "from 0 to 32"))):
-        with scratch() as folder:
-            done = subprocess.run([PROGRAM, "--data-dir", os.path.join(folder, "data"), "--amqp-port", "0", "--http-port", "0",
-                                   "--amqps-port", str(amqps), *flags], stdin=subprocess.DEVNULL, capture_output=True,
-                                  timeout=DEADLINE_S, env={k: v for k, v in os.environ.items() if k[:8] != "TARRYMQ_"})
-            lines = done.stderr.decode().splitlines()
-            check(done.returncode == 2 and len(lines) == 1, "%s: status %d, %s" % (flags, done.returncode, lines))
-            for word in words:
-                check(word in lines[0], "%r does not say %r" % (lines[0], word))
-            check(not os.path.exists(os.path.join(folder, "data")), "something was made in the data directory")
+        one = Broker(world.new_folder(), "--amqps-port", str(amqps), *flags)
+        one.amqp = one.http = 0
+        try:
+            lines = one.refused_start().splitlines()
+        finally:
+            one.end()
+        check(len(lines) == 1, "%s: %s" % (flags, lines))
+        for word in words:
+            check(word in lines[0], "%r does not say %r" % (lines[0], word))
+        check(not os.path.exists(one.data), "something was made in the data directory")
 
 
 def what_is_not_tls(world):
@@ -428,16 +425,12 @@ def https(world):
     with broker(world) as one:
         status, headers, _ = request(world, one, "GET", "/api/overview")
         check(status == 200 and headers["Strict-Transport-Security"] is None, "%d %s" % (status, headers.items()))
-        connection = http.client.HTTPSConnection("localhost", one.https, timeout=DEADLINE_S, context=context(world))
-        authorization = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()}
-        headers = {**authorization, "Content-Type": "application/json"}
+        connection = Http(one.https, host="localhost", tls=context(world), keep_alive=True)
 
         def call(verb, path, body, expected):
-            connection.request(verb, path, json.dumps(body), headers)
-            answer = connection.getresponse()
-            text = answer.read()
-            check(answer.status == expected, "%s %s: %d %s" % (verb, path, answer.status, text[:200]))
-            return text
+            answer = connection.request(verb, path, body)
+            check(answer.status == expected, "%s %s: %d %s" % (verb, path, answer.status, answer.raw[:200]))
+            return answer.raw
 
         call("PUT", "/api/queues/%2F/q", {}, 201)
         for n in range(20):
@@ -445,51 +438,47 @@ def https(world):
                  {"routing_key": "q", "payload": "x" * n * 20_000, "payload_encoding": "string", "properties": {}}, 200)
         text = call("POST", "/api/queues/%2F/q/get", {"count": 20, "ackmode": "ack_requeue_true", "encoding": "auto"}, 200)
         check(len(text) > 3_000_000 and len(json.loads(text)) == 20, "%d bytes" % len(text))
-        connection.request("GET", "/", headers={"Connection": "close"})
-        page = connection.getresponse()
-        check(page.status == 200 and b"<!doctype html>" in page.read().lower(), "no page")
+        connection.login = None
+        page = connection.request("GET", "/", headers={"Connection": "close"})
+        check(page.status == 200 and b"<!doctype html>" in page.raw.lower(), "no page")
         for name, value in (("X-Content-Type-Options", "nosniff"), ("X-Frame-Options", "DENY"),
                             ("Referrer-Policy", "no-referrer")):
             check(page.headers[name] == value, "%s: %s" % (name, page.headers[name]))
         check("frame-ancestors 'none'" in page.headers["Content-Security-Policy"], "CSP")
         connection.close()
-    amqps, port = free_ports(2)
-    with scratch() as folder:
-        one = Broker(folder, "--https-port", str(port), "--tls-cert", world.server[0], "--tls-key", world.server[1])
-        one.http, one.https = 0, port
-        with one:
-            for path in ("/", "/api/overview", "/api/none-such"):
-                _, headers, _ = request(world, one, "GET", path)
-                check(headers["Strict-Transport-Security"] == "max-age=31536000", "%s: %s" % (path, headers.items()))
-            check(one.stop() == 0, "no clean stop")
+    port = free_port()
+    one = Broker(world.new_folder(), "--https-port", str(port), "--tls-cert", world.server[0], "--tls-key", world.server[1])
+    one.http, one.https = 0, port
+    with one:
+        for path in ("/", "/api/overview", "/api/none-such"):
+            _, headers, _ = request(world, one, "GET", path)
+            check(headers["Strict-Transport-Security"] == "max-age=31536000", "%s: %s" % (path, headers.items()))
+        check(one.stop() == 0, "no clean stop")
 
 
 def tarrymqctl_over_https(world):
-    program = os.path.join(os.path.dirname(PROGRAM), "tarrymqctl")
-    if not os.path.exists(program):
-        raise Skip("no tarrymqctl beside the broker")
+    need(CTL)
     with broker(world) as one:
         for more, good in ((("--cacert", world.ca.cert), True), (("--insecure",), True), ((), False),
                            (("--cacert", world.stranger.cert), False)):
-            done = subprocess.run([program, "--uri", "https://guest:guest@localhost:%d" % one.https, *more, "list_users"],
+            done = subprocess.run([CTL, "--uri", "https://guest:guest@localhost:%d" % one.https, *more, "list_users"],
                                   stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S)
             check((done.returncode == 0) == good, "%s: status %d, %s" % (more, done.returncode, (done.stdout + done.stderr).decode()))
             check(good or b"--cacert FILE" in done.stderr, "it does not say what to do: %r" % done.stderr)
 
 
-def main():
-    report = Report("tls")
-    with scratch() as folder:
-        world = World(folder)
-        report.run([(name.replace("_", " "), check_) for name, check_ in (
-            (f.__name__, f) for f in (
-                messages_of_all_sizes, slow_reader, listed_with_its_tls, old_versions_are_refused, ciphers_are_those_allowed,
-                certificates_when_wanted, certificates_when_required, certificates_not_asked_for,
-                external_is_offered_only_when_wanted,
-                external_is_who_the_certificate_says, a_certificate_for_each_name, a_new_certificate_at_sighup,
-                the_health_check_knows_when_they_expire, settings_that_cannot_work, what_is_not_tls, hello_byte_by_byte,
-                unfinished_handshakes_do_not_hold_up_a_stop, https, tarrymqctl_over_https))], world)
-    report.end()
+CASES = [messages_of_all_sizes, slow_reader, listed_with_its_tls, old_versions_are_refused, ciphers_are_those_allowed,
+         certificates_when_wanted, certificates_when_required, certificates_not_asked_for,
+         external_is_offered_only_when_wanted, external_is_who_the_certificate_says, a_certificate_for_each_name,
+         a_new_certificate_at_sighup, the_health_check_knows_when_they_expire, settings_that_cannot_work,
+         what_is_not_tls, hello_byte_by_byte, unfinished_handshakes_do_not_hold_up_a_stop, https, tarrymqctl_over_https]
 
 
-main()
+@pytest.fixture(scope="module")
+def world(module_folder):
+    return World(module_folder)
+
+
+@cases(CASES)
+def test(case, world):
+    case(world)

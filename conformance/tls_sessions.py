@@ -1,19 +1,19 @@
-#!/usr/bin/python3
 """TLS sessions that are resumed: a client that comes again is spared the signature and keeps its certificate, until the
 broker has read its rules anew. With a broker and certificates of its own.
+
+Run it with `tools/test conformance/tls_sessions.py`.
 """
-import os
 import signal
 import socket
 import ssl
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Broker, check, free_ports
+from harness.certificates import Authority
+
+pytestmark = pytest.mark.core
+
 LOCAL = "DNS:localhost,IP:127.0.0.1"
 AMQP = b"AMQP\0\0\x09\x01"
 HTTP = b"GET /api/whoami HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -38,7 +38,7 @@ def come(made, port, first, session=None):
         return answer, s.session_reused, s.session
 
 
-def resumed(folder):
+def test_sessions_are_resumed_until_the_rules_are_read_again(folder):
     ca = Authority(folder)
     cert, key = ca.sign("server", "server", LOCAL)
     client = ca.sign("client", "guest")
@@ -57,7 +57,7 @@ def resumed(folder):
                     check(again, "%s, port %d: no session was resumed" % (version, port))
                     check((b"EXTERNAL" in answer) == offered, "%s: whose certificate it was is forgotten" % version)
                 kept.append((made, port, first, session))
-        one.process.send_signal(signal.SIGHUP)
+        one.signal(signal.SIGHUP)
         for name in ("AMQPS", "HTTPS"):
             one.logged("SIGHUP: %s reloaded its certificates" % name)
         for made, port, first, session in kept:
@@ -65,13 +65,3 @@ def resumed(folder):
             check(not again, "port %d: a session outlived the rules it was made by" % port)
             check(come(made, port, first, session)[1], "port %d: no session was resumed afterwards" % port)
         check(one.stop() == 0, "no clean stop")
-
-
-def main():
-    report = Report("tls-sessions")
-    with scratch() as folder:
-        report.run([("sessions are resumed until the rules are read again", resumed)], folder)
-    report.end()
-
-
-main()

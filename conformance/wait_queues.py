@@ -1,22 +1,22 @@
-#!/usr/bin/python3
-"""Retries as frameworks build them from wait queues, by hand with pika. Usage: wait_queues.py AMQP_URL. A line "PASS|FAIL
-wait-queues: NAME" for each check.
+"""Retries as frameworks build them from wait queues, by hand with pika.
 
 Three topologies that are in use: buckets by delay that dead-letter back through an exchange, reject-publish everywhere;
 one wait queue per queue, attempts counted from x-death; rungs by delay behind a named exchange, attempts on a header of
 the worker's own. Every wait is for an event with a deadline; delays are lower bounds.
+
+Run it with `tools/test conformance/wait_queues.py`.
 """
 import os
-import sys
 import time
 
 import pika
 import pika.exceptions
+import pytest
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from report import Fail, Report, check  # noqa: E402
+from harness import Fail, cases, check, until
 
-DEADLINE_S = 60
+pytestmark = pytest.mark.core
+
 BUCKETS_MS = (60, 120, 240)   # what a policy "first 60, doubled, three retries" makes
 WAIT_MS = 80
 PERSISTENT = 2
@@ -33,10 +33,8 @@ class Worker:
         self.tag = self.channel.basic_consume(queue, lambda _, m, p, body: self.inbox.append((m, p, body, time.monotonic())))
 
     def next(self):
-        deadline = time.monotonic() + DEADLINE_S
-        while not self.inbox:
-            check(time.monotonic() < deadline, "%s: nothing within %d s" % (self.queue, DEADLINE_S))
-            self.connection.process_data_events(time_limit=0.2)
+        until(lambda: self.inbox or self.connection.process_data_events(time_limit=0.2),
+              "a delivery from " + self.queue, pause_s=0)
         return self.inbox.pop(0)
 
     def hand_over(self, delivery, exchange, key, headers):
@@ -282,12 +280,7 @@ CHECKS = (
 )
 
 
-def main():
-    report = Report("wait-queues")
-    connection = pika.BlockingConnection(pika.URLParameters(sys.argv[1]))
-    report.run(CHECKS, connection)
-    connection.close()
-    report.end()
-
-
-main()
+@cases(CHECKS)
+def test(case, url):
+    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+        case(connection)
