@@ -1,31 +1,30 @@
-#!/usr/bin/python3
-"""tarrymqctl from outside: every command against a broker of its own. Usage: ctl.py (programs: $TARRYMQ and the
-tarrymqctl beside it)."""
+"""tarrymqctl from outside: every command against a broker of its own.
+
+Run it with `tools/test conformance/ctl.py`.
+"""
 import json
 import os
 import re
 import shutil
 import subprocess
-import sys
-import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, free_ports, scratch  # noqa: E402
-from ctl_rig import CTL, FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, WELL  # noqa: E402
-from report import Fail, Report, Skip, check  # noqa: E402
+import pika
+import pytest
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, WELL
+from harness import CTL, DEADLINE_S, Broker, Fail, cases, check, free_ports, until
+
+pytestmark = pytest.mark.core
 
 
 class World:
-    def __init__(self, broker, folder):
-        self.broker, self.folder = broker, folder
+    def __init__(self, broker):
+        self.broker, self.folder = broker, broker.dir
 
     def run(self, *words, status=WELL, stdin="", uri=None):
         """Output and errors; the status must be this one."""
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("TARRYMQCTL_")}
-        environment["TARRYMQCTL_URI"] = uri or "http://guest:guest@127.0.0.1:%d" % self.broker.http
+        environment = dict(os.environ, TARRYMQCTL_URI=uri or "http://guest:guest@127.0.0.1:%d" % self.broker.http)
         done = subprocess.run([CTL, *words], input=stdin.encode(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                              env=environment, timeout=60)
+                              env=environment, timeout=DEADLINE_S)
         out, err = done.stdout.decode(errors="replace"), done.stderr.decode(errors="replace")
         check(done.returncode == status, "%s: status %d, expected %d; %s %s" % (" ".join(words), done.returncode, status, out, err))
         if status != WELL:
@@ -36,18 +35,8 @@ class World:
         return json.loads(self.run("--format", "json", *words)[0])
 
 
-def until(what, look, holds):
-    """What look() gives as soon as it holds: figures and lists follow what a client was told."""
-    end = time.monotonic() + 60
-    while not holds(seen := look()):
-        check(time.monotonic() < end, "%s: %s" % (what, seen))
-        time.sleep(0.02)
-    return seen
-
-
 def counted(world, queue, key, count):
-    until("%s of %s: %d" % (key, queue, count), lambda: world.json("list_queues", "name", key),
-          lambda rows: {"name": queue, key: count} in rows)
+    until(lambda: {"name": queue, key: count} in world.json("list_queues", "name", key), "%s of %s: %d" % (key, queue, count))
 
 
 def status_and_checks(world):
@@ -69,11 +58,9 @@ def status_and_checks(world):
 
 
 def a_failed_check_names_the_alarm(world):
-    folder = os.path.join(world.folder, "full")
-    os.mkdir(folder)
-    with Broker(folder, "--disk-free-min-bytes", str(2 ** 50), "--memory-limit-bytes", "1") as broker:
-        full = World(broker, folder)
-        until("two alarms", lambda: full.run("status")[0], lambda out: out.count("ALARM: publishers") == 2)
+    with Broker(None, "--disk-free-min-bytes", str(2 ** 50), "--memory-limit-bytes", "1") as broker:
+        full = World(broker)
+        until(lambda: full.run("status")[0].count("ALARM: publishers") == 2, "two alarms")
         for what in ("alarms", "ready"):
             _, err = full.run("check", what, status=REFUSED)
             check("disk alarm on " in err and "disk_free_min_bytes" in err and "memory alarm on " in err, err)
@@ -223,9 +210,9 @@ def definitions(world):
 
 
 def connections(world):
-    import pika
     opened = [pika.BlockingConnection(pika.URLParameters(world.broker.url)) for _ in range(2)]
-    names = [c["name"] for c in until("two connections", lambda: world.json("list_connections"), lambda rows: len(rows) == 2)]
+    until(lambda: len(world.json("list_connections")) == 2, "two connections")
+    names = [c["name"] for c in world.json("list_connections")]
     world.run("close_connection", names[0], "night work")
     world.run("close_all_connections", "--of-user", "guest")
     for connection in opened:
@@ -234,16 +221,13 @@ def connections(world):
             raise Fail("still there")
         except pika.exceptions.ConnectionClosedByBroker as closed:
             check(closed.reply_code == 320, closed)
-    until("both are gone", lambda: world.json("list_connections"), lambda rows: not rows)
+    until(lambda: not world.json("list_connections"), "both are gone")
     world.run("close_connection", names[0], status=NOT_FOUND)
     world.run("list_channels")
     world.run("list_consumers")
 
 
 def retries(world):
-    if "/api/retry-preview" not in json.loads(urllib.request.urlopen(
-            "http://127.0.0.1:%d/api/openapi.json" % world.broker.http, timeout=20).read())["paths"]:
-        raise Skip("this broker has no retry override yet")
     out, _ = world.run("retry_preview", "--min", "500", "--multiplier", "2", "--limit", "5")
     check("retry 5: 8.0 s later" in out, out)
     world.run("declare_queue", "r", "--arguments", '{"x-delayed-retry-min": 500, "x-delivery-limit": 2}')
@@ -255,8 +239,8 @@ def retries(world):
     world.run("publish", "r", "m")
     world.run("retry_set", "r", "--min", "100000")
     world.run("get", "r", "--mode", "reject")
-    waiting = until("one waits", lambda: world.json("list_delayed", "r"), lambda rows: len(rows) == 1)
-    check(waiting[0]["attempt"] == 1, waiting)
+    waiting = until(lambda: world.json("list_delayed", "r"), "one waits")
+    check(len(waiting) == 1 and waiting[0]["attempt"] == 1, waiting)
     counted(world, "r", "messages_delayed", 1)
     out, _ = world.run("retry", "r")
     check("since the broker started: 1 scheduled, 0 came due, 0 postponed, 1 waiting now" in out and "dead-lettered: none" in out, out)
@@ -347,14 +331,9 @@ def completion(world):
             check(done.returncode == 0 and not done.stderr, "%s: %s" % (shell, done.stderr))
 
 
-def main():
-    report = Report("tarrymqctl")
-    with scratch() as folder, Broker(folder) as broker:
-        report.run([(f.__name__.replace("_", " "), f) for f in
-                    (status_and_checks, a_failed_check_names_the_alarm, misspellings_name_the_nearest, queues, users, policies,
-                     definitions, connections, retries, redrives, backup_times, usage_and_errors, completion)], World(broker, folder))
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    status_and_checks, a_failed_check_names_the_alarm, misspellings_name_the_nearest, queues, users, policies,
+    definitions, connections, retries, redrives, backup_times, usage_and_errors, completion,
+])
+def test(case, broker):
+    case(World(broker.start()))

@@ -1,23 +1,23 @@
-#!/usr/bin/python3
 """Checks `tarrymqctl cluster` against a server that plays a cluster's answers in a fixed order, and on a single node.
 
 The script decides what happens between two requests, so it can show orders of events that real nodes rarely produce.
+
+Run it with `tools/test conformance/ctl_cluster.py`.
 """
 import contextlib
 import http.server
 import json
-import os
 import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, Broker, scratch  # noqa: E402
-from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, Rig  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, Rig
+from harness import DEADLINE_S, cases, check
+
+pytestmark = pytest.mark.clients
 
 Answer = tuple[int, Any]
 HANG_UP: Answer = (0, None)
@@ -101,8 +101,8 @@ def status_without_a_leader_needs_the_secret(rig: Rig) -> None:
     with playing(NO_LEADER) as played:
         err = rig.run(*played.options, "cluster", "status", status=REFUSED)[1]
         check("waiting for node c" in err and "--secret-file" in err, err)
-    with scratch() as folder, playing(STUCK, STUCK, (401, {})) as played:
-        secret = Path(folder, "secret")
+    with playing(STUCK, STUCK, (401, {})) as played:
+        secret = Path(rig.broker.dir, "secret")
         err = rig.run(*played.options, "cluster", "status", "--secret-file", str(secret), status=USAGE)[1]
         check("No such file" in err, err)
         secret.write_bytes("the secret\r\n".encode("utf-16"))
@@ -128,9 +128,9 @@ def hand_over_reports_any_other_outcome(rig: Rig) -> None:
         check(not played.commands, played.commands)
     with playing(status(), (404, {"reason": "there is no node x"})) as played:
         check("no node x" in rig.run(*played.options, "cluster", "hand_over", "x", status=NOT_FOUND)[1], "no reason")
-    for words, winner in ((["c"], "b"), ([], "a")):
+    for words, winner in (("c", "b"), ("", "a")):
         with playing(status(), DONE, status(winner, 2)) as played:
-            err = rig.run(*played.options, "cluster", "hand-over", *words, status=REFUSED)[1]
+            err = rig.run(*played.options, "cluster", "hand-over", *words.split(), status=REFUSED)[1]
             check(f"Node {winner} leads in epoch 2" in err, err)
 
 
@@ -185,17 +185,11 @@ def mistakes_are_named_and_words_are_completed(rig: Rig) -> None:
         check("await-in-sync" in rig.run("completion", shell)[0], shell)
 
 
-def main() -> None:
-    report = Report("tarrymqctl-cluster")
-    with scratch() as folder, Broker(folder) as broker:
-        report.run([(test.__name__.replace("_", " "), test) for test in (
-            status_shows_each_member, status_without_a_leader_needs_the_secret,
-            hand_over_waits_until_the_new_leader_serves, hand_over_reports_any_other_outcome,
-            await_in_sync_rides_out_a_change_of_leader, recover_changes_nothing_without_consent,
-            forget_and_finish_upgrade_print_the_answer, a_single_node_says_that_it_is_one,
-            mistakes_are_named_and_words_are_completed)], Rig(broker))
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    status_shows_each_member, status_without_a_leader_needs_the_secret, hand_over_waits_until_the_new_leader_serves,
+    hand_over_reports_any_other_outcome, await_in_sync_rides_out_a_change_of_leader,
+    recover_changes_nothing_without_consent, forget_and_finish_upgrade_print_the_answer,
+    a_single_node_says_that_it_is_one, mistakes_are_named_and_words_are_completed,
+])
+def test(case, broker):
+    case(Rig(broker.start()))

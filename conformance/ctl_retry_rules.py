@@ -1,13 +1,14 @@
-#!/usr/bin/python3
-"""Checks tarrymqctl's commands for retry rules, and its other commands on queues declared without retries."""
-import os
-import subprocess
-import sys
+"""Checks tarrymqctl's commands for retry rules, and its other commands on queues declared without retries.
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, Broker, scratch  # noqa: E402
-from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, Rig, wait_until  # noqa: E402
-from report import Report, check  # noqa: E402
+Run it with `tools/test conformance/ctl_retry_rules.py`.
+"""
+import subprocess
+
+import pytest
+from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, USAGE, Rig
+from harness import DEADLINE_S, Broker, check, steps, until
+
+pytestmark = pytest.mark.clients
 
 QUEUES = {
     "shop.bare": {},
@@ -72,7 +73,7 @@ def an_override_turns_retries_on_and_off(rig: Rig) -> None:
              "warning: the queue drops a message when delivery 21 fails, because it has no dead-letter exchange")
     rig.run("publish", "plain", "m")
     rig.run("get", "plain", "--mode", "reject")
-    wait_until("the message waits", lambda: rig.json("list_delayed", "plain"))
+    until(lambda: rig.json("list_delayed", "plain"), "the message waits")
     contains(rig.run("retry_clear", "plain")[1], "retries are now off")
     check(rig.run("retry_clear", "plain") == ("", ""), "a remark although nothing changed")
     check(len(rig.json("list_delayed", "plain")) == 1, "the message no longer waits")
@@ -129,20 +130,20 @@ def options_are_completed_after_an_alias(rig: Rig) -> None:
     check(out == b"--dry-run\n", out)
 
 
-def main() -> None:
-    report = Report("tarrymqctl-retry-rules")
-    with scratch() as folder, Broker(folder) as broker:
-        rig = Rig(broker)
+@pytest.fixture(scope="module")
+def rig():
+    with Broker() as broker:
         for name, arguments in QUEUES.items():
-            rig.api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
-        rig.api("POST", "bindings/%2F/e/amq.fanout/q/plain", {"routing_key": ""})
-        report.run([(test.__name__.replace("_", " "), test) for test in (
-            a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
-            retry_shows_where_each_value_comes_from, an_override_turns_retries_on_and_off,
-            migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
-            rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias)], rig)
-    report.end()
+            broker.api(f"queues/%2F/{name}", {"durable": True, "arguments": arguments}, "PUT")
+        broker.api("bindings/%2F/e/amq.fanout/q/plain", {"routing_key": ""})
+        yield Rig(broker)
 
 
-if __name__ == "__main__":
-    main()
+@steps([
+    a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
+    retry_shows_where_each_value_comes_from, an_override_turns_retries_on_and_off,
+    migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
+    rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias,
+])
+def test(case, rig):
+    case(rig)

@@ -1,16 +1,18 @@
-#!/usr/bin/python3
-"""Checks what tarrymqctl does for a person at a terminal, and that scripts get none of it."""
+"""Checks what tarrymqctl does for a person at a terminal, and that scripts get none of it.
+
+Run it with `tools/test conformance/ctl_terminal.py`.
+"""
 import json
 import os
 import signal
 import subprocess
-import sys
 import unicodedata
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from ctl_rig import REFUSED, USAGE, Rig, Terminal, is_open, wait_until  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
+from ctl_rig import REFUSED, USAGE, Rig, Terminal, is_open
+from harness import cases, check, until
+
+pytestmark = pytest.mark.clients
 
 QUESTION = " Continue? [y/N] "
 
@@ -59,7 +61,7 @@ def fill_vhost(rig: Rig, vhost: str) -> None:
         rig.api("POST", f"exchanges/{vhost}/amq.default/publish", {
             "routing_key": "jobs", "payload": "m", "payload_encoding": "string",
             "properties": {"headers": {"n": number}}})
-    wait_until("the messages are counted", lambda: contents(rig, vhost) == (3, 2))
+    until(lambda: contents(rig, vhost) == (3, 2), "the messages are counted")
 
 
 def contents(rig: Rig, vhost: str) -> tuple[int, int]:
@@ -72,7 +74,7 @@ def actions_on_many_things_count_and_ask(rig: Rig) -> None:
     rig.api("PUT", "users/app", {"password": "app", "tags": ""})
     rig.api("PUT", "permissions/v/app", {"configure": "", "write": "", "read": ""})
     connections = [rig.connect("v", "app") for _ in range(2)]
-    file = os.path.join(rig.broker.directory, "two.json")
+    file = os.path.join(rig.broker.dir, "two.json")
     with open(file, "w") as out:
         json.dump({"queues": [{"name": name, "durable": True} for name in "ab"]}, out)
     before = rig.api("GET", "definitions")
@@ -128,7 +130,7 @@ def scripts_are_not_asked(rig: Rig) -> None:
     out, err = rig.run("purge_queue", "-p", "x", "jobs", "spare", "-f", "json")
     check(json.loads(out) == [{"name": "jobs", "purged": 5}, {"name": "spare", "purged": 0}] and not err, out + err)
     check(rig.run("-q", "purge_queue", "-p", "x", "jobs") == ("", ""), "--quiet printed something")
-    check(rig.api("DELETE", "queues/x/jobs/contents") is None, "a purge without count=true has a body")
+    check(rig.api("DELETE", "queues/x/jobs/contents") == "", "a purge without count=true has a body")
 
 
 def width(text: str) -> int:
@@ -170,15 +172,11 @@ def names_cannot_control_the_terminal(rig: Rig) -> None:
         check("a?[2J?b?c" in text, repr(text))
 
 
-def main() -> None:
-    report = Report("tarrymqctl-terminal")
-    with scratch() as folder, Broker(folder) as broker:
-        report.run([(test.__name__.replace("_", " "), test) for test in (
-            typed_passwords_are_not_echoed, the_echo_returns_after_an_interruption, password_files_from_windows_work,
-            actions_on_many_things_count_and_ask, only_a_yes_goes_on, scripts_are_not_asked, lists_fit_the_terminal,
-            ids_and_times_are_never_cut, names_cannot_control_the_terminal)], Rig(broker))
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    typed_passwords_are_not_echoed, the_echo_returns_after_an_interruption, password_files_from_windows_work,
+    actions_on_many_things_count_and_ask, only_a_yes_goes_on, scripts_are_not_asked, lists_fit_the_terminal,
+    ids_and_times_are_never_cut, names_cannot_control_the_terminal,
+])
+def test(case, broker):
+    with Rig(broker.start()) as rig:
+        case(rig)

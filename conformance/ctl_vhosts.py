@@ -1,17 +1,17 @@
-#!/usr/bin/python3
 """Checks that every command of tarrymqctl either acts on the vhost that -p names or refuses the option.
 
 The commands come from `tarrymqctl --help`, so a new command fails here until one of the tables lists it.
+
+Run it with `tools/test conformance/ctl_vhosts.py`.
 """
-import os
 import re
-import sys
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from ctl_rig import FORBIDDEN, NOT_FOUND, USAGE, Rig, is_open, wait_until  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
+from ctl_rig import FORBIDDEN, NOT_FOUND, USAGE, Rig, is_open
+from harness import cases, check, until
+
+pytestmark = pytest.mark.clients
 
 REFUSING = """status; ping; check alive; log_tail; list_users; list_global_parameters; list_user_limits; list_nodes
 retry_preview --min 1; backup relative; backup_status; drain --no-wait; drain_status; add_user new new; delete_user kim
@@ -78,7 +78,7 @@ class Site(Rig):
             self.api("POST", f"queues/{vhost}/{vhost}/delayed", {"messages": [{"payload": "m", "delay_ms": 600000}]})
             self.connections[vhost] = self.connect(vhost)
             self.connections[vhost].channel().basic_consume("empty", print)
-        wait_until("both consumers are listed", lambda: len(self.api("GET", "consumers")) == 2)
+        until(lambda: len(self.api("GET", "consumers")) == 2, "both consumers are listed")
 
     def connection_name(self, vhost: str) -> str:
         return str(self.api("GET", f"vhosts/{vhost}/connections")[0]["name"])
@@ -156,9 +156,10 @@ def actions_stay_in_that_vhost(site: Site) -> None:
 
 
 def close_all_connections_closes_those_of_one_vhost(site: Site) -> None:
+    site.connections["chosen"].close()
     kept = site.connect("/")
     for words in spellings(["close_all_connections", "maintenance"], "chosen"):
-        wait_until("the vhost has no connections", lambda: not site.api("GET", "vhosts/chosen/connections"))
+        until(lambda: not site.api("GET", "vhosts/chosen/connections"), "the vhost has no connections")
         closed = site.connect("chosen")
         out, err = site.run(*words)
         check((out, err) == ("", "This will close 1 connection in vhost 'chosen'.\n1 connection closed\n"), err)
@@ -170,18 +171,13 @@ def close_all_connections_closes_those_of_one_vhost(site: Site) -> None:
     check(is_open(site.connections["other"]), "-p / closed a connection to another vhost")
 
 
-def main() -> None:
-    report = Report("tarrymqctl-vhosts")
-    with scratch() as folder, Broker(folder) as broker:
-        site = Site(broker)
+@cases([
+    the_tables_list_every_command, commands_for_the_whole_broker_refuse_it, a_named_vhost_must_agree_with_it,
+    a_missing_vhost_is_an_error, an_empty_or_second_value_is_an_error, lists_show_only_that_vhost,
+    objects_of_another_vhost_are_not_found, actions_stay_in_that_vhost, close_all_connections_closes_those_of_one_vhost,
+])
+def test(case, broker):
+    site = Site(broker.start())
+    with site:
         site.fill()
-        report.run([(test.__name__.replace("_", " "), test) for test in (
-            the_tables_list_every_command, commands_for_the_whole_broker_refuse_it, a_named_vhost_must_agree_with_it,
-            a_missing_vhost_is_an_error, an_empty_or_second_value_is_an_error, lists_show_only_that_vhost,
-            objects_of_another_vhost_are_not_found, actions_stay_in_that_vhost,
-            close_all_connections_closes_those_of_one_vhost)], site)
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+        case(site)

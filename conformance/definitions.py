@@ -1,21 +1,18 @@
-#!/usr/bin/python3
 """Definitions files as people write them and as other brokers export and read them, and JSON and TOML with mistakes.
 
-Usage: definitions.py (starts brokers of its own from $TARRYMQ)."""
+Run it with `tools/test conformance/definitions.py`.
+"""
 import base64
 import hashlib
-import http.client
 import json
-import os
-import sys
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, DidNotStart, in_folder, scratch  # noqa: E402
-from report import Fail, Report, check  # noqa: E402
+import pika
+import pytest
+from harness import Broker, cases, check
 
-import pika  # noqa: E402
+pytestmark = pytest.mark.core
 
 
 class Api:
@@ -23,19 +20,11 @@ class Api:
         self.broker = broker
 
     def ask(self, method: str, path: str, body: Any = None, user: str = "guest:guest") -> tuple[int, Any]:
-        connection = http.client.HTTPConnection("127.0.0.1", self.broker.http, timeout=60)
-        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        connection.request(method, "/api/" + path, data,
-                           {"Authorization": "Basic " + base64.b64encode(user.encode()).decode()})
-        answer = connection.getresponse()
-        text = answer.read()
-        connection.close()
-        return answer.status, json.loads(text) if text else None
+        status, answer = self.broker.request(method, "/api/" + path, body, login=user)
+        return status, answer
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
-        status, answer = self.ask(method, path, body)
-        check(status < 300, f"{method} {path}: {status} {answer}")
-        return answer
+        return self.broker.api(path, body, method)
 
     def refusal(self, method: str, path: str, body: Any) -> Any:
         status, answer = self.ask(method, path, body)
@@ -296,15 +285,7 @@ def null_in_bodies(api: Api) -> None:
     same(api.call("POST", queue + "/get", {"truncate": None})[0]["payload"], "whole")
 
 
-def refused_start(folder: str, *flags: str) -> str:
-    try:
-        with Broker(folder, *flags):
-            raise Fail("the broker starts")
-    except DidNotStart as refusal:
-        return str(refusal)
-
-
-def directory_at_start(folder: str) -> None:
+def test_load_definitions_takes_a_directory(folder: str) -> None:
     files, settings = Path(folder, "definitions.d"), Path(folder, "settings.toml")
     files.mkdir()
     settings.write_text(f"load_definitions = '{files}'\r\n", encoding="utf-16")
@@ -323,35 +304,31 @@ def directory_at_start(folder: str) -> None:
         broker.logged("2.json: entry 2 of 'queues' left out")
         broker.logged("skips .*3.json.bak")
     (files / "5.json").write_text("{\n,")
-    refusal = refused_start(folder, "--config", str(settings))
+    refusal = broker.refused_start()
     check("5.json: the definitions are not valid JSON: line 2, column 1" in refusal, refusal)
 
 
-def main() -> None:
-    report = Report("definitions")
-    with scratch() as folder:
-        empty = Path(folder, "empty.toml")
-        empty.touch()
-        with Broker(folder, "--config", str(empty)) as broker:
-            report.say("PASS", "an empty settings file is valid")
-            report.run([
-                ("queues and exchanges are durable by default", durable_by_default),
-                ("values of another type are converted", converted_values),
-                ("an entry with a wrong or missing field is refused by name", refused_entries),
-                ("likely mistakes are reported", likely_mistakes),
-                ("the algorithm of a password hash is recognised", password_hashes),
-                ("the metadata of a vhost is imported and exported", vhost_metadata),
-                ("an export of rabbitmqctl is imported whole", export_of_rabbitmqctl),
-                ("an existing object that differs is reported", existing_objects),
-                ("operator policies are parameters", operator_policies),
-                ("transient objects are exported", transient_objects),
-                ("policy keys without effect are kept and reported", policy_keys_without_effect),
-                ("broken JSON is refused with line and column", broken_json),
-                ("null in a request is not read as a value", null_in_bodies),
-            ], Api(broker))
-    report.run([("load_definitions takes a directory", in_folder(directory_at_start))])
-    report.end()
+def test_an_empty_settings_file_is_valid(broker: Broker) -> None:
+    empty = Path(broker.dir, "empty.toml")
+    empty.touch()
+    broker.flags += ["--config", str(empty)]
+    broker.start()
 
 
-if __name__ == "__main__":
-    main()
+@cases([
+    ("queues and exchanges are durable by default", durable_by_default),
+    ("values of another type are converted", converted_values),
+    ("an entry with a wrong or missing field is refused by name", refused_entries),
+    ("likely mistakes are reported", likely_mistakes),
+    ("the algorithm of a password hash is recognised", password_hashes),
+    ("the metadata of a vhost is imported and exported", vhost_metadata),
+    ("an export of rabbitmqctl is imported whole", export_of_rabbitmqctl),
+    ("an existing object that differs is reported", existing_objects),
+    ("operator policies are parameters", operator_policies),
+    ("transient objects are exported", transient_objects),
+    ("policy keys without effect are kept and reported", policy_keys_without_effect),
+    ("broken JSON is refused with line and column", broken_json),
+    ("null in a request is not read as a value", null_in_bodies),
+])
+def test(case, broker):
+    case(Api(broker.start()))

@@ -1,38 +1,23 @@
-#!/usr/bin/python3
 """Runs the README's worker and the examples of the pages on retries, dead letters and migration, exactly as written.
 
-It starts brokers of its own ($TARRYMQ) and prints "PASS|FAIL doc-examples: name" for each check. own_word.py and
-amqplib/own_word.js run the remaining examples. It also checks the README's table of pages and the installed links.
+own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the README's table of pages and
+the installed links. Run it with `tools/test conformance/doc_examples.py`.
 """
 import contextlib
-import functools
 import json
 import os
 import re
 import subprocess
 import sys
-import threading
-import time
-from typing import Any, Callable
+from typing import Any, Iterator
 
 import pika
-
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "support"))
-from broker import DEADLINE_S, PROGRAM, ROOT, Broker, scratch  # noqa: E402
-from examples import example, pages, redirected, shell  # noqa: E402
-from report import Report, Skip, check  # noqa: E402
+import pytest
+from examples import example, pages, redirected, shell
+from harness import BUILD, DEADLINE_S, ROOT, Broker, Process, cases, check, need, skip, until
 
 HOUR_MS = 3600000
 TO_FAILED: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed-messages"}
-
-
-def until(what: str, holds: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + DEADLINE_S
-    while not (value := holds()):
-        check(time.monotonic() < deadline, f"{what}: not within {DEADLINE_S} s")
-        time.sleep(0.02)
-    return value
 
 
 class Session:
@@ -54,10 +39,10 @@ class Session:
         return shell(self.broker, code)
 
     def api(self, path: str) -> Any:
-        return json.loads(self.shell(f"curl -sf -u guest:guest localhost:15672/api/{path}"))
+        return self.broker.api(path)
 
     def expect(self, queue: str, **figures: int) -> None:
-        until(f"{queue} has {figures}", lambda: figures.items() <= self.api(f"queues/%2F/{queue}").items())
+        until(lambda: figures.items() <= self.api(f"queues/%2F/{queue}").items(), f"{queue} has {figures}")
 
     def ready(self, queue: str) -> int:
         return self.channel.queue_declare(queue, passive=True).method.message_count
@@ -68,7 +53,7 @@ class Session:
     def fail(self, queue: str, body: str, settlement: dict[str, Any], headers: dict[str, Any] | None = None) -> None:
         """Publishes a message to a queue with nothing ready, takes it and settles it through amq.retry."""
         self.publish(queue, body, headers)
-        tag = until(f"a message in {queue}", lambda: self.channel.basic_get(queue)[0]).delivery_tag
+        tag = until(lambda: self.channel.basic_get(queue)[0], f"a message in {queue}").delivery_tag
         self.channel.basic_publish("amq.retry", str(tag), b"", pika.BasicProperties(headers=settlement))
 
     def orders_with_waiting_messages(self) -> None:
@@ -79,24 +64,20 @@ class Session:
 
 def the_worker_of_the_readme(s: Session) -> None:
     expected = example("worker-output").splitlines()
-    with subprocess.Popen([sys.executable, "-u", "-c", redirected(s.broker, example("worker"))],
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as worker:
-        guard = threading.Timer(DEADLINE_S, worker.kill)
-        guard.start()
-        try:
-            assert worker.stdout is not None
-            for wanted in expected:
-                line = worker.stdout.readline().rstrip("\n")
-                seconds, _, text = line.partition(" s ")
-                wanted_seconds, _, wanted_text = wanted.partition(" s ")
-                check(text == wanted_text, f"the worker printed {line!r}, and the README has {wanted!r}")
-                # A slow machine may be later than the README, but a retry is never earlier.
-                check(float(seconds) >= float(wanted_seconds), f"{line!r} is earlier than {wanted!r}")
-            s.expect("orders", messages=0, messages_delayed=0)
-            check(s.ready("failed-messages") == 0, "the message was dead-lettered")
-        finally:
-            guard.cancel()
-            worker.kill()
+    worker = Process(os.path.join(s.broker.dir, "worker.log"))
+    worker.spawn([sys.executable, "-u", "-c", redirected(s.broker, example("worker"))])
+    try:
+        worker.logged("\n", len(expected))
+        for line, wanted in zip(worker.log().splitlines(), expected):
+            seconds, _, text = line.partition(" s ")
+            wanted_seconds, _, wanted_text = wanted.partition(" s ")
+            check(text == wanted_text, f"the worker printed {line!r}, and the README has {wanted!r}")
+            # A slow machine may be later than the README, but a retry is never earlier.
+            check(float(seconds) >= float(wanted_seconds), f"{line!r} is earlier than {wanted!r}")
+        s.expect("orders", messages=0, messages_delayed=0)
+        check(s.ready("failed-messages") == 0, "the message was dead-lettered")
+    finally:
+        worker.end()
 
 
 def override_commands(s: Session) -> None:
@@ -126,7 +107,7 @@ def waiting_messages_over_http(s: Session) -> None:
 def finding_out_why_messages_fail(s: Session) -> None:
     s.orders_with_waiting_messages()
     s.fail("orders", "d", {"x-retry-permanent": True, "x-retry-error": "bad checksum"})
-    until("the dead letter is counted", lambda: s.api("queues/%2F/orders")["retry_stats"]["dead_lettered"])
+    until(lambda: s.api("queues/%2F/orders")["retry_stats"]["dead_lettered"], "the dead letter is counted")
     for command, part in zip(example("diagnosis").splitlines(), ("rejected", "read timeout", "bad checksum"),
                              strict=True):
         check(part in s.shell(command), f"{command} does not show {part!r}")
@@ -136,28 +117,40 @@ def finding_out_why_messages_fail(s: Session) -> None:
 def crash_loop(s: Session, queue: str, prefetch: int, count: int) -> int:
     """Restarts a worker that dies on the message "bad" until all messages are settled. Returns how often it died."""
     crashes = handled = 0
-    deadline = time.monotonic() + DEADLINE_S
-    while True:
+
+    def left() -> int:
+        return count - handled - s.ready("failed-messages")
+
+    def worker_finishes() -> bool:
+        nonlocal crashes
         with s.connect() as connection:
             channel = connection.channel()
             channel.basic_qos(prefetch_count=prefetch)
             inbox: list[tuple[int, bytes]] = []
             channel.basic_consume(queue, lambda _, method, __, body: inbox.append((method.delivery_tag, body)))
-            while True:
-                left = count - handled - s.ready("failed-messages")
-                if left == 0:
-                    return crashes
-                check(time.monotonic() < deadline, f"{left} messages are left")
+
+            def work() -> str | None:
+                nonlocal handled
+                if left() == 0:
+                    return "finished"
                 connection.process_data_events(0 if inbox else 0.01)
                 if inbox and inbox[0][1] != b"bad":
                     channel.basic_ack(inbox.pop(0)[0])
                     handled += 1
                 elif len(inbox) == prefetch:  # Dying only with a full prefetch makes the result independent of speed.
-                    break
+                    return "died"
+                return None
+
+            if until(work, lambda: f"{left()} messages are left", pause_s=0) == "finished":
+                return True
             crashes += 1
             # An error closes the channel at once. An orderly close would make pika cancel and reject first.
             with contextlib.suppress(pika.exceptions.ChannelClosedByBroker):
                 channel.queue_declare("missing", passive=True)
+        return False
+
+    until(worker_finishes, lambda: f"{left()} messages are left after {crashes} crashes", pause_s=0)
+    return crashes
 
 
 def the_table_of_crash_loops(s: Session) -> None:
@@ -166,7 +159,7 @@ def the_table_of_crash_loops(s: Session) -> None:
     check(rows, "the table is empty")
     for kind, prefetch, crashes, healthy in rows:
         queue = f"{kind} {prefetch}"
-        arguments = {"x-delayed-retry-min": 50, "x-delivery-limit": 3, **TO_FAILED}
+        arguments: dict[str, Any] = {"x-delayed-retry-min": 50, "x-delivery-limit": 3, **TO_FAILED}
         if kind != "Not set":
             arguments["x-delayed-retry-type"] = kind
         s.channel.queue_declare(queue, durable=True, arguments=arguments)
@@ -214,10 +207,11 @@ def migration(s: Session) -> None:
     check(waiting == [("old", 3), ("order 4711", 2)], f"{waiting} are waiting")
 
 
-def every_example_is_tested() -> None:
+@pytest.mark.core
+def test_every_example_is_tested() -> None:
     scripts = ""
     for name in ("doc_examples.py", "own_word.py", "retry_rules.py", "amqplib/own_word.js"):
-        with open(os.path.join(HERE, name), encoding="utf-8") as script:
+        with open(os.path.join(ROOT, "conformance", name), encoding="utf-8") as script:
             scripts += script.read()
     for line_before in re.findall(r"^(.*)\n```\w+$", pages(), re.M):
         marker = re.fullmatch(r"<!-- example: (\S+) -->", line_before)
@@ -225,44 +219,45 @@ def every_example_is_tested() -> None:
               f"no test runs the block after {line_before!r}")
 
 
-def the_readme_lists_every_page() -> None:
+@pytest.mark.core
+def test_the_readme_lists_every_page() -> None:
     with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as readme:
         table = readme.read().partition("## Documentation")[2]
     missing = [name for name in os.listdir(os.path.join(ROOT, "docs")) if f"(docs/{name})" not in table]
     check(not missing, f"the README's table lacks {missing}")
 
 
-def installed_links_work() -> None:
-    build = os.path.dirname(PROGRAM)
-    if not os.path.exists(os.path.join(build, "cmake_install.cmake")):
-        raise Skip("the broker is not in a build directory")
-    with scratch() as prefix:
-        subprocess.run(["cmake", "--install", build, "--component", "docs", "--prefix", prefix], check=True,
-                       stdout=subprocess.DEVNULL, timeout=DEADLINE_S)
-        installed = os.path.join(prefix, "share", "doc", "tarrymq")
-        check(os.path.exists(os.path.join(installed, "docs", "retries.md")), "the pages are not installed")
-        done = subprocess.run([os.path.join(ROOT, "tools", "check_style"), installed], capture_output=True, text=True)
-        check(done.returncode == 0, done.stdout + done.stderr)
+@pytest.mark.core
+def test_installed_links_work(folder: str) -> None:
+    if not os.path.exists(os.path.join(BUILD, "cmake_install.cmake")):
+        skip("the broker is not in a build directory")
+    subprocess.run(["cmake", "--install", BUILD, "--component", "docs", "--prefix", folder], check=True,
+                   stdout=subprocess.DEVNULL, timeout=DEADLINE_S)
+    installed = os.path.join(folder, "share", "doc", "tarrymq")
+    check(os.path.exists(os.path.join(installed, "docs", "retries.md")), "the pages are not installed")
+    done = subprocess.run([os.path.join(ROOT, "tools", "check_style"), installed], capture_output=True, text=True)
+    check(done.returncode == 0, done.stdout + done.stderr)
 
 
-def with_broker(test: Callable[[Session], None]) -> None:
-    with scratch() as folder, Broker(folder) as broker:
-        session = Session(broker)
-        with session.connection:
-            test(session)
-        check(broker.stop() == 0, "the broker did not stop cleanly")
+@pytest.fixture
+def session(broker: Broker) -> Iterator[Session]:
+    s = Session(broker.start())
+    with s.connection:
+        yield s
+    check(broker.stop() == 0, "the broker did not stop cleanly")
 
 
-def main() -> None:
-    tests = [the_worker_of_the_readme, override_commands, waiting_messages_by_command, waiting_messages_over_http,
-             finding_out_why_messages_fail, the_table_of_crash_loops, dead_lettering_by_argument_and_policy, redrives,
-             migration]
-    report = Report("doc-examples")
-    report.run([(test.__name__.replace("_", " "), functools.partial(with_broker, test)) for test in tests])
-    report.run([(test.__name__.replace("_", " "), test)
-                for test in (every_example_is_tested, the_readme_lists_every_page, installed_links_work)])
-    report.end()
+@pytest.mark.core
+@cases([
+    the_worker_of_the_readme, override_commands, waiting_messages_by_command, finding_out_why_messages_fail,
+    the_table_of_crash_loops, dead_lettering_by_argument_and_policy,
+])
+def test(case, session):
+    case(session)
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.clients
+@cases([waiting_messages_over_http, redrives, migration])
+def test_with_curl(case, session):
+    need("curl")
+    case(session)

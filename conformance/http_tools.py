@@ -1,6 +1,8 @@
-#!/usr/bin/python3
 """Tools made for RabbitMQ's management API, unchanged, against ours: rabbitmqadmin as RabbitMQ ships it, Debian's Nagios
-checks, curl, and Prometheus' own parser. Usage: http_tools.py (starts brokers of its own from $TARRYMQ)."""
+checks, curl, and Prometheus' own parser.
+
+Run it with `tools/test conformance/http_tools.py`.
+"""
 import glob
 import json
 import os
@@ -8,15 +10,13 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.error
-import urllib.parse
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import ROOT, Broker, scratch  # noqa: E402
-from report import Fail, Report, Skip, check  # noqa: E402
-from sources import run as bounded  # noqa: E402
+import pika
+import pytest
+from harness import ROOT, Broker, Fail, check, need, quote, skip, steps, until
+from sources import run as bounded
+
+pytestmark = pytest.mark.clients
 
 KEPT = os.path.join(ROOT, "build", "conformance", "rabbitmqadmin")
 IN_PACKAGE = "usr/lib/rabbitmq/lib/rabbitmq_server-*/plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin"
@@ -42,8 +42,8 @@ def rabbitmqadmin_script():
 
 
 class World:
-    def __init__(self, broker, folder):
-        self.broker, self.folder = broker, folder
+    def __init__(self, broker):
+        self.broker, self.folder = broker, broker.dir
         self.admin_script = None
 
     def admin(self, *words, user="guest", password="guest", vhost="/"):
@@ -61,31 +61,14 @@ class World:
         return [] if text.startswith("No items") else json.loads(text)
 
     def get(self, path):
-        request = urllib.request.Request("http://127.0.0.1:%d%s" % (self.broker.http, path))
-        request.add_header("Authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=")
-        with urllib.request.urlopen(request, timeout=30) as answer:
-            return answer.read().decode()
-
+        answer = self.broker.request("GET", path, timeout=30)
+        check(answer.status == 200, "GET %s: %d %s" % (path, answer.status, answer.text))
+        return answer.text
 
     def send(self, method, path, body=None):
         """Status and text."""
-        request = urllib.request.Request("http://127.0.0.1:%d%s" % (self.broker.http, path), method=method,
-                                         data=None if body is None else json.dumps(body).encode())
-        request.add_header("Authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=")
-        try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return answer.status, answer.read().decode()
-        except urllib.error.HTTPError as refused:
-            return refused.code, refused.read().decode()
-
-
-def until(what, look, holds):
-    """What look() gives as soon as it holds: figures and lists follow what a client was told."""
-    end = time.monotonic() + 60
-    while not holds(seen := look()):
-        check(time.monotonic() < end, "%s: %s" % (what, seen))
-        time.sleep(0.05)
-    return seen
+        answer = self.broker.request(method, path, body)
+        return answer.status, answer.text
 
 
 def admin_lists(world):
@@ -135,7 +118,7 @@ def admin_messages(world):
     check("second" in world.admin("get", "queue=a q", "count=2", "ackmode=ack_requeue_false"), "get takes nothing")
     world.admin("publish", "routing_key=a q", "payload=third")
     world.admin("purge", "queue", "name=a q")
-    until("purge left something", lambda: world.rows("queues", "name", "messages"), lambda rows: rows[0]["messages"] == 0)
+    until(lambda: world.rows("queues", "name", "messages")[0]["messages"] == 0, "purge left something")
 
 
 def messages_move(world):
@@ -150,7 +133,7 @@ def messages_move(world):
     value = {"src-protocol": "amqp091", "src-uri": "amqp:///%2F", "src-queue": source, "dest-protocol": "amqp091",
              "dest-uri": "amqp://guest:guest@127.0.0.1:%d/%%2F" % world.broker.amqp, "dest-queue": target,
              "src-prefetch-count": 1000, "add-forward-headers": False, "ack-mode": "on-confirm", "src-delete-after": "queue-length"}
-    path = "/api/parameters/shovel/%2F/Move%20from%20" + urllib.parse.quote(source, safe="")
+    path = "/api/parameters/shovel/%2F/Move%20from%20" + quote(source)
     body = {"component": "shovel", "vhost": "/", "name": "Move from " + source, "value": value}
     for wrong, word in (({"dest-uri": "amqp://elsewhere.example"}, "another broker"), ({"dest-queue": "nowhere"}, "no queue 'nowhere'"),
                         ({"dest-exchange": "x"}, "'dest-exchange'"), ({"src-delete-after": "never"}, "queue-length")):
@@ -159,8 +142,8 @@ def messages_move(world):
     status, text = world.send("PUT", path, body)
     check(status == 201, "%d %s" % (status, text))
     counts = lambda: {row["name"]: row["messages"] for row in world.rows("queues", "name", "messages") if row["name"] in (source, target)}
-    until("they do not move", counts, lambda found: found == {source: 0, target: 30})
-    status, text = world.send("POST", "/api/queues/%2F/" + urllib.parse.quote(target, safe="") + "/get",
+    until(lambda: counts() == {source: 0, target: 30}, lambda: "they do not move: %s" % counts())
+    status, text = world.send("POST", "/api/queues/%2F/" + quote(target) + "/get",
                               {"count": 100, "ackmode": "ack_requeue_false", "encoding": "auto"})
     check([m["payload"] for m in json.loads(text)] == [str(i) for i in range(30)], "others, or in another order: " + text[:200])
     status, text = world.send("DELETE", path)
@@ -186,11 +169,11 @@ def admin_definitions(world):
 
 
 def admin_closes_connections(world):
-    import pika
     connection = pika.BlockingConnection(pika.URLParameters(world.broker.url))
     connection.channel()
-    [client] = until("one connection", lambda: world.rows("connections", "name"), lambda rows: len(rows) == 1)
-    until("one channel", lambda: world.rows("channels"), lambda rows: len(rows) == 1)
+    until(lambda: len(world.rows("connections", "name")) == 1, "one connection")
+    [client] = world.rows("connections", "name")
+    until(lambda: len(world.rows("channels")) == 1, "one channel")
     name = client["name"]
     world.admin("close", "connection", "name=" + name)
     try:
@@ -202,7 +185,6 @@ def admin_closes_connections(world):
 
 def fields_of_what_is_open(world):
     """What dashboards and exporters read of a connection, its channel, its consumer and its queue."""
-    import pika
     connection = pika.BlockingConnection(pika.URLParameters(world.broker.url))
     channel = connection.channel()
     channel.basic_qos(prefetch_count=1)
@@ -216,13 +198,13 @@ def fields_of_what_is_open(world):
         of = {what: json.loads(world.get("/api/" + what)) for what in ("connections", "channels", "consumers")}
         return of, json.loads(world.get("/api/queues/%2F/" + queue))
 
-    def settled(seen):
-        of, one = seen
+    def settled():
+        of, one = look()
         return (all(len(of[what]) == 1 for what in of) and of["channels"][0]["message_stats"].get("deliver") == 1 and
                 one["messages_unacknowledged"] == 1 and one["message_bytes_persistent"] == 3 and one["consumer_capacity"] < 1 and
-                one.get("head_message_timestamp") and of["connections"][0]["send_pend"] == 0)
+                one.get("head_message_timestamp") and of["connections"][0]["send_pend"] == 0) and (of, one)
 
-    of, one = until("all is counted", look, settled)
+    of, one = until(settled, lambda: "all is counted: %s" % (look(),))
     stats = of["channels"][0]["message_stats"]
     client = of["connections"][0]
     check(client["host"] == "127.0.0.1" and client["port"] == world.broker.amqp, client)
@@ -242,8 +224,7 @@ def fields_of_what_is_open(world):
 
 def nagios(world, name, *more, status=0):
     program = "/usr/bin/check_rabbitmq_" + name
-    if not os.path.exists(program):
-        raise Skip("nagios-plugins-rabbitmq is not installed")
+    need(program)
     done = subprocess.run([program, "-H", "127.0.0.1", "--port", str(world.broker.http), *more], stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT, timeout=60)
     text = done.stdout.decode(errors="replace")
@@ -255,7 +236,7 @@ def nagios_checks(world):
     world.admin("declare", "queue", "name=watched", "durable=true")
     for i in range(3):
         world.admin("publish", "routing_key=watched", "payload=m")
-    until("three messages", lambda: world.rows("queues", "name", "messages"), lambda rows: {"name": "watched", "messages": 3} in rows)
+    until(lambda: {"name": "watched", "messages": 3} in world.rows("queues", "name", "messages"), "three messages")
     nagios(world, "aliveness")
     nagios(world, "overview")
     nagios(world, "overview", "-c", "2,-1,-1", status=2)
@@ -264,7 +245,6 @@ def nagios_checks(world):
     nagios(world, "queue", "--queue", "watched")
     nagios(world, "queue", "--queue", "watched", "-c", "1,-1,-1,-1", status=2)
     # They take a figure of 0 for one that is missing: somebody is connected.
-    import pika
     client = pika.BlockingConnection(pika.ConnectionParameters(port=world.broker.amqp))
     for name in ("watermark", "partition", "server"):
         nagios(world, name, "--node", "localhost")   # it makes rabbit@localhost of it
@@ -273,6 +253,7 @@ def nagios_checks(world):
 
 def curl_examples(world):
     """Runs the curl lines of docs/http-api.md as they are written."""
+    need("curl")
     with open(os.path.join(ROOT, "docs", "http-api.md")) as file:
         lines = [line.strip() for line in file if line.strip().startswith("curl ")]
     check(len(lines) >= 4, "docs/http-api.md has %d curl lines" % len(lines))
@@ -288,7 +269,7 @@ def prometheus_parses(world):
     try:
         from prometheus_client.parser import text_string_to_metric_families as parse
     except ImportError:
-        raise Skip("python3-prometheus-client is not installed")
+        skip("python3-prometheus-client is not installed")
     world.admin("declare", "queue", 'name=a "quoted\\name', "durable=true", 'arguments={"x-delayed-retry-min": 1000}')
     for path in ("/metrics", "/metrics/per-object", "/metrics/detailed?family=queue_coarse_metrics&vhost=/"):
         families = {family.name: family for family in parse(world.get(path))}
@@ -314,25 +295,24 @@ def dashboard_names(world):
     check(names and not missing, "not there: %s" % missing)
 
 
-def main():
-    report = Report("http-tools")
-    with scratch() as folder, Broker(folder) as broker:
-        world = World(broker, folder)
-        report.run([
-            ("rabbitmqadmin lists everything", admin_lists),
-            ("rabbitmqadmin declares, limits and policies take effect", admin_declares),
-            ("rabbitmqadmin publishes, gets, purges", admin_messages),
-            ("messages are moved by a shovel that ends with the queue's length", messages_move),
-            ("rabbitmqadmin exports, deletes, imports, exports the same", admin_definitions),
-            ("rabbitmqadmin closes a connection", admin_closes_connections),
-            ("fields of connections, channels, consumers and queues", fields_of_what_is_open),
-            ("Nagios' checks", nagios_checks),
-            ("the curl examples of docs/http-api.md", curl_examples),
-            ("Prometheus' parser", prometheus_parses),
-            ("the figures of the Grafana dashboard", dashboard_names),
-        ], world)
-    report.end()
+@pytest.fixture(scope="module")
+def world():
+    with Broker() as broker:
+        yield World(broker)
 
 
-if __name__ == "__main__":
-    main()
+@steps([
+    ("rabbitmqadmin lists everything", admin_lists),
+    ("rabbitmqadmin declares, limits and policies take effect", admin_declares),
+    ("rabbitmqadmin publishes, gets, purges", admin_messages),
+    ("messages are moved by a shovel that ends with the queue's length", messages_move),
+    ("rabbitmqadmin exports, deletes, imports, exports the same", admin_definitions),
+    ("rabbitmqadmin closes a connection", admin_closes_connections),
+    ("fields of connections, channels, consumers and queues", fields_of_what_is_open),
+    ("Nagios' checks", nagios_checks),
+    ("the curl examples of docs/http-api.md", curl_examples),
+    ("Prometheus' parser", prometheus_parses),
+    ("the figures of the Grafana dashboard", dashboard_names),
+])
+def test(case, world):
+    case(world)

@@ -1,26 +1,28 @@
-#!/usr/bin/python3
-"""Checks where `cmake --install` writes. Each installation has a DESTDIR, so that a fault cannot touch the machine."""
+"""Checks where `cmake --install` writes. Each installation has a DESTDIR, so that a fault cannot touch the machine.
+
+The installations share only the manifest in the build directory, which none of them reads.
+Run it with `tools/test conformance/install.py`.
+"""
 import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, PROGRAM, in_folder  # noqa: E402
-from report import Report, Skip, check  # noqa: E402
+import pytest
+from harness import BUILD, CTL, DEADLINE_S, DUMP, PERF, cases, check, need, skip
 
-BUILD = Path(PROGRAM).resolve().parent
+pytestmark = pytest.mark.clients
+
 SETTINGS = ("etc/tarrymq/tarrymq.toml", "etc/logrotate.d/tarrymq")
 UNIT = "lib/systemd/system/tarrymq.service"
 
 
 def install(folder: str, prefix: str, *options: str) -> set[str]:
     """Installs from the working directory `folder` into its subdirectory `root`, and returns the files there."""
-    if not (BUILD / "cmake_install.cmake").exists():
-        raise Skip("the broker is not in a build directory")
+    if not Path(BUILD, "cmake_install.cmake").exists():
+        skip("the broker is not in a build directory")
     root = Path(folder, "root")
-    done = subprocess.run(["cmake", "--install", str(BUILD), "--prefix", prefix, *options], cwd=folder, text=True,
+    done = subprocess.run(["cmake", "--install", BUILD, "--prefix", prefix, *options], cwd=folder, text=True,
                           env={**os.environ, "DESTDIR": str(root)}, capture_output=True, timeout=DEADLINE_S)
     check(done.returncode == 0, done.stderr)
     return {"/" + str(path.relative_to(root)) for path in root.rglob("*") if path.is_file()}
@@ -35,8 +37,7 @@ def check_service(folder: str, given: str, prefix: str, etc_parent: str, command
 
 
 def everything_is_below_the_prefix(folder: str) -> None:
-    if not all((BUILD / program).exists() for program in ("tarrymqctl", "tarrymqperf", "tarrymq-dump")):
-        raise Skip("not all programs are built")
+    need(CTL, PERF, DUMP)
     files = install(folder, "/opt/mq")
     check({"/opt/mq/bin/tarrymq", "/opt/mq/" + SETTINGS[0], "/opt/mq/" + UNIT} <= files, files)
     outside = [name for name in files if not name.startswith("/opt/mq/")]
@@ -67,13 +68,9 @@ def edited_settings_are_kept(folder: str) -> None:
     check(all(path.read_text() == "# edited\n" for path in edited), "the second installation overwrote a file")
 
 
-def main() -> None:
-    report = Report("install")
-    report.run([(test.__name__.replace("_", " "), in_folder(test)) for test in (
-        everything_is_below_the_prefix, the_settings_of_usr_are_in_etc, the_root_is_a_prefix,
-        a_relative_prefix_becomes_absolute, edited_settings_are_kept)])
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    everything_is_below_the_prefix, the_settings_of_usr_are_in_etc, the_root_is_a_prefix,
+    a_relative_prefix_becomes_absolute, edited_settings_are_kept,
+])
+def test(case, folder):
+    case(folder)

@@ -1,21 +1,18 @@
-#!/usr/bin/python3
 """tarrymqctl migrate_waiting: what waits in wait queues, as libraries build them, goes on waiting in a queue with retries.
 
-Usage: migrate.py (programs: $TARRYMQ and the tarrymqctl beside it). The old broker is the same one: it has wait queues, too.
+The old broker is the same one: it has wait queues, too. Run it with `tools/test conformance/migrate.py`.
 """
 import os
 import subprocess
-import sys
 import time
 
 import pika
+import pytest
+from harness import CTL, Process, cases, check, until
+from waiting import PATIENCE_S, World
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from waiting import World, check, fresh  # noqa: E402  (with its support folder)
-from broker import PROGRAM, scratch  # noqa: E402
-from report import Report  # noqa: E402
+pytestmark = pytest.mark.clients
 
-CTL = os.environ.get("TARRYMQCTL") or os.path.join(os.path.dirname(PROGRAM), "tarrymqctl")
 HOUR_MS = 3600000   # nothing comes due while this runs
 
 
@@ -33,7 +30,7 @@ def items(world, queue):
 
 def buckets_with_a_counter(world):
     """Seed 001: a bucket for each delay, the worker publishes a copy with a counter."""
-    fresh(world, "orders", x_delayed_retry_min=1000, x_delayed_retry_multiplier=2, x_delivery_limit=3)
+    world.declare("orders", x_delayed_retry_min=1000, x_delayed_retry_multiplier=2, x_delivery_limit=3)
     channel = world.channel()
     for ms in (HOUR_MS, 2 * HOUR_MS):
         channel.queue_declare("orders.retry.v2.%dms" % ms, durable=True, arguments={
@@ -62,16 +59,16 @@ def buckets_with_a_counter(world):
 
 def one_wait_queue_and_x_death(world):
     """A rejection dead-letters into the wait queue: its time and the count are in x-death."""
-    fresh(world, "tasks.wait", x_message_ttl=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="tasks")
-    fresh(world, "tasks", x_dead_letter_exchange="", x_dead_letter_routing_key="tasks.wait")
-    fresh(world, "tasks2", x_delayed_retry_min=HOUR_MS)
+    world.declare("tasks.wait", x_message_ttl=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="tasks")
+    world.declare("tasks", x_dead_letter_exchange="", x_dead_letter_routing_key="tasks.wait")
+    world.declare("tasks2", x_delayed_retry_min=HOUR_MS)
     channel = world.channel()
     channel.exchange_declare("shop", "direct", durable=True)
     channel.queue_bind("tasks", "shop", "task.new")
     began = time.time()
     for number in range(5):
         channel.basic_publish("shop", "task.new", b"%d" % number, pika.BasicProperties(delivery_mode=2))
-        got = world.wait_for("a delivery", lambda: [g for g in [channel.basic_get("tasks")] if g[0]])[0]
+        got = until(lambda: [g for g in [channel.basic_get("tasks")] if g[0]], "a delivery", PATIENCE_S)[0]
         channel.basic_reject(got[0].delivery_tag, requeue=False)
     world.wait_figure("tasks.wait", "messages_ready", 5)
     migrate(world, "tasks2", "--wait-queue", "tasks.wait", "--ttl", str(HOUR_MS), "--main-queue", "tasks")
@@ -86,9 +83,9 @@ def one_wait_queue_and_x_death(world):
 
 
 def wrong_words(world):
-    fresh(world, "plain")
-    fresh(world, "retrying", x_delayed_retry_min=1000)
-    fresh(world, "nameless")
+    world.declare("plain")
+    world.declare("retrying", x_delayed_retry_min=1000)
+    world.declare("nameless")
     world.publish("nameless", [b"1"])
     check(b"x-delayed-retry-min" in migrate(world, "plain", "--wait-queue", "nameless", status=1).stderr, "no retries")
     migrate(world, "nobody", "--wait-queue", "nameless", status=5)
@@ -102,20 +99,21 @@ def wrong_words(world):
 def kills_in_the_middle(world):
     """Of the tool, and of the broker: nothing is lost; a copy may be in both places."""
     count = 4000
-    fresh(world, "k", x_delayed_retry_min=HOUR_MS)
-    fresh(world, "k.wait.60m")
+    world.declare("k", x_delayed_retry_min=HOUR_MS)
+    world.declare("k.wait.60m")
     world.publish("k.wait.60m", (b"%d" % i for i in range(count)))
     world.wait_figure("k.wait.60m", "messages_ready", count)
+    tool = Process(os.path.join(world.broker.dir, "tool.log"))
     for whom in ("tool", "broker", "tool"):
         had = world.figures("k")["messages_delayed"]
-        tool = subprocess.Popen([CTL, "--uri", "http://guest:guest@127.0.0.1:%d" % world.broker.http, "migrate_waiting", "k",
-                                 "--wait-queue", "k.wait.60m", "--from", world.broker.url, "--yes"],
-                                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        world.wait_for("a start", lambda: world.figures("k")["messages_delayed"] >= had + 400 or tool.poll() is not None)
-        if whom == "broker":
-            world.restart()
-        tool.kill()
-        tool.wait()
+        tool.spawn([CTL, "--uri", "http://guest:guest@127.0.0.1:%d" % world.broker.http, "migrate_waiting", "k",
+                    "--wait-queue", "k.wait.60m", "--from", world.broker.url, "--yes"])
+        try:
+            until(lambda: world.figures("k")["messages_delayed"] >= had + 400 or not tool.running(), "a start", PATIENCE_S)
+            if whom == "broker":
+                world.restart()
+        finally:
+            tool.end()
     world.wait_figure("k.wait.60m", "messages_unacknowledged", 0)   # what the killed one held is back
     migrate(world, "k", "--wait-queue", "k.wait.60m")
     world.wait_figure("k.wait.60m", "messages", 0)
@@ -124,24 +122,11 @@ def kills_in_the_middle(world):
     print("# %d in both places after three kills" % (len(numbers) - count), flush=True)
 
 
-def main():
-    report = Report("migrate")
-    if not os.path.exists(CTL):
-        report.say("SKIP", "all", "no tarrymqctl beside the broker")
-        report.end()
-    with scratch() as folder:
-        world = World(folder)
-        try:
-            report.run([
-                ("buckets of one delay each, a counter header", buckets_with_a_counter),
-                ("one wait queue, x-death", one_wait_queue_and_x_death),
-                ("what it cannot do it says", wrong_words),
-                ("three kills in the middle lose nothing", kills_in_the_middle),
-            ], world)
-        finally:
-            world.broker.kill()
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    ("buckets of one delay each, a counter header", buckets_with_a_counter),
+    ("one wait queue, x-death", one_wait_queue_and_x_death),
+    ("what it cannot do it says", wrong_words),
+    ("three kills in the middle lose nothing", kills_in_the_middle),
+])
+def test(case, broker):
+    case(World(broker.start()))

@@ -1,39 +1,24 @@
-#!/usr/bin/python3
 """Running it: a backup of the live store and a start on it, taking leave of the clients, log rotation, the service
-manager's protocol, descriptors, stores of other formats. Usage: operations.py (programs: $TARRYMQ, tarrymqctl beside it)."""
+manager's protocol, descriptors, stores of other formats.
+
+Run it with `tools/test conformance/operations.py`.
+"""
+import contextlib
 import json
 import os
 import resource
-import select
 import signal
 import socket
 import struct
 import subprocess
-import sys
 import threading
-import time
-import urllib.error
-import urllib.request
 
 import pika
 import pika.exceptions
+import pytest
+from harness import CTL, DEADLINE_S, Broker, cases, check, until
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import PROGRAM, Broker, DidNotStart, in_folder  # noqa: E402
-from report import Report, check  # noqa: E402
-
-CTL = os.environ.get("TARRYMQCTL") or os.path.join(os.path.dirname(PROGRAM), "tarrymqctl")
-DEADLINE_S = 60
-
-
-def wait_for(what, condition):
-    end = time.monotonic() + DEADLINE_S
-    while time.monotonic() < end:
-        found = condition()
-        if found:
-            return found
-        time.sleep(0.02)
-    raise AssertionError("not in %d s: %s" % (DEADLINE_S, what))
+pytestmark = pytest.mark.clients
 
 
 def ctl(broker, *words, status=0):
@@ -44,14 +29,7 @@ def ctl(broker, *words, status=0):
 
 
 def api(broker, path, method="GET", body=None):
-    request = urllib.request.Request("http://127.0.0.1:%d%s" % (broker.http, path), method=method,
-                                     data=None if body is None else json.dumps(body).encode(),
-                                     headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
-    try:
-        with urllib.request.urlopen(request, timeout=DEADLINE_S) as answer:
-            return answer.status, json.loads(answer.read() or b"null")
-    except urllib.error.HTTPError as error:
-        return error.code, json.loads(error.read() or b"null")
+    return tuple(broker.request(method, path, body))
 
 
 def connect(broker):
@@ -112,10 +90,13 @@ class Load:
                 channel.basic_reject(method.delivery_tag, requeue=False)
         connection.close()
 
-    def stop(self):
+    def close(self):
         self.stopping.set()
         for thread in self.threads:
             thread.join()
+
+    def stop(self):
+        self.close()
         check(not self.failed, "the load ended early: %s" % self.failed)
 
 
@@ -136,14 +117,13 @@ def everything_in(broker):
             queues = api(broker, "/api/queues/%2F?columns=name,messages,messages_delayed,messages_dead_lettering")[1]
             return not any(q.get("messages", 0) + q.get("messages_delayed", 0) + q.get("messages_dead_lettering", 0) for q in queues)
 
-        wait_for("the queues are empty", take)
+        until(take, "the queues are empty")
     return found
 
 
 def backup_under_load(folder):
-    with Broker(folder) as broker:
-        load = Load(broker)
-        wait_for("some load", lambda: len(load.confirmed) > 500)
+    with Broker(folder) as broker, contextlib.closing(Load(broker)) as load:
+        until(lambda: len(load.confirmed) > 500, "some load")
         for name in ("first", "second"):
             before = set(load.confirmed)
             copy = os.path.join(folder, name, "data")
@@ -152,15 +132,14 @@ def backup_under_load(folder):
             check(state["state"] == "done" and state["bytes"] == state["bytes_total"] > 0, state)
             settled = set(load.settled)
             known = len(load.confirmed)   # it goes on: what the copy has must not follow
-            wait_for("more load behind the backup", lambda: len(load.confirmed) > known + 50)
+            until(lambda: len(load.confirmed) > known + 50, "more load behind the backup")
             with Broker(os.path.dirname(copy)) as restored:
                 found = everything_in(restored)
                 check(restored.stop() == 0, "the copy's broker did not end well")
             missing = before - settled - set(found)
             check(not missing, "%d confirmed before the call are not in the copy: %s" % (len(missing), sorted(missing)[:10]))
             check(len(found) == len(set(found)), "twice in the copy: %s" % sorted(n for n in set(found) if found.count(n) > 1)[:10])
-            with open(os.path.join(os.path.dirname(copy), "broker.log")) as log:
-                text = log.read()
+            text = restored.log()
             check(" error " not in text and " warning " not in text, "the start on the copy was not silent: " + text[-800:])
         load.stop()
         check(broker.stop() == 0, "the broker did not end well")
@@ -185,7 +164,7 @@ def drain(folder):
         channel = stubborn.channel()
         channel.queue_declare("q", durable=True)
         channel.basic_publish("", "q", b"held", pika.BasicProperties(delivery_mode=2))
-        wait_for("a message to hold", lambda: channel.basic_get("q")[0])
+        until(lambda: channel.basic_get("q")[0], "a message to hold")
         check(ctl(broker, "drain_status") == {"state": "none", "connections": 2, "closed": 0, "left_ms": 0}, "before")
         check(api(broker, "/api/health/checks/is-in-service")[0] == 200, "in service before")
         state = ctl(broker, "drain", "--timeout", "3600", "--no-wait")
@@ -198,23 +177,21 @@ def drain(folder):
                 return True
             return False
 
-        wait_for("new clients are refused", refused)
+        until(refused, "new clients are refused")
         check(api(broker, "/api/health/checks/is-in-service")[0] == 503, "in service while it drains")
         check(api(broker, "/api/health/checks/ready-to-serve-clients")[0] == 503, "ready while it drains")
         check(api(broker, "/api/nodes")[1][0]["being_drained"] is True, "the node does not say so")
         channel.queue_declare("q", passive=True)   # who is there goes on
         polite.close()
-        wait_for("one is left", lambda: ctl(broker, "drain_status")["connections"] == 1)
+        until(lambda: ctl(broker, "drain_status")["connections"] == 1, "one is left")
         state = ctl(broker, "drain", "--timeout", "0", "--no-wait")   # a new time
         try:
-            for _ in range(600):
-                stubborn.process_data_events(0.1)
-            raise AssertionError("still connected")
+            until(lambda: stubborn.process_data_events(0.1), "still connected", pause_s=0)
         except pika.exceptions.ConnectionClosed as closed:
             check(closed.reply_code == 320, closed)
-        state = wait_for("drained", lambda: (lambda s: s if s["state"] == "drained" else None)(ctl(broker, "drain_status")))
+        state = until(lambda: (lambda s: s if s["state"] == "drained" else None)(ctl(broker, "drain_status")), "drained")
         check(state["connections"] == 0 and state["closed"] == 1, state)
-        wait_for("what was held is ready again", lambda: api(broker, "/api/queues/%2F/q")[1]["messages_ready"] == 1)
+        until(lambda: api(broker, "/api/queues/%2F/q")[1]["messages_ready"] == 1, "what was held is ready again")
         check(broker.stop() == 0, "the drained broker did not end well")
         broker.start()   # a start is the way back
         connect(broker).close()
@@ -226,53 +203,48 @@ def log_rotation(folder):
         with open(log) as file:
             check(" started: " in file.read(), "the log is not in the file")
         os.rename(log, old)
-        broker.process.send_signal(signal.SIGHUP)
-        wait_for("a new file", lambda: os.path.exists(log) and "SIGHUP" in open(log).read())
+        broker.signal(signal.SIGHUP)
+        until(lambda: os.path.exists(log) and "SIGHUP" in open(log).read(), "a new file")
         size = os.path.getsize(old)
         check(broker.stop() == 0, "the end")
         check(os.path.getsize(old) == size, "the old file still grows")
         check("stopped" in open(log).read(), "the end is not in the new file")
         check(os.path.getsize(broker.log_path) == 0, "something went to stderr: " + open(broker.log_path).read())
     missing = os.path.join(folder, "no", "such", "log")
-    done = subprocess.run([PROGRAM, "--data-dir", os.path.join(folder, "other"), "--log-file", missing], stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, timeout=DEADLINE_S)
-    check(done.returncode == 2 and b"log_file: cannot write " + missing.encode() in done.stderr, done)
+    refusal = Broker(folder, "--log-file", missing).refused_start()
+    check("log_file: cannot write " + missing in refusal, refusal)
 
 
 def service_manager(folder):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("\0tarrymq-test-%d" % os.getpid())
+        manager.settimeout(DEADLINE_S)
 
         def heard(first):
-            while True:
-                check(select.select([manager], [], [], DEADLINE_S)[0], "no %s" % first)
+            def next_is_it():
                 lines = manager.recv(4096).decode().splitlines()
-                if lines[0] == first:
-                    return lines
+                return lines[0] == first and lines
 
-        os.environ.update(NOTIFY_SOCKET="@tarrymq-test-%d" % os.getpid(), WATCHDOG_USEC="5000000")
-        try:
-            with Broker(folder) as broker:
-                check("amqp 127.0.0.1:%d" % broker.amqp in heard("READY=1")[1], "the status line")
-                heard("WATCHDOG=1")
-                heard("WATCHDOG=1")
-                broker.process.send_signal(signal.SIGHUP)
-                check(heard("RELOADING=1")[1].startswith("MONOTONIC_USEC="), "the time of the reload")
-                heard("READY=1")
-                check(broker.stop() == 0, "the end")
-                heard("STOPPING=1")
-        finally:
-            del os.environ["NOTIFY_SOCKET"], os.environ["WATCHDOG_USEC"]
+            return until(next_is_it, "no %s" % first, pause_s=0)
+
+        environment = {"NOTIFY_SOCKET": "@tarrymq-test-%d" % os.getpid(), "WATCHDOG_USEC": "5000000"}
+        with Broker(folder, environment=environment) as broker:
+            check("amqp 127.0.0.1:%d" % broker.amqp in heard("READY=1")[1], "the status line")
+            heard("WATCHDOG=1")
+            heard("WATCHDOG=1")
+            broker.signal(signal.SIGHUP)
+            check(heard("RELOADING=1")[1].startswith("MONOTONIC_USEC="), "the time of the reload")
+            heard("READY=1")
+            check(broker.stop() == 0, "the end")
+            heard("STOPPING=1")
 
 
 def descriptors(folder):
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
-    try:
-        with Broker(folder) as broker:
-            check(api(broker, "/api/nodes")[1][0]["fd_total"] == hard, "the limit is not raised to %d" % hard)
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    broker = Broker(folder)
+    broker.before_exec = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, hard))
+    with broker:
+        check(api(broker, "/api/nodes")[1][0]["fd_total"] == hard, "the limit is not raised to %d" % hard)
 
 
 def crc32c(data, seed):
@@ -302,13 +274,9 @@ def other_formats(folder):
             head = whole[:8] + struct.pack("<I", version) + whole[12:60]
             with open(segments[0], "wb") as file:
                 file.write(head + struct.pack("<I", crc32c(head, 0x74617272)) + whole[64:])
-            try:
-                broker.start()
-                raise AssertionError("a segment of version %d is taken" % version)
-            except DidNotStart as error:
-                words = "%s has format version %d; this program reads version 1" % (segments[0], version)
-                check(words in str(error), "not the words: %s" % error)
-            check(broker.process.returncode in (2, -9), broker.process.returncode)
+            refusal = broker.refused_start()
+            words = "%s has format version %d; this program reads version 1" % (segments[0], version)
+            check(words in refusal, "not the words: %s" % refusal)
             with open(segments[0], "rb") as file:
                 check(file.read()[64:] == whole[64:], "the file was changed")
         with open(segments[0], "wb") as file:
@@ -318,17 +286,14 @@ def other_formats(folder):
             check(connection.channel().basic_get("q", auto_ack=True)[2] == body, "the message after the refusals")
 
 
-def main():
-    report = Report("operations")
-    report.run([("a backup under load, and a start on it", in_folder(backup_under_load)),
-                ("a backup that cannot be", in_folder(backup_refused)),
-                ("drain", in_folder(drain)),
-                ("log rotation", in_folder(log_rotation)),
-                ("the service manager is told", in_folder(service_manager)),
-                ("the limit of descriptors is raised", in_folder(descriptors)),
-                ("a store of another format is refused with words", in_folder(other_formats))])
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@cases([
+    ("a backup under load, and a start on it", backup_under_load),
+    ("a backup that cannot be", backup_refused),
+    ("drain", drain),
+    ("log rotation", log_rotation),
+    ("the service manager is told", service_manager),
+    ("the limit of descriptors is raised", descriptors),
+    ("a store of another format is refused with words", other_formats),
+])
+def test(case, folder):
+    case(folder)

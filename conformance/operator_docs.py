@@ -1,5 +1,4 @@
-#!/usr/bin/python3
-"""Checks the operator's pages under docs/ against the programs. Usage: operator_docs.py (programs: $TARRYMQ's folder).
+"""Checks the operator's pages under docs/ against the programs.
 
 It runs the code blocks that follow a marker, on a new broker for each page, and checks that the commands, flags,
 settings, fields, routes, metrics and alerts that the pages name exist. The markers are:
@@ -11,28 +10,26 @@ settings, fields, routes, metrics and alerts that the pages name exist. The mark
 
 The default ports become free ones, the package's paths move into a temporary directory, and a line
 `systemctl ACTION tarrymq` acts on the page's broker.
+
+Run it with `tools/test conformance/operator_docs.py`.
 """
-import base64
 import contextlib
-import http.client
 import json
 import os
 import re
-import select
 import signal
 import subprocess
-import sys
-import time
-from collections.abc import Callable, Iterator
+import tempfile
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pika
+import pytest
+from harness import BUILD, DEADLINE_S, ROOT, Broker, cases, check, free_ports, need, until
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, PROGRAM, ROOT, Broker, free_ports, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
+pytestmark = pytest.mark.clients
 
 PAGES = {
     name: Path(ROOT, "docs", name + ".md").read_text()
@@ -73,13 +70,6 @@ def named_example(page: str, name: str) -> str:
     return text
 
 
-def until(what: str, holds: Callable[[], bool]) -> None:
-    end = time.monotonic() + DEADLINE_S
-    while not holds():
-        check(time.monotonic() < end, "timed out waiting until " + what)
-        time.sleep(0.02)
-
-
 class Site:
     """A broker in a directory that stands in for a machine with the package installed."""
 
@@ -95,7 +85,7 @@ class Site:
         self.environment = {name: value for name, value in os.environ.items()
                             if not name.startswith("TARRYMQ") and not name.lower().endswith("_proxy")}
         self.environment.update(
-            PATH=os.path.dirname(os.path.abspath(PROGRAM)) + os.pathsep + os.environ["PATH"],
+            PATH=BUILD + os.pathsep + os.environ["PATH"],
             TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{self.broker.http}",
             TARRYMQ_AMQP_PORT=str(self.broker.amqp), TARRYMQ_HTTP_PORT=str(self.broker.http))
 
@@ -116,15 +106,13 @@ class Site:
 
     def wait_until_filled(self) -> None:
         wanted = {"orders": (1, 1), "amq.retry-orders": (1, 0), "failed-messages": (1, 0)}
-        until(f"the queues hold {wanted}", lambda: wanted == {
-            queue["name"]: (queue["messages_ready"], queue["messages_delayed"]) for queue in self.json("/api/queues")})
+        until(lambda: wanted == {
+            queue["name"]: (queue["messages_ready"], queue["messages_delayed"]) for queue in self.json("/api/queues")},
+            f"the queues hold {wanted}")
 
     def get(self, path: str) -> tuple[int, str]:
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.broker.http, DEADLINE_S)) as connection:
-            login = "Basic " + base64.b64encode(b"guest:guest").decode()
-            connection.request("GET", path, headers={"Authorization": login})
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+        response = self.broker.request("GET", path)
+        return response.status, response.text
 
     def json(self, path: str) -> Any:
         status, text = self.get(path)
@@ -148,7 +136,7 @@ class Site:
     def systemctl(self, action: str) -> None:
         check(action in ("start", "stop", "restart", "reload"), "unknown action " + action)
         if action == "reload":
-            self.broker.process.send_signal(signal.SIGHUP)
+            self.broker.signal(signal.SIGHUP)
         if action in ("stop", "restart"):
             check(self.broker.stop() == 0, "the broker did not stop cleanly")
         if action in ("start", "restart"):
@@ -174,22 +162,19 @@ class Site:
         else:
             preparation, _, command = example.text.rstrip().rpartition("\n")
             self.shell(preparation)
-        with subprocess.Popen(["bash", "-c", "exec env " + self.localized(command)], cwd=self.folder, text=True,
-                              env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
-            try:
-                assert process.stdout is not None
-                answered = select.select([process.stdout], [], [], DEADLINE_S)[0]
-                check(answered and " ready: " in process.stdout.readline(), "no broker starts with: " + example.text)
-                yield
-                process.terminate()
-                check(process.wait(DEADLINE_S) == 0, "no clean stop after: " + example.text)
-            finally:
-                process.kill()
+        # The script ignores its arguments, which are the site's own command.
+        self.broker.wrapper = ["bash", "-c", "exec env " + self.localized(command)]
+        try:
+            self.broker.start(cwd=self.folder, env=self.environment)
+            yield
+            check(self.broker.stop() == 0, "no clean stop after: " + example.text)
+        finally:
+            self.broker.end()
 
 
 @contextlib.contextmanager
 def running_site() -> Iterator[Site]:
-    with scratch() as folder:
+    with tempfile.TemporaryDirectory(prefix="tarrymq-test-") as folder:
         site = Site(folder)
         with site.broker:
             site.fill()
@@ -199,6 +184,7 @@ def running_site() -> Iterator[Site]:
 # -- Examples
 
 def examples_work(page: str) -> None:
+    need("curl")
     blocks = examples(page)
     check(blocks, "the page has no examples")
     scripts = [one for one in blocks if one.name not in ("start", "client")]
@@ -208,7 +194,7 @@ def examples_work(page: str) -> None:
                 site.run(one.text)
     for position, one in enumerate(blocks):
         if one.name == "start":
-            with scratch() as folder, (site := Site(folder)).started_by(one):
+            with tempfile.TemporaryDirectory(prefix="tarrymq-test-") as folder, (site := Site(folder)).started_by(one):
                 for following in blocks[position + 1 : position + 2]:
                     if following.name == "client":
                         site.run(following.text)
@@ -235,7 +221,7 @@ def restore_brings_back_the_backup() -> None:
 
 def rotation_opens_a_new_log(site: Site) -> None:
     site.run(named_example("operations", "rotation"))
-    until("the new log has a line", lambda: site.log.exists() and site.log.stat().st_size > 0)
+    until(lambda: site.log.exists() and site.log.stat().st_size > 0, "the new log has a line")
 
 
 # -- Names
@@ -288,7 +274,7 @@ def settings_and_fields_exist(site: Site) -> None:
     site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
     output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
-    until("a queue is idle", lambda: "idle_since" in site.get("/api/queues")[1])
+    until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
                  "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics"):
         output += site.get(path)[1]
@@ -321,7 +307,7 @@ def metrics_exist(site: Site) -> None:
     named.remove("tarrymq_tls_certificate_expiry_timestamp_seconds")  # It needs TLS, so prometheus.py checks it.
     # A queue's series of dropped messages appears with its first drop.
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
-    until("the drop is counted", lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1])
+    until(lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1], "the drop is counted")
     for path in ("/metrics", "/metrics/per-object"):
         samples = set(re.findall(r"^\w+", site.get(path)[1], re.M))
         require_known("metrics that " + path + " lacks", named, samples | {s.removesuffix("_bucket") for s in samples})
@@ -335,24 +321,23 @@ def alerts_are_documented_and_tested() -> None:
         check(set(found) == alerts, f"the rules and {where} differ in {sorted(alerts ^ set(found))}")
 
 
-def main() -> None:
-    report = Report("operator-docs")
-    report.run([(f"the examples of {page}.md work", partial(examples_work, page)) for page in PAGES_WITH_EXAMPLES])
-    report.run([
-        ("the restore steps bring back what the backup steps saved", restore_brings_back_the_backup),
-        ("every alert is documented and has a test", alerts_are_documented_and_tested),
-    ])
+@cases([
+    *((f"the examples of {page}.md work", partial(examples_work, page)) for page in PAGES_WITH_EXAMPLES),
+    ("the restore steps bring back what the backup steps saved", restore_brings_back_the_backup),
+    ("every alert is documented and has a test", alerts_are_documented_and_tested),
+])
+def test(case):
+    case()
+
+
+@cases([
+    ("the rotation steps open a new log", rotation_opens_a_new_log),
+    ("the named commands exist, and all commands are named", commands_exist),
+    ("the named flags exist", flags_exist),
+    ("the named settings, variables and fields exist", settings_and_fields_exist),
+    ("the named routes exist, and those that are left out do not", routes_exist),
+    ("the metrics of the pages and the alert rules exist", metrics_exist),
+])
+def test_on_a_site(case):
     with running_site() as site:
-        report.run([
-            ("the rotation steps open a new log", rotation_opens_a_new_log),
-            ("the named commands exist, and all commands are named", commands_exist),
-            ("the named flags exist", flags_exist),
-            ("the named settings, variables and fields exist", settings_and_fields_exist),
-            ("the named routes exist, and those that are left out do not", routes_exist),
-            ("the metrics of the pages and the alert rules exist", metrics_exist),
-        ], site)
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+        case(site)

@@ -1,31 +1,31 @@
-#!/usr/bin/python3
 """Checks the Prometheus routes: what public dashboards and alert rules read, what RabbitMQ answers, and the values
-after known traffic. Usage: prometheus.py (program: $TARRYMQ)."""
+after known traffic.
+
+Run it with `tools/test conformance/prometheus.py`.
+"""
 import base64
 import contextlib
 import fnmatch
-import http.client
-import json
 import re
 import resource
 import struct
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pika
+import pytest
+from harness import ROOT, Broker, Http, cases, check, free_ports, steps, until
+from harness.certificates import Authority
+from harness.client import Client
+from harness.wire import short
 from prometheus_client.parser import text_string_to_metric_families
+from sources import skip_list
+
+pytestmark = pytest.mark.clients
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE / "support"))
-from broker import DEADLINE_S, ROOT, Broker, free_ports, in_folder, scratch  # noqa: E402
-from certificates import Authority  # noqa: E402
-from report import Report, check, skip_list  # noqa: E402
-from wire_client import Client  # noqa: E402
-from wire import short  # noqa: E402
-
 LEFT_OUT = [pattern for pattern, _ in skip_list(HERE / "skips" / "metrics.txt")]
 SUMS, EACH, DETAILED = "/metrics", "/metrics/per-object", "/metrics/detailed"
 ODD_VHOST = 'a "b" \\c é'
@@ -38,17 +38,11 @@ class Sample(NamedTuple):
     type: str
 
 
-class Scraper:
+class Scraper(Http):
     """Keeps one HTTP connection open, as Prometheus does."""
 
     def __init__(self, port: int) -> None:
-        self.connection = http.client.HTTPConnection("127.0.0.1", port, DEADLINE_S)
-
-    def request(self, method: str, path: str, body: Any = None, login: bytes = b"guest:guest") -> tuple[int, str]:
-        headers = {"Authorization": "Basic " + base64.b64encode(login).decode(), "Content-Type": "application/json"}
-        self.connection.request(method, path, None if body is None else json.dumps(body), headers)
-        response = self.connection.getresponse()
-        return response.status, response.read().decode()
+        super().__init__(port, keep_alive=True)
 
     def put(self, path: str, body: Any) -> None:
         status, text = self.request("PUT", path, body)
@@ -66,15 +60,12 @@ class Scraper:
 
     def expect(self, route: str, wanted: dict[str, float], prefix: str = "rabbitmq_") -> None:
         """Waits until the series that each selector finds add up to its value."""
-        end = time.monotonic() + DEADLINE_S
-        while True:
+        def wrong() -> list[str]:
             samples = self.scrape(route)
             found = {selector: total(samples, prefix + selector) for selector in wanted}
-            wrong = [f"{name} is {found[name]}, not {value}" for name, value in wanted.items() if found[name] != value]
-            if not wrong:
-                return
-            check(time.monotonic() < end, f"{route}: {'; '.join(wrong)}")
-            time.sleep(0.05)
+            return [f"{name} is {found[name]}, not {value}" for name, value in wanted.items() if found[name] != value]
+
+        until(lambda: not wrong(), lambda: f"{route}: {'; '.join(wrong())}")
 
 
 def parse_selector(selector: str) -> tuple[str, dict[str, str | None]]:
@@ -99,7 +90,7 @@ def detailed(*families: str) -> str:
 
 
 def connect(broker: Broker, vhost: str = "/") -> Any:
-    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", broker.amqp, vhost))
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", broker.amqp, vhost, heartbeat=0))
 
 
 @contextlib.contextmanager
@@ -285,12 +276,16 @@ def page_is_right(scraper: Scraper) -> None:
     check(not unknown, f"monitoring.md names {unknown}")
 
 
-def totals_survive_their_channels(scraper: Scraper) -> None:
+def totals_survive_their_channels(folder: str) -> None:
     # pika rejects its deliveries when it closes, which may cause more of them.
     counters = {name: value for name, value in CHANNEL_COUNTERS.items() if "delivered" not in name}
-    scraper.expect(SUMS, {**counters, **dict.fromkeys(CHANNEL_GAUGES, 0), "connections": 0,
-                          "global_publishers": 0, "message_size_bytes_count": 30,
-                          "global_messages_received_confirm_total": 26})
+    with Broker(folder) as broker:
+        scraper = Scraper(broker.http)
+        with known_traffic(broker, scraper):
+            scraper.expect(SUMS, {**CHANNEL_COUNTERS})
+        scraper.expect(SUMS, {**counters, **dict.fromkeys(CHANNEL_GAUGES, 0), "connections": 0,
+                              "global_publishers": 0, "message_size_bytes_count": 30,
+                              "global_messages_received_confirm_total": 26})
 
 
 def publish_and_close_in_one_write(folder: str) -> None:
@@ -322,7 +317,8 @@ def large_and_dropped_messages(folder: str) -> None:
 def login_names_are_text_and_private(folder: str) -> None:
     [port] = free_ports(1)
     with Broker(folder, "--metrics-port", str(port), "--login-failure-delay-ms", "0") as broker:
-        Scraper(broker.http).request("GET", "/api/overview", login=b'a"\xff:wrong')
+        login = "Basic " + base64.b64encode(b'a"\xff:wrong').decode()
+        broker.request("GET", "/api/overview", headers={"Authorization": login})
         route = detailed("auth_attempt_detailed_metrics")
         names = {one.labels.get("username") for one in Scraper(broker.http).scrape(route)}
         check('a"\\xff' in names, f"the user names are {names}")
@@ -334,17 +330,17 @@ def descriptor_alarm(folder: str) -> None:
     with Broker(folder, "--connections-max", "1") as broker, connect(broker):
         scraper = Scraper(broker.http)
         scraper.expect(SUMS, {alarm: 0, "process_open_tcp_sockets": 1, "process_max_tcp_sockets": 1})
-        limits = resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE)
-        resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+        limits = resource.prlimit(broker.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
         scraper.expect(SUMS, {alarm: 1, "process_open_fds": 3, "process_max_fds": 3})
-        resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, limits)
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, limits)
         scraper.expect(SUMS, {alarm: 0})
 
 
 def descriptor_share_alarm(folder: str) -> None:
-    # The broker inherits the limit. A hard limit cannot be raised again, so this check runs last.
-    resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
-    with Broker(folder, "--workers", "2") as broker:
+    broker = Broker(folder, "--workers", "2")
+    broker.limits[resource.RLIMIT_NOFILE] = 256
+    with broker:
         scraper = Scraper(broker.http)
         clients = [Client(broker.amqp) for _ in range(119)]
         scraper.expect(SUMS, {"alarms_file_descriptor_limit": 0, "connections": 119, "process_max_tcp_sockets": 120})
@@ -358,8 +354,8 @@ def held_dead_letters_and_certificates(folder: str) -> None:
     [port] = free_ports(1)
     with Broker(folder, "--amqps-port", str(port), "--tls-cert", certificate, "--tls-key", key) as broker:
         scraper = Scraper(broker.http)
-        until = total(scraper.scrape(SUMS), 'tarrymq_tls_certificate_expiry_timestamp_seconds{protocol="amqp/ssl"}')
-        check(until and before - 1 <= until - 10 * 86400 <= time.time(), f"the certificate expires at {until}")
+        expiry = total(scraper.scrape(SUMS), 'tarrymq_tls_certificate_expiry_timestamp_seconds{protocol="amqp/ssl"}')
+        check(expiry and before - 1 <= expiry - 10 * 86400 <= time.time(), f"the certificate expires at {expiry}")
         with connect(broker) as connection:
             channel = connection.channel()
             channel.confirm_delivery()
@@ -371,31 +367,34 @@ def held_dead_letters_and_certificates(folder: str) -> None:
             scraper.expect(EACH, {'queue_messages_dead_lettering{queue="q"}': 1}, "tarrymq_")
 
 
-def main() -> None:
-    report = Report("prometheus")
-    with scratch() as folder, Broker(folder) as broker:
-        scraper = Scraper(broker.http)
-        with known_traffic(broker, scraper):
-            report.run([
-                ("the totals are those of the traffic", totals_are_right),
-                ("the detailed families have the values of each object", families_are_right),
-                ("family and vhost select what is detailed", parameters_select),
-                ("every route names the cluster and itself", identity_is_on_every_route),
-                ("public dashboards and alert rules find their series", public_queries_find_their_series),
-                ("names, types and labels are RabbitMQ's", answers_are_like_rabbitmq),
-                ("monitoring.md says what there is and what is left out", page_is_right),
-            ], scraper)
-        report.run([("the totals include closed channels", totals_survive_their_channels)], scraper)
-    report.run([
-        ("a publish that arrives together with a close is counted", in_folder(publish_and_close_in_one_write)),
-        ("bodies in files and dropped messages are counted", in_folder(large_and_dropped_messages)),
-        ("tried user names are valid text and need a login", in_folder(login_names_are_text_and_private)),
-        ("held dead letters and the certificate's expiry are shown", in_folder(held_dead_letters_and_certificates)),
-        ("the descriptor alarm is on while no descriptor is left", in_folder(descriptor_alarm)),
-        ("the descriptor alarm is on when the clients' share is used up", in_folder(descriptor_share_alarm)),
-    ])
-    report.end()
+@pytest.fixture(scope="module")
+def busy_broker() -> Iterator[Broker]:
+    with Broker() as broker, known_traffic(broker, Scraper(broker.http)):
+        yield broker
 
 
-if __name__ == "__main__":
-    main()
+@steps([
+    ("the totals are those of the traffic", totals_are_right),
+    ("the detailed families have the values of each object", families_are_right),
+    ("family and vhost select what is detailed", parameters_select),
+    ("every route names the cluster and itself", identity_is_on_every_route),
+    ("public dashboards and alert rules find their series", public_queries_find_their_series),
+    ("names, types and labels are RabbitMQ's", answers_are_like_rabbitmq),
+    ("monitoring.md says what there is and what is left out", page_is_right),
+])
+def test_with_known_traffic(case, busy_broker):
+    with contextlib.closing(Scraper(busy_broker.http)) as scraper:
+        case(scraper)
+
+
+@cases([
+    ("the totals include closed channels", totals_survive_their_channels),
+    ("a publish that arrives together with a close is counted", publish_and_close_in_one_write),
+    ("bodies in files and dropped messages are counted", large_and_dropped_messages),
+    ("tried user names are valid text and need a login", login_names_are_text_and_private),
+    ("held dead letters and the certificate's expiry are shown", held_dead_letters_and_certificates),
+    ("the descriptor alarm is on while no descriptor is left", descriptor_alarm),
+    ("the descriptor alarm is on when the clients' share is used up", descriptor_share_alarm),
+])
+def test(case, folder):
+    case(folder)

@@ -1,34 +1,26 @@
-#!/usr/bin/python3
 """What a provider for Terraform does over the management API: makes a thing, reads it back, makes it again, changes it,
 deletes it, and asks for what is gone. Bodies as the provider for RabbitMQ sends them, keys it does not know included.
 
-Usage: provider.py (starts a broker of its own from $TARRYMQ)."""
-import base64
-import http.client
-import json
-import os
-import sys
+Run it with `tools/test conformance/provider.py`.
+"""
+import contextlib
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
+from harness import Broker, Http, check, steps
+
+pytestmark = pytest.mark.clients
 
 
-class Api:
-    def __init__(self, port):
-        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-        self.location = None
+class Api(Http):
+    location = None
 
     def call(self, method, path, body=None, status=None, user="guest:guest"):
-        self.connection.request(method, "/api/" + path, None if body is None else json.dumps(body).encode(),
-                                {"Authorization": "Basic " + base64.b64encode(user.encode()).decode(),
-                                 "Content-Type": "application/json"})
-        answer = self.connection.getresponse()
-        text = answer.read()
-        self.location = answer.getheader("Location")
+        self.login = user
+        answer = self.request(method, "/api/" + path, body)
+        self.location = answer.headers["Location"]
         check(status is None or answer.status == status,
-              "%s %s: %d, expected %s: %s" % (method, path, answer.status, status, text[:300]))
-        return json.loads(text) if text else None
+              "%s %s: %d, expected %s: %s" % (method, path, answer.status, status, answer.raw[:300]))
+        return answer.body
 
 
 def holds(found, expected, what):
@@ -74,7 +66,7 @@ def permissions(api):
                {"user": "login", "vhost": "v", "configure": "^a", "write": ".*", "read": ""},
                {"configure": "", "write": "", "read": ".*"}, {"configure": "", "read": ".*"})
     path = "topic-permissions/v/login"
-    check(api.call("GET", path, status=404) is not None, "no reason")
+    check(api.call("GET", path, status=404)["reason"], "no reason")
     for status in (201, 204):
         api.call("PUT", path, {"exchange": "amq.topic", "write": "^a", "read": ".*"}, status)
     found = api.call("GET", path, status=200)
@@ -159,22 +151,23 @@ def everything_goes_with_its_vhost(api):
         api.call("GET", path, status=404)
 
 
-def main():
-    report = Report("provider")
-    with scratch() as folder, Broker(folder) as broker:
-        report.run([
-            ("a vhost", vhosts),
-            ("a user, whose password changes", users),
-            ("permissions and topic permissions", permissions),
-            ("an exchange", exchanges),
-            ("a queue", queues),
-            ("a binding", bindings),
-            ("policies and operator policies", policies),
-            ("limits and parameters", limits_and_parameters),
-            ("all goes with its vhost", everything_goes_with_its_vhost),
-        ], Api(broker.http))
-    report.end()
+@pytest.fixture(scope="module")
+def port():
+    with Broker() as broker:
+        yield broker.http
 
 
-if __name__ == "__main__":
-    main()
+@steps([
+    ("a vhost", vhosts),
+    ("a user, whose password changes", users),
+    ("permissions and topic permissions", permissions),
+    ("an exchange", exchanges),
+    ("a queue", queues),
+    ("a binding", bindings),
+    ("policies and operator policies", policies),
+    ("limits and parameters", limits_and_parameters),
+    ("all goes with its vhost", everything_goes_with_its_vhost),
+])
+def test(case, port):
+    with contextlib.closing(Api(port, keep_alive=True)) as api:
+        case(api)

@@ -1,24 +1,16 @@
-#!/usr/bin/python3
 """Tests retry rules and overrides on queues that were declared without retries (retry-rules 43 to 45).
 
-Each check starts a broker of its own ($TARRYMQ). Some run the examples of docs/existing-queues.md.
+One case runs the examples of docs/existing-queues.md. Run it with `tools/test conformance/retry_rules.py`.
 """
-import base64
-import functools
-import http.client
-import json
-import os
-import sys
+import contextlib
 import time
-import urllib.parse
-from typing import Any, Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Iterator
 
 import pika
-
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, Broker, scratch  # noqa: E402
-from examples import example, shell  # noqa: E402
-from report import Report, check  # noqa: E402
+import pytest
+from examples import example, shell
+from harness import Broker, Http, cases, check, need, quote, until
 
 HOUR_MS = 3_600_000
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
@@ -26,14 +18,6 @@ TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 
 def same(got: Any, wanted: Any) -> None:
     check(got == wanted, f"expected {wanted!r}, got {got!r}")
-
-
-def until(what: str, holds: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + DEADLINE_S
-    while not (value := holds()):
-        check(time.monotonic() < deadline, f"{what} did not happen")
-        time.sleep(0.005)
-    return value
 
 
 class World:
@@ -45,23 +29,26 @@ class World:
         self.connect()
 
     def connect(self) -> None:
-        self.http = http.client.HTTPConnection("127.0.0.1", self.broker.http, timeout=DEADLINE_S)
+        self.http = Http(self.broker.http, keep_alive=True)
         self.channel = pika.BlockingConnection(pika.URLParameters(self.broker.url)).channel()
         self.channel.confirm_delivery()
 
+    def close(self) -> None:
+        self.http.close()
+        with contextlib.suppress(pika.exceptions.AMQPError):   # The broker is gone.
+            self.channel.connection.close()
+
     def crash(self) -> None:
         self.broker.kill()
+        self.close()
         self.broker.start()
         self.connect()
 
     def call(self, method: str, path: str, body: Any = None, status: int = 200) -> Any:
-        self.http.request(method, "/api/" + path, None if body is None else json.dumps(body),
-                          {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()})
-        answer = self.http.getresponse()
-        text = answer.read()
-        self.headers = dict(answer.getheaders())
-        check(answer.status == status, f"{method} {path} gave {answer.status}, not {status}: {text!r}")
-        return json.loads(text) if text else None
+        answer = self.http.request(method, "/api/" + path, body)
+        self.headers = dict(answer.headers.items())
+        check(answer.status == status, f"{method} {path} gave {answer.status}, not {status}: {answer.raw!r}")
+        return answer.body
 
     def rule(self, name: str, pattern: str, status: int = 201, **keys: Any) -> Any:
         return self.call("PUT", "retry-rules/%2F/" + name, {"pattern": pattern, **keys}, status)
@@ -73,7 +60,7 @@ class World:
         return self.call("PUT", f"queues/%2F/{queue}/retry", keys, status)
 
     def retry(self, queue: str) -> Any:
-        return self.call("GET", f"queues/%2F/{urllib.parse.quote(queue, safe='')}/retry")
+        return self.call("GET", f"queues/%2F/{quote(queue)}/retry")
 
     def queue(self, name: str) -> Any:
         return self.call("GET", "queues/%2F/" + name)
@@ -92,7 +79,7 @@ class World:
         def get() -> Any:
             method, properties, _ = self.channel.basic_get(queue)
             return method and (method.delivery_tag, properties.headers or {})
-        tag, headers = until(f"a delivery from {queue}", get)
+        tag, headers = until(get, f"a delivery from {queue}", pause_s=0.005)
         return tag, headers
 
     def reject(self, queue: str) -> Any:
@@ -106,7 +93,7 @@ class World:
         def figures() -> tuple[int, int]:
             shown = self.queue(queue)
             return shown["messages_ready"], shown["messages_delayed"]
-        until(f"{queue} has {ready} ready and {delayed} waiting", lambda: figures() == (ready, delayed))
+        until(lambda: figures() == (ready, delayed), f"{queue} has {ready} ready and {delayed} waiting")
 
 
 def rule43_a_rule_retries_present_and_later_queues_up_to_the_limit(w: World) -> None:
@@ -352,19 +339,20 @@ def rule45_an_accepted_delay_holds_when_retries_end_before_the_commit(w: World) 
 def a_rule_reaches_all_of_many_queues_while_others_are_deleted(w: World) -> None:
     count = 3000
     w.call("POST", "definitions/%2F", {"queues": [{"name": f"q{i}", "durable": False} for i in range(count)]}, 204)
-    deleter = http.client.HTTPConnection("127.0.0.1", w.broker.http, timeout=DEADLINE_S)
-    deleter.request("PUT", "/api/retry-rules/%2F/r", json.dumps({"pattern": "^q", "min": 5}),
-                    {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()})
-    for i in range(0, count, 30):
-        w.channel.queue_delete(f"q{i}")
-    same(deleter.getresponse().status, 201)
+    with ThreadPoolExecutor(1) as pool:
+        put = pool.submit(w.rule, "r", "^q", 201, min=5)
+        for i in range(0, count, 30):
+            w.channel.queue_delete(f"q{i}")
+        put.result()
     left = count - count // 30
     same((w.call("GET", "retry-rules/%2F/r")["queues"], len(w.names())), (left, 2 * left))
     w.delete_rule("r")
     same(len(w.names()), left)
 
 
-def the_examples_of_the_page(w: World) -> None:
+@pytest.mark.clients
+def test_the_examples_of_the_page(w: World) -> None:
+    need("curl")
     w.declare("shop.orders")
     w.declare("invoices")
     check("shop.orders" in shell(w.broker, example("rule-dry-run")), "the dry run does not name the queue")
@@ -380,26 +368,23 @@ def the_examples_of_the_page(w: World) -> None:
         same(w.retry("invoices")["enabled"], enabled)
 
 
-def on_new_broker(test: Callable[[World], None]) -> None:
-    with scratch() as folder, Broker(folder) as broker:
-        test(World(broker))
+@pytest.fixture
+def w(broker: Broker) -> Iterator[World]:
+    with contextlib.closing(World(broker.start())) as world:
+        yield world
         same(broker.stop(), 0)
 
 
-def main() -> None:
-    tests = [rule43_a_rule_retries_present_and_later_queues_up_to_the_limit,
-             rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule,
-             rule43_only_the_rule_with_the_highest_priority_counts, rule43_an_invalid_rule_is_refused_with_the_cause,
-             rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions,
-             rule44_the_answer_and_the_dry_run_name_the_queues, rule44_an_override_turns_retries_on_and_off,
-             rule44_counters_continue_and_a_crash_does_not_lower_them, rule44_an_earlier_count_of_a_client_is_not_shown,
-             rule45_waiting_messages_outlast_their_rule,
-             rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,
-             a_rule_reaches_all_of_many_queues_while_others_are_deleted, the_examples_of_the_page]
-    report = Report("retry-rules")
-    report.run([(test.__name__.replace("_", " "), functools.partial(on_new_broker, test)) for test in tests])
-    report.end()
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.core
+@cases([
+    rule43_a_rule_retries_present_and_later_queues_up_to_the_limit,
+    rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule,
+    rule43_only_the_rule_with_the_highest_priority_counts, rule43_an_invalid_rule_is_refused_with_the_cause,
+    rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions,
+    rule44_the_answer_and_the_dry_run_name_the_queues, rule44_an_override_turns_retries_on_and_off,
+    rule44_counters_continue_and_a_crash_does_not_lower_them, rule44_an_earlier_count_of_a_client_is_not_shown,
+    rule45_waiting_messages_outlast_their_rule, rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,
+    a_rule_reaches_all_of_many_queues_while_others_are_deleted,
+])
+def test(case, w):
+    case(w)

@@ -1,71 +1,44 @@
-#!/usr/bin/python3
 """Waiting messages and redrives over HTTP (retry-rules 37, 38, 42), with kills in the middle.
 
-Usage: waiting.py (the program: $TARRYMQ). TARRYMQ_WAITING_COUNT: how many wait when pages are timed (20000).
+Run it with `tools/test conformance/waiting.py`. TARRY_TEST_WAITING is how many wait when pages are timed.
 A message counts as lost or doubled by its number in the body. Every wait is for an event, with a deadline.
 """
 import base64
-import json
-import os
-import sys
 import threading
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
 
 import pika
+import pytest
+from harness import cases, check, parameter, quote, until
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import Broker, scratch  # noqa: E402
-from report import Fail, Report, check  # noqa: E402
-
-DEADLINE_S = 120
+PATIENCE_S = 120
 HOUR_MS = 3600000
 
 
 class World:
     """A broker whose data outlive it."""
 
-    def __init__(self, folder):
-        self.broker = Broker(folder)
-        self.broker.start()
+    def __init__(self, broker):
+        self.broker = broker
 
     def restart(self):
         self.broker.kill()
         self.broker.start()
 
-    def call(self, method, path, body=None, status=200, timeout=DEADLINE_S):
-        request = urllib.request.Request(
-            "http://127.0.0.1:%d/api%s" % (self.broker.http, path), method=method,
-            data=None if body is None else json.dumps(body).encode(),
-            headers={"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(), "Content-Type": "application/json"})
-        try:
-            with urllib.request.urlopen(request, timeout=timeout) as answer:
-                got, text = answer.status, answer.read()
-        except urllib.error.HTTPError as error:
-            got, text = error.code, error.read()
-        check(got == status, "%s %s: %d, expected %d: %s" % (method, path, got, status, text[:300]))
-        return json.loads(text) if text else None
+    def call(self, method, path, body=None, status=200):
+        answer = self.broker.request(method, "/api" + path, body, timeout=PATIENCE_S)
+        check(answer.status == status, "%s %s: %d, expected %d: %s" % (method, path, answer.status, status, answer.raw[:300]))
+        return answer.body
 
     def queue(self, name, tail=""):
-        return "/queues/%2F/" + urllib.parse.quote(name, safe="") + tail
+        return "/queues/%2F/" + quote(name) + tail
 
     def figures(self, name):
         return self.call("GET", self.queue(name))
 
-    def wait_for(self, what, look):
-        deadline = time.monotonic() + DEADLINE_S
-        while True:
-            seen = look()
-            if seen:
-                return seen
-            check(time.monotonic() < deadline, "%s: not within %d s" % (what, DEADLINE_S))
-            time.sleep(0.02)
-
     def wait_figure(self, name, key, value):
-        return self.wait_for("%s of %s = %d (is %s)" % (key, name, value, self.figures(name).get(key)),
-                             lambda: self.figures(name).get(key) == value)
+        until(lambda: self.figures(name).get(key) == value,
+              lambda: "%s of %s = %d (is %s)" % (key, name, value, self.figures(name).get(key)), PATIENCE_S)
 
     def channel(self):
         channel = pika.BlockingConnection(pika.URLParameters(self.broker.url)).channel()
@@ -96,7 +69,7 @@ class World:
         channel.basic_qos(prefetch_count=1000)
         channel.tx_select()
         seen = 0
-        for method, _, _ in channel.consume(name, inactivity_timeout=DEADLINE_S):
+        for method, _, _ in channel.consume(name, inactivity_timeout=PATIENCE_S):
             check(method is not None, "no delivery of %s" % name)
             seen += 1
             if seen % 1000 == 0 or seen == count:
@@ -130,17 +103,14 @@ class World:
         return sorted(int(body) for body, _, _ in self.drain(name))
 
 
-def fresh(world, name, **arguments):
-    world.call("DELETE", world.queue(name), status=204) if any(
-        q["name"] == name for q in world.call("GET", "/queues/%2F")) else None
-    world.declare(name, **arguments)
-    return name
+def twenty_five_wait(world):
+    world.declare("w", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
+    world.declare("dead")
+    world.park("w", 25, headers=lambda i: {"n": i, "parity": "odd" if i % 2 else "even"})
 
 
 def list_and_peek(world):
-    fresh(world, "w", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
-    fresh(world, "dead")
-    world.park("w", 25, headers=lambda i: {"n": i, "parity": "odd" if i % 2 else "even"})
+    twenty_five_wait(world)
     page = world.call("GET", world.queue("w", "/delayed?page=2&page_size=10&payload_bytes=1"))
     check(page["total_count"] == 25 and page["filtered_count"] == 25 and page["page_count"] == 3, page)
     check(len(page["items"]) == 10 and page["page"] == 2 and page["page_size"] == 10, page)
@@ -168,6 +138,7 @@ def list_and_peek(world):
 
 
 def bad_requests(world):
+    twenty_five_wait(world)
     for query in ("page=0", "page=x", "page_size=0", "page_size=10001", "payload_bytes=-1", "due_before=soon"):
         error = world.call("GET", world.queue("w", "/delayed?" + query), status=400)
         check(query.split("=")[0] in error["reason"], error)
@@ -193,6 +164,7 @@ def bad_requests(world):
 
 
 def actions(world):
+    twenty_five_wait(world)
     page = world.call("GET", world.queue("w", "/delayed"))
     first, second = page["items"][0]["id"], page["items"][1]["id"]
     check(world.call("POST", world.queue("w", "/delayed/redeliver"), {"ids": [first]}) == {"affected": 1}, "redeliver one")
@@ -213,8 +185,8 @@ def actions(world):
 
 
 def pages_are_fast(world):
-    count = int(os.environ.get("TARRYMQ_WAITING_COUNT", "20000"))
-    fresh(world, "many", x_delayed_retry_min=HOUR_MS)
+    count = parameter("waiting", 20000)
+    world.declare("many", x_delayed_retry_min=HOUR_MS)
     world.park("many", count)
     slowest = 0
     for number in (1, 2, count // 200, count // 100 - 1, count // 100):
@@ -233,28 +205,26 @@ def pages_are_fast(world):
 def killed_while_acting(world, action):
     """The order is given again after each kill until nothing waits: each message is in one place, once."""
     count = 6000
-    fresh(world, "dead")
-    fresh(world, "w", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
+    world.declare("dead")
+    world.declare("w", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
     world.park("w", count)
     for round_ in range(4):
         order = threading.Thread(target=lambda: ignoring(lambda: world.call("POST", world.queue("w", "/delayed/" + action), {"all": True})))
         order.start()
         target = "dead" if action == "dead-letter" else "w"
-        try:   # in the middle, if it is not over yet
-            world.wait_for("a start", lambda: world.figures("w").get("messages_delayed", 0) < count - 300 * (round_ + 1) or
-                           world.figures(target)["messages_ready"] > 300 * (round_ + 1))
-        except urllib.error.URLError:
-            pass
+        # in the middle, if it is not over yet
+        until(lambda: world.figures("w").get("messages_delayed", 0) < count - 300 * (round_ + 1) or
+              world.figures(target)["messages_ready"] > 300 * (round_ + 1), "a start", PATIENCE_S)
         world.restart()
         order.join()
         if action != "drop":
-            world.wait_for("each in one place", lambda: sum(both(world, "w")) + world.figures("dead")["messages_ready"] == count)
+            until(lambda: sum(both(world, "w")) + world.figures("dead")["messages_ready"] == count, "each in one place", PATIENCE_S)
     world.call("POST", world.queue("w", "/delayed/" + action), {"all": True})
     world.wait_figure("w", "messages_delayed", 0)
     if action == "drop":
         check(world.numbers("w") == [] and world.numbers("dead") == [], "dropped ones came back")
         return
-    world.wait_for("each in one place", lambda: world.figures("w")["messages_ready"] + world.figures("dead")["messages_ready"] == count)
+    until(lambda: world.figures("w")["messages_ready"] + world.figures("dead")["messages_ready"] == count, "each in one place", PATIENCE_S)
     numbers = sorted(world.numbers("w") + world.numbers("dead"))
     check(numbers == list(range(count)), differences(numbers, count))
 
@@ -279,8 +249,8 @@ def differences(numbers, count):
 
 def dead_letters(world, count, **arguments):
     """`count` numbered dead letters in "dead" that died in "orders"."""
-    fresh(world, "dead")
-    fresh(world, "orders", x_delayed_retry_min=HOUR_MS, x_delivery_limit=3, x_dead_letter_exchange="",
+    world.declare("dead")
+    world.declare("orders", x_delayed_retry_min=HOUR_MS, x_delivery_limit=3, x_dead_letter_exchange="",
           x_dead_letter_routing_key="dead", **arguments)
     world.publish("orders", (b"%d" % i for i in range(count)), lambda i: {"tenant": "t%d" % (i % 4)})
     world.reject_all("orders", count, requeue=False)
@@ -292,8 +262,8 @@ def dead_letters(world, count, **arguments):
 
 
 def ended(world, number):
-    return world.wait_for("the end of redrive %d" % number, lambda: [
-        r for r in [world.call("GET", "/redrives/%d" % number)] if r["state"] != "running"])[0]
+    return until(lambda: [
+        r for r in [world.call("GET", "/redrives/%d" % number)] if r["state"] != "running"], "the end of redrive %d" % number, PATIENCE_S)[0]
 
 
 def redrive_all_kinds(world):
@@ -337,7 +307,7 @@ def redrive_stops_at_a_target(world):
     done = ended(world, number)
     check(done["state"] == "stopped" and "no-such-queue" in done["reason"] and done["moved"] == 0, done)
     check(world.figures("dead")["messages_ready"] == 20, "not untouched")
-    fresh(world, "small", x_max_length=5, x_overflow="reject-publish")
+    world.declare("small", x_max_length=5, x_overflow="reject-publish")
     number = world.call("POST", world.queue("dead", "/redrive"), {"target": "small"}, status=202)["id"]
     done = ended(world, number)
     check(done["state"] == "stopped" and "small" in done["reason"] and done["moved"] == 5, done)
@@ -346,19 +316,19 @@ def redrive_stops_at_a_target(world):
 
 
 def redrive_keeps_or_resets_the_budget(world):
-    fresh(world, "dead")
-    fresh(world, "orders", x_delayed_retry_min=1, x_delivery_limit=1, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
+    world.declare("dead")
+    world.declare("orders", x_delayed_retry_min=1, x_delivery_limit=1, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
     for keep, expected in ((True, 1), (False, None)):
         world.publish("orders", [b"1"])
         connection = pika.BlockingConnection(pika.URLParameters(world.broker.url))
         channel = connection.channel()
         for _ in range(2):
-            got = world.wait_for("a delivery", lambda: [g for g in [channel.basic_get("orders")] if g[0]])[0]
+            got = until(lambda: [g for g in [channel.basic_get("orders")] if g[0]], "a delivery", PATIENCE_S)[0]
             channel.basic_nack(got[0].delivery_tag, requeue=True)
         world.wait_figure("dead", "messages_ready", 1)
         number = world.call("POST", world.queue("dead", "/redrive"), {"reset_budget": not keep}, status=202)["id"]
         check(ended(world, number)["moved"] == 1, "not moved")
-        method, properties, _ = world.wait_for("it is back", lambda: [g for g in [channel.basic_get("orders")] if g[0]])[0]
+        method, properties, _ = until(lambda: [g for g in [channel.basic_get("orders")] if g[0]], "it is back", PATIENCE_S)[0]
         check((properties.headers or {}).get("x-delivery-count") == expected, "%s: %s" % (keep, properties.headers))
         channel.basic_ack(method.delivery_tag)
         connection.close()
@@ -369,8 +339,8 @@ def redrive_survives_kills(world):
     dead_letters(world, count)
     number = world.call("POST", world.queue("dead", "/redrive"), {"rate": 4000, "limit": count - 1000}, status=202)["id"]
     for part in (0.1, 0.4, 0.7):
-        world.wait_for("some progress", lambda: world.call("GET", "/redrives/%d" % number)["moved"] >= part * count or
-                       world.call("GET", "/redrives/%d" % number)["state"] != "running")
+        until(lambda: world.call("GET", "/redrives/%d" % number)["moved"] >= part * count or
+              world.call("GET", "/redrives/%d" % number)["state"] != "running", "some progress", PATIENCE_S)
         world.restart()
     done = ended(world, number)
     check(done["state"] == "completed" and done["moved"] == count - 1000, done)
@@ -385,8 +355,8 @@ def redrive_survives_kills(world):
 
 def get_modes(world):
     """Rule 42."""
-    fresh(world, "dead")
-    fresh(world, "g", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
+    world.declare("dead")
+    world.declare("g", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="", x_dead_letter_routing_key="dead")
     world.publish("g", [b"a", b"b", b"c"])
     get = world.queue("g", "/get")
 
@@ -413,7 +383,7 @@ def get_modes(world):
 
 def parking(world):
     """What a move from another broker uses."""
-    fresh(world, "p", x_delayed_retry_min=1000, x_delayed_retry_multiplier=2)
+    world.declare("p", x_delayed_retry_min=1000, x_delayed_retry_multiplier=2)
     table = base64.b64encode(bytes([0, 0, 0, 7]) + b"\x04kindb\x07").decode()
     body = {"messages": [{"payload": "x", "delay_ms": 0, "delivery_count": 2, "routing_key": "rk", "exchange": "ex",
                           "properties": {"delivery_mode": 2, "message_id": "m1"}, "headers_table": table},
@@ -432,34 +402,32 @@ def parking(world):
                       ({"messages": [{"payload": "x", "delay_ms": 1, "properties": {"expiration": "5"}}]}, "expiration"),
                       ({"messages": [{"payload": "x", "delay_ms": 1, "headers_table": "AAAA"}]}, "headers_table")):
         check(word in world.call("POST", world.queue("p", "/delayed"), bad, status=400)["reason"], bad)
-    fresh(world, "plain")
+    world.declare("plain")
     check("x-delayed-retry-min" in world.call("POST", world.queue("plain", "/delayed"), body, status=400)["reason"], "no retries")
 
 
-def main():
-    report = Report("waiting")
-    with scratch() as folder:
-        world = World(folder)
-        try:
-            report.run([
-                ("the list: pages by due time, peek, histogram", list_and_peek),
-                ("bad requests say what is wrong and change nothing", bad_requests),
-                ("redeliver, dead-letter and drop: one, by filter, all", actions),
-                ("HTTP get: a peek is no rejection", get_modes),
-                ("parking messages of another broker", parking),
-                ("redrive: dry run, filter, limit, target, rate, cancel", redrive_all_kinds),
-                ("redrive: a missing or full target stops it", redrive_stops_at_a_target),
-                ("redrive: the budget", redrive_keeps_or_resets_the_budget),
-                ("redrive: three kills, nothing lost, nothing doubled, the limit holds", redrive_survives_kills),
-                ("mass redelivery: four kills", lambda w: killed_while_acting(w, "redeliver")),
-                ("mass dead-lettering: four kills", lambda w: killed_while_acting(w, "dead-letter")),
-                ("mass drop: four kills", lambda w: killed_while_acting(w, "drop")),
-                ("pages of many are fast", pages_are_fast),
-            ], world)
-        finally:
-            world.broker.kill()
-    report.end()
+@pytest.mark.core
+@cases([
+    ("the list: pages by due time, peek, histogram", list_and_peek),
+    ("bad requests say what is wrong and change nothing", bad_requests),
+    ("redeliver, dead-letter and drop: one, by filter, all", actions),
+    ("HTTP get: a peek is no rejection", get_modes),
+    ("parking messages of another broker", parking),
+    ("redrive: dry run, filter, limit, target, rate, cancel", redrive_all_kinds),
+    ("redrive: a missing or full target stops it", redrive_stops_at_a_target),
+    ("redrive: the budget", redrive_keeps_or_resets_the_budget),
+])
+def test(case, broker):
+    case(World(broker.start()))
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.clients
+@cases([
+    ("redrive: three kills, nothing lost, nothing doubled, the limit holds", redrive_survives_kills),
+    ("mass redelivery: four kills", lambda w: killed_while_acting(w, "redeliver")),
+    ("mass dead-lettering: four kills", lambda w: killed_while_acting(w, "dead-letter")),
+    ("mass drop: four kills", lambda w: killed_while_acting(w, "drop")),
+    ("pages of many are fast", pages_are_fast),
+], marks={"pages of many are fast": pytest.mark.alone})
+def test_with_thousands(case, broker):
+    case(World(broker.start()))

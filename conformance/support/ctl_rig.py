@@ -1,5 +1,5 @@
 """Runs tarrymqctl against a test's own broker, through pipes or on a pseudo-terminal."""
-import base64
+import contextlib
 import fcntl
 import json
 import os
@@ -7,30 +7,27 @@ import select
 import struct
 import subprocess
 import termios
-import time
-import urllib.request
-from typing import Any, Callable
+from typing import Any
 
 import pika
-from broker import DEADLINE_S, PROGRAM, Broker
-from report import check
+from harness import CTL, DEADLINE_S, Broker, check, until
 
-CTL = os.environ.get("TARRYMQCTL") or os.path.join(os.path.dirname(PROGRAM), "tarrymqctl")
 WELL, REFUSED, USAGE, UNREACHABLE, FORBIDDEN, NOT_FOUND = range(6)
-
-
-def wait_until(what: str, holds: Callable[[], object]) -> None:
-    end = time.monotonic() + DEADLINE_S
-    while not holds():
-        check(time.monotonic() < end, "timed out waiting until " + what)
-        select.select([], [], [], 0.01)
 
 
 class Rig:
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
-        self.environment = {k: v for k, v in os.environ.items() if not k.startswith("TARRYMQCTL_")}
-        self.environment.update(TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{broker.http}", LC_ALL="C")
+        self.environment = dict(os.environ, TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{broker.http}", LC_ALL="C")
+        self.opened: list[Any] = []
+
+    def __enter__(self) -> "Rig":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for connection in self.opened:
+            with contextlib.suppress(pika.exceptions.AMQPError):   # The broker has closed it.
+                connection.close()
 
     def run(self, *words: str, status: int = WELL, stdin: bytes = b"") -> tuple[str, str]:
         """Returns the output and the errors of a command that must end with this status."""
@@ -43,17 +40,13 @@ class Rig:
         return json.loads(self.run("--format", "json", *words)[0])
 
     def api(self, method: str, path: str, body: object = None) -> Any:
-        request = urllib.request.Request(
-            f"http://127.0.0.1:{self.broker.http}/api/{path}", None if body is None else json.dumps(body).encode(),
-            {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(), "Content-Type": "application/json"},
-            method=method)
-        with urllib.request.urlopen(request, timeout=DEADLINE_S) as response:
-            return json.loads(response.read() or "null")
+        return self.broker.api(path, body, method)
 
     def connect(self, vhost: str, user: str = "guest") -> Any:
         """Opens a connection with one channel. Each user's password is its name."""
         connection = pika.BlockingConnection(pika.ConnectionParameters(
             "127.0.0.1", self.broker.amqp, vhost, pika.PlainCredentials(user, user), heartbeat=0))
+        self.opened.append(connection)
         connection.channel()
         return connection
 
@@ -94,7 +87,7 @@ class Terminal:
     def expect(self, text: str, times: int = 1) -> None:
         def ended() -> bool:
             return self.process.poll() is not None
-        wait_until(f"the terminal shows {text!r}", lambda: self.screen().count(text) >= times or ended())
+        until(lambda: self.screen().count(text) >= times or ended(), f"the terminal shows {text!r}")
         check(self.screen().count(text) >= times, f"the terminal lacks {text!r}: {self.screen()}")
 
     def type(self, text: str) -> None:
@@ -108,6 +101,6 @@ class Terminal:
         def ended() -> bool:
             self.screen()
             return self.process.poll() is not None
-        wait_until("the command ends", ended)
+        until(ended, "the command ends")
         check(self.process.returncode == status, f"status {self.process.returncode}, not {status}: {self.screen()}")
         return self.screen()

@@ -6,8 +6,7 @@ import os
 import re
 import subprocess
 
-from broker import DEADLINE_S, PROGRAM, ROOT, Broker
-from report import check
+from harness import BUILD, DEADLINE_S, ROOT, Broker, check
 
 PAGES = ("README.md", "docs/retries.md", "docs/existing-queues.md", "docs/dead-letters.md", "docs/migration.md")
 
@@ -34,7 +33,7 @@ def redirected(broker: Broker, code: str) -> str:
 
 def shell(broker: Broker, code: str) -> str:
     """Runs the commands, which must all succeed, and returns their output."""
-    environment = dict(os.environ, PATH=os.path.dirname(PROGRAM) + os.pathsep + os.environ["PATH"],
+    environment = dict(os.environ, PATH=BUILD + os.pathsep + os.environ["PATH"],
                        TARRYMQCTL_URI=f"http://guest:guest@127.0.0.1:{broker.http}")
     done = subprocess.run(["sh", "-ec", redirected(broker, code)], env=environment, capture_output=True, text=True,
                           stdin=subprocess.DEVNULL, timeout=DEADLINE_S)
