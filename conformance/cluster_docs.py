@@ -1,27 +1,21 @@
-#!/usr/bin/python3
 """Follows docs/clustering.md with three brokers and three etcd members, and checks the names that the pages use.
 
 Each of the page's machines is a temporary directory, and its addresses become free ports of 127.0.0.1.
+
+    tools/test conformance/cluster_docs.py
 """
-import base64
 import contextlib
-import http.client
-import json
 import os
 import re
-import shutil
 import subprocess
-import sys
 from pathlib import Path
-from typing import Any
+from typing import Callable, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "support"))
-from broker import DEADLINE_S, PROGRAM, ROOT, Broker, free_ports  # noqa: E402
-from report import Report, Skip, check, play  # noqa: E402
+import pytest
 
-ENVIRONMENT = {name: value for name, value in os.environ.items()
-               if not name.startswith(("TARRYMQ", "ETCD")) and not name.lower().endswith("_proxy")}
-ENVIRONMENT["PATH"] = os.path.dirname(os.path.abspath(PROGRAM)) + os.pathsep + os.environ["PATH"]
+from harness import BUILD, DEADLINE_S, ROOT, Broker, Http, Process, check, free_port, free_ports, need, steps
+
+pytestmark = pytest.mark.cluster
 ADDRESSES = [f"10.0.0.{number}:{port}" for number in (1, 2, 3) for port in (2379, 2380, 25672)]
 
 
@@ -43,7 +37,7 @@ class Machine:
         self.config = self.folder / "tarrymq.toml"
         self.config.write_text(f'data_dir = "{self.folder / "data"}"\n')
         self.single_node_config = self.config.read_text()
-        [self.metrics_port] = free_ports(1)
+        self.metrics_port = free_port()
         self.broker = Broker(str(self.folder), "--config", str(self.config), "--metrics-port", str(self.metrics_port),
                              "--workers", "1")
 
@@ -58,16 +52,19 @@ class Machine:
             text = text.replace(theirs, ours)
         return text + "\n"
 
-    def start_etcd(self) -> "subprocess.Popen[bytes]":
+    def start_etcd(self) -> Process:
         settings = dict(line.split("=", 1) for line in self.localized(block("etcd")).splitlines())
-        with open(self.folder / "etcd.log", "wb") as log:
-            return subprocess.Popen(["etcd"], env=ENVIRONMENT | settings, stdout=log, stderr=log)
+        etcd = Process(self.folder / "etcd.log", settings)
+        etcd.spawn(["etcd"])
+        return etcd
 
     def configure(self) -> None:
         port = self.ports[f"10.0.0.{self.number}:25672"]
         self.config.write_text(self.single_node_config + self.localized(block("node")) + f'cluster_bind = ":{port}"\n')
 
     def run(self, script: str) -> str:
+        environment = {**os.environ, "PATH": BUILD + os.pathsep + os.environ["PATH"],
+                       "TARRYMQCTL_URI": f"127.0.0.1:{self.broker.http}"}
         output = ""
         for line in self.localized(script).splitlines():
             if action := re.match(r"systemctl (\w+) tarrymq|apt install", line):
@@ -77,21 +74,13 @@ class Machine:
                     self.broker.start()
                 continue
             done = subprocess.run(["bash", "-o", "pipefail", "-c", line], capture_output=True, text=True,
-                                  env=ENVIRONMENT | {"TARRYMQCTL_URI": f"127.0.0.1:{self.broker.http}"},
-                                  stdin=subprocess.DEVNULL, timeout=2 * DEADLINE_S)
+                                  env=environment, stdin=subprocess.DEVNULL, timeout=2 * DEADLINE_S)
             check(done.returncode == 0, f"{line}: status {done.returncode}: {done.stderr}")
             output += done.stdout
         return output
 
-    def get(self, path: str, port: int = 0) -> str:
-        connection = http.client.HTTPConnection("127.0.0.1", port or self.broker.http, DEADLINE_S)
-        with contextlib.closing(connection):
-            login = "Basic " + base64.b64encode(b"guest:guest").decode()
-            connection.request("GET", path, headers={"Authorization": login})
-            return connection.getresponse().read().decode()
-
-    def json(self, path: str) -> Any:
-        return json.loads(self.get(path))
+    def metrics(self) -> str:
+        return Http(self.metrics_port).request("GET", "/metrics").text
 
 
 def the_setup_keeps_the_data_of_the_first_node(machines: list[Machine]) -> None:
@@ -111,30 +100,30 @@ def the_setup_keeps_the_data_of_the_first_node(machines: list[Machine]) -> None:
 
 
 def the_documented_fields_and_metrics_exist(machines: list[Machine]) -> None:
-    status, section = machines[1].json("/api/cluster"), cluster_section("http-api.md")
+    status, section = machines[1].broker.api("cluster"), cluster_section("http-api.md")
     for title, fields in (("the status", set(status) - {"clustered"}), ("a member", set(status["members"][0]))):
         table = section.partition("| Field of " + title)[2].partition("\n\n")[0]
         named = {name for cell in re.findall(r"^\| (`.*?) \|", table, re.M) for name in re.findall(r"\w+", cell)}
         check(named == fields, f"the fields of {title} and their table differ in {named ^ fields}")
     metric = r"\btarrymq_cluster_\w+"
-    served = set(re.findall(metric, machines[0].get("/metrics", machines[0].metrics_port)))
+    served = set(re.findall(metric, machines[0].metrics()))
     named = set(re.findall(metric, cluster_section("monitoring.md")))
     check(named == served, f"the metrics and their table differ in {named ^ served}")
     alerted = set(re.findall(metric, Path(ROOT, "config", "prometheus-alerts.yml").read_text()))
     check(alerted <= served, f"the alert rules read {alerted - served}")
-    check('tarrymq_cluster_role{role="follower"} 1' in machines[1].get("/metrics", machines[1].metrics_port),
+    check('tarrymq_cluster_role{role="follower"} 1' in machines[1].metrics(),
           "the follower's metrics port does not give its own role")
 
 
 def the_hand_over_and_the_upgrade_work(machines: list[Machine]) -> None:
     machines[0].run(block("hand_over"))
-    check(machines[2].json("/api/nodes")[0]["name"] == "tarrymq@mq2", "mq2 does not lead")
+    check(machines[2].broker.api("nodes")[0]["name"] == "tarrymq@mq2", "mq2 does not lead")
     machines[2].run(block("upgrade") + block("finish"))
 
 
 def a_check_is_about_the_node_that_was_asked(machines: list[Machine]) -> None:
     machines[2].run("systemctl stop tarrymq")
-    answer = machines[0].json("/api/health/checks/node-is-quorum-critical")
+    answer = machines[0].broker.request("GET", "/api/health/checks/node-is-quorum-critical").body
     check(answer.get("node") == "tarrymq@mq1", answer)
 
 
@@ -146,21 +135,21 @@ def the_last_leader_becomes_a_single_node(machines: list[Machine]) -> None:
     check("kept" in leader.run("systemctl start tarrymq\ntarrymqctl get orders"), "the message is gone")
 
 
-def suite(report: Report, top: str) -> None:
-    if not shutil.which("etcd"):
-        raise Skip("etcd is not installed (package etcd-server)")
+@pytest.fixture(scope="module")
+def machines(module_folder: str) -> Iterator[list[Machine]]:
+    need("etcd")
     ports = dict(zip(ADDRESSES, free_ports(len(ADDRESSES))))
-    machines = [Machine(top, number, ports) for number in (1, 2, 3)]
+    machines = [Machine(module_folder, number, ports) for number in (1, 2, 3)]
     with contextlib.ExitStack() as stack:
         for machine in machines:
-            stack.callback(stack.enter_context(machine.start_etcd()).kill)
+            stack.callback(machine.start_etcd().end)
         for machine in machines:
             stack.enter_context(machine.broker)
-        report.run([(test.__name__.replace("_", " "), test) for test in (
-            the_setup_keeps_the_data_of_the_first_node, the_documented_fields_and_metrics_exist,
-            the_hand_over_and_the_upgrade_work, a_check_is_about_the_node_that_was_asked,
-            the_last_leader_becomes_a_single_node)], machines)
+        yield machines
 
 
-if __name__ == "__main__":
-    play("cluster-docs", suite)
+@steps([the_setup_keeps_the_data_of_the_first_node, the_documented_fields_and_metrics_exist,
+        the_hand_over_and_the_upgrade_work, a_check_is_about_the_node_that_was_asked,
+        the_last_leader_becomes_a_single_node])
+def test(case: Callable[[list[Machine]], None], machines: list[Machine]) -> None:
+    case(machines)

@@ -7,9 +7,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from broker_cases import check
 from clients import Messages, publisher
-from harness import Cluster, in_sync
+from cluster_rig import Cluster, in_sync
+from harness import check
+from harness.shims import set_fault
 from ledger_load import LARGE_MESSAGE_BYTES
 from servers import Node
 from steps import LONG_TIMEOUT_MS, check_that_it_waits, end_level, recover, under_load
@@ -29,8 +30,8 @@ def disk_alarms(leader: Node) -> list[str]:
 
 def row_18_a_follower_with_a_slow_disk_is_dropped(cluster: Cluster) -> None:
     leader, slow, _ = form_on_faulty_disks(cluster, follower_timeout_ms=1000)
-    messages, log_start = Messages(), leader.log_path.stat().st_size
-    slow.set_disk_fault("S")
+    messages, log_start = Messages(), leader.log_bytes()
+    set_fault(slow, "S")
 
     def is_dropped(status: Any) -> bool:
         """The node returns soon after the publishes have ended, so one look has to see everything."""
@@ -41,19 +42,19 @@ def row_18_a_follower_with_a_slow_disk_is_dropped(cluster: Cluster) -> None:
 
     cluster.wait_for_status(is_dropped, f"{slow} is dropped")
     cluster.wait_for(lambda: f"{slow} is no longer in sync" in leader.log(log_start), "the leader's log names it")
-    slow.set_disk_fault("0")
+    set_fault(slow, "0")
     end_level(cluster, messages)
 
 
 def row_20_a_follower_with_a_full_disk_says_so_and_goes_on_by_itself(cluster: Cluster) -> None:
     leader, full, _ = form_on_faulty_disks(cluster)
-    full.set_disk_fault("F")
+    set_fault(full, "F")
     messages = Messages().add(leader)
     cluster.wait_for_member(full, lambda member: member["trouble"] and member["connected"] and not member["in_sync"],
                             "is connected, out of sync and in trouble")
     cluster.wait_for(lambda: disk_alarms(leader) == [full.name], "only that node has a disk alarm")
     Messages("large", 100_000).add(leader, 5)
-    full.set_disk_fault("0")
+    set_fault(full, "0")
     end_level(cluster, messages)
     cluster.wait_for_member(full, lambda member: not member["trouble"], "is out of trouble")
 
@@ -78,20 +79,20 @@ def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
     old, *others = form_on_faulty_disks(cluster)
     messages = Messages().add(old)
     with publisher(old) as client:
-        old.set_disk_fault("H")
+        set_fault(old, "H")
         messages.sent += 1
         client.send(messages.queue, messages.body(messages.sent - 1))
         messages.add(cluster.leader(among=others))
         client.wait_for_end_without_confirm()
-    old.set_disk_fault("0")
+    set_fault(old, "0")
     end_level(cluster, messages)
 
 
 def row_22_a_leader_whose_log_blocks_closes_its_clients(cluster: Cluster) -> None:
     old, *others = cluster.prepare()
-    os.mkfifo(old.dir / "pipe")
-    pipe = os.open(old.dir / "pipe", os.O_RDWR | os.O_NONBLOCK)
-    old.settings["log_file"] = old.dir / "pipe"
+    os.mkfifo(old.path("pipe"))
+    pipe = os.open(old.path("pipe"), os.O_RDWR | os.O_NONBLOCK)
+    old.settings["log_file"] = old.path("pipe")
     cluster.start(old)
     cluster.start()
     messages = Messages().add(old)
@@ -110,10 +111,10 @@ def row_22_a_leader_whose_log_blocks_closes_its_clients(cluster: Cluster) -> Non
 
 def row_23_a_follower_whose_syncs_failed_stores_the_bytes_again(cluster: Cluster) -> None:
     leader, failing, _ = form_on_faulty_disks(cluster)
-    failing.set_disk_fault("Y")
+    set_fault(failing, "Y")
     small, large = Messages().add(leader), Messages("large", 100_000).add(leader, 5)
     cluster.wait_until_dropped(failing)
-    failing.set_disk_fault("0")
+    set_fault(failing, "0")
     cluster.compare_stores()
     cluster.hand_over(failing)
     large.verify(failing)
@@ -215,7 +216,7 @@ def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
         twin.cluster_settings["cluster_node"] = original.name
         twin.launch()
     for original, twin in twins.items():
-        status = twin.wait_for_exit()
+        status = twin.wait()
         check(status > 0 and original.name in twin.log().splitlines()[-1], f"the twin ended with {status}")
         cluster.nodes.remove(twin)
     check(cluster.epoch() == epoch, "there was an election")
@@ -224,7 +225,7 @@ def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
 
 def files_with(node: Node, content: bytes) -> list[Path]:
     paths = []
-    for path in node.data.rglob("*"):
+    for path in Path(node.data).rglob("*"):
         with contextlib.suppress(FileNotFoundError):   # A running node renames temporary files.
             if path.is_file() and content in path.read_bytes():
                 paths.append(path)
@@ -244,7 +245,7 @@ def row_36_an_elected_node_that_finds_damage_gives_way_and_is_repaired(cluster: 
     old, rotten, _ = cluster.form()
     messages = Messages("backlog", 200).add(old, 10)   # A start reads all of so few messages.
     rot(cluster, rotten, messages.body(3))
-    status, answer = old.request("POST", "cluster/hand-over", {"node": rotten.name})
+    status, answer = old.try_api("POST", "cluster/hand-over", {"node": rotten.name})
     check(status < 300, f"the hand-over was refused: {answer}")
     cluster.wait_for(lambda: "damaged" in rotten.log(), "the damage is reported")
     end_level(cluster, messages)

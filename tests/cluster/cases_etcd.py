@@ -1,9 +1,9 @@
 """Cases in which etcd is away, slow or wrong."""
 import shutil
 
-from broker_cases import check
 from clients import Messages, publisher
-from harness import Cluster, in_sync
+from cluster_rig import Cluster, in_sync
+from harness import check
 from steps import LONG_TIMEOUT_MS, check_that_it_waits, confirm_beyond_the_lease, end_level, recover
 
 
@@ -42,7 +42,7 @@ def recover_with_the_newest_data(cluster: Cluster, lose_state: bool) -> None:
     first, second, behind = cluster.form()
     messages, etcd = Messages().add(first), cluster.etcd.members[0]
     etcd.pause()
-    shutil.copytree(etcd.data, etcd.dir / "backup")
+    shutil.copytree(etcd.data, etcd.path("backup"))
     etcd.resume()
     cluster.wait_until_in_sync()
     cluster.hand_over(second)
@@ -56,7 +56,7 @@ def recover_with_the_newest_data(cluster: Cluster, lose_state: bool) -> None:
     etcd.kill()
     etcd.empty_disk()
     if not lose_state:
-        (etcd.dir / "backup").rename(etcd.data)
+        etcd.path("backup").rename(etcd.data)
     cluster.etcd.start()
     for node in behind, first, second:
         node.start()
@@ -89,15 +89,16 @@ def row_14_the_leaders_of_etcd_and_of_the_brokers_are_lost_together(cluster: Clu
 
 
 def row_41_a_slow_etcd_costs_no_leader_and_shows_in_a_metric(cluster: Cluster) -> None:
+    """The lease outlasts a stall of the machine. A renewal's age counts from its request, so it shows the delay."""
     cluster.network.require()
-    leader, *_ = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    leader, *_ = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS, cluster_lease_seconds=20)
     messages, epoch, ages = Messages(), cluster.epoch(), [0.0]
     etcd = cluster.etcd.members[0]
 
     def has_renewed_twice() -> bool:
         messages.add_on(client, 1)
         ages.append(leader.metrics()["lease_age_seconds"])
-        return sum(after < before for before, after in zip(ages, ages[1:])) >= 2 and max(ages) >= 2 or max(ages) > 15
+        return sum(2 <= after < before for before, after in zip(ages, ages[1:])) >= 2 or max(ages) > 15
 
     with publisher(leader) as client, cluster.network.delay(etcd.host, [node.host for node in cluster.nodes], 1):
         cluster.wait_for(has_renewed_twice, "the metric has shown slow renewals")

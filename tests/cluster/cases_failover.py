@@ -5,12 +5,12 @@ import time
 from pathlib import Path
 from typing import Callable
 
-from broker_cases import check
 from clients import Client, Messages, publisher, read_all
-from harness import Cluster, hosts, in_sync
+from cluster_rig import Cluster, hosts, in_sync
+from harness import check
+from harness.wire import Confirm, Gone
 from servers import DEADLINE_S, Node
 from steps import LEASE_S, LONG_LEASE_S, LONG_TIMEOUT_MS, check_that_it_waits, end_level, recover
-from wire import Confirm, Gone
 
 HOLD_S, DAY_S = 10, 86_400
 
@@ -109,7 +109,7 @@ def row_07_a_node_that_is_out_of_sync_waits_and_says_for_whom(cluster: Cluster) 
 
     behind, others, early, late = leave_one_behind(cluster)
     cluster.wait_for(lambda: names_all(check_that_it_waits(cluster, behind)), "it says for whom it waits")
-    status, answer = behind.request("GET", "overview")
+    status, answer = behind.try_api("GET", "overview")
     check(status == 503 and others[0].name in str(answer), f"its API answers {status} {answer}")
     check(cluster.start(others[0])[0] is others[0], "the node that was out of sync leads")
     early.verify(behind)
@@ -136,9 +136,9 @@ def row_08_a_node_that_returns_after_a_recovery_keeps_its_later_messages(cluster
     check("late" not in [queue["name"] for queue in behind.get("queues")], "the cluster has the later queue")
     cluster.kill_nodes()
     for node in others:
-        kept = node.data / "set-aside/1"
+        kept = f"{node.data}/set-aside/1"
         check(f"this node's data was moved to {kept};" in node.log(), f"the log of {node} does not name {kept}")
-        node.settings["data_dir"] = kept
+        node.data = kept
         node.start(alone=True)
         late.verify(node)
 
@@ -211,7 +211,7 @@ def row_16_a_stepped_clock_makes_no_retry_early_or_late(cluster: Cluster) -> Non
 
 
 def has_connection(node: Node, peer: Node) -> bool:
-    peer_address = socket.inet_aton(peer.host.address)[::-1].hex().upper()
+    peer_address = socket.inet_aton(peer.host)[::-1].hex().upper()
     rows = (line.split() for line in Path(f"/proc/{node.pid}/net/tcp").read_text().splitlines()[1:])
     return any(row[2].startswith(peer_address) and row[3] == "01" for row in rows)
 
@@ -256,7 +256,7 @@ def row_40_clients_are_held_while_nobody_leads(cluster: Cluster) -> None:
 
     def is_greeted(meanwhile: Callable[[], None] = lambda: None) -> bool:
         began = time.monotonic()
-        with socket.create_connection((follower.host.address, follower.amqp_port), DEADLINE_S) as held:
+        with socket.create_connection((follower.host, follower.amqp), DEADLINE_S) as held:
             held.sendall(b"AMQP\0\0\x09\x01")
             meanwhile()
             with contextlib.suppress(ConnectionResetError):

@@ -1,5 +1,4 @@
 """Cases for what operators and stock clients do with a cluster."""
-import http.client
 import json
 import re
 import shutil
@@ -12,13 +11,12 @@ from pathlib import Path
 
 import pika
 
-from broker_cases import TESTS, check
 from clients import Client, Messages, Refused
-from harness import Cluster, in_sync
-from ports import free_port, free_ports
-from servers import DEADLINE_S, ENVIRONMENT, GUEST, send
+from cluster_rig import Cluster, in_sync
+from harness import CTL, PROGRAM, ROOT, Http, Process, check, free_port, free_ports
+from harness.wire import Gone, Wire
+from servers import DEADLINE_S
 from steps import LONG_TIMEOUT_MS, end_level, under_load, wait_for_confirms
-from wire import Gone, Wire
 
 
 def a_rolling_restart_under_load_loses_nothing(cluster: Cluster) -> None:
@@ -48,7 +46,7 @@ def a_stopped_leader_hands_over_and_a_stopped_cluster_starts_again(cluster: Clus
 
 def pika_recovers_through_a_follower_and_its_retry_is_not_early(cluster: Cluster) -> None:
     old, follower, _ = cluster.form()
-    parameters = pika.ConnectionParameters(follower.host.address, follower.amqp_port, heartbeat=0, retry_delay=0.5,
+    parameters = pika.ConnectionParameters(follower.host, follower.amqp, heartbeat=0, retry_delay=0.5,
                                            connection_attempts=20, stack_timeout=DEADLINE_S)
     channel = pika.BlockingConnection(parameters).channel()
     channel.confirm_delivery()
@@ -81,17 +79,17 @@ def guest_stays_on_loopback_through_a_follower(cluster: Cluster) -> None:
             raise AssertionError(f"guest has logged in at {node} from another machine")
         except (Gone, Refused):
             pass
-        status, _ = node.request("GET", "overview")
+        status, _ = node.try_api("GET", "overview")
         check(status == 401, f"{node} answers a remote guest with {status}")
-        local = subprocess.run([*node.host.enter, cluster.binary.with_name("tarrymqctl"), "--port", str(node.http_port),
-                                "list_queues"], env=ENVIRONMENT, capture_output=True, text=True, timeout=DEADLINE_S)
+        local = subprocess.run([*node.wrapper, CTL, "--port", str(node.http), "list_queues"],
+                               capture_output=True, text=True, timeout=DEADLINE_S)
         check(local.returncode == 0, f"guest cannot log in on the machine of {node}: {local.stderr}")
 
 
 def tls_protects_the_links_and_passes_through_a_follower(cluster: Cluster) -> None:
     nodes = cluster.prepare(cluster_tls="true")
     cert, key = cluster.dir / "cert.pem", cluster.dir / "key.pem"
-    names = ",".join(f"IP:{address}" for address in {node.host.address for node in nodes})
+    names = ",".join(f"IP:{address}" for address in {node.host for node in nodes})
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-subj", "/CN=cluster", "-addext", "subjectAltName=" + names, "-out", cert, "-keyout", key],
                    check=True, capture_output=True)
@@ -105,9 +103,8 @@ def tls_protects_the_links_and_passes_through_a_follower(cluster: Cluster) -> No
     messages = Messages().add(follower, port=amqps, tls=context)
     with Client(follower, port=amqps, tls=context):
         cluster.wait_for(lambda: any(each["ssl"] for each in old.get("connections")), "a connection is listed with TLS")
-    secure = http.client.HTTPSConnection(follower.host.address, https, timeout=DEADLINE_S, context=context)
-    secure.request("GET", "/api/overview", headers={"Authorization": GUEST})
-    check(secure.getresponse().status == 200, "HTTPS does not pass through the follower")
+    secure = Http(https, host=follower.host, tls=context, timeout=DEADLINE_S)
+    check(secure.request("GET", "/api/overview").status == 200, "HTTPS does not pass through the follower")
     old.kill()
     messages.add(follower, port=amqps, tls=context)
     end_level(cluster, messages)
@@ -117,25 +114,25 @@ def a_node_with_a_wrong_secret_gets_no_data(cluster: Cluster) -> None:
     leader, stranger = cluster.prepare(size=2)
     cluster.start(leader)
     messages = Messages().add(leader)
-    (stranger.dir / "secret").touch(0o600)
-    (stranger.dir / "secret").write_text("This is not the secret of the cluster.\n")
-    stranger.cluster_settings["cluster_secret_file"] = stranger.dir / "secret"
+    stranger.path("secret").touch(0o600)
+    stranger.path("secret").write_text("This is not the secret of the cluster.\n")
+    stranger.cluster_settings["cluster_secret_file"] = stranger.path("secret")
     stranger.start()
     cluster.wait_for(lambda: re.search(r"(warning|error) .*secret", stranger.log()), "the node's log names the cause")
     messages.add(leader)
     check(in_sync(cluster.status()) == {leader.name}, "the node is in sync")
-    check(stranger.request("GET", "overview")[0] == 503, "the node passes clients on")
-    check(stranger.request("GET", "cluster", authorization="Bearer wrong")[0] == 401, "a wrong secret opens the API")
+    check(stranger.try_api("GET", "overview")[0] == 503, "the node passes clients on")
+    check(stranger.try_api("GET", "cluster", bearer="wrong")[0] == 401, "a wrong secret opens the API")
     stranger.stop()
-    check(not any(messages.body(0) in path.read_bytes() for path in stranger.data.rglob("*") if path.is_file()),
+    check(not any(messages.body(0) in path.read_bytes() for path in Path(stranger.data).rglob("*") if path.is_file()),
           "the node has got a message")
-    (stranger.dir / "secret").write_bytes(b"\xef\xbb\xbf" + cluster.secret.encode() + b"\r\n")
+    stranger.path("secret").write_bytes(b"\xef\xbb\xbf" + cluster.secret.encode() + b"\r\n")
     end_level(cluster, messages)
 
 
 def a_wrong_address_is_reported_before_the_node_leads(cluster: Cluster) -> None:
     leader, wrong = cluster.prepare(size=2)
-    address = f"{wrong.host.address}:{free_port()}"
+    address = f"{wrong.host}:{free_port()}"
     wrong.cluster_settings["cluster_advertise"] = address
     cluster.start(leader)
     cluster.start()
@@ -153,13 +150,13 @@ def a_wrong_address_is_reported_before_the_node_leads(cluster: Cluster) -> None:
 def a_node_that_cannot_start_or_serve_says_why(cluster: Cluster) -> None:
     [node] = cluster.prepare(size=1)
     status, output = node.run_to_end("--set-data-aside")
-    check(status == 0 and "does not exist yet" in output and not node.data.exists(), f"{status}: {output}")
+    check(status == 0 and "does not exist yet" in output and not Path(node.data).exists(), f"{status}: {output}")
     node.start()
     cluster.leader()
     second = cluster.add_node()
-    second.host = node.host
-    second.settings.update(bind=node.host.address, metrics_port=node.metrics_port)
-    second.cluster_settings["cluster_bind"] = f"{node.host.address}:{second.cluster_port}"
+    second.host, second.wrapper = node.host, node.wrapper
+    second.settings.update(bind=node.host, metrics_port=node.metrics_port)
+    second.cluster_settings["cluster_bind"] = f"{node.host}:{second.cluster_port}"
     status, output = second.run_to_end()
     check(status == 2 and f":{node.metrics_port} (metrics_port): " in output, f"{status}: {output}")
     node.kill()
@@ -225,7 +222,7 @@ def the_nodes_the_health_checks_and_the_metrics_show_a_lost_node(cluster: Cluste
         return {node["name"].rpartition("@")[2]: node["running"] for node in follower.get("nodes")}
 
     def quorum_check() -> int:
-        return follower.request("GET", "health/checks/node-is-quorum-critical")[0]
+        return follower.try_api("GET", "health/checks/node-is-quorum-critical")[0]
 
     check(running() == dict.fromkeys([leader.name, follower.name, lost.name], True), follower.get("nodes"))
     check(quorum_check() == 200, "the quorum is critical with three nodes")
@@ -245,18 +242,15 @@ def the_nodes_the_health_checks_and_the_metrics_show_a_lost_node(cluster: Cluste
 
 def the_local_cluster_starts_stops_and_keeps_its_data(cluster: Cluster) -> None:
     cluster.network.require()   # It takes the usual ports.
-    output = cluster.dir / "output"
     for run in range(2):
-        with open(output, "w") as file:
-            script = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "TERM", sys.executable, Path(TESTS).parent / "tools/local_cluster.py",
-                 cluster.binary, cluster.dir / "local"], env=ENVIRONMENT, stdout=file, stderr=file)
-        cluster.wait_for(lambda: "Ctrl-C" in output.read_text() or script.poll() is not None, "the cluster is ready")
-        check(script.poll() is None, output.read_text())
-        ports = re.findall(r"amqp://guest:guest@127.0.0.1:(\d+)/ +http://127.0.0.1:(\d+)/", output.read_text())
-        check(len(ports) == 3, output.read_text())
+        script = Process(cluster.dir / f"output{run}")
+        script.spawn([sys.executable, Path(ROOT, "tools/local_cluster.py"), PROGRAM, cluster.dir / "local"])
+        cluster.wait_for(lambda: "Ctrl-C" in script.log() or not script.running(), "the cluster is ready")
+        check(script.running(), script.log())
+        ports = re.findall(r"amqp://guest:guest@127.0.0.1:(\d+)/ +http://127.0.0.1:(\d+)/", script.log())
+        check(len(ports) == 3, script.log())
         for amqp, api in ports:
-            check(len(in_sync(send("127.0.0.1", int(api), "GET", "/api/cluster", None, GUEST)[1])) == 3, "not in sync")
+            check(len(in_sync(Http(int(api)).api("cluster"))) == 3, "not in sync")
         wire = Wire(int(amqp))
         wire.open()
         if run == 0:
@@ -264,6 +258,6 @@ def the_local_cluster_starts_stops_and_keeps_its_data(cluster: Cluster) -> None:
         wire.depth(1, "kept")
         wire.close()
         children = Path(f"/proc/{script.pid}/task/{script.pid}/children").read_text().split()
-        script.send_signal(signal.SIGINT)
-        check(script.wait(DEADLINE_S) == 0, output.read_text())
+        script.signal(signal.SIGINT)
+        check(script.wait(DEADLINE_S) == 0, script.log())
         check(not any(Path("/proc", pid).exists() for pid in children), "a process is left")

@@ -10,10 +10,9 @@ import subprocess
 import threading
 from pathlib import Path
 
-from broker_cases import check
 from clients import Messages, publisher, with_client
-from harness import Cluster
-from ports import free_port
+from cluster_rig import Cluster
+from harness import PROGRAM, check, free_port, parameter
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
@@ -26,7 +25,7 @@ def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
 
 def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
     for node in cluster.prepare(cluster_follower_timeout_ms=LONG_TIMEOUT_MS):
-        node.binary = cluster.older_binary
+        node.program = os.path.abspath(parameter("older_broker", PROGRAM))
     leader, first, second = cluster.start()
 
     def upgrade(node: Node) -> None:
@@ -35,7 +34,7 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
         if cluster.leader() is node:
             cluster.ctl_ok(node, "cluster", "hand-over")
         node.stop()
-        node.binary = cluster.binary
+        node.program = PROGRAM
         node.start()
         wait_for_confirms(cluster, load)
 
@@ -90,17 +89,17 @@ def sighup_reloads_a_leader_and_a_follower_that_leads_later(cluster: Cluster) ->
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                         "-subj", "/CN=" + name, "-out", cert, "-keyout", key], check=True, capture_output=True)
         for node in nodes:
-            (node.dir / "config").write_text(f'tls_cert = "{cert}"\ntls_key = "{key}"\ntls_ca = "{cert}"\n'
-                                             f'log_file = "{node.dir / name}.log"\n')
+            node.path("config").write_text(f'tls_cert = "{cert}"\ntls_key = "{key}"\ntls_ca = "{cert}"\n'
+                                           f'log_file = "{node.path(name)}.log"\n')
         return ssl.PEM_cert_to_DER_cert(cert.read_text())
 
     def certificate_at(node: Node) -> bytes:
-        address = node.host.address, int(str(node.settings["amqps_port"]))
+        address = node.host, int(str(node.settings["amqps_port"]))
         return ssl.PEM_cert_to_DER_cert(ssl.get_server_certificate(address, timeout=DEADLINE_S))
 
     configure("old")
     for node in nodes:
-        node.settings.update(config=node.dir / "config", amqps_port=free_port())
+        node.settings.update(config=node.path("config"), amqps_port=free_port())
     leader, follower = cluster.start()
     messages, new = Messages(), configure("new")
     for path in cluster.dir.glob("old.*"):
@@ -108,7 +107,7 @@ def sighup_reloads_a_leader_and_a_follower_that_leads_later(cluster: Cluster) ->
     with publisher(follower) as client:
         for node in nodes:
             os.kill(node.pid, signal.SIGHUP)
-        for log in (node.dir / "new.log" for node in nodes):
+        for log in (node.path("new.log") for node in nodes):
             cluster.wait_for(lambda: log.exists() and "reloaded the settings" in log.read_text(), f"{log} is written")
         cluster.wait_for(lambda: certificate_at(follower) == new, "clients get the new certificate")
         messages.add_on(client, 1)
@@ -129,8 +128,8 @@ class ServiceManager:
         self.lines: list[tuple[int, str]] = []
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        self.socket.bind(str(node.dir / "notify"))
-        node.variables.update(NOTIFY_SOCKET=node.dir / "notify", WATCHDOG_USEC=60_000_000)
+        self.socket.bind(str(node.path("notify")))
+        node.variables.update(NOTIFY_SOCKET=node.path("notify"), WATCHDOG_USEC=60_000_000)
         threading.Thread(target=self.listen, daemon=True).start()
 
     def listen(self) -> None:
@@ -169,13 +168,14 @@ def the_service_manager_hears_from_a_node_in_every_role(cluster: Cluster) -> Non
 
 def a_former_leader_keeps_its_program_when_the_file_is_replaced(cluster: Cluster) -> None:
     node, other = cluster.prepare(size=2)
-    node.binary = Path(shutil.copy(cluster.binary, node.dir / "tarrymq"))
+    program = Path(shutil.copy(PROGRAM, node.path("tarrymq")))
+    node.program = str(program)
     cluster.start(node)
     cluster.start()
     messages = Messages().add(node)
-    node.binary.unlink()
-    node.binary.write_text("#!/bin/sh\nexit 99\n")
-    node.binary.chmod(0o755)
+    program.unlink()
+    program.write_text("#!/bin/sh\nexit 99\n")
+    program.chmod(0o755)
     for leader in other, node, other:
         cluster.hand_over(leader)
         cluster.wait_until_in_sync()

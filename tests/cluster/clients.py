@@ -1,14 +1,15 @@
 """AMQP clients for cluster tests."""
 import collections
 import contextlib
+import itertools
 import ssl
 import threading
 import time
 from typing import Any, Callable, Iterator, Optional, Sequence, TypeVar
 
-from broker_cases import check
-from servers import DEADLINE_S, Node, wait_for
-from wire import Closed, Confirm, Delivery, Gone, Unconfirmed, Wire, short, table
+from harness import check, until
+from harness.wire import Closed, Confirm, Delivery, Gone, Unconfirmed, Wire, short, table
+from servers import DEADLINE_S, Node
 
 T = TypeVar("T")
 CONNECTION_FORCED = 320
@@ -28,8 +29,7 @@ class Client(Wire):
         self.unconfirmed, self.nacked = Unconfirmed(), False
         self.closed: Optional[Closed] = None
         try:
-            super().__init__(port or node.amqp_port, node.host.address, timeout=5 if stop else DEADLINE_S, tls=tls,
-                             **options)
+            super().__init__(port or node.amqp, node.host, timeout=5 if stop else DEADLINE_S, tls=tls, **options)
             self.open()
         except (Gone, Refused):
             if hasattr(self, "s"):
@@ -70,7 +70,7 @@ class Client(Wire):
         return [event for event in self.events(timeout) if isinstance(event, Delivery)]
 
     def next_delivery(self) -> Delivery:
-        first, *rest = wait_for(lambda: self.deliveries(1), "a message is delivered")
+        first, *rest = until(lambda: self.deliveries(1), "no message is delivered", DEADLINE_S)
         self.early += rest
         return first
 
@@ -81,10 +81,16 @@ class Client(Wire):
 
     def wait_for_confirms(self) -> None:
         """Other events stay for later."""
-        end, events = time.monotonic() + DEADLINE_S, self.take_early()
-        while len(self.unconfirmed) > 0 and not self.nacked:
-            check(time.monotonic() < end, f"no confirm came in {DEADLINE_S} s")
-            events += self.poll(1)
+        def is_answered() -> bool:
+            return len(self.unconfirmed) == 0 or self.nacked
+
+        def has_come() -> bool:
+            events.extend(self.poll(1))
+            return is_answered()
+
+        events = self.take_early()
+        if not is_answered():
+            until(has_come, "no confirm came", DEADLINE_S, pause_s=0)
         self.early = [event for event in events if not isinstance(event, Confirm)]
         if self.nacked:
             raise Gone("a publish got basic.nack")
@@ -98,7 +104,7 @@ class Client(Wire):
             except Gone:
                 return True
 
-        wait_for(has_ended, "the connection is closed")
+        until(has_ended, "the connection stays open", DEADLINE_S)
 
     def begin_transactions(self) -> None:
         self.call(1, 90, 10, b"", (90, 11))
@@ -133,7 +139,7 @@ def with_client(node: Node, work: Callable[[Client], T], **options: Any) -> T:
             return [work(client)]
         return None
 
-    return wait_for(attempt, f"a client of {node} has done its work")[0]
+    return until(attempt, f"no client of {node} could do its work", DEADLINE_S)[0]
 
 
 def read_all(client: Client, queue: str) -> Iterator[Delivery]:
@@ -186,7 +192,7 @@ class Messages:
             queue = node.get("queues/%2F/" + self.queue)
             return bool(queue["consumers"] == 0 and queue["messages_unacknowledged"] == 0)
 
-        wait_for(is_unused, f"no consumer holds messages of {self.queue}")
+        until(is_unused, f"a consumer holds messages of {self.queue}", DEADLINE_S)
         numbers = []
         for delivery in with_client(node, lambda client: list(read_all(client, self.queue))):
             digits = delivery.body[1:].partition(b">")[0]
@@ -208,7 +214,7 @@ def next_confirm(nodes: Sequence[Node], watch: Callable[[], None], seconds: floa
 
     An attempt can hang on a leader that is gone, so further ones begin while it waits.
     """
-    stop, began, attempts = threading.Event(), time.monotonic(), 0
+    stop, began, turns = threading.Event(), time.monotonic(), itertools.cycle(nodes)
     times: list[float] = []
 
     def attempt(node: Node) -> None:
@@ -219,14 +225,13 @@ def next_confirm(nodes: Sequence[Node], watch: Callable[[], None], seconds: floa
             times.append(time.monotonic())
             stop.set()
 
+    def is_confirmed() -> bool:
+        watch()
+        threading.Thread(target=attempt, args=(next(turns),), daemon=True).start()
+        return stop.wait(0.05 + (time.monotonic() - began) / 20)
+
     try:
-        while not times:
-            waited = time.monotonic() - began
-            watch()
-            check(waited < seconds, f"none of {list(nodes)} confirmed a publish in {seconds} s")
-            threading.Thread(target=attempt, args=(nodes[attempts % len(nodes)],), daemon=True).start()
-            attempts += 1
-            stop.wait(0.05 + waited / 20)
+        until(is_confirmed, f"none of {list(nodes)} confirmed a publish", seconds, pause_s=0)
     finally:
         stop.set()
     return min(times)

@@ -1,18 +1,26 @@
 """A cluster of real daemons with a real etcd, in a temporary directory."""
 import contextlib
+import multiprocessing
+import os
 import secrets
 import shutil
 import subprocess
+import sys
 import tempfile
-import time
+import traceback
+import warnings
 from pathlib import Path
 from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
-from broker_cases import Skip, check
-from network import Host, Network
-from servers import DEADLINE_S, ENVIRONMENT, Etcd, Node, Server, wait_for
+import pytest
+
+from harness import CTL, DUMP, Fail, Process, check, skip, until
+from harness.process import end_with_parent
+from network import Host, Network, isolate
+from servers import DEADLINE_S, Etcd, Node, Server
 
 T = TypeVar("T")
+SKIPPED = 77   # the exit status of a case's process
 
 
 def hosts(servers: Iterable[Server]) -> list[Host]:
@@ -20,12 +28,8 @@ def hosts(servers: Iterable[Server]) -> list[Host]:
 
 
 class Cluster:
-    """tarrymqctl and tarrymq-dump must be beside the broker's program."""
-
-    def __init__(self, binary: str, network: Optional[Network] = None) -> None:
-        self.binary = self.older_binary = Path(binary).absolute()   # An upgrade begins with the older one.
-        self.dir = Path(tempfile.mkdtemp(prefix="tarrymq-cluster-")).resolve()
-        self.network = network or Network()
+    def __init__(self, directory: Path, network: Network) -> None:
+        self.dir, self.network = directory, network
         self.nodes: list[Node] = []
         self.servers: list[Server] = []
         self.secret, self.secret_file = secrets.token_hex(24), self.dir / "secret"
@@ -43,9 +47,9 @@ class Cluster:
         return [self.add_node() for _ in range(size)]
 
     def add_node(self) -> Node:
-        node = Node(f"node{len(self.nodes) + 1}", self.dir, self.network.add_host(), self.binary)
+        node = Node(self.dir / f"node{len(self.nodes) + 1}", self.network)
         node.cluster_settings = {
-            "cluster_node": node.name, "cluster_bind": f"{node.host.address}:{node.cluster_port}",
+            "cluster_node": node.name, "cluster_bind": f"{node.host}:{node.cluster_port}",
             "cluster_secret_file": self.secret_file, "etcd_endpoints": self.etcd.endpoints}
         for name, value in self.shared_settings.items():
             (node.cluster_settings if name.startswith(("cluster_", "etcd_")) else node.settings)[name] = value
@@ -55,7 +59,7 @@ class Cluster:
 
     def start(self, *nodes: Node) -> list[Node]:
         """Starts these nodes, or all that are not running. Returns the leader and the others once they are in sync."""
-        starting = nodes or [node for node in self.nodes if not node.process]
+        starting = nodes or [node for node in self.nodes if not node.is_up]
         for node in starting:
             node.launch()
         for node in starting:
@@ -75,18 +79,21 @@ class Cluster:
         for node in running:
             node.kill()
 
-    def end(self, keep_files: bool) -> None:
-        for server in self.servers:
-            if server.process:
-                server.process.kill()
-                server.wait_for_exit()
-        if not keep_files:
-            shutil.rmtree(self.dir)
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, error: object, *_: object) -> None:
+        try:
+            if not error:
+                self.check_alive()
+        finally:
+            for server in self.servers:
+                server.end()
 
     # What the nodes say
 
     def running(self) -> list[Node]:
-        return [node for node in self.nodes if node.process and not node.paused]
+        return [node for node in self.nodes if node.is_up and not node.paused]
 
     def others(self, *nodes: Node) -> list[Node]:
         return [node for node in self.running() if node not in nodes]
@@ -103,11 +110,11 @@ class Cluster:
             self.check_alive()
             return condition()
 
-        return wait_for(checked, what, seconds)
+        return until(checked, f"waiting until {what}", seconds)
 
     def status(self, among: Optional[Iterable[Node]] = None) -> Any:
         """Returns the answer to GET /api/cluster of the node that leads in the highest epoch, or None."""
-        answers = [node.request("GET", "cluster", timeout=15) for node in among or self.running()
+        answers = [node.try_api("GET", "cluster", timeout=15) for node in among or self.running()
                    if node.has_role("leader")]
         leading = [answer for status, answer in answers if status == 200 and answer["role"] == "leader"]
         return max(leading, key=lambda answer: int(answer["epoch"]), default=None)
@@ -131,11 +138,11 @@ class Cluster:
 
     def wait_for_election(self, without: Node) -> Node:
         """Returns another node as soon as etcd names it as the leader, which is before it serves."""
-        end = time.monotonic() + DEADLINE_S
-        while (name := (self.etcd.read("leader") or {}).get("node")) in (None, without.name):
-            check(time.monotonic() < end, f"no other node than {without} was elected in {DEADLINE_S} s")
-            time.sleep(0.005)
-        return self.named(str(name))
+        def elected() -> Any:
+            name = (self.etcd.read("leader") or {}).get("node")
+            return name != without.name and name
+
+        return self.named(until(elected, f"no other node than {without} was elected", DEADLINE_S, pause_s=0.005))
 
     def epoch(self) -> int:
         return int(self.wait_for_status(bool, "a node leads")["epoch"])
@@ -164,7 +171,7 @@ class Cluster:
     def own_status(self, node: Node) -> Any:
         """Returns the status of a node that knows no leader. It answers only after it has waited for one."""
         def answer() -> Any:
-            status, body = node.request("GET", "cluster", authorization="Bearer " + self.secret)
+            status, body = node.try_api("GET", "cluster", bearer=self.secret)
             return body if status == 200 else None
 
         return self.wait_for(answer, f"{node} tells its status")
@@ -173,10 +180,9 @@ class Cluster:
 
     def ctl(self, node: Node, *words: str) -> subprocess.CompletedProcess[str]:
         """The result's `stdout` includes the errors."""
-        uri = f"http://guest:guest@{node.host.address}:{node.http_port}"
-        return subprocess.run([self.binary.with_name("tarrymqctl"), "--uri", uri, *words], text=True, env=ENVIRONMENT,
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              timeout=2 * DEADLINE_S)
+        uri = f"http://guest:guest@{node.host}:{node.http}"
+        return subprocess.run([CTL, "--uri", uri, *words], text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, timeout=2 * DEADLINE_S)
 
     def ctl_ok(self, node: Node, *words: str) -> str:
         done = self.ctl(node, *words)
@@ -190,9 +196,8 @@ class Cluster:
 
     def digest(self, node: Node) -> Optional[list[str]]:
         """Returns None if the store could not be read, which can happen while it changes."""
-        done = subprocess.run([self.binary.with_name("tarrymq-dump"), "--digest", node.data], text=True,
-                              capture_output=True, timeout=DEADLINE_S)
-        (node.dir / "digest").write_text(done.stdout + done.stderr)
+        done = subprocess.run([DUMP, "--digest", node.data], text=True, capture_output=True, timeout=DEADLINE_S)
+        node.path("digest").write_text(done.stdout + done.stderr)
         return done.stdout.splitlines() if done.returncode == 0 else None
 
     def compare_stores(self) -> int:
@@ -203,20 +208,20 @@ class Cluster:
         that follows an election would repair the very difference that this check looks for.
         """
         self.wait_until_in_sync()
-        nodes, end = self.running(), time.monotonic() + DEADLINE_S
-        while True:
-            digests = [self.digest(node) for node in nodes]
-            if digests[0] and all(digest == digests[0] for digest in digests):
-                return len(digests[0])
-            if time.monotonic() > end:
-                common = set.intersection(*(set(digest or []) for digest in digests))
-                own = {node: digest and sorted(set(digest) - common)[:4] for node, digest in zip(nodes, digests)}
-                raise AssertionError(f"the stores differ; these lines are not on all nodes: {own}")
-            self.check_alive()
-            time.sleep(0.3)
+        nodes = self.running()
+        digests: list[Optional[list[str]]] = []
 
-    def log_tails(self, lines: int = 12) -> str:
-        return "\n".join(f"  {node}: {line[:300]}" for node in self.nodes for line in node.log().splitlines()[-lines:])
+        def common_length() -> int:
+            self.check_alive()
+            digests[:] = map(self.digest, nodes)
+            return len(digests[0] or []) if all(digest == digests[0] for digest in digests) else 0
+
+        def difference() -> str:
+            common = set.intersection(*(set(digest or []) for digest in digests))
+            own = {node: digest and sorted(set(digest) - common)[:4] for node, digest in zip(nodes, digests)}
+            return f"the stores differ; these lines are not on all nodes: {own}"
+
+        return int(until(common_length, difference, DEADLINE_S, pause_s=0.3))
 
 
 def in_sync(status: Any) -> set[str]:
@@ -224,17 +229,52 @@ def in_sync(status: Any) -> set[str]:
 
 
 @contextlib.contextmanager
-def temporary_cluster(binary: str, network: Optional[Network] = None) -> Iterator[Cluster]:
+def cluster_folder() -> Iterator[Path]:
     """After a failure, it prints the end of each node's log and keeps the files."""
-    cluster, failed = Cluster(binary, network), False
+    top, keep = Path(tempfile.mkdtemp(prefix="tarrymq-cluster-")).resolve(), False
     try:
-        yield cluster
-        cluster.check_alive()
-    except Skip:
-        raise
-    except Exception:
-        failed = True
-        print(f"{cluster.log_tails()}\n  The logs and the data are kept in {cluster.dir}.", flush=True)
+        yield top
+    except (Exception, pytest.fail.Exception):   # The second is pytest's time limit.
+        keep = True
+        for log in sorted(top.glob("*/broker.log")):
+            print(f"The end of the log of {log.parent.name}:\n{Process(log).log_end(12)}")
+        print(f"The logs and the data are kept in {top}.", flush=True)
         raise
     finally:
-        cluster.end(keep_files=failed)
+        if not keep:
+            shutil.rmtree(top, ignore_errors=True)
+
+
+def run_apart(case: Callable[[Cluster], None]) -> None:
+    """Runs a case in a child, because a process cannot leave the namespaces that isolate() enters."""
+    __tracebackhide__ = True
+    worker = os.getpid()
+
+    def play() -> None:
+        try:
+            isolate()
+            end_with_parent()
+            check(os.getppid() == worker, "pytest has ended")
+            with Cluster(top, Network()) as cluster:
+                case(cluster)
+        except pytest.skip.Exception as why:
+            outcome.write_text(str(why))
+            sys.exit(SKIPPED)
+        except Exception as why:
+            outcome.write_text(f"{why!r}\n{traceback.format_exc()}")
+            sys.exit(1)
+
+    with cluster_folder() as top:
+        outcome, child = top / "outcome", multiprocessing.get_context("fork").Process(target=play)
+        # The other thread of a pytest worker only reads its commands, so it holds no lock that the child needs.
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            child.start()
+        try:
+            child.join()
+        finally:
+            child.kill()   # Its servers end with it.
+            child.join()
+        if child.exitcode == SKIPPED:
+            skip(outcome.read_text())
+        if child.exitcode != 0:
+            raise Fail(outcome.read_text() if outcome.exists() else f"the case ended with status {child.exitcode}")

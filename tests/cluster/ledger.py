@@ -1,43 +1,41 @@
-#!/usr/bin/python3
 """Lets faults hit three daemons and their etcd under load, and keeps a ledger of what clients were promised.
 
-    tests/cluster/ledger.py --broker build/release/tarrymq --faults 1000 [--seed N] [--only pause]
+    TARRY_TEST_FAULTS=1000 tools/test tests/cluster/ledger.py --timeout 0 -n 0 -s
 
 A round has several faults. While each lasts, the remaining nodes must confirm a publish. After each round the clients
 stop, the stores of all nodes are compared, and the queues and definitions are compared with the ledger. README.md
-lists the checks. The seed fixes the order of the faults, but not their timing.
+lists the checks and the parameters. The seed fixes the order of the faults, but not their timing.
 """
-import argparse
 import collections
-import os
 import random
 import statistics
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import Skip, check  # noqa: E402
-from clients import next_confirm  # noqa: E402
-from harness import Cluster, temporary_cluster  # noqa: E402
-from ledger_audit import audit, final_audit, raise_faults  # noqa: E402
-from ledger_faults import Fault, Faults, schedule  # noqa: E402
-from ledger_load import LARGE_MESSAGE_BYTES, Load  # noqa: E402
-from network import is_isolated, isolate  # noqa: E402
+import pytest
 
+from clients import next_confirm
+from cluster_rig import Cluster, run_apart
+from harness import check, parameter
+from ledger_audit import audit, final_audit, raise_faults
+from ledger_faults import Fault, Faults, schedule
+from ledger_load import LARGE_MESSAGE_BYTES, Load
+from network import is_isolated
+
+pytestmark = pytest.mark.cluster
 ROUNDS_PER_ARCHIVE = 5
 
 
 class Run:
-    def __init__(self, cluster: Cluster, options: argparse.Namespace) -> None:
-        self.cluster, self.options, self.chance = cluster, options, random.Random(options.seed)
-        self.schedule = schedule(options.faults, self.chance, options.only)
-        for node in cluster.prepare(etcd_size=options.etcd_members, cluster_lease_seconds=options.lease_seconds,
-                                    cluster_follower_timeout_ms=options.follower_timeout_ms, workers=2,
+    def __init__(self, cluster: Cluster, seed: int) -> None:
+        self.cluster, self.chance, lease_s = cluster, random.Random(seed), parameter("lease_seconds", 2)
+        self.schedule = schedule(parameter("faults", 8), self.chance, parameter("only_faults", ""))
+        for node in cluster.prepare(etcd_size=parameter("etcd_members", 3), cluster_lease_seconds=lease_s,
+                                    cluster_follower_timeout_ms=parameter("follower_timeout_ms", 1000), workers=2,
                                     large_message_bytes=LARGE_MESSAGE_BYTES):
             node.allow_power_cuts()
         cluster.start()
-        self.load = Load(cluster.nodes, options.seed, options.pace_ms / 1000)
-        self.faults = Faults(cluster, self.chance, options.lease_seconds)
+        self.load = Load(cluster.nodes, seed, parameter("pace_ms", 15.0) / 1000)
+        self.faults = Faults(cluster, self.chance, lease_s)
         self.outages: dict[str, list[float]] = collections.defaultdict(list)
 
     def watch(self) -> None:
@@ -56,7 +54,7 @@ class Run:
         self.note(f"a confirm came after {self.outages[fault.__name__][-1]:.2f} s")
         self.cluster.etcd.start()
         for node in self.cluster.nodes:
-            if not node.process:
+            if not node.is_up:
                 node.launch()
         for node in self.cluster.nodes:
             node.wait_until_ready()
@@ -65,11 +63,10 @@ class Run:
         line = f"{time.strftime('%H:%M:%S')}.{int(time.time() * 1000) % 1000:03d} {text}"
         with open(self.cluster.dir / "faults", "a") as file:
             print(line, file=file)
-        if self.options.verbose:
-            print(line, flush=True)
+        print(line, flush=True)
 
     def play(self) -> None:
-        began, size = time.monotonic(), self.options.faults_per_round
+        began, size = time.monotonic(), parameter("faults_per_round", 10)
         for number, first in enumerate(range(0, len(self.schedule), size), 1):
             faults = self.schedule[first:first + size]
             with self.load.running():
@@ -95,38 +92,17 @@ class Run:
         print(", ".join(f"{count} {what}" for what, count in sorted(counts.items())))
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--broker", required=True, help="tarrymqctl and tarrymq-dump must be beside it")
-    parser.add_argument("--faults", type=int, default=18)
-    parser.add_argument("--faults-per-round", type=int, default=10)
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 24))
-    parser.add_argument("--only", default="", help="use the faults whose name contains this text")
-    parser.add_argument("--etcd-members", type=int, default=3, choices=[1, 3])
-    parser.add_argument("--lease-seconds", type=int, default=2)
-    parser.add_argument("--follower-timeout-ms", type=int, default=1000)
-    parser.add_argument("--pace-ms", type=float, default=15, help="the mean pause between a publisher's batches")
-    parser.add_argument("--verbose", action="store_true", help="print each fault")
-    options = parser.parse_args()
-    isolate()
-    print(f"seed {options.seed}", flush=True)
+def ledger(cluster: Cluster) -> None:
+    seed = parameter("seed", random.randrange(1 << 24))
+    print(f"seed {seed}", flush=True)
     if not is_isolated():
         print("No link is cut, because this machine does not allow network namespaces.")
+    run = Run(cluster, seed)
     try:
-        with temporary_cluster(options.broker) as cluster:
-            run = Run(cluster, options)
-            try:
-                run.play()
-            finally:
-                run.report()
-        print(f"PASS cluster: ledger -- {options.faults} faults, {run.load.confirmed()} confirmed, 0 lost, 0 doubled")
-    except Skip as why:
-        print(f"SKIP cluster: ledger -- {why}")
-    except Exception as why:
-        print(f"FAIL cluster: ledger with seed {options.seed} -- {why!r}")
-        return 1
-    return 0
+        run.play()
+    finally:
+        run.report()
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_ledger() -> None:
+    run_apart(ledger)

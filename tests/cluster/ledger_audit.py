@@ -2,11 +2,11 @@
 import collections
 from typing import Any
 
-from broker_cases import check
 from clients import Client, read_all, with_client
+from harness import check, until
 from ledger_book import ARCHIVE, DEAD, KEPT, MOVED, REDRIVEN, Book
 from ledger_load import CONSUMERS, LATER, PARKED, STAGE, WORK, Load, definition_path
-from servers import Node, wait_for
+from servers import DEADLINE_S, Node
 
 
 def collect(book: Book, node: Node, queue: str, place: str) -> None:
@@ -53,7 +53,7 @@ def audit_definitions(book: Book, node: Node) -> None:
             book.fault(f"the purged queue {name} has {depths.get(name)} messages instead of {depth}")
     book.depths.clear()
     for key in present & book.definitions.keys():
-        wait_for(lambda: node.request("DELETE", definition_path(*key))[0] in (204, 404), f"{key} is deleted")
+        until(lambda: node.try_api("DELETE", definition_path(*key))[0] in (204, 404), f"{key} stays", DEADLINE_S)
         book.definitions[key] = False
 
 
@@ -64,7 +64,7 @@ def raise_faults(book: Book) -> None:
 def audit(load: Load, node: Node, with_archive: bool = False) -> None:
     """Checks all but the messages that are still on their way. The load must not be running."""
     book = load.book
-    wait_for(lambda: all(redrive["state"] != "running" for redrive in node.get("redrives")), "the redrives have ended")
+    until(lambda: all(each["state"] != "running" for each in node.get("redrives")), "a redrive still runs", DEADLINE_S)
     for place in [KEPT, MOVED, DEAD, REDRIVEN] + [ARCHIVE] * with_archive:
         collect(book, node, place, place)
     book.check_all_found(KEPT)
@@ -89,7 +89,7 @@ def final_audit(load: Load, node: Node) -> None:
         return not any(on_the_way(queue) for _ in range(3) for queue in node.get("queues"))
 
     with load.running(CONSUMERS):
-        wait_for(is_quiet, "all retries and delays have ended")
+        until(is_quiet, "a retry or a delay has not ended", DEADLINE_S)
     audit(load, node, with_archive=True)
     collect(load.book, node, PARKED, REDRIVEN)
     for place in MOVED, DEAD, REDRIVEN:

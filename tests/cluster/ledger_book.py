@@ -6,7 +6,7 @@ import threading
 import time
 from typing import Optional
 
-from wire import Delivery
+from harness.wire import Delivery
 
 # Each message ends in one or two of these places, where an audit collects it.
 KEPT, ARCHIVE, MOVED, DEAD, REDRIVEN = "kept", "archive", "moved", "dead", "redriven"

@@ -3,7 +3,7 @@ import random
 import time
 from typing import Callable, Iterator
 
-from harness import Cluster, hosts, in_sync
+from cluster_rig import Cluster, hosts, in_sync
 from network import is_isolated
 from servers import Node
 

@@ -12,9 +12,9 @@ import traceback
 from typing import Callable, Iterator, Optional, Sequence
 
 from clients import PROBE_QUEUE, Client, Refused, with_client
+from harness.wire import Confirm, Delivery, Gone
 from ledger_book import ARCHIVE, DEAD, KEPT, MOVED, NEVER_AGAIN, REDRIVEN, Book, Entry, body_of
 from servers import NO_ANSWER, Node
-from wire import Confirm, Delivery, Gone
 
 WORK, STAGE, PARKED, BOUND = "work", "stage", "parked", "bound"
 BOTH, LATER = "both", "later"   # exchanges
@@ -56,7 +56,7 @@ class Role:
     def run(self, work: Callable[["Role", Node], None]) -> None:
         while not self.stop.is_set():
             try:
-                work(self, self.chance.choice([node for node in self.load.nodes if node.process] or self.load.nodes))
+                work(self, self.chance.choice([node for node in self.load.nodes if node.is_up] or self.load.nodes))
             except Gone:
                 self.stop.wait(0.05)
             except Refused as refusal:
@@ -179,7 +179,7 @@ class Role:
                         self.book.confirm_retry(*settlement)
 
     def ask(self, node: Node, method: str, path: str, body: object = None) -> int:
-        status, answer = node.request(method, path, body, timeout=3)
+        status, answer = node.try_api(method, path, body, timeout=3)
         if status in (NO_ANSWER, 503):
             raise Gone(answer)
         if status >= 300 and status != 409:
@@ -244,7 +244,7 @@ class Load:
         """`pace_s` is the mean pause between a publisher's batches."""
         self.nodes, self.chance, self.pace_s = nodes, random.Random(seed), pace_s
         self.book = Book()
-        with_client(next(node for node in nodes if node.process), declare_all)
+        with_client(next(node for node in nodes if node.is_up), declare_all)
 
     @contextlib.contextmanager
     def running(self, roles: Sequence[Callable[[Role, Node], None]] = ALL_ROLES) -> Iterator[None]:

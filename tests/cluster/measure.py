@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures a cluster on one machine. It checks nothing, and is not part of tools/test.
 
-    tests/cluster/measure.py --broker build/release/tarrymq [PART...]
+    [TARRYMQ=build/release/tarrymq] tests/cluster/measure.py [PART...]
 
     failover   the time from a fault to the next confirm: a killed leader, a lost machine, a hand-over
     queues     the same for a killed leader with --queues queues that each hold a message
@@ -23,13 +23,15 @@ import tempfile
 import time
 from typing import Any, Callable, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import Skip, check  # noqa: E402
+import pytest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 from clients import Messages, next_confirm, publisher  # noqa: E402
-from harness import Cluster, in_sync, temporary_cluster  # noqa: E402
+from cluster_rig import Cluster, cluster_folder, in_sync  # noqa: E402
+from harness import PERF, Process, check, until  # noqa: E402
+from harness.wire import short, table  # noqa: E402
 from network import Network, isolate  # noqa: E402
-from servers import ENVIRONMENT, Node  # noqa: E402
-from wire import short, table  # noqa: E402
+from servers import Node  # noqa: E402
 
 PATIENCE_S = 3600
 DURABLE = ["--persistent", "--durable"]
@@ -41,15 +43,22 @@ SCENARIOS = {"T1": ["throughput", "--size", "16"],
              "L1": ["confirm-latency", "--size", "16", *DURABLE]}
 
 
-def start_perf(node: Node, prefix: str, *words: object) -> "subprocess.Popen[str]":
-    uri = f"amqp://guest:guest@{node.host.address}:{node.amqp_port}/%2F"
-    return subprocess.Popen(["setpriv", "--pdeathsig", "KILL", str(node.binary.with_name("tarrymqperf")), "--uri", uri,
-                             "--json-only", "--queue-prefix", prefix, *map(str, words)],
-                            env=ENVIRONMENT, stdout=subprocess.PIPE, text=True)
+@contextlib.contextmanager
+def temporary_cluster(network: Network) -> Iterator[Cluster]:
+    with cluster_folder() as top, Cluster(top, network) as cluster:
+        yield cluster
 
 
-def result_of(perf: "subprocess.Popen[str]") -> Any:
-    return json.loads(perf.communicate()[0].splitlines()[-1])
+def start_perf(node: Node, prefix: str, *words: object) -> Process:
+    perf = Process(node.path("perf.log"))
+    perf.spawn([PERF, "--uri", node.url, "--json-only", "--queue-prefix", prefix, *words], stdout=subprocess.PIPE)
+    return perf
+
+
+def result_of(perf: Process) -> Any:
+    lines = perf.process.communicate()[0].splitlines()
+    check(lines, f"tarrymqperf printed no result: {perf.log_end()}")
+    return json.loads(lines[-1])
 
 
 @contextlib.contextmanager
@@ -77,7 +86,7 @@ def lost_machine_with_the_leader_of_etcd(cluster: Cluster, leader: Node) -> Iter
 def hand_over(cluster: Cluster, leader: Node) -> Iterator[float]:
     with publisher(leader) as client:
         began = time.monotonic()
-        leader.request("POST", "cluster/hand-over", {})
+        leader.try_api("POST", "cluster/hand-over", {})
         client.wait_for_end_without_confirm()
     yield began
 
@@ -94,21 +103,21 @@ def time_outages(cluster: Cluster, outage: Outage, rounds: int, remark: str = ""
         try:
             with outage(cluster, leader) as began:
                 seconds.append(next_confirm(cluster.others(leader), cluster.check_alive, PATIENCE_S) - began)
-        except Skip as why:
+        except pytest.skip.Exception as why:
             print(f"{title}: {why}")
             return
     print(f"{title}: median {statistics.median(seconds):.2f} s, maximum {max(seconds):.2f} s of {rounds}", flush=True)
 
 
 def failover(network: Network, options: argparse.Namespace) -> None:
-    with temporary_cluster(options.broker, network) as cluster:
+    with temporary_cluster(network) as cluster:
         Messages().add(cluster.form(etcd_size=3)[0], 1000)
         for outage in killed_leader, hand_over, lost_machine, lost_machine_with_the_leader_of_etcd:
             time_outages(cluster, outage, options.rounds)
 
 
 def queues(network: Network, options: argparse.Namespace) -> None:
-    with temporary_cluster(options.broker, network) as cluster, publisher(cluster.form()[0]) as client:
+    with temporary_cluster(network) as cluster, publisher(cluster.form()[0]) as client:
         for first in range(0, options.queues, 1000):
             names = [f"queue{number}" for number in range(first, min(first + 1000, options.queues))]
             for name in names:
@@ -121,13 +130,12 @@ def queues(network: Network, options: argparse.Namespace) -> None:
 
 
 def join(network: Network, options: argparse.Namespace) -> None:
-    def load(name: str, seconds: float) -> "subprocess.Popen[str]":
+    def load(name: str, seconds: float) -> Process:
         return start_perf(leader, name, *SCENARIOS["T3"], "--rate", options.join_load, "--seconds", seconds)
 
-    with tempfile.TemporaryDirectory(dir=options.new_node_in) as own_disk, \
-            temporary_cluster(options.broker, network) as cluster:
+    with tempfile.TemporaryDirectory(dir=options.new_node_in) as own_disk, temporary_cluster(network) as cluster:
         leader, follower, new = cluster.prepare(cluster_copy_rate=options.copy_rate)
-        new.settings["data_dir"] = own_disk
+        new.data = own_disk
         cluster.start(leader)
         cluster.start(follower)
         backlog = Messages("backlog", 64 << 10)
@@ -138,14 +146,19 @@ def join(network: Network, options: argparse.Namespace) -> None:
         before = result_of(load("before", options.seconds))
         during: list[Any] = []
         perf, began = load("during", options.seconds), time.monotonic()
-        new.launch()
-        while not ((status := cluster.status([leader])) and new.name in in_sync(status)):
+
+        def has_joined() -> bool:
+            nonlocal perf
             cluster.check_alive()
-            check(time.monotonic() - began < PATIENCE_S, f"{new} did not join in {PATIENCE_S} s")
-            time.sleep(0.1)
-            if perf.poll() is not None:
+            if (status := cluster.status([leader])) and new.name in in_sync(status):
+                return True
+            if not perf.running():
                 during.append(result_of(perf))
                 perf = load("during", options.seconds)
+            return False
+
+        new.launch()
+        until(has_joined, f"{new} has not joined", PATIENCE_S, pause_s=0.1)
         seconds = time.monotonic() - began
         during.append(result_of(perf))
         print(f"a new follower took {options.gigabytes:g} GB in {seconds:.1f} s, "
@@ -173,7 +186,7 @@ def run_scenario(cluster: Cluster, name: str, seconds: float) -> list[float]:
 def speed(network: Network, options: argparse.Namespace) -> None:
     """The setups take turns, and each ratio compares runs of the same round, because machines are noisy."""
     with contextlib.ExitStack() as stack:
-        setups = {title: stack.enter_context(temporary_cluster(options.broker, network))
+        setups = {title: stack.enter_context(temporary_cluster(network))
                   for title in ("no cluster", "1 follower", "2 followers")}
         for followers, cluster in enumerate(setups.values()):
             if followers == 0:
@@ -199,7 +212,6 @@ PARTS = {part.__name__: part for part in (failover, queues, join, speed)}
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", default=list(PARTS))
-    parser.add_argument("--broker", required=True, help="tarrymqperf must be beside it")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3, help="the length of one run of tarrymqperf")
     parser.add_argument("--scenarios", default=",".join(SCENARIOS))

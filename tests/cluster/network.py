@@ -1,7 +1,7 @@
 """Gives each server of a test a network namespace of its own, with links that can be cut or delayed.
 
 The test runs in a new namespace too, which routes between the others. Nothing outside these namespaces is changed.
-Where the machine allows no namespaces, all servers share 127.0.0.1 and a fault of a link raises Skip.
+Where the machine allows no namespaces, all servers share 127.0.0.1 and a fault of a link skips the case.
 """
 import concurrent.futures
 import contextlib
@@ -11,37 +11,39 @@ import os
 import queue
 import struct
 import subprocess
-import sys
 import threading
 import time
-from typing import Iterable, Iterator, NamedTuple
+from pathlib import Path
+from typing import Iterable, Iterator
 
-from broker_cases import Skip, check
+from harness import check, skip
 
-OUTER_NAMESPACE = "CLUSTER_TEST_OUTER_NAMESPACE"
-CLONE_NEWNET = 0x40000000
+CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 
-
-class Host(NamedTuple):
-    address: str
-    enter: list[str]   # A command runs on this host if it follows these words.
+Host = str   # its address
+_isolated = False
 
 
 def is_isolated() -> bool:
-    here = os.readlink("/proc/self/ns/net")
-    return os.environ.get(OUTER_NAMESPACE, here) != here
+    return _isolated
 
 
 def isolate() -> None:
-    """Runs this script anew in namespaces of its own, if the machine allows that."""
-    if is_isolated():
-        return
+    """Moves this process into namespaces of its own for good, if the machine allows that. It must have one thread."""
+    global _isolated
+    for name in list(os.environ):   # The user's settings and proxies must not reach the test's programs.
+        if name.startswith(("TARRYMQ", "ETCD")) or name.lower().endswith("_proxy"):
+            del os.environ[name]
     trial = f"ip link add name trial0 type veth peer name trial1 && ip rule add blackhole && echo 1 >{FORWARDING}"
-    if subprocess.run(["unshare", "-rn", "sh", "-c", trial], capture_output=True).returncode == 0:
-        os.environ[OUTER_NAMESPACE] = os.readlink("/proc/self/ns/net")
-        os.execvp("unshare", ["unshare", "-rn", sys.executable, *sys.argv])
+    if subprocess.run(["unshare", "-rn", "sh", "-c", trial], capture_output=True).returncode != 0:
+        return
+    as_root = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
+    check(ctypes.CDLL(None).unshare(CLONE_NEWUSER | CLONE_NEWNET) == 0, "cannot make a user namespace")
+    for name, text in as_root.items():
+        Path("/proc/self", name).write_text(text)
+    _isolated = True
 
 
 def run_ip(commands: Iterable[str], enter: Iterable[str] = ()) -> None:
@@ -67,7 +69,7 @@ class DelayLine:
             self.device = os.open("/dev/net/tun", os.O_RDWR)
             fcntl.ioctl(self.device, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN | IFF_NO_PI))
         except OSError as error:
-            raise Skip(f"a delayed link needs /dev/net/tun: {error}")
+            skip(f"a delayed link needs /dev/net/tun: {error}")
         self.seconds = seconds
         self.packets: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
         for work in self.take, self.give_back:
@@ -87,7 +89,8 @@ class DelayLine:
 
 class Network:
     def __init__(self) -> None:
-        self.devices: dict[str, str] = {}   # the router's device for each address
+        self.devices: dict[Host, str] = {}        # the router's device for each host
+        self.enter: dict[Host, list[str]] = {}    # A command runs on a host if it follows these words.
         self.delay_lines = 0
         if not is_isolated():
             return
@@ -100,19 +103,20 @@ class Network:
     @staticmethod
     def require() -> None:
         if not is_isolated():
-            raise Skip("this machine does not allow network namespaces (unshare -rn)")
+            skip("this machine does not allow network namespaces (unshare -rn)")
 
     def add_host(self) -> Host:
         if not is_isolated():
-            return Host("127.0.0.1", [])
+            return "127.0.0.1"
         number, namespace = len(self.devices) + 1, new_namespace()
         device, subnet = f"host{number}", f"10.77.{number}"
-        host = Host(subnet + ".2", ["nsenter", "--net=" + namespace])
+        host = subnet + ".2"
+        self.enter[host] = ["nsenter", "--net=" + namespace]
         run_ip([f"link add name {device} type veth peer name eth0 netns {namespace}",
                 f"address add {subnet}.1/24 dev {device}", f"link set {device} up"])
-        run_ip(["link set lo up", f"address add {host.address}/24 dev eth0", "link set eth0 up",
-                f"route add default via {subnet}.1"], host.enter)
-        self.devices[host.address] = device
+        run_ip(["link set lo up", f"address add {host}/24 dev eth0", "link set eth0 up",
+                f"route add default via {subnet}.1"], self.enter[host])
+        self.devices[host] = device
         return host
 
     @contextlib.contextmanager
@@ -127,8 +131,7 @@ class Network:
     def between(self, host: Host, others: Iterable[Host], action: str) -> contextlib.AbstractContextManager[None]:
         self.require()
         pairs = [pair for other in others for pair in ((host, other), (other, host))]
-        return self.rules([f"iif {self.devices[source.address]} to {target.address} {action}"
-                           for source, target in pairs])
+        return self.rules([f"iif {self.devices[source]} to {target} {action}" for source, target in pairs])
 
     def black_hole(self, host: Host, others: Iterable[Host]) -> contextlib.AbstractContextManager[None]:
         """Drops the packets between a host and the others, and tells nobody."""
@@ -140,7 +143,7 @@ class Network:
 
     def unplug(self, host: Host) -> contextlib.AbstractContextManager[None]:
         """Nothing reaches the host, not even the test's clients, and it reaches no other host."""
-        return self.rules([f"from {host.address} blackhole", f"to {host.address} blackhole"])
+        return self.rules([f"from {host} blackhole", f"to {host} blackhole"])
 
     def delay(self, host: Host, others: Iterable[Host], seconds: float) -> contextlib.AbstractContextManager[None]:
         """Delays each packet between a host and the others, in both directions."""

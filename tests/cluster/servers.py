@@ -1,109 +1,79 @@
 """The processes of a test cluster: members of etcd and nodes of the broker."""
 import base64
 import glob
-import http.client
 import json
-import os
 import random
 import shutil
 import signal
-import subprocess
-import time
 import uuid
+from http.client import HTTPException
 from pathlib import Path
-from typing import Any, Callable, Optional, TypeVar
+from typing import Any, Optional
 
-from broker_cases import TESTS, Skip, check
-from network import Host, Network, is_isolated
-from ports import free_port, free_ports
+from harness import Broker, Fail, Http, Process, check, free_port, free_ports, need, skip, until
+from harness.shims import faulty_disk, preload
+from network import Network, is_isolated
 from power_cut import UnsyncedWrites
 
-DEADLINE_S = 90
-GUEST = "Basic Z3Vlc3Q6Z3Vlc3Q="
+DEADLINE_S = 90   # A cluster may need several elections, and each setback doubles its patience.
 NO_ANSWER = 0
-# The user's settings and proxies must not reach the test's programs.
-ENVIRONMENT = {name: value for name, value in os.environ.items()
-               if not name.startswith(("TARRYMQ", "ETCD")) and not name.lower().endswith("_proxy")}
-
-T = TypeVar("T")
 
 
-def wait_for(condition: Callable[[], Optional[T]], what: str, seconds: float = DEADLINE_S) -> T:
-    """Returns the condition's first true result."""
-    began = time.monotonic()
-    while not (result := condition()):
-        waited = time.monotonic() - began
-        check(waited < seconds, f"waited {seconds} s in vain until {what}")
-        time.sleep(min(0.25, 0.02 + waited / 20))
-    return result
-
-
-def send(address: str, port: int, method: str, path: str, body: object = None, authorization: str = "",
-         timeout: float = DEADLINE_S) -> tuple[int, Any]:
-    """Returns the status and the body, decoded if it is JSON, or NO_ANSWER and the error."""
-    connection = http.client.HTTPConnection(address, port, timeout=timeout)
-    headers = {"Content-Type": "application/json", **({"Authorization": authorization} if authorization else {})}
+def try_request(http: Http, *request: Any) -> tuple[int, Any]:
+    """Returns the status and the body, or NO_ANSWER and the error."""
     try:
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        reply = connection.getresponse()
-        text = reply.read().decode()
-        return reply.status, json.loads(text) if text and "json" in reply.getheader("Content-Type", "") else text
-    except (OSError, http.client.HTTPException) as error:
+        response = http.request(*request)
+        return response.status, response.body
+    except (OSError, HTTPException) as error:
         return NO_ANSWER, repr(error)
-    finally:
-        connection.close()
 
 
-class Server:
-    """Start it only from the main thread, because it is killed when the thread that started it ends."""
+class Server(Process):
+    """A process on a host of its own, which must not end by itself."""
 
-    def __init__(self, name: str, top: Path, host: Host) -> None:
-        self.name, self.host, self.dir = name, host, top / name
-        self.data, self.log_path = self.dir / "data", self.dir / "log"
-        self.dir.mkdir()
-        self.log_path.touch()
-        self.process: Optional[subprocess.Popen[bytes]] = None   # None unless the server is meant to run
-        self.paused = False
+    dir: str
+    data: str
+    is_up = False   # whether it is meant to run
+    paused = False
+
+    def settle(self, network: Network) -> None:
+        Path(self.dir).mkdir()
+        self.name, self.host = Path(self.dir).name, network.add_host()
+        self.wrapper = network.enter.get(self.host, [])
 
     def __repr__(self) -> str:
         return self.name
 
-    @property
-    def pid(self) -> int:
-        assert self.process, f"{self} is not running"
-        return self.process.pid
+    def path(self, name: str) -> Path:
+        return Path(self.dir, name)
 
-    def spawn(self, command: list[str]) -> None:
-        check(not self.process, f"{self} is running already")
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen([*self.host.enter, "setpriv", "--pdeathsig", "KILL", *command],
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=ENVIRONMENT)
-
-    def log(self, start: int = 0) -> str:
-        with open(self.log_path, "rb") as file:
-            file.seek(start)
-            return file.read().decode(errors="replace")
+    def spawn(self, command: Any, **popen: Any) -> None:
+        self.check_alive()
+        super().spawn(command, **popen)
+        self.is_up = True
 
     def check_alive(self) -> None:
-        if self.process and self.process.poll() is not None:
-            raise AssertionError(f"{self} ended by itself with status {self.process.returncode}: {self.log()[-600:]}")
+        if self.is_up and not self.running():
+            raise Fail(f"{self} ended by itself with status {self.process.returncode}: {self.log()[-600:]}")
 
-    def wait_for_exit(self) -> int:
-        assert self.process
-        status = self.process.wait(DEADLINE_S)
-        self.process, self.paused = None, False
+    def wait(self, seconds: float = DEADLINE_S) -> int:
+        status = super().wait(seconds)
+        self.is_up = self.paused = False
         return status
 
-    def kill(self) -> None:
+    def kill(self) -> str:
+        check(self.is_up, f"{self} is not running")
         self.check_alive()
-        os.kill(self.pid, signal.SIGKILL)
-        self.wait_for_exit()
+        ended = super().kill()
+        self.is_up = self.paused = False
+        return ended
 
-    def stop(self) -> None:
+    def stop(self, seconds: float = DEADLINE_S) -> int:
+        check(self.is_up, f"{self} is not running")
         self.check_alive()
-        os.kill(self.pid, signal.SIGTERM)
-        status = self.wait_for_exit()
+        status = super().stop(seconds)
         check(status == 0, f"{self} stopped with status {status}")
+        return status
 
     def pause(self) -> None:
         def has_stopped(thread: Path) -> bool:
@@ -112,37 +82,36 @@ class Server:
             except (FileNotFoundError, ProcessLookupError):   # It has ended since it was listed.
                 return True
 
-        os.kill(self.pid, signal.SIGSTOP)
+        self.signal(signal.SIGSTOP)
         self.paused = True
-        wait_for(lambda: all(map(has_stopped, Path(f"/proc/{self.pid}/task").iterdir())), f"{self} is paused")
+        threads = Path(f"/proc/{self.pid}/task")
+        until(lambda: all(map(has_stopped, threads.iterdir())), f"{self} is not paused", DEADLINE_S)
 
     def resume(self) -> None:
-        os.kill(self.pid, signal.SIGCONT)
+        self.signal(signal.SIGCONT)
         self.paused = False
 
     def empty_disk(self) -> None:
         shutil.rmtree(self.data)
 
-    def cpu_seconds(self) -> float:
-        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(") ")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
 
 class EtcdMember(Server):
-    def __init__(self, name: str, top: Path, host: Host) -> None:
-        super().__init__(name, top, host)
+    def __init__(self, directory: Path, network: Network) -> None:
+        super().__init__(directory / "etcd.log")
+        self.dir, self.data = str(directory), str(directory / "data")
+        self.settle(network)
         self.port = free_port()
-        self.url, self.peer_url = f"http://{host.address}:{self.port}", f"http://{host.address}:{free_port()}"
+        self.url, self.peer_url = f"http://{self.host}:{self.port}", f"http://{self.host}:{free_port()}"
         self.peers = ""
 
     def start(self) -> None:
-        self.spawn(["etcd", "--name", self.name, "--data-dir", str(self.data), "--initial-cluster", self.peers,
+        self.spawn(["etcd", "--name", self.name, "--data-dir", self.data, "--initial-cluster", self.peers,
                     "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
                     "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url])
 
     def call(self, path: str, body: object) -> Any:
         """Returns the answer, or None after an error."""
-        status, answer = send(self.host.address, self.port, "POST", "/v3/" + path, body, timeout=10)
+        status, answer = try_request(Http(self.port, None, self.host, timeout=10), "POST", "/v3/" + path, body)
         return answer if status == 200 else None
 
     def leads(self) -> bool:
@@ -152,9 +121,8 @@ class EtcdMember(Server):
 
 class Etcd:
     def __init__(self, top: Path, network: Network, size: int) -> None:
-        if not shutil.which("etcd"):
-            raise Skip("etcd is not installed (package etcd-server)")
-        self.members = [EtcdMember(f"etcd{number + 1}", top, network.add_host()) for number in range(size)]
+        need("etcd")
+        self.members = [EtcdMember(top / f"etcd{number + 1}", network) for number in range(size)]
         for member in self.members:
             member.peers = ",".join(f"{each.name}={each.peer_url}" for each in self.members)
         self.hosts = [member.host for member in self.members]
@@ -163,136 +131,122 @@ class Etcd:
     def start(self) -> None:
         """Starts the members that are not running, and returns when etcd answers."""
         for member in self.members:
-            if not member.process:
+            if not member.is_up:
                 member.start()
-        wait_for(lambda: self.read("state") is not None, "etcd answers")
+        until(lambda: self.read("state") is not None, "etcd does not answer", DEADLINE_S)
 
     def kill(self) -> None:
         for member in self.members:
-            if member.process:
+            if member.is_up:
                 member.kill()
 
     def leader(self) -> EtcdMember:
-        return wait_for(lambda: [member for member in self.members if member.leads()], "etcd has a leader")[0]
+        return until(lambda: [each for each in self.members if each.leads()], "etcd has no leader", DEADLINE_S)[0]
 
     def read(self, key: str) -> Any:
         """Returns the value of one of the cluster's keys, {} if it does not exist, and None without an answer."""
         for member in self.members:
             member.check_alive()
             request = {"key": base64.b64encode(f"/tarrymq/tarrymq/{key}".encode()).decode()}
-            if member.process and not member.paused and (answer := member.call("kv/range", request)):
+            if member.is_up and not member.paused and (answer := member.call("kv/range", request)):
                 return json.loads(base64.b64decode(answer["kvs"][0]["value"])) if "kvs" in answer else {}
         return None
 
 
-class Node(Server):
-    def __init__(self, name: str, top: Path, host: Host, binary: Path) -> None:
-        super().__init__(name, top, host)
-        self.binary = binary
-        self.amqp_port, self.http_port, self.metrics_port, self.cluster_port = free_ports(4)
+class Node(Server, Broker):
+    def __init__(self, directory: Path, network: Network) -> None:
+        super().__init__(directory)
+        self.settle(network)
+        self.metrics_port, self.cluster_port = free_ports(2)
         self.settings: dict[str, object] = {
-            "data_dir": self.data, "bind": host.address, "amqp_port": self.amqp_port, "http_port": self.http_port,
-            "metrics_port": self.metrics_port, "default_user_loopback_only": "false"}
+            "bind": self.host, "metrics_port": self.metrics_port, "default_user_loopback_only": "false"}
         self.cluster_settings: dict[str, object] = {}
-        self.libraries: list[str] = []
-        self.variables: dict[str, object] = {}
+        self.variables: dict[str, object] = {}   # Unlike `environment`, they do not reach nsenter and mount.
         self.unsynced: Optional[UnsyncedWrites] = None
         self.log_start = 0   # where the lines of the present run begin
 
-    def command(self, *flags: str, alone: bool = False) -> list[str]:
-        settings = self.settings if alone else self.settings | self.cluster_settings
-        command = [str(self.binary), *(f"--{name.replace('_', '-')}={value}" for name, value in settings.items())]
-        variables = self.variables | {"LD_PRELOAD": ":".join(self.libraries)}
-        command = ["env", *(f"{name}={value}" for name, value in variables.items()), *command, *flags]
-        if (self.dir / "boot_id").exists():
-            script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-            return ["unshare", "--mount", "sh", "-c", script, str(self.dir / "boot_id"), *command]
-        return command
+    def log_bytes(self) -> int:
+        return Path(self.log_path).stat().st_size if self.process else 0
 
     def launch(self, *flags: str, alone: bool = False) -> None:
         """Starts the process and returns at once. With `alone`, it gets no cluster settings."""
         if self.unsynced:
             self.unsynced.shorten()
-        self.log_start = self.log_path.stat().st_size
-        self.spawn(self.command(*flags, alone=alone))
+        settings = self.settings if alone else self.settings | self.cluster_settings
+        self.flags = [*(f"--{name.replace('_', '-')}={value}" for name, value in settings.items()), *flags]
+        command = ["env", *(f"{name}={value}" for name, value in self.variables.items()), *self.command()]
+        if self.path("boot_id").exists():
+            script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+            command = ["unshare", "--mount", "sh", "-c", script, self.path("boot_id"), *command]
+        self.log_start = self.log_bytes()
+        self.spawn(command)
 
-    def wait_until_ready(self) -> None:
+    def wait_until_ready(self, seconds: float = DEADLINE_S) -> None:
         def is_ready() -> bool:
             self.check_alive()
             return " ready: " in self.log(self.log_start)
 
-        wait_for(is_ready, f"{self} has opened its ports")
+        until(is_ready, f"{self} has not opened its ports", seconds)
 
-    def start(self, alone: bool = False) -> None:
-        self.launch(alone=alone)
-        self.wait_until_ready()
+    def start(self, seconds: float = DEADLINE_S, **options: Any) -> "Node":
+        """The options are those of launch()."""
+        self.launch(**options)
+        self.wait_until_ready(seconds)
+        return self
 
     def run_to_end(self, *flags: str, alone: bool = False) -> tuple[int, str]:
         """Returns the exit status and the output of a run that ends by itself."""
         self.launch(*flags, alone=alone)
-        return self.wait_for_exit(), self.log(self.log_start)
+        return self.wait(), self.log(self.log_start)
 
-    def request(self, method: str, path: str, body: object = None, authorization: str = GUEST,
+    def try_api(self, method: str, path: str, body: object = None, bearer: str = "",
                 timeout: float = DEADLINE_S) -> tuple[int, Any]:
-        return send(self.host.address, self.http_port, method, "/api/" + path, body, authorization, timeout)
+        headers = {"Authorization": "Bearer " + bearer} if bearer else None
+        return try_request(Http(self.http, host=self.host, timeout=timeout), method, "/api/" + path, body, headers)
 
     def get(self, path: str) -> Any:
         """Repeats the request until it succeeds."""
         def attempt() -> Optional[list[Any]]:
-            status, answer = self.request("GET", path)
+            status, answer = self.try_api("GET", path)
             return [answer] if status == 200 else None
 
-        return wait_for(attempt, f"{self} answers GET /api/{path}")[0]
+        return until(attempt, f"{self} does not answer GET /api/{path}", DEADLINE_S)[0]
 
     def metrics(self) -> dict[str, float]:
         """Returns the node's own cluster metrics without their prefix, or nothing if it does not answer."""
         prefix = "tarrymq_cluster_"
-        status, text = send(self.host.address, self.metrics_port, "GET", "/metrics", timeout=10)
+        status, text = try_request(Http(self.metrics_port, None, self.host, timeout=10), "GET", "/metrics")
         lines = (line.rpartition(" ") for line in text.splitlines() if status == 200 and line.startswith(prefix))
         return {name.removeprefix(prefix): float(value) for name, _, value in lines}
 
     def has_role(self, role: str) -> bool:
         return self.metrics().get(f'role{{role="{role}"}}') == 1
 
-    # The methods whose names begin with "allow" take effect at the next start.
-
-    def preload(self, source: str) -> None:
-        library = self.dir.parent / (Path(source).stem + ".so")
-        if not library.exists():
-            subprocess.run(["cc", "-shared", "-fPIC", "-w", "-o", library, Path(TESTS, source), "-ldl"], check=True)
-        self.libraries.append(str(library))
+    # The methods whose names begin with "allow" take effect at the next start. A node may use one of them.
 
     def allow_disk_faults(self) -> None:
-        self.preload("fault/disk_shim.c")
-        (self.dir / "word").write_text("0")
-        self.variables.update(DISK_SHIM_WORD=self.dir / "word", DISK_SHIM_DIR=self.data)
+        self.variables.update(faulty_disk(self, "0"))
 
     def allow_power_cuts(self) -> None:
-        self.preload("cluster/power_shim.c")
-        self.unsynced = UnsyncedWrites(self.dir / "unsynced")
+        self.variables.update(preload(self, "cluster/power_shim.c"))
+        self.unsynced = UnsyncedWrites(self.path("unsynced"))
         self.variables.update(POWER_SHIM_NOTES=self.unsynced.notes, POWER_SHIM_DIR=self.data)
 
     def allow_clock_steps(self) -> None:
         found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not found:
-            raise Skip("libfaketime is not installed (package faketime)")
-        self.libraries.append(found[0])
+            skip("libfaketime is not installed (package faketime)")
         self.set_clock(0)
-        self.variables.update(FAKETIME_TIMESTAMP_FILE=self.dir / "clock", FAKETIME_NO_CACHE=1,
+        self.variables.update(LD_PRELOAD=found[0], FAKETIME_TIMESTAMP_FILE=self.path("clock"), FAKETIME_NO_CACHE=1,
                               FAKETIME_DONT_FAKE_MONOTONIC=1, FAKETIME_DISABLE_SHM=1)
 
-    def set_disk_fault(self, word: str) -> None:
-        """tests/fault/disk_shim.c lists the words."""
-        with open(self.dir / "word", "r+") as file:
-            file.write(word)
-
     def set_clock(self, offset_s: int) -> None:
-        (self.dir / "clock.new").write_text(f"{offset_s:+d}\n")
-        (self.dir / "clock.new").replace(self.dir / "clock")
+        self.path("clock.new").write_text(f"{offset_s:+d}\n")
+        self.path("clock.new").replace(self.path("clock"))
 
     def reboot(self, chance: random.Random) -> int:
         """Makes a killed node's machine look as after a power cut. Returns the number of writes that were lost."""
-        assert self.unsynced and not self.process
+        assert self.unsynced and not self.is_up
         if is_isolated():
-            (self.dir / "boot_id").write_text(f"{uuid.uuid4()}\n")
+            self.path("boot_id").write_text(f"{uuid.uuid4()}\n")
         return self.unsynced.lose(chance)

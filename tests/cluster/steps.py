@@ -3,9 +3,9 @@ import contextlib
 import random
 from typing import Iterator
 
-from broker_cases import check
 from clients import Client, Messages
-from harness import Cluster
+from cluster_rig import Cluster
+from harness import check
 from ledger_audit import final_audit
 from ledger_load import Load
 from servers import Node
