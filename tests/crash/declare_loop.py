@@ -1,7 +1,8 @@
-#!/usr/bin/python3
 """Kills the daemon with SIGKILL while clients declare, bind and delete queues without waiting for the answers.
 
-    tests/crash/declare_loop.py --broker build/release/tarrymq --kills 10 [--seed N] [--seconds-between 0.5]
+    tools/test tests/crash/declare_loop.py
+
+The environment may set TARRY_TEST_KILLS, TARRY_TEST_SEED and TARRY_TEST_SECONDS_BETWEEN.
 
 Each of two clients keeps up to 300 methods in flight on two channels of one connection; a third publishes persistent
 messages with confirms into queues whose declaration it may not have heard of being answered. It must hold that after each start
@@ -10,19 +11,19 @@ messages with confirms into queues whose declaration it may not have heard of be
   - a queue whose deletion was answered is gone, unless its declaration was sent again;
   - a confirmed message is in its queue;
   - answers came in the order of the methods, and the daemon calls nothing damaged.
-Prints a line a round and a last line `PASS ...` or `FAIL ...`; the exit status follows.
+A failure keeps the data directory.
 """
-import argparse
 import collections
-import os
 import random
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from process import Broker  # noqa: E402
-from wire import Closed, Confirm, Gone, Method, Unconfirmed, Wire, short, table  # noqa: E402
+import pytest
+
+from harness import Broker, check, parameter
+from harness.wire import Closed, Confirm, Gone, Method, Unconfirmed, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 EXCHANGE = "made"
 IN_FLIGHT = 300
@@ -151,13 +152,13 @@ def check_queue(w, ledger, name, entry, rng):
 def round_of(broker, rng, number, seconds):
     ledger, stop = Ledger(), threading.Event()
     broker.start()
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     w.call(1, 40, 10, b"\0\0" + short(EXCHANGE) + short("direct") + b"\2" + table(None), (40, 11))
     w.close()
-    threads = [threading.Thread(target=declarer, args=(broker.port, ledger, random.Random(rng.random()), "r%d-%s" % (number, c), stop))
+    threads = [threading.Thread(target=declarer, args=(broker.amqp, ledger, random.Random(rng.random()), "r%d-%s" % (number, c), stop))
                for c in "ab"]
-    threads.append(threading.Thread(target=publisher, args=(broker.port, ledger, random.Random(rng.random()), stop)))
+    threads.append(threading.Thread(target=publisher, args=(broker.amqp, ledger, random.Random(rng.random()), stop)))
     for thread in threads:
         thread.start()
     time.sleep(seconds * (0.5 + rng.random()))
@@ -166,7 +167,7 @@ def round_of(broker, rng, number, seconds):
     for thread in threads:
         thread.join()
     broker.start()
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     w.confirm(1)
     for name, entry in ledger.queues.items():
@@ -181,26 +182,16 @@ def round_of(broker, rng, number, seconds):
     return ledger.faults
 
 
-def main():
-    p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    p.add_argument("--broker", required=True)
-    p.add_argument("--kills", type=int, default=10)
-    p.add_argument("--seed", type=int, default=random.randrange(1 << 30))
-    p.add_argument("--seconds-between", type=float, default=0.5)
-    o = p.parse_args()
-    rng = random.Random(o.seed)
-    for number in range(o.kills):
-        broker = Broker(o.broker)  # each round with data of its own: they are many queues
-        faults = round_of(broker, rng, number, o.seconds_between)
-        for fault in faults[:20]:
-            print("  " + fault)
-        if faults:
-            print("FAIL declare_loop seed %d: %d faults; data kept in %s" % (o.seed, len(faults), broker.dir))
-            return 1
-        broker.end()
-    print("PASS declare_loop: %d kills, nothing lost that was answered" % o.kills)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def test_declare_loop():
+    seed = parameter("seed", random.randrange(1 << 30))
+    print("seed %d" % seed)
+    rng = random.Random(seed)
+    for number in range(parameter("kills", 5)):
+        broker = Broker()  # each round with data of its own: they are many queues
+        broker.owns_dir = False
+        try:
+            faults = round_of(broker, rng, number, parameter("seconds_between", 0.5))
+            check(not faults, "%d faults; the data is kept in %s:\n%s" % (len(faults), broker.dir, "\n".join(faults[:20])))
+            broker.owns_dir = True
+        finally:
+            broker.end()

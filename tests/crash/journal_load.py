@@ -11,9 +11,9 @@ import shutil
 import threading
 from typing import Any, Callable
 
-from process import Broker
-from stored_files import APPLIED_KIND, COPY_FLAG, JOURNAL, journal_records
-from wire import Closed, Confirm, Delivery, Gone, Wire
+from harness import Broker
+from harness.stored_files import APPLIED_KIND, COPY_FLAG, JOURNAL, journal_records
+from harness.wire import Closed, Confirm, Delivery, Gone, Wire
 
 BUSY = [f"busy-{n}" for n in range(30)]
 IDLE = [f"idle-{n}" for n in range(20)]
@@ -148,14 +148,14 @@ class Cleaning:
     TRACES = ("retired", "copied forward", "written back")
 
     def __init__(self, broker: Broker) -> None:
-        self.broker, self.usual_args = broker, broker.args
+        self.broker, self.usual_flags = broker, broker.flags
         self.runs: collections.Counter[str] = collections.Counter()
         self.oldest, self.newest = "", ""
 
     def prepare_start(self, run: int) -> None:
         """Some runs find the disk nearly full, so that the journal is cleaned from 2 MiB on instead of 40 MiB."""
         margin = max(shutil.disk_usage(self.broker.dir).free - (150 << 20), 0)
-        self.broker.args = self.usual_args + (["--disk-free-min-bytes", str(margin)] if 3 <= run % 25 <= 9 else [])
+        self.broker.flags = self.usual_flags + (["--disk-free-min-bytes", str(margin)] if 3 <= run % 25 <= 9 else [])
 
     def look_after_kill(self) -> None:
         files = JOURNAL.files(self.broker)

@@ -1,7 +1,9 @@
-#!/usr/bin/env python3
 """Kills the daemon with SIGKILL at random moments under load and keeps a ledger.
 
-    tests/crash/kill_loop.py --broker build/release/tarrymq --kills 50 [--seed N] [--seconds-between 0.6]
+    tools/test tests/crash/kill_loop.py [-k NAME]
+
+The environment may set TARRY_TEST_KILLS, TARRY_TEST_SEED, TARRY_TEST_SECONDS_BETWEEN (at most; the moment is drawn) and
+TARRY_TEST_BROKER_ARGS (more arguments for the daemon).
 
 Load: confirmed persistent publishes into a queue with retries and a limit, into one with priorities besides (what runs out
 goes to `dead`, on another shard), through a fanout exchange into two plain queues, into one whose messages expire to
@@ -17,24 +19,21 @@ backlog of small writes. After the last kill everything is drained. It must hold
   - what a committed transaction has taken does not come back;
   - the daemon calls nothing damaged;
   - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
-    machine is too slow for that within --kills, the loop goes on until it has happened.
-Prints one line a round and a last line `PASS ...` or `FAIL ...`; the exit status follows.
+    machine is too slow for that within the given kills, the loop goes on until it has happened.
+A failure keeps the data directory.
 """
-import argparse
 import collections
-import json
-import os
 import random
-import shutil
-import sys
 import threading
 import time
-import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-import journal_load  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Closed, Confirm, Delivery, Gone, Wire  # noqa: E402
+import pytest
+
+import journal_load
+from harness import check, parameter, until
+from harness.wire import Closed, Confirm, Delivery, Gone, Wire
+
+pytestmark = pytest.mark.faults
 
 WORK, PRIO, DEAD, LEFT, RIGHT = "work", "prio", "dead", "left", "right"
 TTL, EXPIRED, STAGE1, STAGE2 = "ttl", "expired", "stage1", "stage2"
@@ -208,17 +207,13 @@ def mover(port, ledger, stop):
 
 def left(broker):
     """How many messages are anywhere in the broker, waiting or on its way."""
-    request = urllib.request.Request(
-        "http://127.0.0.1:%d/api/queues?columns=messages,messages_delayed,messages_dead_lettering" % broker.http,
-        headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        return sum(sum(queue.values()) for queue in json.load(answer))
+    return sum(sum(queue.values()) for queue in broker.api("queues?columns=messages,messages_delayed,messages_dead_lettering"))
 
 
 def drain(broker, ledger, journal=None):
     """Everything that is left, by queue; waits until retries, expiries and dead letters are through, too."""
     seen = collections.defaultdict(list)
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     w.qos(1, 0)
     for q in (WORK, PRIO, DEAD, LEFT, RIGHT, TTL, EXPIRED, STAGE1, STAGE2):
@@ -227,10 +222,10 @@ def drain(broker, ledger, journal=None):
         journal.begin_run()
         w.consume_each(1, journal_load.QUEUES)
     quiet = time.monotonic() + 1.5
-    end = time.monotonic() + 120
-    events = w.take_early()
-    while time.monotonic() < quiet or (left(broker) > 0 and time.monotonic() < end):
-        for e in events:
+
+    def drained():
+        nonlocal quiet
+        for e in w.take_early() + w.poll(0.1):
             if isinstance(e, Delivery):
                 n = journal.check_delivery(e) if e.consumer in journal_load.QUEUES else number(e.body)
                 seen[e.consumer].append(n)
@@ -240,12 +235,14 @@ def drain(broker, ledger, journal=None):
                 w.ack(1, e.tag, flush=False)
                 quiet = time.monotonic() + 1.5
         w.flush()
-        events = w.poll(0.1)
+        return time.monotonic() >= quiet and left(broker) == 0
+
+    until(drained, "the queues do not become empty", 120, pause_s=0)
     w.close()
     return seen
 
 
-def check(ledger, seen):
+def check_drained(ledger, seen):
     for q, numbers in seen.items():
         if q == STAGE2:
             continue   # a transaction of which nobody heard may have published, and is done again
@@ -282,7 +279,7 @@ def kill_it(broker, ledger):
 
 
 def declare_all(broker):
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     w.declare(1, DEAD)
     w.declare(1, WORK, ARGS)
@@ -299,72 +296,67 @@ def declare_all(broker):
 
 def start_clients(broker, ledger, stop):
     # `dead` has no consumer: its messages pile up for the final count.
-    jobs = [(publisher, (broker.port, ledger, stop))] * 2
-    jobs += [(consumer, (broker.port, ledger, q, stop)) for q in (WORK, WORK, PRIO, LEFT, RIGHT)]
-    jobs += [(mover, (broker.port, ledger, stop))] * 2
+    jobs = [(publisher, (broker.amqp, ledger, stop))] * 2
+    jobs += [(consumer, (broker.amqp, ledger, q, stop)) for q in (WORK, WORK, PRIO, LEFT, RIGHT)]
+    jobs += [(mover, (broker.amqp, ledger, stop))] * 2
     threads = [threading.Thread(target=f, args=args, daemon=True) for f, args in jobs]
     for t in threads:
         t.start()
     return threads
 
 
-def main():
-    a = argparse.ArgumentParser()
-    a.add_argument("--broker", required=True)
-    a.add_argument("--kills", type=int, default=50)
-    a.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(3), "big"))
-    a.add_argument("--seconds-between", type=float, default=0.7, help="at most; the moment is drawn")
-    a.add_argument("--broker-args", default="", help="more arguments for the daemon")
-    o = a.parse_args()
-    rnd = random.Random(o.seed)
-    ledger, broker = Ledger(), Broker(o.broker, o.broker_args.split())
-    journal, cleaning = journal_load.JournalLoad(ledger.fault, o.seed), journal_load.Cleaning(broker)
-    print("seed %d" % o.seed, flush=True)
-    try:
-        broker.start()
-        declare_all(broker)
-        journal.declare(broker.port)
-        kill = 0
-        while kill < o.kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
-            kill += 1
-            stop = threading.Event()
-            journal.begin_run()
-            threads = [journal.start(broker.port, stop)] + start_clients(broker, ledger, stop)
-            time.sleep(rnd.uniform(0.05, o.seconds_between))
-            kill_it(broker, ledger)
-            stop.set()
-            for t in threads:
-                t.join(20)
-            whole(broker, ledger)
-            ledger.settled.clear()
-            cleaning.look_after_kill()
-            cleaning.prepare_start(kill + 1)
-            began = time.monotonic()
-            broker.start()
-            print("kill %d: %d published, %d confirmed, %d deliveries, up again in %.0f ms, %d faults"
-                  % (kill, ledger.next, len(ledger.confirmed), ledger.deliveries, (time.monotonic() - began) * 1000,
-                     len(ledger.faults)), flush=True)
-            if ledger.faults:
-                break
-        check(ledger, drain(broker, ledger, journal))
-        journal.check_drained()
-        if cleaning.missing():
-            ledger.fault("the kills did not meet the journal's cleaning: " + cleaning.summary())
+def kill_loop(broker, kills, *flags):
+    kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
+    broker.flags = [*flags, *parameter("broker_args", "").split()]
+    rnd, ledger = random.Random(seed), Ledger()
+    journal, cleaning = journal_load.JournalLoad(ledger.fault, seed), journal_load.Cleaning(broker)
+    print("seed %d; a failure keeps the data in %s" % (seed, broker.dir))
+    broker.owns_dir = False
+    broker.start()
+    declare_all(broker)
+    journal.declare(broker.amqp)
+    kill = 0
+    while kill < kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
+        kill += 1
+        stop = threading.Event()
+        journal.begin_run()
+        threads = [journal.start(broker.amqp, stop)] + start_clients(broker, ledger, stop)
+        time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
+        stop.set()
+        for t in threads:
+            t.join(20)
         whole(broker, ledger)
-    finally:
-        if broker.p and broker.p.poll() is None:
-            broker.kill()
-    for f in ledger.faults[:20]:
-        print("fault: " + f)
-    if ledger.faults:
-        print("FAIL kill_loop seed %d: %d faults; data kept in %s" % (o.seed, len(ledger.faults), broker.dir))
-        return 1
-    shutil.rmtree(broker.dir, ignore_errors=True)
-    print("PASS kill_loop: %d kills, %d confirmed, %d deliveries, 0 lost, 0 doubled; journal: %s"
+        ledger.settled.clear()
+        cleaning.look_after_kill()
+        cleaning.prepare_start(kill + 1)
+        began = time.monotonic()
+        broker.start()
+        print("kill %d: %d published, %d confirmed, %d deliveries, up again in %.0f ms, %d faults"
+              % (kill, ledger.next, len(ledger.confirmed), ledger.deliveries, (time.monotonic() - began) * 1000,
+                 len(ledger.faults)), flush=True)
+        if ledger.faults:
+            break
+    check_drained(ledger, drain(broker, ledger, journal))
+    journal.check_drained()
+    if cleaning.missing():
+        ledger.fault("the kills did not meet the journal's cleaning: " + cleaning.summary())
+    kill_it(broker, ledger)
+    whole(broker, ledger)
+    check(not ledger.faults, "%d faults:\n%s" % (len(ledger.faults), "\n".join(ledger.faults[:20])))
+    broker.owns_dir = True
+    print("%d kills, %d confirmed, %d deliveries, 0 lost, 0 doubled; journal: %s"
           % (kill, len(ledger.confirmed) + journal.confirmed, ledger.deliveries, cleaning.summary()))
-    return 0
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_many_kills(broker):
+    kill_loop(broker, 50)
+
+
+def test_with_body_files(broker):
+    kill_loop(broker, 15, "--large-message-bytes=270")
+
+
+@pytest.mark.core
+def test_a_few_kills(broker):
+    kill_loop(broker, 5)

@@ -1,7 +1,8 @@
-#!/usr/bin/env python3
 """Kills and stops the broker under load while retry rules and overrides come, change and go.
 
-    tests/crash/rule_loop.py --broker build/release/tarrymq --kills 10 [--seed N]
+    tools/test tests/crash/rule_loop.py
+
+The environment may set TARRY_TEST_KILLS, which is the number of restarts, and TARRY_TEST_SEED.
 
 The queues are declared without retry arguments. Each has a worker that publishes with confirms, acknowledges, rejects
 and holds deliveries, changes the queue's override, and sometimes deletes the queue and declares it anew. An operator
@@ -11,26 +12,26 @@ instead. The script checks that
   - no retry is early, even if retries are turned off or the broker restarts while the message waits;
   - no x-delivery-count goes down, and the count includes the instant requeues from before retries were turned on;
   - each answered change of a rule or an override is stored and in force after the restart.
-If --kills restarts are too few to reach each of these situations, the loop goes on until it has reached them.
-The last line is `PASS ...` or `FAIL ...`, and the exit status follows it.
+If these restarts are too few to reach each of these situations, the loop goes on until it has reached them.
+A failure keeps the data directory.
 """
-import argparse
 import collections
 import dataclasses
-import http.client
 import itertools
 import math
-import os
 import random
-import sys
 import threading
 import time
+from http.client import HTTPException
 from typing import Any, Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import DEADLINE_S, check, connect, request  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Closed, Confirm, Delivery, Gone, Wire, short  # noqa: E402
+import pytest
+
+from harness import DEADLINE_S, Broker, check, parameter, until
+from harness.client import connect
+from harness.wire import Closed, Confirm, Delivery, Gone, Wire, short
+
+pytestmark = pytest.mark.faults
 
 DEAD = "dead"
 QUEUES = ("jobs.a", "jobs.b", "jobs.c", "mail.a", "mail.b")
@@ -79,9 +80,9 @@ class Setting:
         self.begin_change(min_ms)
         if min_ms:
             body = {"min": min_ms, "multiplier": 1, "limit": rnd.choice((4, None, None)), **more}
-            status, answer = request(broker.http, "PUT", self.path, {k: v for k, v in body.items() if v is not None})
+            status, answer = broker.request("PUT", self.path, {k: v for k, v in body.items() if v is not None})
         else:
-            status, answer = request(broker.http, "DELETE", self.path)
+            status, answer = broker.request("DELETE", self.path)
         if status not in (201, 204) and (existed or min_ms or status != 404):
             raise Gone(f"{self.path} answered {status}: {answer}")
         self.end_change()
@@ -126,7 +127,7 @@ class Worker:
             self.override.begin_change(0)
             wire.call(1, 50, 40, b"\0\0" + short(self.queue) + b"\0", (50, 41))
             self.override.end_change()
-            arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": DEAD}
+            arguments: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": DEAD}
             wire.declare(1, self.queue, {**arguments, "x-max-priority": 2} if self.queue == "jobs.c" else arguments)
         finally:
             wire.close()
@@ -138,7 +139,7 @@ class Worker:
             message.count = message.stored_count
             if killed and not message.rejection_is_stored:
                 message.delay_s = 0
-        status, retry = request(self.broker.http, "GET", self.override.path)
+        status, retry = self.broker.request("GET", self.override.path)
         check(status == 200 or (status == 404 and self.renewing), f"{self.queue} answers {status} after the restart")
         self.override.check_stored((retry.get("override") or {}).get("min") or 0)
         if self.renewing:
@@ -281,7 +282,7 @@ class Loop:
     def run_job(self, job: Callable[[threading.Event], None], ending: threading.Event) -> None:
         try:
             job(ending)
-        except (Gone, OSError, http.client.HTTPException) as error:
+        except (Gone, OSError, HTTPException) as error:
             if not ending.is_set():
                 self.faults.append(f"a request failed while the broker was running: {error!r}")
         except Exception as error:
@@ -323,7 +324,7 @@ class Loop:
         check(not self.faults, "; ".join(self.faults))
         self.broker.start()
         for rule in self.rules.values():
-            status, stored = request(self.broker.http, "GET", rule.path)
+            status, stored = self.broker.request("GET", rule.path)
             check(status in (200, 404), f"{rule.path} answers {status} after the restart")
             rule.check_stored(stored.get("min", 0))
         for worker in self.workers.values():
@@ -331,13 +332,16 @@ class Loop:
         self.take_dead_letters()
 
     def drain(self) -> None:
-        deadline = time.monotonic() + DEADLINE_S
-        while owing := [worker for worker in self.workers.values() if worker.owed]:
-            lost = {worker.queue: sorted(worker.owed)[:5] for worker in owing}
-            check(time.monotonic() < deadline, f"confirmed messages are lost, such as {lost}")
-            for worker in owing:
-                worker.use_connection(0.1, draining=True)
+        def lost() -> dict[str, list[int]]:
+            return {worker.queue: sorted(worker.owed)[:5] for worker in self.workers.values() if worker.owed}
+
+        def drained() -> bool:
+            for queue in lost():
+                self.workers[queue].use_connection(0.1, draining=True)
             self.take_dead_letters()
+            return not lost()
+
+        until(drained, lambda: f"confirmed messages are lost, such as {lost()}", pause_s=0)
 
     def run(self, restarts: int) -> int:
         """Returns the number of restarts that it has made."""
@@ -358,26 +362,11 @@ class Loop:
         return done
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--kills", type=int, default=10, help="the number of restarts")
-    parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(3), "big"))
-    options = parser.parse_args()
-    print(f"seed {options.seed}", flush=True)
-    broker = Broker(options.broker)
-    loop = Loop(broker, options.seed)
-    try:
-        restarts = loop.run(options.kills)
-    except (AssertionError, Gone) as fault:
-        broker.kill()
-        print(f"FAIL rule_loop seed {options.seed}: {fault}; the data is kept in {broker.dir}")
-        return 1
-    broker.end()
+def test_rule_loop(broker):
+    seed = parameter("seed", random.randrange(1 << 24))
+    print(f"seed {seed}; a failure keeps the data in {broker.dir}")
+    loop, broker.owns_dir = Loop(broker, seed), False
+    restarts = loop.run(parameter("kills", 10))
+    broker.owns_dir = True
     seen = ", ".join(f"{count} {situation}" for situation, count in sorted(loop.seen().items()))
-    print(f"PASS rule_loop: {restarts} restarts, {loop.rule_changes} rule changes, {seen}")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    print(f"{restarts} restarts, {loop.rule_changes} rule changes, {seen}")

@@ -1,24 +1,23 @@
-#!/usr/bin/env python3
 """Keeps the ledger of kill_loop.py on a machine with 128 MiB, one core, 256 descriptors and a disk of 300 MiB.
 
-    tests/crash/small_machine_ledger.py --broker build/release/tarrymq [--full-size]
+    tools/test tests/crash/small_machine_ledger.py
 
 While the ledger's clients run, a backlog fills the disk, another program fills it, the broker is killed on the full
 disk, and clients cause a memory alarm. Nothing may be lost or doubled, every alarm must end without a restart, and
-the broker must not end by itself. --full-size does all of it five times.
+the broker must not end by itself. TARRY_TEST_FULL_SIZE=1 does all of it five times.
 """
-import argparse
 import itertools
-import os
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-import kill_loop  # noqa: E402
-from broker_cases import api, check, connect, receive, request, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import MIB, SmallDisk, SmallMachine  # noqa: E402
-from wire import Confirm, Wire, short, table  # noqa: E402
+import pytest
+
+import kill_loop
+from harness import Broker, check, parameter, until
+from harness.client import connect, receive
+from harness.small_machine import MIB, SmallDisk, SmallMachine
+from harness.wire import Confirm, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 DISK, MEMORY = "disk_free_alarm", "mem_alarm"
 
@@ -94,7 +93,7 @@ class Run:
         check(not self.ledger.faults, self.ledger.faults[:5])
 
     def alarm(self, kind: str) -> bool:
-        return bool(api(self.broker, "nodes")[0][kind])
+        return bool(self.broker.api("nodes")[0][kind])
 
     def await_normal_work(self, after: str) -> None:
         until(lambda: not self.alarm(DISK) and not self.alarm(MEMORY), f"an alarm stays after {after}")
@@ -113,7 +112,7 @@ class Run:
                 self.disk.fill()
             return self.alarm(DISK)
 
-        until(full, "the backlog raises no disk alarm")
+        until(full, "the backlog raises no disk alarm", pause_s=0.02)
         return backlog
 
     def consume_backlog(self, backlog: Backlog, after: str) -> None:
@@ -121,7 +120,7 @@ class Run:
         if not self.disk.real:   # the shim does not know that files were deleted
             self.disk.make_room()
         self.await_normal_work(after)
-        request(self.broker.http, "DELETE", "/api/queues/%2F/" + backlog.queue)   # it may hold unconfirmed messages
+        self.broker.request("DELETE", "/api/queues/%2F/" + backlog.queue)   # it may hold unconfirmed messages
 
     def backlog_fills_disk(self) -> None:
         self.consume_backlog(self.fill_with_backlog(), "a backlog filled the disk")
@@ -145,12 +144,12 @@ class Run:
 
     def memory_alarm(self) -> None:
         """The default shares keep these clients below the limit, so this start gets a lower one."""
-        usual = self.broker.args
-        self.broker.args = ["--memory-limit-bytes", str(15 * MIB)]
+        usual = self.broker.flags
+        self.broker.flags = ["--memory-limit-bytes", str(15 * MIB)]
         self.restart()
-        self.broker.args = usual
+        self.broker.flags = usual
         self.await_normal_work("a kill")
-        crowd = [Wire(self.broker.port) for _ in range(90)]
+        crowd = [Wire(self.broker.amqp) for _ in range(90)]
         for wire in crowd:
             wire.declare(wire.open(), "idle")
         for wire in crowd:
@@ -167,35 +166,21 @@ class Run:
         self.restart()
 
 
-def keep_ledger(broker: Broker, rounds: int) -> None:
+def test_the_ledger_holds_through_full_disks_kills_and_a_memory_alarm(broker):
     with SmallMachine(broker, 128, one_core=True, descriptors=256) as machine, SmallDisk(broker, 300) as disk:
         run = Run(broker, disk)
         kill_loop.declare_all(broker.start())
         run.start_clients()
         run.await_normal_work("the start")
         run.ledger.disk_may_refuse = True
-        for _ in range(rounds):
+        for _ in range(5 if parameter("full_size", 0) else 1):
             run.memory_alarm()
             run.backlog_fills_disk()
             run.neighbour_fills_disk()
             run.kill_on_full_disk()
         run.kill()
         broker.start()
-        kill_loop.check(run.ledger, kill_loop.drain(broker, run.ledger))
+        kill_loop.check_drained(run.ledger, kill_loop.drain(broker, run.ledger))
         run.kill()
         check("Too many open files" not in broker.log(), "the broker ran out of descriptors")
         print(f"{len(run.ledger.confirmed)} confirmed, 0 lost, 0 doubled, peak {machine.peak_mib():.0f} MiB resident")
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--full-size", action="store_true")
-    args = parser.parse_args()
-    return run_cases("small machine", args.broker, "", [
-        ("the ledger holds through full disks, kills and a memory alarm",
-         lambda broker: keep_ledger(broker, 5 if args.full_size else 1))])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

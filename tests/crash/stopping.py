@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Stops tools/run in several ways, and interrupts the broker's start.
 
-    tests/crash/stopping.py --broker build/release/tarrymq [--only TEXT]
+    tools/test tests/crash/stopping.py [-k NAME]
 
 tools/run works in a temporary tree, in which stubs replace the setup and the build.
 """
@@ -13,33 +12,29 @@ import pty
 import shutil
 import signal
 import subprocess
-import sys
 from typing import Callable, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from process import Broker, end_with_parent  # noqa: E402
-from broker_cases import DEADLINE_S, TESTS, check, connect, faulty_disk, run_script, until  # noqa: E402
+import pytest
+
+from harness import DEADLINE_S, ROOT, Broker, Process, cases, check, until
+from harness.client import connect
+from harness.shims import faulty_disk
+
+pytestmark = pytest.mark.faults
 
 MESSAGES = 2000
 
 
-class Terminal:
+class Terminal(Process):
     """Runs a command in the foreground of a new pseudo-terminal."""
 
     def __init__(self, command: list[str], environment: dict[str, str]) -> None:
+        super().__init__(os.devnull, environment)
         master, slave = pty.openpty()
         os.set_blocking(master, False)
         self.master, self.text = open(master, "r+b", buffering=0), ""
         # A test that runs in the background inherits an ignored SIGINT, which a shell cannot trap.
-        command = ["env", "--default-signal", "setsid", "--ctty", *command]
-        self.process = subprocess.Popen(
-            command,
-            stdin=slave,
-            stdout=slave,
-            stderr=slave,
-            env={**os.environ, **environment},
-            preexec_fn=end_with_parent,
-        )
+        self.spawn(["env", "--default-signal", "setsid", "--ctty", *command], stdin=slave, stdout=slave, stderr=slave)
         os.close(slave)
 
     def shows(self, text: str) -> bool:
@@ -61,20 +56,20 @@ class Terminal:
 def tools_run(broker: Broker, *flags: str, build: str = "") -> Iterator[Terminal]:
     root = pathlib.Path(broker.dir)
     (root / "build/release").mkdir(parents=True)
-    (root / "build/release/tarrymq").symlink_to(broker.binary)
+    (root / "build/release/tarrymq").symlink_to(broker.program)
     (root / "tools").mkdir()
     for name in "run", "lib.sh":
-        shutil.copy(f"{TESTS}/../tools/{name}", root / "tools")
+        shutil.copy(f"{ROOT}/tools/{name}", root / "tools")
     for name, script in ("setup", ""), ("cmake", ""), ("ninja", build):
         (root / "tools" / name).write_text(f"#!/bin/sh\n{script}\n")
         (root / "tools" / name).chmod(0o755)
-    command = [f"{root}/tools/run", "--amqp-port", str(broker.port), "--http-port", str(broker.http), *flags]
-    terminal = Terminal(command, {"PATH": f"{root}/tools:{os.environ['PATH']}", **(broker.environment or {})})
+    command = [f"{root}/tools/run", "--amqp-port", str(broker.amqp), "--http-port", str(broker.http), *flags]
+    terminal = Terminal(command, {"PATH": f"{root}/tools:{os.environ['PATH']}", **broker.environment})
     try:
         yield terminal
     finally:
-        terminal.process.kill()
-        terminal.process.wait()
+        terminal.end()
+        terminal.end_group()
         terminal.master.close()
 
 
@@ -90,10 +85,10 @@ def keeps_messages(stop: Callable[[Terminal], None], killed: bool = False) -> Ca
             wire.depth(1, "q")
             stop(terminal)
             if killed:
-                subprocess.run(["flock", broker.dir + "/data/lock", "true"], check=True, timeout=DEADLINE_S)
+                subprocess.run(["flock", broker.data + "/lock", "true"], check=True, timeout=DEADLINE_S)
             else:
                 terminal.expect_success()
-        check(os.path.exists(broker.dir + "/data/inventory"), "the stop was not clean")
+        check(os.path.exists(broker.data + "/inventory"), "the stop was not clean")
         depth = connect(broker.start()).depth(1, "q")
         check(depth == MESSAGES, f"{depth} of {MESSAGES} messages are left")
 
@@ -109,7 +104,7 @@ def second_ctrl_c(broker: Broker) -> None:
             terminal.process.send_signal(signal.SIGINT)
             return terminal.process.poll() is not None
 
-        until(ended, "repeating Ctrl-C does not end the stop")
+        until(ended, "repeating Ctrl-C does not end the stop", pause_s=0.02)
         check(terminal.process.returncode == 1, f"the exit status is {terminal.process.returncode}")
         wire.close()
 
@@ -120,7 +115,7 @@ def during_build(broker: Broker) -> None:
         terminal.ctrl_c()
         terminal.expect_success()
         subprocess.run(["flock", broker.dir + "/building", "true"], check=True, timeout=DEADLINE_S)
-        check(not os.path.exists(broker.dir + "/data"), "the broker was started")
+        check(not os.path.exists(broker.data), "the broker was started")
 
 
 def refused_start(broker: Broker) -> None:
@@ -154,7 +149,7 @@ def interrupted_import(broker: Broker, hanging_read: bool) -> None:
             terminal.ctrl_c()
             terminal.expect_success()
         check(terminal.shows("the start was interrupted"), "the log does not mention the interruption")
-    broker.environment = None
+    broker.environment = {}
     check(connect(broker.start()).depth(1, "q") == 1, "the message is lost")
 
 
@@ -163,7 +158,7 @@ def interrupted_recovery(broker: Broker) -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
         os.kill(os.getpid(), signal.SIGTERM)
 
-    command = [broker.binary, "--data-dir", broker.dir + "/data", "--amqp-port", str(broker.port), "--http-port", "0"]
+    command = [broker.program, "--data-dir", broker.data, "--amqp-port", str(broker.amqp), "--http-port", "0"]
     for _ in "a new data directory", "one with a queue":
         run = subprocess.run(command, preexec_fn=pending_signal, capture_output=True, text=True, timeout=DEADLINE_S)
         check(run.returncode == 0 and "the start was interrupted" in run.stderr and not run.stdout, str(run))
@@ -171,18 +166,21 @@ def interrupted_recovery(broker: Broker) -> None:
         check(broker.stop() == 0, "the stop failed")
 
 
-if __name__ == "__main__":
-    cases = {
-        "Ctrl-C": keeps_messages(Terminal.ctrl_c),
-        "SIGTERM to the script": keeps_messages(lambda terminal: terminal.process.terminate()),
-        "SIGTERM to the group": keeps_messages(lambda terminal: os.killpg(terminal.process.pid, signal.SIGTERM)),
-        "a closed terminal": keeps_messages(lambda terminal: terminal.master.close()),
-        "SIGKILL to the script": keeps_messages(lambda terminal: terminal.process.kill(), killed=True),
-        "a later Ctrl-C cuts the stop short": second_ctrl_c,
-        "Ctrl-C during the build": during_build,
-        "a refused start": refused_start,
-        "a start that hangs in a read": lambda broker: interrupted_import(broker, True),
-        "a start that waits for a failing disk": lambda broker: interrupted_import(broker, False),
-        "a signal before the queues are opened": interrupted_recovery,
-    }
-    sys.exit(run_script("stopping", cases))
+CASES: dict[str, Callable[[Broker], None]] = {
+    "Ctrl-C": keeps_messages(Terminal.ctrl_c),
+    "SIGTERM to the script": keeps_messages(lambda terminal: terminal.process.terminate()),
+    "SIGTERM to the group": keeps_messages(lambda terminal: os.killpg(terminal.process.pid, signal.SIGTERM)),
+    "a closed terminal": keeps_messages(lambda terminal: terminal.master.close()),
+    "SIGKILL to the script": keeps_messages(lambda terminal: terminal.process.kill(), killed=True),
+    "a later Ctrl-C cuts the stop short": second_ctrl_c,
+    "Ctrl-C during the build": during_build,
+    "a refused start": refused_start,
+    "a start that hangs in a read": lambda broker: interrupted_import(broker, True),
+    "a start that waits for a failing disk": lambda broker: interrupted_import(broker, False),
+    "a signal before the queues are opened": interrupted_recovery,
+}
+
+
+@cases(CASES, marks={"a signal before the queues are opened": pytest.mark.core})
+def test(case, broker):
+    case(broker)

@@ -1,22 +1,24 @@
-#!/usr/bin/env python3
 """Checks that the API uses the time of day after a clock step, and that a suspend does not stop delays and TTLs.
 
-    tests/crash/time_of_day.py --broker build/release/tarrymq [--only TEXT]
+    tools/test tests/crash/time_of_day.py [-k NAME]
 """
 import datetime
-import os
 import signal
-import sys
 import time
+from typing import Any, Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from clock_steps import DAY_S, FakeClock  # noqa: E402
-from process import Broker  # noqa: E402
-from broker_cases import api, check, connect, preload, receive, run_script, until  # noqa: E402
-from wire import Wire  # noqa: E402
+import pytest
+
+from clock_steps import DAY_S, FakeClock
+from harness import Broker, cases, check, until
+from harness.client import connect, receive
+from harness.shims import preload
+from harness.wire import Wire
+
+pytestmark = pytest.mark.faults
 
 DELAY_MS = 3_000_000  # less than the simulated suspend
-TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+TO_DEAD: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 QUEUE = "queues/%2F/late"
 
 
@@ -25,7 +27,7 @@ def delay_one(broker: Broker, wire: Wire, queue: str, delay_ms: int) -> None:
     wire.publish(1, "", queue, queue.encode())
     wire.consume(1, queue, tag=queue)
     wire.nack(1, receive(wire, 1)[0].tag)
-    until(lambda: api(broker, "queues/%2F/" + queue)["messages_delayed"] == 1, "the message is not delayed")
+    until(lambda: broker.api("queues/%2F/" + queue)["messages_delayed"] == 1, "the message is not delayed")
 
 
 def instants(broker: Broker, step_s: int, restart: bool) -> None:
@@ -42,30 +44,30 @@ def instants(broker: Broker, step_s: int, restart: bool) -> None:
         seconds = ms / 1000 - step_s
         check(began - 1 <= seconds <= time.time() + 1, f"{name} is off by {seconds - began:.0f} s")
 
-    page = api(broker, QUEUE + "/delayed")
+    page = broker.api(QUEUE + "/delayed")
     item = page["items"][0]
     due = item["due_at"]
     during_test("due_at", due - DELAY_MS)
     during_test("rejected_at", item["rejected_at"])
     check(page["histogram"][0]["from"] <= due < page["histogram"][0]["to"], "the histogram does not cover due_at")
-    check(api(broker, f"{QUEUE}/delayed/{item['id']}")["due_at"] == due, "due_at differs between two requests")
+    check(broker.api(f"{QUEUE}/delayed/{item['id']}")["due_at"] == due, "due_at differs between two requests")
     idle = until(
-        lambda: api(broker, "queues/%2F?page=1&name=^late&use_regex=true")["items"][0].get("idle_since"),
+        lambda: broker.api("queues/%2F?page=1&name=^late&use_regex=true")["items"][0].get("idle_since"),
         "the queue is never idle",
     )
     during_test("idle_since", datetime.datetime.fromisoformat(idle).timestamp() * 1000)
-    for answer in page, api(broker, QUEUE), api(broker, "queues/%2F/amq.retry-late"):
+    for answer in page, broker.api(QUEUE), broker.api("queues/%2F/amq.retry-late"):
         for field in "next_due_at", "last_due_at":
             during_test(field, answer[field] - DELAY_MS)
     for limit, count in (0, 0), (due, 0), (due + 1, 1), (2**63 - 1, 1):
-        found = api(broker, f"{QUEUE}/delayed?due_before={limit}")["filtered_count"]
+        found = broker.api(f"{QUEUE}/delayed?due_before={limit}")["filtered_count"]
         check(found == count, f"due_before={limit} finds {found} messages that are due at {due}")
     wire = connect(broker)
     wire.declare(1, "dead")
     wire.consume(1, "dead")
     around = {"due_after": due - 1, "due_before": due + 1}
     for condition, count in ({"due_before": due}, 0), ({"due_after": due}, 0), (around, 1):
-        answer = api(broker, QUEUE + "/delayed/dead-letter", {"filter": condition})
+        answer = broker.api(QUEUE + "/delayed/dead-letter", {"filter": condition})
         check(answer["affected"] == count, f"{condition} gives {answer}")
     during_test("the time in x-death", receive(wire, 1)[0].headers["x-death"][0]["time"] * 1000)
 
@@ -79,17 +81,20 @@ def suspend(broker: Broker) -> None:
     wire.publish(1, "", "ttl", b"ttl")
     delay_one(broker, wire, "late", DELAY_MS)
     delay_one(broker, wire, "later", 3 * DELAY_MS)
-    due = api(broker, "queues/%2F/later")["next_due_at"]
-    broker.p.send_signal(signal.SIGUSR1)
+    due = broker.api("queues/%2F/later")["next_due_at"]
+    broker.signal(signal.SIGUSR1)
     bodies = sorted(delivery.body for delivery in receive(wire, 2))
     check(bodies == [b"late", b"ttl"], f"{bodies} were delivered")
-    check(api(broker, "queues/%2F/later")["next_due_at"] == due, "the suspend moved a due time")
+    check(broker.api("queues/%2F/later")["next_due_at"] == due, "the suspend moved a due time")
 
 
-if __name__ == "__main__":
-    cases = {
-        "instants after a step forward": lambda broker: instants(broker, DAY_S, False),
-        "instants after a step back and a restart": lambda broker: instants(broker, -DAY_S, True),
-        "delays and TTLs run during a suspend": suspend,
-    }
-    sys.exit(run_script("time", cases))
+CASES: dict[str, Callable[[Broker], None]] = {
+    "instants after a step forward": lambda broker: instants(broker, DAY_S, False),
+    "instants after a step back and a restart": lambda broker: instants(broker, -DAY_S, True),
+    "delays and TTLs run during a suspend": suspend,
+}
+
+
+@cases(CASES)
+def test(case, broker):
+    case(broker)

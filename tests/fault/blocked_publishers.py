@@ -1,24 +1,25 @@
-#!/usr/bin/env python3
 """Publishers go away or reconnect while an alarm blocks them (docs/connections.md).
 
-    tests/fault/blocked_publishers.py --broker build/release/tarrymq [--only NAME] [--full-size]
+    tools/test tests/fault/blocked_publishers.py [-k NAME]
 
-With --full-size the unreachable client has no heartbeats, so that the broker waits 20 s for it.
+With TARRY_TEST_FULL_SIZE=1 the unreachable client has no heartbeats, so that the broker waits 20 s for it.
 """
-import argparse
 import ctypes
-import os
 import socket
 import struct
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import Skip, api, check, connect, enable_tls, receive, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Closed, Wire, short, table  # noqa: E402
+import pytest
 
+from harness import Broker, cases, check, need, parameter, skip, until
+from harness.certificates import enable_tls
+from harness.client import connect, receive
+from harness.wire import Closed, Wire, short, table
+
+pytestmark = pytest.mark.faults
+
+FULL_SIZE = parameter("full_size", 0)
 CLONE_NEWNET = 0x40000000
 TOLD = ["connection.blocked"]
 
@@ -31,9 +32,9 @@ def start_in_alarm(broker: Broker, messages: int, *args: str) -> None:
     wire.depth(1, "work")
     wire.close()
     broker.stop()
-    broker.args += ["--memory-limit-bytes", "1", *args]
+    broker.flags += ["--memory-limit-bytes", "1", *args]
     broker.start()
-    until(lambda: api(broker, "nodes")[0]["mem_alarm"], "there is no alarm")
+    until(lambda: broker.api("nodes")[0]["mem_alarm"], "there is no alarm")
 
 
 def block(wire: Wire, holding: bool = False) -> Wire:
@@ -56,15 +57,15 @@ def fill_window(wire: Wire) -> None:
 def await_release(broker: Broker, messages: int, queues: int) -> None:
     wire = connect(broker)
     until(lambda: wire.depth(1, "work") == messages, "deliveries are not requeued")
-    until(lambda: len(api(broker, "queues")) == queues, "exclusive queues are not deleted")
+    until(lambda: len(broker.api("queues")) == queues, "exclusive queues are not deleted")
 
 
 def closed_sockets(broker: Broker) -> None:
     secure = enable_tls(broker)
     start_in_alarm(broker, 7)
-    patient = block(Wire(broker.port, capabilities=TOLD), holding=True)
+    patient = block(Wire(broker.amqp, capabilities=TOLD), holding=True)
     fill_window(patient)
-    for port, tls in ((broker.port, None), secure):
+    for port, tls in ((broker.amqp, None), secure):
         for ending in ("FIN", "reset", "FIN behind a full window"):
             wire = block(Wire(port, capabilities=TOLD, tls=tls), holding=True)
             wire.publish(1, "", "work", b"unread", flush=True)
@@ -80,31 +81,32 @@ def closed_sockets(broker: Broker) -> None:
 def unreachable_host(broker: Broker, heartbeat: int) -> None:
     def in_own_network() -> None:
         if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-            raise Skip("a network namespace cannot be made")
+            skip("a network namespace cannot be made")
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         start_in_alarm(broker, 1)
-        wire = block(Wire(broker.port, capabilities=TOLD, heartbeat=heartbeat), holding=True)
+        wire = block(Wire(broker.amqp, capabilities=TOLD, heartbeat=heartbeat), holding=True)
         subprocess.run(["ip", "link", "set", "lo", "down"], check=True)
         until(lambda: "became unreachable" in broker.log(), "the broker does not notice")
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         await_release(broker, messages=1, queues=1)
         wire.close()
 
+    need("ip")
     with ThreadPoolExecutor() as thread:   # the namespace belongs to that thread and its children only
         thread.submit(in_own_network).result()
 
 
 def reconnecting(broker: Broker) -> None:
     start_in_alarm(broker, 10, "--connections-max", "20")
-    patient = block(Wire(broker.port, capabilities=TOLD))
+    patient = block(Wire(broker.amqp, capabilities=TOLD))
     leaked = []
     for attempt in range(100):
-        wire = block(Wire(broker.port, capabilities=TOLD))
+        wire = block(Wire(broker.amqp, capabilities=TOLD))
         if attempt % 2:
             leaked.append(wire)
         else:
             wire.close()
-    leaked += [block(Wire(broker.port, capabilities=TOLD)) for _ in range(20)]
+    leaked += [block(Wire(broker.amqp, capabilities=TOLD)) for _ in range(20)]
     with ThreadPoolExecutor(10) as threads:
         consumers = list(threads.map(connect, [broker] * 10))
     for wire in consumers:
@@ -117,7 +119,7 @@ def reconnecting(broker: Broker) -> None:
 
 
 def close_without_alarm(broker: Broker) -> None:
-    broker.args = ["--workers", "2", "--tail-memory-bytes", str(4 << 20)]
+    broker.flags = ["--workers", "2", "--tail-memory-bytes", str(4 << 20)]
     watcher = connect(broker.start())
     watcher.declare(1, "work")
     for wire in [connect(broker), connect(broker)]:   # one of them is not on the queue's shard
@@ -128,19 +130,14 @@ def close_without_alarm(broker: Broker) -> None:
     until(lambda: watcher.depth(1, "work") == 40_000, "messages were lost")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--full-size", action="store_true")
-    args = parser.parse_args()
-    return run_cases("blocked publishers", args.broker, args.only, (
-        ("closed sockets are noticed, with and without TLS", closed_sockets),
-        ("an unreachable host is noticed", lambda broker: unreachable_host(broker, 0 if args.full_size else 2)),
-        ("reconnecting publishers leave room for consumers", reconnecting),
-        ("closing under back-pressure loses nothing", close_without_alarm),
-    ))
+CASES = (
+    ("closed sockets are noticed, with and without TLS", closed_sockets),
+    ("an unreachable host is noticed", lambda broker: unreachable_host(broker, 0 if FULL_SIZE else 2)),
+    ("reconnecting publishers leave room for consumers", reconnecting),
+    ("closing under back-pressure loses nothing", close_without_alarm),
+)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, broker):
+    case(broker)

@@ -1,34 +1,32 @@
-#!/usr/bin/env python3
 """Clients open more connections than the broker has file descriptors (docs/file-descriptors.md).
 
-    tests/fault/connection_floods.py --broker build/release/tarrymq [--only NAME] [--full]
+    tools/test tests/fault/connection_floods.py [-k NAME]
 
-The first case uses 100 durable queues at a limit of 256. With --full it holds at least 1,800 connections beside 500
-durable queues at a limit of 2,048. Each case prints one PASS or FAIL line; the exit status is 1 after a failure.
+The first case uses 100 durable queues at a limit of 256. With TARRY_TEST_FULL_SIZE=1 it holds at least 1,800
+connections beside 500 durable queues at a limit of 2,048.
 """
-import argparse
 import contextlib
-import os
 import re
 import resource
 import socket
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import DEADLINE_S, check, connect, refused_start, request, run_cases, until  # noqa: E402
-from ports import free_port  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Gone, Wire  # noqa: E402
+import pytest
+
+from harness import DEADLINE_S, Broker, Http, cases, check, free_port, parameter, until
+from harness.client import connect
+from harness.wire import Gone, Wire
+
+pytestmark = pytest.mark.faults
 
 
 def start(broker: Broker, limit: int, *args: str) -> None:
     broker.limits[resource.RLIMIT_NOFILE] = limit
-    broker.args = ["--workers", "2", "--handshake-timeout-ms", "600000", *args]
+    broker.flags = ["--workers", "2", "--handshake-timeout-ms", "600000", *args]
     broker.start()
 
 
 def amqp_share(broker: Broker) -> int:
-    until(lambda: " ready: " in broker.log(), "the broker does not say that it is ready")
+    broker.logged(" started: ")
     return int(re.findall(r"allows (\d+) AMQP connections", broker.log())[-1])
 
 
@@ -39,7 +37,7 @@ def silent_sockets(stack: contextlib.ExitStack, port: int, count: int, source: s
 
 def admitted(stack: contextlib.ExitStack, broker: Broker) -> bool:
     try:
-        stack.callback(Wire(broker.port).close)
+        stack.callback(Wire(broker.amqp).close)
         return True
     except Gone:
         return False
@@ -62,17 +60,17 @@ def check_restart(broker: Broker, queues: int) -> None:
     check("Too many open files" not in broker.log(), "the broker ran out of descriptors")
 
 
-def flood_beside_queues(broker: Broker, full: bool) -> None:
-    limit, queues, wanted = (2048, 500, 1800) if full else (256, 100, 100)
+def flood_beside_queues(broker: Broker) -> None:
+    limit, queues, wanted = (2048, 500, 1800) if parameter("full_size", 0) else (256, 100, 100)
     start(broker, limit)
     wire = connect(broker)
     with contextlib.ExitStack() as stack:
         held = 1 + sum(admitted(stack, broker) for _ in range(limit))
         silent_sockets(stack, broker.http, limit)
-        check(request(broker.http, "GET", "/api/overview")[0] == 200, "HTTP does not answer")
+        check(broker.request("GET", "/api/overview").status == 200, "HTTP does not answer")
         commit_to_new_queues(wire, queues)
         check(wanted <= held <= amqp_share(broker), f"{held} connections were admitted")
-        check(request(broker.http, "GET", "/api/health/checks/alarms")[0] == 200, "an alarm is on")
+        check(broker.request("GET", "/api/health/checks/alarms").status == 200, "an alarm is on")
         check_restart(broker, queues)
 
 
@@ -85,11 +83,11 @@ def handshakes_count(broker: Broker) -> None:
     wire = connect(broker)
     with contextlib.ExitStack() as stack:
         with contextlib.ExitStack() as proxies:
-            silent_sockets(proxies, broker.port, 256, "127.0.0.2")
+            silent_sockets(proxies, broker.amqp, 256, "127.0.0.2")
             until(lambda: not admitted(proxies, broker), "connections beyond the share are admitted")
             for port in (broker.http, metrics):
                 silent_sockets(stack, port, 256)
-                check(request(port, "GET", "/metrics")[0] == 200, "the metrics are not served")
+                check(Http(port).request("GET", "/metrics").status == 200, "the metrics are not served")
             commit_to_new_queues(wire, 4)
         until(lambda: admitted(stack, broker), "no connection is admitted after the clients have gone")
         check_restart(broker, 4)
@@ -100,15 +98,15 @@ def accept_fails(broker: Broker) -> None:
     start(broker, 256)
     wire = connect(broker)
     wire.declare(1, "q", durable=False)
-    resource.prlimit(broker.p.pid, resource.RLIMIT_NOFILE, (3, 256))
+    resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (3, 256))
     with contextlib.ExitStack() as stack:
-        for port, line in ((broker.port, "cannot accept new connections"), (broker.http, "cannot accept a connection")):
+        for port, line in ((broker.amqp, "cannot accept new connections"), (broker.http, "cannot accept a connection")):
             silent_sockets(stack, port, 3)
             until(lambda: line in broker.log(), f"the log does not say '{line}'")
         check(wire.depth(1, "q") == 0, "an open connection is not served")
-        resource.prlimit(broker.p.pid, resource.RLIMIT_NOFILE, (256, 256))
+        resource.prlimit(broker.pid, resource.RLIMIT_NOFILE, (256, 256))
         check(admitted(stack, broker), "AMQP does not accept again")
-        check(request(broker.http, "GET", "/api/overview")[0] == 200, "HTTP does not accept again")
+        check(broker.request("GET", "/api/overview").status == 200, "HTTP does not accept again")
     check(broker.log().count("cannot accept a connection") == 1, "the warning is repeated")
     check(broker.stop() == 0, "SIGTERM did not stop the broker cleanly")
 
@@ -116,27 +114,19 @@ def accept_fails(broker: Broker) -> None:
 def small_limit(broker: Broker) -> None:
     for limit, workers, words in ((255, 1, "at least 256 are needed"), (256, 100, "fewer workers")):
         broker.limits[resource.RLIMIT_NOFILE] = limit
-        broker.args = ["--workers", str(workers)]
-        check(words in refused_start(broker), f"the refusal does not say '{words}'")
+        broker.flags = ["--workers", str(workers)]
+        check(words in broker.refused_start(), f"the refusal does not say '{words}'")
         check(broker.files() == 0, "the refused start wrote files")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--full", action="store_true")
-    args = parser.parse_args()
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return run_cases("connection floods", args.broker, args.only, (
-        ("storage, HTTP and SIGTERM work while clients use up their share",
-         lambda broker: flood_beside_queues(broker, args.full)),
-        ("sockets in a handshake count, and connections_max is capped", handshakes_count),
-        ("accepting resumes after EMFILE", accept_fails),
-        ("a limit that is too small is refused", small_limit),
-    ))
+CASES = (
+    ("storage, HTTP and SIGTERM work while clients use up their share", flood_beside_queues),
+    ("sockets in a handshake count, and connections_max is capped", handshakes_count),
+    ("accepting resumes after EMFILE", accept_fails),
+    ("a limit that is too small is refused", small_limit),
+)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, broker):
+    case(broker)

@@ -1,35 +1,37 @@
-#!/usr/bin/env python3
 """Hundreds of clients use a broker with 128 MiB at once (docs/connections.md).
 
-    tests/fault/connection_memory.py --broker build/release/tarrymq [--only NAME]
+    tools/test tests/fault/connection_memory.py [-k NAME]
 
 Only cgroup v2 counts the kernel's socket buffers, so the cases add them to the broker's memory themselves.
 """
 import os
 import random
 import re
-import resource
 import signal
 import socket
 import ssl
 import struct
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import api, check, connect, enable_tls, receive, run_script, until  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import MIB, SmallMachine  # noqa: E402
-from wire import Gone, Wire, short  # noqa: E402
+import pytest
+
+from harness import Broker, cases, check, need, until
+from harness.certificates import enable_tls
+from harness.client import connect, receive
+from harness.small_machine import MIB, SmallMachine
+from harness.wire import Gone, Wire, short
+
+pytestmark = pytest.mark.faults
 
 MEMORY_MIB, CROWD = 128, 500
 QUEUE = "work"
 
 
 def check_with_sockets(broker: Broker, port: int = 0) -> None:
-    listing = subprocess.check_output(["ss", "-Htmn", f"sport = :{port or broker.port}"], text=True)
+    need("ss")
+    listing = subprocess.check_output(["ss", "-Htmn", f"sport = :{port or broker.amqp}"], text=True)
     sockets = sum(int(size) for size in re.findall(r"[(,][rfw](\d+)", listing)) / MIB
     own = broker.status("RssAnon") / 1024
     print(f"the process uses {own:.0f} MiB and its sockets {sockets:.0f} MiB", flush=True)
@@ -46,7 +48,7 @@ def start_with_backlog(broker: Broker, count: int = 0, size: int = 0) -> Wire:
 
 
 def deaf_client(broker: Broker, port: int = 0, tls: ssl.SSLContext | None = None) -> Wire:
-    wire = Wire(port or broker.port, tls=tls)
+    wire = Wire(port or broker.amqp, tls=tls)
     wire.open()
     wire.s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32 << 10)
     return wire
@@ -88,15 +90,15 @@ def simultaneous_publishers(broker: Broker) -> None:
 
 
 def blocked_publishers(broker: Broker) -> None:
-    broker.args += ["--disk-free-min-bytes", str(1 << 50)]
+    broker.flags += ["--disk-free-min-bytes", str(1 << 50)]
     broker.start()
-    until(lambda: api(broker, "nodes")[0]["disk_free_alarm"], "there is no alarm")
+    until(lambda: broker.api("nodes")[0]["disk_free_alarm"], "there is no alarm")
     crowd = [connect(broker) for _ in range(CROWD)]
     for wire in crowd:
         wire.publish(1, "", "nowhere", bytes(1000))
         wire.out *= 400
         wire.offer()
-    until(lambda: sum(c["state"] == "blocked" for c in api(broker, "connections?columns=state")) == CROWD,
+    until(lambda: sum(c["state"] == "blocked" for c in broker.api("connections?columns=state")) == CROWD,
           "not all publishers are blocked")
     check_with_sockets(broker)
     check(broker.status("RssAnon") < 30 << 10, "the broker keeps too much of what blocked publishers have sent")
@@ -112,7 +114,7 @@ def deaf_consumers(broker: Broker) -> None:
         depths.append(watcher.depth(1, QUEUE))
         return depths.count(depths[-1]) >= 20 and depths[-1] < 140_000
 
-    until(settled, "the deliveries do not come to rest")
+    until(settled, "the deliveries do not come to rest", pause_s=0.02)
     check_neighbour(broker)
     check_with_sockets(broker)
     check("is not reading" not in broker.log(), "a consumer was closed although there was room")
@@ -137,7 +139,7 @@ def busy_workers(broker: Broker) -> None:
 def deaf_consumers_on_a_full_disk(broker: Broker) -> None:
     start_with_backlog(broker, 700, 250_000).close()
     broker.stop()
-    broker.args += ["--disk-free-min-bytes", str(1 << 40)]
+    broker.flags += ["--disk-free-min-bytes", str(1 << 40)]
     watcher = connect(broker.start())
     crowd = [deaf_client(broker) for _ in range(250)]
     consume_at_once(crowd)
@@ -151,16 +153,16 @@ def deaf_consumers_on_a_full_disk(broker: Broker) -> None:
 def simultaneous_gets(broker: Broker) -> None:
     start_with_backlog(broker, CROWD, 250_000)
     waiting = [connect(broker) for _ in range(CROWD)]
-    broker.p.send_signal(signal.SIGSTOP)   # so that it finds all requests at once
+    broker.signal(signal.SIGSTOP)   # so that it finds all requests at once
     for wire in waiting:
         wire.method(1, 60, 70, b"\0\0" + short(QUEUE) + b"\1")
-    broker.p.send_signal(signal.SIGCONT)
+    broker.signal(signal.SIGCONT)
 
     def all_answered() -> bool:
         waiting[:] = [wire for wire in waiting if not (wire.readable.poll(0) and wire.poll(0.002))]
         return not waiting
 
-    until(all_answered, "a basic.get is not answered")
+    until(all_answered, "a basic.get is not answered", pause_s=0.02)
 
 
 def unread_replies(broker: Broker) -> None:
@@ -171,7 +173,7 @@ def unread_replies(broker: Broker) -> None:
     header = struct.pack(">HHQH", 60, 0, 0, 1 << 9) + short("amq.rabbitmq.reply-to")
     client.out += struct.pack(">BHI", 2, 1, len(header)) + header + b"\xce"
     until(lambda: client.depth(1, QUEUE), "the request does not arrive")
-    question = api(broker, f"queues/%2F/{QUEUE}/get", {"ackmode": "ack_requeue_false"})[0]
+    question = broker.api(f"queues/%2F/{QUEUE}/get", {"ackmode": "ack_requeue_false"})[0]
     for _ in range(8000):
         server.publish(1, "", question["properties"]["reply_to"], bytes(20_000), flush=True)
     check_neighbour(broker)
@@ -197,10 +199,10 @@ def many_connections(broker: Broker) -> None:
 
 def many_channels(broker: Broker) -> None:
     start_with_backlog(broker)
-    first = Wire(broker.port, channel_max=2047)
+    first = Wire(broker.amqp, channel_max=2047)
     for number in range(1, 2048):
         first.open(number)
-    second, third = Wire(broker.port, channel_max=2047), connect(broker)
+    second, third = Wire(broker.amqp, channel_max=2047), connect(broker)
     why = refusal(lambda number: second.open(number + 1), 2000)
     check("506" in why and "memory_limit_bytes" in why, why)
     check_neighbour(broker, 1)
@@ -209,35 +211,27 @@ def many_channels(broker: Broker) -> None:
     check("506" in why and "memory_limit_bytes" in why, why)
     first.close()
     third.close()
-    until(lambda: not api(broker, "connections"), "the connections stay")
-    last = Wire(broker.port)
+    until(lambda: not broker.api("connections"), "the connections stay")
+    last = Wire(broker.amqp)
     for number in range(1, 100):
         last.open(number)
 
 
-def on_small_machine(case: Callable[[Broker], None]) -> Callable[[Broker], None]:
-    def run(broker: Broker) -> None:
-        broker.args = ["--workers", "2"]
-        with SmallMachine(broker, MEMORY_MIB):
-            case(broker)
-    return run
+CASES = (
+    ("TLS publishers in the middle of a frame", simultaneous_publishers),
+    ("blocked publishers", blocked_publishers),
+    ("consumers that do not read are paused", deaf_consumers),
+    ("busy workers keep their connections, with and without TLS", busy_workers),
+    ("consumers that use up the share on a full disk are closed", deaf_consumers_on_a_full_disk),
+    ("simultaneous gets", simultaneous_gets),
+    ("direct replies that are not read", unread_replies),
+    ("too many connections are refused", many_connections),
+    ("too many channels and consumers are refused", many_channels),
+)
 
 
-def main() -> int:
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return run_script("connection memory", {name: on_small_machine(case) for name, case in (
-        ("TLS publishers in the middle of a frame", simultaneous_publishers),
-        ("blocked publishers", blocked_publishers),
-        ("consumers that do not read are paused", deaf_consumers),
-        ("busy workers keep their connections, with and without TLS", busy_workers),
-        ("consumers that use up the share on a full disk are closed", deaf_consumers_on_a_full_disk),
-        ("simultaneous gets", simultaneous_gets),
-        ("direct replies that are not read", unread_replies),
-        ("too many connections are refused", many_connections),
-        ("too many channels and consumers are refused", many_channels),
-    )})
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, broker):
+    broker.flags = ["--workers", "2"]
+    with SmallMachine(broker, MEMORY_MIB):
+        case(broker)

@@ -1,21 +1,24 @@
-#!/usr/bin/env python3
 """Damages segment files and the journal, and checks tarrymq-dump, its --recover and the queue's content over AMQP.
 
-    tests/fault/damaged_files.py --broker build/release/tarrymq [--only TEXT]
+    tools/test tests/fault/damaged_files.py [-k NAME]
 """
 import functools
 import os
 import pathlib
 import re
 import subprocess
-import sys
 from typing import Callable, Iterable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from process import Broker  # noqa: E402
-from broker_cases import DEADLINE_S, api, check, connect, faulty_disk, receive, request, run_script, until  # noqa: E402
-from stored_files import JOURNAL, RECORD_HEAD  # noqa: E402
-from wire import Wire  # noqa: E402
+import pytest
+
+from harness import DEADLINE_S, DUMP, Broker, cases, check, until
+from harness.client import connect, receive
+from harness.listing import Listed
+from harness.shims import faulty_disk
+from harness.stored_files import JOURNAL, RECORD_HEAD
+from harness.wire import Wire
+
+pytestmark = pytest.mark.faults
 
 IN_JOURNAL = "the journal holds"
 
@@ -47,10 +50,10 @@ def write_back(broker: Broker, wire: Wire, delivered: int) -> None:
         recorded = run.stdout.count("delivered before") == delivered
         return run.returncode == 0 and recorded and IN_JOURNAL not in run.stdout
 
-    until(moved, "the queue stays in the journal")
+    until(moved, "the queue stays in the journal", pause_s=0.02)
     for name in fillers:
-        request(broker.http, "DELETE", "/api/queues/%2F/" + name)
-    until(lambda: len(os.listdir(broker.dir + "/data/queues")) == 1, "the other queues keep their directories")
+        broker.request("DELETE", "/api/queues/%2F/" + name)
+    until(lambda: len(os.listdir(broker.data + "/queues")) == 1, "the other queues keep their directories")
 
 
 def work(broker: Broker, publish: Iterable[int] = (), ack: Iterable[int] = (), delay: Iterable[int] = (),
@@ -105,7 +108,7 @@ def overwrite_start(path: pathlib.Path, size: int) -> None:
 
 def run_dump(broker: Broker, *flags: str,
              environment: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
-    command = [broker.binary + "-dump", *flags, broker.dir + "/data"]
+    command = [DUMP, *flags, broker.data]
     return subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, env=environment)
 
 
@@ -124,7 +127,7 @@ def expect_queue(broker: Broker, numbers: Iterable[int], delayed: int = 0, damag
     until(lambda: wire.depth(1, "q") == 0, "the queue holds more messages")
     found += [int(delivery.body) for delivery in receive(wire, 0)]
     check(found == expected, f"the queue holds {found}")
-    until(lambda: api(broker, "queues/%2F/q")["messages_delayed"] == delayed, "a delay is lost")
+    until(lambda: broker.api("queues/%2F/q")["messages_delayed"] == delayed, "a delay is lost")
     errors = re.findall(r".* error .*", broker.log()[seen:])
     check(bool(errors) == damage, f"the errors in the log are {errors}")
 
@@ -207,7 +210,7 @@ def read_errors(broker: Broker) -> None:
             output = dump(broker, 2, "Input/output error", environment=environment)
             check("DAMAGE" not in output, f"an error is reported as damage: {output}")
     set_aside(broker)
-    os.remove(broker.dir + "/data/inventory")
+    os.remove(broker.data + "/inventory")
     before = contents(broker)
     disk = faulty_disk(broker, "A")
     dump(broker, 2, "0 restored, 0 left aside, 2 errors", "--recover", environment=disk | spare_journal)
@@ -221,7 +224,7 @@ def everything(broker: Broker) -> dict[pathlib.Path, bytes]:
 
 def queue_without_files(broker: Broker) -> None:
     work(broker, range(10), ack=range(3), delay=[3], kill=True)
-    check(not os.listdir(broker.dir + "/data/queues"), "the queue has a directory")
+    check(not os.listdir(broker.data + "/queues"), "the queue has a directory")
     before = everything(broker)
     output = dump(broker, 0, "6 ready, 1 delayed, 0 dying, 3 gone; 0 findings", "--records", "--body", "3000")
     for text in "journal: 1 files", "'q' in vhost '/'", "it has no files", body(9).decode():
@@ -312,16 +315,16 @@ def damaged_journal(damage: Damage, kill: bool, broker: Broker) -> None:
     expect_queue(broker, [*left, 20])
 
 
-def main() -> int:
-    plain = (whole_files, listed_in_inventory, ack_log_alone, lost_headers, lost_block, unusable_files, read_errors,
-             queue_without_files, file_with_gaps)
-    cases: dict[str, Callable[[Broker], None]] = {case.__name__: case for case in plain}
-    for damage in wrong_byte_in_a_payload, wrong_byte_in_a_head, zeroed_block, truncated_file, missing_file:
-        for kill in False, True:
-            name = f"journal: {damage.__name__} after {'kill -9' if kill else 'a clean stop'}"
-            cases[name] = functools.partial(damaged_journal, damage, kill)
-    return run_script("damaged files", {name.replace("_", " "): case for name, case in cases.items()})
+CASES: Listed = [
+    whole_files, listed_in_inventory, ack_log_alone, lost_headers, lost_block, unusable_files, read_errors,
+    queue_without_files, file_with_gaps,
+    *((f"journal: {damage.__name__} after {'kill -9' if kill else 'a clean stop'}",
+       functools.partial(damaged_journal, damage, kill))
+      for damage in (wrong_byte_in_a_payload, wrong_byte_in_a_head, zeroed_block, truncated_file, missing_file)
+      for kill in (False, True)),
+]
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES, marks={"journal: wrong byte in a payload after kill -9": pytest.mark.core})
+def test(case, broker):
+    case(broker)

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """The daemon on a disk that is full, fails, has no descriptors left or is slow, and then is well again.
 
-    tests/fault/disk_faults.py --broker build/release/tarrymq [--only NAME] [--port N]
+    tools/test tests/fault/disk_faults.py [-k NAME]
 
 While it lasts: nothing unstored is confirmed (the publish is nacked, or its confirm waits, or the connection is told that
 it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-rules 28), and
@@ -9,101 +8,50 @@ the log says what is wrong. Afterwards everything goes on by itself: publishes a
 kill -9: what was confirmed is there, what was acknowledged is not back.
 Cases that name a place run once with the messages in the journal and once with them in segment files.
 The faults come from tests/fault/disk_shim.c (preloaded into the daemon); "full" is also a real file system in memory of
-8 MiB, where mounting is allowed. A line "PASS|FAIL|SKIP disk: NAME" each; exit status 1 after a failure.
+8 MiB, where mounting is allowed.
 """
-import argparse
 import contextlib
-import mmap
-import os
-import shutil
-import subprocess
-import sys
+import tempfile
 import threading
 import time
 from functools import partial
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "support"))
-from process import Broker  # noqa: E402
-from stored_files import JOURNAL, PLACES, SEGMENTS  # noqa: E402
-from wire import Confirm, Delivery, Gone, Method, Wire, short, table  # noqa: E402
+import pytest
 
-DEADLINE_S = 60
+from harness import DEADLINE_S, Broker, cases, check, holds_within, skip, until
+from harness.shims import faulty_disk, set_fault
+from harness.small_machine import mounted
+from harness.stored_files import JOURNAL, PLACES, SEGMENTS
+from harness.wire import Confirm, Delivery, Method, Wire, short, table
+
+pytestmark = pytest.mark.faults
+
 BODY = b"x" * 2000
 RETRY = {"x-delayed-retry-min": 200, "x-delayed-retry-multiplier": 1, "x-delivery-limit": 50}
 
 
-class Fail(Exception):
-    pass
-
-
-class Skip(Exception):
-    pass
-
-
-def check(condition, why):
-    if not condition:
-        raise Fail(why)
-
-
-def until(condition, why, seconds=DEADLINE_S):
-    end = time.monotonic() + seconds
-    while not condition():
-        check(time.monotonic() < end, why)
-        time.sleep(0.02)
-
-
 class Disk:
-    """What the shim is told."""
+    """Tells the shim what is wrong. With a `place`, the files of the other place keep working."""
 
-    def __init__(self, folder, data, place=None):
-        """With a `place`, the files of the other place keep working."""
-        self.path = os.path.join(folder, "word")
-        with open(self.path, "wb") as file:
-            file.write(b"0")
-        with open(self.path, "r+b") as file:
-            self.map = mmap.mmap(file.fileno(), 1)
-        self.environment = {"LD_PRELOAD": build_shim(folder), "DISK_SHIM_WORD": self.path, "DISK_SHIM_DIR": data}
+    def __init__(self, broker, place=None):
+        self.broker = broker
+        broker.environment = faulty_disk(broker, "0")
         if place:
-            self.environment["DISK_SHIM_SPARE"] = place.other
+            broker.environment["DISK_SHIM_SPARE"] = place.other
 
     def say(self, word):
-        self.map[0:1] = word
-
-
-def build_shim(folder):
-    out = os.path.join(folder, "shim.so")
-    compiler = shutil.which("cc") or shutil.which("gcc")
-    if not compiler:
-        raise Skip("no C compiler")
-    subprocess.run([compiler, "-shared", "-fPIC", "-O1", "-w", "-o", out, os.path.join(HERE, "disk_shim.c"), "-ldl"],
-                   check=True)
-    return out
+        set_fault(self.broker, word.decode())
 
 
 @contextlib.contextmanager
-def broker_on(binary, mount=None, flags=(), place=None):
+def broker_on(folder, mount=None, flags=(), place=None):
     """A broker that runs, and what tells its disk what to do (None where it has a file system of its own)."""
-    broker, disk = Broker(binary, flags), None
-    data = os.path.join(broker.dir, "data")
-    try:
-        if mount:
-            os.mkdir(data)
-            if subprocess.run(mount + [data], stderr=subprocess.DEVNULL).returncode != 0:
-                raise Skip("mounting is not allowed here")
-        else:
-            disk = Disk(broker.dir, data, place)
-            broker.environment = disk.environment
-        broker.start()
-        yield broker, disk
-    except (Fail, Gone, OSError, SystemExit) as why:
-        raise Fail("%s\n-- the broker's log, its end:\n%s" % (why, broker.log()[-2000:] if broker.p else ""))
-    finally:
-        if broker.p and broker.p.poll() is None:
-            broker.kill()
-        if mount:
-            subprocess.run(["umount", "-l", data], stderr=subprocess.DEVNULL)
-        broker.end()
+    broker = Broker(tempfile.mkdtemp(dir=folder), *flags)
+    with contextlib.ExitStack() as stack:
+        if mount and not stack.enter_context(mounted(broker, *mount)):
+            skip("mounting is not allowed here")
+        disk = None if mount else Disk(broker, place)
+        yield stack.enter_context(broker), disk
 
 
 class Publisher:
@@ -142,10 +90,12 @@ class Publisher:
         check((queue, n) in self.confirmed, "refused, though the disk is well again")
 
     def settle(self, why):
-        end = time.monotonic() + DEADLINE_S
-        while self.waiting():
-            self.look(0.1)
-            check(time.monotonic() < end, why)
+        def settled():
+            if self.waiting():
+                self.look(0.1)
+            return not self.waiting()
+
+        until(settled, why, pause_s=0)
 
 
 class Consumer:
@@ -157,15 +107,12 @@ class Consumer:
         self.wire.consume(self.ch, queue)
         self.acked = set()
 
-    def next(self, why, seconds=DEADLINE_S):
-        end = time.monotonic() + seconds
-        while True:
-            for e in self.wire.take_early() + self.wire.poll(0.1):
-                if isinstance(e, Delivery):
-                    self.more.append(e)
-            if self.more:
-                return self.more.pop(0)
-            check(time.monotonic() < end, why)
+    def has_more(self):
+        self.more += [e for e in self.wire.take_early() + self.wire.poll(0.1) if isinstance(e, Delivery)]
+        return self.more
+
+    def next(self, why):
+        return until(self.has_more, why, pause_s=0).pop(0)
 
     def ack(self, delivery):
         self.acked.add(name_of(delivery.body))
@@ -177,13 +124,10 @@ class Consumer:
         name = (self.queue, 10_000_000)
         self.wire.confirm(self.ch)
         self.wire.publish(self.ch, "", self.queue, b"%s %d " % (self.queue.encode(), name[1]), flush=True)
-        end = time.monotonic() + DEADLINE_S
-        while True:
-            for e in self.wire.take_early() + self.wire.poll(0.1):
-                if isinstance(e, Confirm):
-                    check(e.ok, "refused, though the disk is well again")
-                    return name
-            check(time.monotonic() < end, "no confirm behind the acknowledgements")
+        confirms = until(lambda: [e for e in self.wire.take_early() + self.wire.poll(0.1) if isinstance(e, Confirm)],
+                         "no confirm behind the acknowledgements", pause_s=0)
+        check(confirms[0].ok, "refused, though the disk is well again")
+        return name
 
 
 def name_of(body):
@@ -193,12 +137,12 @@ def name_of(body):
 
 def prepare(broker, place=JOURNAL):
     """A plain queue and one with retries, each with confirmed messages."""
-    wire = Wire(broker.port)
+    wire = Wire(broker.amqp)
     ch = wire.open()
     wire.declare(ch, "plain")
     wire.declare(ch, "work", RETRY)
     wire.close()
-    publisher = Publisher(broker.port)
+    publisher = Publisher(broker.amqp)
     for n in range(40):
         publisher.publish("plain", n, place)
         publisher.publish("work", n, place)
@@ -215,11 +159,12 @@ def drain(port, queue, expected):
     wire = Wire(port)
     ch = wire.open()
     wire.consume(ch, queue, no_ack=True)
-    end = time.monotonic() + DEADLINE_S
-    while not expected <= set(found) and time.monotonic() < end:
-        found += [name_of(e.body) for e in wire.take_early() + wire.poll(0.1) if isinstance(e, Delivery)]
-    while wire.depth(ch, queue) > 0 and time.monotonic() < end:
-        found += [name_of(e.body) for e in wire.poll(0.1) if isinstance(e, Delivery)]
+
+    def complete():
+        found.extend(name_of(e.body) for e in wire.take_early() + wire.poll(0.1) if isinstance(e, Delivery))
+        return expected <= set(found) and wire.depth(ch, queue) == 0
+
+    holds_within(complete, pause_s=0)
     found += [name_of(e.body) for e in wire.take_early() if isinstance(e, Delivery)]
     wire.close()
     return found
@@ -233,7 +178,7 @@ def after_kill(broker, publisher, consumers):
     acked = set().union(*(c.acked for c in consumers))
     for queue in sorted({m[0] for m in confirmed}):
         expected = {m for m in confirmed if m[0] == queue} - acked
-        found = drain(broker.port, queue, expected)
+        found = drain(broker.amqp, queue, expected)
         check(len(found) == len(set(found)), "doubled in %s" % queue)
         lost = expected - set(found)
         check(not lost, "lost in %s: %s" % (queue, sorted(lost)[:5]))
@@ -249,11 +194,11 @@ def names_failure(broker, suffix, cause):
     return "%s: %s" % (suffix, cause) in broker.log()
 
 
-def fails(word, cause, place, binary):
+def fails(word, cause, place, folder):
     """Writes or syncs fail outright for a while."""
-    with broker_on(binary, place=place) as (broker, disk):
+    with broker_on(folder, place=place) as (broker, disk):
         publisher = prepare(broker, place)
-        plain, work = Consumer(broker.port, "plain", 5), Consumer(broker.port, "work", 1)
+        plain, work = Consumer(broker.amqp, "plain", 5), Consumer(broker.amqp, "work", 1)
         disk.say(word)
         publisher.publish("plain", 1000, place)
         # Nobody is told that it is stored; the next ones are nacked or wait, the log says why.
@@ -261,7 +206,7 @@ def fails(word, cause, place, binary):
         until(lambda: names_failure(broker, place.suffix, cause), "the log does not name the file and the cause")
         publisher.publish("plain", 1001, place)
         # A definition waits too, and only its own channel with it.
-        definer = Wire(broker.port)
+        definer = Wire(broker.amqp)
         ch = definer.open()
         definer.method(ch, 50, 10, b"\0\0" + short("meanwhile") + bytes([2]) + table(None))
         for _ in range(20):
@@ -269,7 +214,7 @@ def fails(word, cause, place, binary):
         work.wire.nack(work.ch, work.next("no delivery").tag)
         again = work.next("a rejection is not requeued")
         until(lambda: "work" in broker.log() and "requeued without delay" in broker.log(), "no warning of rule 28")
-        other = Wire(broker.port)
+        other = Wire(broker.amqp)
         other_ch = other.open()
         for n in range(50):
             other.declare(other_ch, "passing-%d" % n, durable=False)
@@ -283,29 +228,32 @@ def fails(word, cause, place, binary):
         definer.expect(ch, 50, 11, timeout=DEADLINE_S)
         definer.close()
         work.ack(again)
-        wire = Wire(broker.port)
+        wire = Wire(broker.amqp)
         wire.declare(wire.open(), "new")
         wire.close()
         after_kill(broker, publisher, (plain, work))
 
 
-def no_descriptors(place, binary):
+def no_descriptors(place, folder):
     """New files cannot be opened: consumers go on, and a publish that needs a new file waits."""
-    with broker_on(binary, place=place) as (broker, disk):
+    with broker_on(folder, place=place) as (broker, disk):
         publisher = prepare(broker)
-        wire = Wire(broker.port)
+        wire = Wire(broker.amqp)
         wire.declare(wire.open(), "other")
         wire.close()
-        plain = Consumer(broker.port, "plain", 5)
+        plain = Consumer(broker.amqp, "plain", 5)
         disk.say(b"M")
         n = 0
-        end = time.monotonic() + DEADLINE_S
-        while not names_failure(broker, place.suffix, "Too many open files"):   # the journal's file must fill up first
-            check(time.monotonic() < end, "the log does not name the file and the cause")
+
+        def needs_a_file():   # the journal's file must fill up first
+            nonlocal n
             while publisher.waiting() < (20 if place is JOURNAL else 1):
                 n += 1
                 publisher.publish("other", n, place)
             publisher.look()
+            return names_failure(broker, place.suffix, "Too many open files")
+
+        until(needs_a_file, "the log does not name the file and the cause", pause_s=0)
         for _ in range(20):
             plain.ack(plain.next("consumers do not go on"))
         publisher.look()
@@ -317,11 +265,11 @@ def no_descriptors(place, binary):
         after_kill(broker, publisher, (plain,))
 
 
-def slow(place, binary):
+def slow(place, folder):
     """A sync takes 2 s: confirms take that long, deliveries and acknowledgements do not."""
-    with broker_on(binary, place=place) as (broker, disk):
+    with broker_on(folder, place=place) as (broker, disk):
         publisher = prepare(broker, place)
-        plain, work = Consumer(broker.port, "plain", 5), Consumer(broker.port, "work", 1)
+        plain, work = Consumer(broker.amqp, "plain", 5), Consumer(broker.amqp, "work", 1)
         disk.say(b"S")
         began = time.monotonic()
         publisher.publish("plain", 3000, place)
@@ -338,22 +286,24 @@ def slow(place, binary):
         after_kill(broker, publisher, (plain, work))
 
 
-def write_back_fails(binary):
+def write_back_fails(folder):
     """Segment files cannot be written or synced when the journal is cleaned, so the messages stay in the journal."""
     for word in (b"E", b"Y"):
-        with broker_on(binary, place=SEGMENTS) as (broker, disk):
+        with broker_on(folder, place=SEGMENTS) as (broker, disk):
             publisher = prepare(broker)
             disk.say(word)
             [first_file] = JOURNAL.files(broker)
-            end = time.monotonic() + DEADLINE_S
-            while first_file.exists():
-                check(time.monotonic() < end, "the journal keeps its oldest file")
+
+            def retired():
                 # A directory that cannot be synced raises the disk alarm. Failing writes must not hold anybody up.
                 if word == b"Y" and "disk alarm" in broker.log():
                     disk.say(b"0")
                 while publisher.waiting() < 25:
                     publisher.publish("plain", publisher.tag)
                 publisher.look()
+                return not first_file.exists()
+
+            until(retired, "the journal keeps its oldest file", pause_s=0)
             check("the data stays in the journal" in broker.log(), "the log does not report the failed write-back")
             publisher.settle("the journal takes no more messages")
             check(word == b"Y" or not publisher.refused, "a publish was refused")
@@ -361,15 +311,15 @@ def write_back_fails(binary):
             after_kill(broker, publisher, ())
 
 
-def flood(binary):
+def flood(folder):
     """A publisher without confirms that is much faster than the disk is read no further; consumers go on."""
     mib, size, count = 1 << 20, 16384, 5120
     flags = ("--tail-memory-bytes", str(16 * mib))
-    with broker_on(binary, flags=flags) as (broker, disk):
+    with broker_on(folder, flags=flags) as (broker, disk):
         publisher = prepare(broker)
-        plain = Consumer(broker.port, "plain", 5)
+        plain = Consumer(broker.amqp, "plain", 5)
         before = broker.rss_mib()
-        wire = Wire(broker.port, timeout=120)
+        wire = Wire(broker.amqp, timeout=120)
         channel = wire.open()
         wire.declare(channel, "other")
         disk.say(b"S")
@@ -378,13 +328,15 @@ def flood(binary):
             for _ in range(count):
                 wire.publish(channel, "", "other", b"x" * size, flush=True)
 
-        sender = threading.Thread(target=send, daemon=True)
-        sender.start()
-        end = time.monotonic() + 8   # a few syncs; without the pause all would be taken in one second
-        while sender.is_alive() and time.monotonic() < end:
+        def sent():
             plain.ack(plain.next("consumers do not go on"))
             publisher.publish("plain", publisher.tag + 100000)
             sender.join(0.02)
+            return not sender.is_alive()
+
+        sender = threading.Thread(target=send, daemon=True)
+        sender.start()
+        holds_within(sent, 8, pause_s=0)   # a few syncs; without the pause all would be taken in one second
         disk.say(b"0")
         sender.join(DEADLINE_S)
         check(not sender.is_alive(), "the publisher is held up for good")
@@ -395,30 +347,33 @@ def flood(binary):
         after_kill(broker, publisher, (plain,))
 
 
-def full_for_real(place, binary):
+def full_for_real(place, folder):
     """A file system of 8 MiB in memory is filled by a publisher until it is refused; consumers make room again."""
-    mount = ["mount", "-t", "tmpfs", "-o", "size=8m", "tarrymq-test"]
-    with broker_on(binary, mount, ("--disk-free-min-bytes", "1000000")) as (broker, _):
+    mount = ["-t", "tmpfs", "-o", "size=8m", "tarrymq-test"]
+    with broker_on(folder, mount, ("--disk-free-min-bytes", "1000000")) as (broker, _):
         publisher = prepare(broker)
         n = 100
-        end = time.monotonic() + DEADLINE_S
-        while "disk alarm" not in broker.log() and publisher.refused == 0:
-            check(time.monotonic() < end, "never full")
+
+        def full():
+            nonlocal n
             while publisher.waiting() < (25 if place is JOURNAL else 4):
                 publisher.publish("plain", n, place)
                 n += 1
             publisher.look(0.05)
+            return "disk alarm" in broker.log() or publisher.refused
+
+        until(full, "never full", pause_s=0)
         until(lambda: "disk alarm" in broker.log(), "no disk alarm")
         # It goes on serving; what is consumed is freed and the alarm ends. What was on its way may fill it again.
-        plain = Consumer(broker.port, "plain", 200)
-        end = time.monotonic() + DEADLINE_S
-        while "disk alarm is over" not in broker.log() or publisher.waiting() > 0:
-            check(time.monotonic() < end, "room came back and nobody noticed, or no word on what was published before")
+        plain = Consumer(broker.amqp, "plain", 200)
+
+        def recovered():
             publisher.look(0.001)
-            try:
-                plain.ack(plain.next("", 0.05))
-            except Fail:
-                pass
+            if plain.has_more():
+                plain.ack(plain.more.pop(0))
+            return "disk alarm is over" in broker.log() and not publisher.waiting()
+
+        until(recovered, "room came back and nobody noticed, or no word on what was published before", pause_s=0)
         publisher.settle_one("plain", 1000000)
         after_kill(broker, publisher, (plain,))
 
@@ -437,25 +392,6 @@ CASES = [("%s (%s)" % (name, place.name), partial(run, place)) for name, run in 
 ]
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    args = parser.parse_args()
-    failed = 0
-    for name, run in CASES:
-        if args.only not in name:
-            continue
-        try:
-            run(args.broker)
-            print("PASS disk: %s" % name, flush=True)
-        except Skip as why:
-            print("SKIP disk: %s -- %s" % (name, why), flush=True)
-        except Exception as why:  # whatever it is, it is this case's verdict
-            failed += 1
-            print("FAIL disk: %s -- %s %s" % (name, type(why).__name__, why), flush=True)
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, folder):
+    case(folder)

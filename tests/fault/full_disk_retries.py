@@ -1,26 +1,21 @@
-#!/usr/bin/env python3
 """Checks retries, dead letters and requests while the disk refuses writes or reads (docs/full-disk.md).
 
-    tests/fault/full_disk_retries.py --broker build/release/tarrymq [--only NAME] [--full-size]
+    tools/test tests/fault/full_disk_retries.py [-k NAME]
 
---full-size rejects 20,000 messages instead of 300. The script prints one PASS, FAIL or SKIP line per case.
+TARRY_TEST_FULL_SIZE=1 rejects 20,000 messages instead of 300.
 """
-import argparse
-import base64
-import contextlib
-import http.client
-import json
-import os
-import sys
 import time
 from functools import partial
-from typing import Any, Callable, Dict, List, Optional, Tuple
+from typing import Any, Callable, Dict, List, Optional
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from disk_faults import DEADLINE_S, Disk, Fail, Skip, broker_on, check, until  # noqa: E402
-from process import Broker  # noqa: E402
-from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
-from wire import Closed, Confirm, Delivery, Method, Unconfirmed, Wire, short, table  # noqa: E402
+import pytest
+
+from disk_faults import Disk, broker_on
+from harness import DEADLINE_S, Broker, Response, cases, check, parameter, until
+from harness.stored_files import JOURNAL, PLACES, SEGMENTS, Place
+from harness.wire import Closed, Confirm, Delivery, Method, Unconfirmed, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 TO_DEAD: Dict[str, Any] = {"x-dead-letter-exchange": "amq.fanout"}
 RETRY = {"x-delayed-retry-min": 60_000, "x-delayed-retry-multiplier": 1, "x-delivery-limit": 5, **TO_DEAD}
@@ -35,7 +30,7 @@ class Client(Wire):
     """A connection with channel 1 open."""
 
     def __init__(self, broker: Broker) -> None:
-        super().__init__(broker.port)
+        super().__init__(broker.amqp)
         self.open()
         self.events: List[Any] = []
 
@@ -51,13 +46,12 @@ class Client(Wire):
         return self.next()
 
     def get_when_ready(self, queue: str) -> Delivery:
-        end = time.monotonic() + DEADLINE_S
-        while time.monotonic() < end:
+        def ready() -> Any:
             got = self.get(queue)
-            if isinstance(got, Delivery):
-                return got
-            self.events += self.poll(0.02)
-        raise Fail("no message came from %s" % queue)
+            return isinstance(got, Delivery) and got
+
+        delivery: Delivery = until(ready, "no message came from %s" % queue, pause_s=0.02)
+        return delivery
 
     def bind(self, queue: str, exchange: str, durable: bool = True) -> None:
         self.declare(1, queue, durable=durable)
@@ -70,14 +64,8 @@ class Client(Wire):
         self.call(1, 90, 20, b"", (90, 21))
 
 
-def api(broker: Broker, path: str, body: Optional[Dict[str, Any]] = None) -> Tuple[int, Any]:
-    headers = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode(),
-               "Content-Type": "application/json"}
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", broker.http, timeout=DEADLINE_S)) as connection:
-        connection.request("POST" if body else "GET", "/api/queues/%2F/" + path, json.dumps(body) if body else None,
-                           headers)
-        response = connection.getresponse()
-        return response.status, json.load(response)
+def api(broker: Broker, path: str, body: Optional[Dict[str, Any]] = None) -> Response:
+    return broker.request("POST" if body else "GET", "/api/queues/%2F/" + path, body)
 
 
 def expect_error(broker: Broker, path: str, body: Optional[Dict[str, Any]], cause: str) -> None:
@@ -86,7 +74,7 @@ def expect_error(broker: Broker, path: str, body: Optional[Dict[str, Any]], caus
 
 
 def await_figure(broker: Broker, queue: str, name: str, value: int) -> None:
-    until(lambda: api(broker, queue)[1].get(name, 0) == value, "%s of %s is not %d" % (name, queue, value))
+    until(lambda: api(broker, queue).body.get(name, 0) == value, "%s of %s is not %d" % (name, queue, value))
 
 
 def fill(broker: Broker, queue: str, arguments: Dict[str, Any], count: int, padding: int = 0, batch: int = 0) -> None:
@@ -114,7 +102,7 @@ def fill_place(broker: Broker, place: Place, queue: str, arguments: Dict[str, An
 
 def restart(broker: Broker, flags: List[str]) -> None:
     check(broker.stop() == 0, "the broker did not stop cleanly")
-    broker.args = flags
+    broker.flags = flags
     broker.start()
 
 
@@ -132,9 +120,9 @@ def count_of(delivery: Delivery) -> int:
     return int(delivery.headers.get("x-delivery-count", 0))
 
 
-def rejections(binary: str, count: int, writes_fail: bool, kill: bool) -> None:
+def rejections(folder: str, count: int, writes_fail: bool, kill: bool) -> None:
     """Rejects every delivery while the disk refuses. Afterwards each message has all its attempts left."""
-    with broker_on(binary) as (broker, disk):
+    with broker_on(folder) as (broker, disk):
         fill(broker, "work", RETRY, count)
         if writes_fail:
             fail_writes(broker, disk)
@@ -159,7 +147,7 @@ def rejections(binary: str, count: int, writes_fail: bool, kill: bool) -> None:
             check(not broker.kill(), "the broker ended by itself")
         disk.say(b"0")
         if kill:
-            broker.args = []
+            broker.flags = []
             broker.start()
         else:
             until(lambda: "disk alarm is over" in broker.log(), "the alarm stays")
@@ -172,9 +160,9 @@ def rejections(binary: str, count: int, writes_fail: bool, kill: bool) -> None:
         await_figure(broker, "work", "messages_delayed", count)
 
 
-def first_failed_write(binary: str) -> None:
+def first_failed_write(folder: str) -> None:
     """The broker learns of the failure from the very write that counts a requeue."""
-    with broker_on(binary) as (broker, disk):
+    with broker_on(folder) as (broker, disk):
         fill(broker, "limited", {"x-delivery-limit": 1}, 2)
         client = Client(broker)
         first = client.get("limited")
@@ -184,8 +172,8 @@ def first_failed_write(binary: str) -> None:
         check(count_of(client.get_when_ready("limited")) == 0, "a counter was shown that is not stored")
 
 
-def transactions(binary: str) -> None:
-    with broker_on(binary) as (broker, _):
+def transactions(folder: str) -> None:
+    with broker_on(folder) as (broker, _):
         fill(broker, "work", {**RETRY, "x-delivery-limit": 0}, 1)
         restart(broker, NO_SPACE)
         client = Client(broker)
@@ -198,9 +186,9 @@ def transactions(binary: str) -> None:
         check(client.depth(1, "work") == 1, "amq.retry dropped the message")
 
 
-def duplicate(place: Place, binary: str) -> None:
+def duplicate(place: Place, folder: str) -> None:
     """A duplicate is not confirmed while the first copy is only in memory."""
-    with broker_on(binary, flags=ONE_SHARD, place=place) as (broker, disk):
+    with broker_on(folder, flags=ONE_SHARD, place=place) as (broker, disk):
         client = Client(broker)
         client.declare(1, "once", {"x-message-deduplication": True})
         client.confirm(1)
@@ -213,9 +201,9 @@ def duplicate(place: Place, binary: str) -> None:
         check(not any(isinstance(e, Confirm) and e.ok for e in client.poll(0.2)), "confirmed, but not stored")
 
 
-def dead_letters(binary: str, kill: bool) -> None:
+def dead_letters(folder: str, kill: bool) -> None:
     """Each letter has two targets. The durable one refuses it, and the other one accepts it."""
-    with broker_on(binary) as (broker, disk):
+    with broker_on(folder) as (broker, disk):
         client = Client(broker)
         client.bind("dead", "amq.fanout")
         client.bind("memory", "amq.fanout", durable=False)
@@ -257,28 +245,22 @@ def reject_all(broker: Broker, queue: str, count: int) -> None:
     client.close()
 
 
-def operator(binary: str) -> None:
-    with broker_on(binary) as (broker, disk):
+def operator(folder: str) -> None:
+    with broker_on(folder) as (broker, disk):
         Client(broker).bind("dead", "amq.fanout")
         fill(broker, "work", LONG_RETRY, 3)
         reject_all(broker, "work", 3)
         fail_writes(broker, disk)
         expect_error(broker, "work/delayed/dead-letter", {"all": True}, "applied to 3 ")
-        check(api(broker, "work/redrive", {"dry_run": True})[0] == 200, "the dry run failed")
+        check(api(broker, "work/redrive", {"dry_run": True}).status == 200, "the dry run failed")
         disk.say(b"0")
         await_figure(broker, "dead", "messages", 3)
         await_figure(broker, "work", "messages_delayed", 0)
 
 
-def cpu_seconds(broker: Any) -> float:
-    with open("/proc/%d/stat" % broker.p.pid) as file:
-        fields = file.read().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def unreadable(place: Place, binary: str) -> None:
+def unreadable(place: Place, folder: str) -> None:
     """Every request is answered while reads fail, the broker stays idle, and it keeps all messages."""
-    with broker_on(binary, place=place) as (broker, disk):
+    with broker_on(folder, place=place) as (broker, disk):
         for queue in ("plain", "purged", "deleted"):
             fill_place(broker, place, queue, {}, 100)
         fill(broker, "work", LONG_RETRY, 3000, padding=100, batch=100 if place is JOURNAL else 0)
@@ -295,12 +277,12 @@ def unreadable(place: Place, binary: str) -> None:
             await_figure(broker, queue, "messages_ready", 100)
         client = Client(broker)
         client.consume(1, "plain")
-        began, used = time.monotonic(), cpu_seconds(broker)
+        began, used = time.monotonic(), broker.cpu_seconds()
         expect_error(broker, "work/delayed", None, EIO)
         expect_error(broker, "work/delayed/dead-letter", {"all": True}, EIO)
         expect_error(broker, "plain/redrive", {"dry_run": True}, EIO)
         expect_error(broker, "plain/get", {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, EIO)
-        check(cpu_seconds(broker) - used < (time.monotonic() - began) / 4, "the broker spins")
+        check(broker.cpu_seconds() - used < (time.monotonic() - began) / 4, "the broker spins")
         client.call(1, 60, 30, short("c") + b"\0", (60, 31))
         client.call(1, 50, 30, b"\0\0" + short("purged") + b"\0", (50, 31))
         client.call(1, 50, 40, b"\0\0" + short("deleted") + b"\0", (50, 41))
@@ -314,9 +296,9 @@ def unreadable(place: Place, binary: str) -> None:
         await_figure(broker, "work", "messages_delayed", 3000)
 
 
-def unreadable_rejections(place: Place, binary: str) -> None:
+def unreadable_rejections(place: Place, folder: str) -> None:
     """Rejections commit although their messages cannot be read, and everything continues when they can."""
-    with broker_on(binary, place=place) as (broker, disk):
+    with broker_on(folder, place=place) as (broker, disk):
         Client(broker).bind("dead", "amq.fanout")
         fill_place(broker, place, "work", LONG_RETRY, 100)
         restart(broker, [])
@@ -329,49 +311,31 @@ def unreadable_rejections(place: Place, binary: str) -> None:
         client.nack(1, tags[-1], multiple=True)
         client.commit()
         expect_error(broker, "work/delayed", None, EIO)
-        check(api(broker, "work/delayed/redeliver", {"all": True})[1] == {"affected": 90}, "not all were waiting")
+        check(api(broker, "work/delayed/redeliver", {"all": True}).body == {"affected": 90}, "not all were waiting")
         disk.say(b"0")
         again = sorted((int(d.body), count_of(d)) for d in (client.next() for _ in range(90)))
         check(again == [(n, 1) for n in range(10, 100)], "the retries are not those that were rejected")
         await_figure(broker, "dead", "messages", 10)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--full-size", action="store_true")
-    args = parser.parse_args()
-    many = 20_000 if args.full_size else 300
-    cases: Dict[str, Callable[[str], None]] = {
-        "rejections of one message": lambda b: rejections(b, 1, writes_fail=True, kill=False),
-        "rejections while writes fail": lambda b: rejections(b, many, writes_fail=True, kill=False),
-        "rejections while writes fail, kill -9": lambda b: rejections(b, many, writes_fail=True, kill=True),
-        "rejections without free space, kill -9": lambda b: rejections(b, many, writes_fail=False, kill=True),
-        "a requeue is the first write to fail": first_failed_write,
-        "transactions at the delivery limit": transactions,
-        "dead letters arrive once": lambda b: dead_letters(b, kill=False),
-        "dead letters arrive once, kill -9": lambda b: dead_letters(b, kill=True),
-        "operators get answers": operator,
-    }
-    for place in PLACES:
-        cases[f"a duplicate waits for the first copy ({place.name})"] = partial(duplicate, place)
-        cases[f"reads fail, requests get answers ({place.name})"] = partial(unreadable, place)
-        cases[f"reads fail, settlements are kept ({place.name})"] = partial(unreadable_rejections, place)
-    failed = False
-    for name, run in cases.items():
-        if args.only not in name:
-            continue
-        try:
-            run(args.broker)
-            print("PASS full disk: %s" % name, flush=True)
-        except Skip as why:
-            print("SKIP full disk: %s -- %s" % (name, why), flush=True)
-        except Exception as why:
-            failed = True
-            print("FAIL full disk: %s -- %s %s" % (name, type(why).__name__, why), flush=True)
-    return int(failed)
+MANY = 20_000 if parameter("full_size", 0) else 300
+CASES: Dict[str, Callable[[str], None]] = {
+    "rejections of one message": lambda f: rejections(f, 1, writes_fail=True, kill=False),
+    "rejections while writes fail": lambda f: rejections(f, MANY, writes_fail=True, kill=False),
+    "rejections while writes fail, kill -9": lambda f: rejections(f, MANY, writes_fail=True, kill=True),
+    "rejections without free space, kill -9": lambda f: rejections(f, MANY, writes_fail=False, kill=True),
+    "a requeue is the first write to fail": first_failed_write,
+    "transactions at the delivery limit": transactions,
+    "dead letters arrive once": lambda f: dead_letters(f, kill=False),
+    "dead letters arrive once, kill -9": lambda f: dead_letters(f, kill=True),
+    "operators get answers": operator,
+}
+for where in PLACES:
+    CASES[f"a duplicate waits for the first copy ({where.name})"] = partial(duplicate, where)
+    CASES[f"reads fail, requests get answers ({where.name})"] = partial(unreadable, where)
+    CASES[f"reads fail, settlements are kept ({where.name})"] = partial(unreadable_rejections, where)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, folder):
+    case(folder)

@@ -1,30 +1,30 @@
-#!/usr/bin/env python3
 """Checks that the broker starts on a full disk, that clients can make room, and that it does not fill a disk itself.
 
-    tests/fault/full_disk_start.py --broker build/release/tarrymq [--only NAME] [--full-size]
+    tools/test tests/fault/full_disk_start.py [-k NAME]
 
 The disk is a small ext4 image. Where it cannot be mounted, disk_shim.c fails the writes, and the cases that need a
 disk with a size are skipped. Cases that name a place have their backlog there.
---full-size lets the fast publishers fill 300 MiB instead of 100 MiB.
+TARRY_TEST_FULL_SIZE=1 lets the fast publishers fill 300 MiB instead of 100 MiB.
 """
-import argparse
 import errno
 import json
 import os
 import subprocess
-import sys
 from functools import partial
 from pathlib import Path
 from typing import Any, Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import TESTS, api, check, connect, faulty_disk, receive, request, run_cases, until  # noqa: E402
-from process import Broker, end_with_parent  # noqa: E402
-from small_machine import MIB, SmallDisk  # noqa: E402
-from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
-from wire import Confirm, Unconfirmed, Wire, short, table  # noqa: E402
+import pytest
 
-GROUP = "start on a full disk"
+from harness import PERF, ROOT, Broker, Process, cases, check, parameter, skip, until
+from harness.client import connect, receive
+from harness.shims import faulty_disk, set_fault
+from harness.small_machine import MIB, SmallDisk
+from harness.stored_files import JOURNAL, PLACES, SEGMENTS, Place
+from harness.wire import Confirm, Unconfirmed, Wire, short, table
+
+pytestmark = pytest.mark.faults
+
 COUNT = 1000   # messages of 10 kB
 ROOM_TO_MOVE_MIB = 24   # The journal has no holes. It writes that backlog to segment files if twice as much is free.
 DURABLE, EXCLUSIVE, NO_WAIT = 2, 4, 16
@@ -33,8 +33,13 @@ RETRIES = {"x-delayed-retry-min": 3_600_000, "x-delivery-limit": 5}
 
 def small_disk(broker: Broker, place: Place = SEGMENTS, margin_mib: int = 4) -> SmallDisk:
     """A backlog stays in the journal only while the disk is far from full."""
-    broker.args += ["--disk-free-min-bytes", str(margin_mib * MIB), "--workers", "2"]
+    broker.flags += ["--disk-free-min-bytes", str(margin_mib * MIB), "--workers", "2"]
     return SmallDisk(broker, 300 if place is JOURNAL else 48)
+
+
+def need_size(disk: SmallDisk) -> None:
+    if not disk.real:
+        skip("no file system can be mounted")
 
 
 def bind(wire: Wire, queue: str) -> None:
@@ -74,12 +79,12 @@ def made_room(broker: Broker, place: Place) -> bool:
 
 
 def alarm(broker: Broker) -> Any:
-    return api(broker, "overview").get("disk_alarm_reason")
+    return broker.api("overview").get("disk_alarm_reason")
 
 
 def start_without_room(broker: Broker, disk: SmallDisk) -> None:
     # The start removes the old due index, which would give it a little room.
-    subprocess.run(["rm", "-rf", broker.dir + "/data/definitions-and-index/due"], check=True)
+    subprocess.run(["rm", "-rf", broker.data + "/definitions-and-index/due"], check=True)
     disk.fill()
     check(alarm(broker.start()), "the alarm is off")
 
@@ -121,12 +126,12 @@ def consumers_make_room(place: Place, broker: Broker) -> None:
         for clean in (False, False, True):
             check(not (broker.stop() if clean else broker.kill()), "the broker did not end as expected")
             start_without_room(broker, disk)
-        publisher = Wire(broker.port, capabilities=["connection.blocked"])
+        publisher = Wire(broker.amqp, capabilities=["connection.blocked"])
         publisher.confirm(publisher.open())
         publisher.publish(1, "", "nowhere", b"", flush=True)
         check(b"low on disk" in publisher.expect(0, 10, 60), "connection.blocked has no reason")
-        status, body = request(broker.http, "POST", "/api/exchanges/%2F/x/publish",
-                               {"routing_key": "q", "properties": {}, "payload": "", "payload_encoding": "string"})
+        status, body = broker.request("POST", "/api/exchanges/%2F/x/publish", {
+            "routing_key": "q", "properties": {}, "payload": "", "payload_encoding": "string"})
         check(status == 500 and "disk alarm" in body["reason"], body)
         consume(declare_all(connect(broker)))
         expect_recovery(broker, disk, place)
@@ -139,7 +144,7 @@ def room_is_taken_at_once(place: Place, broker: Broker) -> None:
     store_backlog(broker, place)
     broker.stop()
     broker.environment = faulty_disk(broker, "F")
-    broker.args += ["--log-file", broker.dir + "/data/broker.log"]
+    broker.flags += ["--log-file", broker.data + "/broker.log"]
     waiting = connect(broker.start())
     waiting.method(1, 50, 10, b"\0\0" + short("waits") + bytes([DURABLE]) + table(None))
     wire = declare_all(connect(broker))
@@ -149,11 +154,10 @@ def room_is_taken_at_once(place: Place, broker: Broker) -> None:
     wire.call(1, 20, 40, b"\0\xc8\0\0\0\0\0", (20, 41))
     until(lambda: made_room(broker, place), "no room was made")
     check("No space left" in broker.log(), "stderr does not get the lines that the log file refuses")
-    logs = list(Path(broker.dir, "data", "definitions-and-index").glob("*.log"))
+    logs = list(Path(broker.data, "definitions-and-index").glob("*.log"))
     check(len(logs) <= 2, "failed attempts to open the definitions leave files behind")
     check(not waiting.poll(0.05), "a queue that is not stored was confirmed")
-    with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
-        word.write("0")
+    set_fault(broker, "0")
     waiting.expect(1, 50, 11)
     until(lambda: not alarm(broker), "the alarm does not end")
     expect_intact(broker)
@@ -178,13 +182,13 @@ def released_data(broker: Broker) -> None:
         "users": [{"name": "loaded", "password": "secret", "tags": []}],
         "permissions": [{"user": "loaded", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
         "queues": [{"vhost": "/", "name": "loaded", "durable": True}]}))
-    broker.args += ["--load-definitions", str(definitions)]
+    broker.flags += ["--load-definitions", str(definitions)]
     with small_disk(broker) as disk:
-        os.makedirs(broker.dir + "/data", exist_ok=True)
-        subprocess.run(["tar", "-xf", TESTS + "/released/b09eec7/data-killed.tar.xz", "--strip-components=1",
-                        "-C", broker.dir + "/data/"], check=True)
+        os.makedirs(broker.data, exist_ok=True)
+        subprocess.run(["tar", "-xf", ROOT + "/tests/released/b09eec7/data-killed.tar.xz", "--strip-components=1",
+                        "-C", broker.data + "/"], check=True)
         start_without_room(broker, disk)
-        Wire(broker.port, user="loaded", password="secret").close()
+        Wire(broker.amqp, user="loaded", password="secret").close()
         disk.make_room()
         until(lambda: "imported" in broker.log() and not alarm(broker), "the import does not finish")
         publish(broker, "loaded", 1)
@@ -193,9 +197,10 @@ def released_data(broker: Broker) -> None:
 
 def no_inodes(place: Place, broker: Broker) -> None:
     with small_disk(broker, place) as disk:
+        need_size(disk)
         store_backlog(broker, place)
         broker.kill()
-        subprocess.run(["rm", "-r", broker.dir + "/data/definitions-and-index/due"], check=True)
+        subprocess.run(["rm", "-r", broker.data + "/definitions-and-index/due"], check=True)
         other = Path(broker.dir, "disk", "other")
         other.mkdir()
         try:
@@ -203,7 +208,7 @@ def no_inodes(place: Place, broker: Broker) -> None:
                 (other / str(number)).touch()
         except OSError as error:
             check(error.errno == errno.ENOSPC, error)
-        broker.args += ["--log-file", str(other / "log")]
+        broker.flags += ["--log-file", str(other / "log")]
         check("No space left" in alarm(broker.start()), "the alarm has no reason")
         wire = declare_all(connect(broker))
         if place is JOURNAL:   # Its reserve stores the acknowledgements, so it has no reason to shrink.
@@ -222,6 +227,7 @@ def no_inodes(place: Place, broker: Broker) -> None:
 
 def no_segment_becomes_empty(place: Place, broker: Broker) -> None:
     with small_disk(broker, place, ROOM_TO_MOVE_MIB + 2 if place is JOURNAL else 4) as disk:
+        need_size(disk)
         store_backlog(broker, place)
         broker.kill()
         start_without_room(broker, disk)
@@ -236,10 +242,11 @@ def no_segment_becomes_empty(place: Place, broker: Broker) -> None:
 def idle_message_in_oldest_file(broker: Broker) -> None:
     """The journal's oldest file can go only after the idle queue's messages were copied, and no byte is free."""
     with small_disk(broker, JOURNAL) as disk:
+        need_size(disk)
         declare_all(connect(broker.start())).close()
         publish(broker, "kept", 3)
         publish(broker, "q", COUNT)
-        until(Path(broker.dir, "data", "journal", "reserve").exists, "the journal has no reserve")
+        until(Path(broker.data, "journal", "reserve").exists, "the journal has no reserve")
         check(broker.stop() == 0 and not SEGMENTS.files(broker), "the backlog is not in the journal")
         start_without_room(broker, disk)
         consume(connect(broker))
@@ -248,9 +255,10 @@ def idle_message_in_oldest_file(broker: Broker) -> None:
 
 
 def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> None:
-    broker.args += ["--tail-memory-bytes", str(4 * MIB)]
+    broker.flags += ["--tail-memory-bytes", str(4 * MIB)]
     free_mib = ROOM_TO_MOVE_MIB if place is JOURNAL else 3
     with small_disk(broker, place, free_mib + 1) as disk:
+        need_size(disk)
         wire = connect(broker.start())
         wire.declare(1, "q", durable=durable)
         publish(broker, "q", COUNT, place)
@@ -260,7 +268,7 @@ def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> Non
             disk.fill(free_mib * MIB)   # keeps the alarm on
             return made_room(broker, place)
 
-        until(compacted, "a few messages keep their segments")
+        until(compacted, "a few messages keep their segments", pause_s=0.02)
         disk.make_room()
         expect_recovery(broker, disk, place)
         wire.nack(1, 0, multiple=True)
@@ -269,18 +277,20 @@ def open_segments_are_pinned(durable: bool, place: Place, broker: Broker) -> Non
 
 def fast_publisher(size_mib: int, durable: bool, broker: Broker) -> None:
     with SmallDisk(broker, size_mib) as disk:
+        need_size(disk)
         wire = connect(broker.start())
         wire.declare(1, "q.0", durable=durable)
-        command = [broker.binary + "perf", "--uri", f"amqp://guest:guest@127.0.0.1:{broker.port}/", "--consumers", "0",
+        command = [PERF, "--uri", broker.url, "--consumers", "0",
                    "--size", "65536", "--count", str(32 * size_mib), "--persistent", "--confirm-window", "0",
                    "--keep-queues", "--queue-prefix", "q", "throughput"]
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL, preexec_fn=end_with_parent) as load:
-            try:
-                until(lambda: alarm(broker), "the alarm does not begin")
-                wire.declare(1, "q.0", durable=durable)
-            finally:
-                load.kill()
-        print(f"{disk.free_bytes() / MIB:.0f} MiB are free during the alarm", file=sys.stderr)
+        load = Process(broker.dir + "/perf.log")
+        load.spawn(command)
+        try:
+            until(lambda: alarm(broker), "the alarm does not begin", pause_s=0.02)
+            wire.declare(1, "q.0", durable=durable)
+        finally:
+            load.end()
+        print(f"{disk.free_bytes() / MIB:.0f} MiB are free during the alarm")
         wire.consume(1, "q.0", no_ack=True)
 
         def drained() -> bool:
@@ -288,13 +298,14 @@ def fast_publisher(size_mib: int, durable: bool, broker: Broker) -> None:
                 pass
             return not alarm(broker)
 
-        until(drained, "the alarm does not end")
+        until(drained, "the alarm does not end", pause_s=0)
         check("refuse" not in broker.log(), "the publisher used more than half of the margin")
 
 
 def many_queues_fill_the_disk(broker: Broker) -> None:
     """Each queue holds so little that it stays in the journal, which has to shrink when they are consumed."""
     with small_disk(broker) as disk:
+        need_size(disk)
         wire, queues = connect(broker.start()), list[str]()
         declare_all(wire)
         publish(broker, "kept", 3)
@@ -314,7 +325,7 @@ def many_queues_fill_the_disk(broker: Broker) -> None:
                     unconfirmed.settle(event)
                 return not unconfirmed or bool(alarm(broker))
 
-            until(answered, "confirms are missing")
+            until(answered, "confirms are missing", pause_s=0)
         check(not SEGMENTS.files(broker), "the messages are not in the journal")
         consumer, confirmed = connect(broker), len(queues) - len(unconfirmed)
         consumer.consume_each(1, queues[:confirmed])
@@ -324,51 +335,30 @@ def many_queues_fill_the_disk(broker: Broker) -> None:
         expect_intact(broker)
 
 
-def for_each_place(cases: dict[str, Callable[[Place, Broker], None]]) -> dict[str, Callable[[Broker], None]]:
-    return {f"{name} ({place.name})": partial(case, place) for name, case in cases.items() for place in PLACES}
+def for_each_place(listed: dict[str, Callable[[Place, Broker], None]]) -> dict[str, Callable[[Broker], None]]:
+    return {f"{name} ({place.name})": partial(case, place) for name, case in listed.items() for place in PLACES}
 
 
-def can_mount(binary: str) -> bool:
-    broker = Broker(binary)
-    try:
-        with small_disk(broker) as disk:
-            return bool(disk.real)
-    finally:
-        broker.end()
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
-    parser.add_argument("--full-size", action="store_true")
-    options = parser.parse_args()
-    size_mib = 300 if options.full_size else 100
-    cases = for_each_place({
+FILLED_MIB = 300 if parameter("full_size", 0) else 100
+CASES: dict[str, Callable[[Broker], None]] = {
+    **for_each_place({
         "consumers make room after repeated starts": consumers_make_room,
         "another process takes all room at once": room_is_taken_at_once,
         "a purge makes room": partial(operator_makes_room, "purge"),
         "a delete makes room": partial(operator_makes_room, "delete"),
-    }) | {"released data and load_definitions": released_data}
-    mounted = for_each_place({
         "no inodes": no_inodes,
         "no segment becomes empty": no_segment_becomes_empty,
         "a few messages in a durable queue": partial(open_segments_are_pinned, True),
-    })
-    mounted |= {
-        "a few messages in a transient queue": partial(open_segments_are_pinned, False, SEGMENTS),
-        "a fast publisher to a durable queue": partial(fast_publisher, size_mib, True),
-        "a fast publisher to a transient queue": partial(fast_publisher, size_mib, False),
-        "an idle message in the journal's oldest file": idle_message_in_oldest_file,
-        "small writes to many queues fill the disk": many_queues_fill_the_disk,
-    }
-    if can_mount(options.broker):
-        cases |= mounted
-    else:
-        for name in mounted:
-            print(f"SKIP {GROUP}: {name} -- no file system can be mounted")
-    return int(run_cases(GROUP, options.broker, options.only, cases.items()))
+    }),
+    "released data and load_definitions": released_data,
+    "a few messages in a transient queue": partial(open_segments_are_pinned, False, SEGMENTS),
+    "a fast publisher to a durable queue": partial(fast_publisher, FILLED_MIB, True),
+    "a fast publisher to a transient queue": partial(fast_publisher, FILLED_MIB, False),
+    "an idle message in the journal's oldest file": idle_message_in_oldest_file,
+    "small writes to many queues fill the disk": many_queues_fill_the_disk,
+}
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, broker):
+    case(broker)

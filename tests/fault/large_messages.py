@@ -1,9 +1,9 @@
-#!/usr/bin/python3
 """Large messages and long transactions in 128 MiB of memory, with default settings (docs/large-messages.md).
 
-    tests/fault/large_messages.py --broker build/release/tarrymq [--only TEXT] [--full-size]
+    tools/test tests/fault/large_messages.py [-k NAME]
+
+TARRY_TEST_FULL_SIZE=1 also times commits of up to 4 GB.
 """
-import argparse
 import base64
 import functools
 import random
@@ -11,20 +11,23 @@ import shutil
 import socket
 import struct
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
 from typing import Any, Callable
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "support"))
-from broker_cases import api, check, connect, faulty_disk, receive, request, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import SmallDisk, SmallMachine  # noqa: E402
-from wire import Closed, Confirm, Gone, Returned, Wire, short, table  # noqa: E402
+import pytest
+
+from harness import DUMP, Broker, cases, check, parameter, until
+from harness.client import connect, receive
+from harness.shims import faulty_disk, set_fault
+from harness.small_machine import SmallDisk, SmallMachine
+from harness.wire import Closed, Confirm, Gone, Returned, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 MB = 1_000_000
-TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+TO_DEAD: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 
 
 def body_of(size: int, seed: int = 0) -> bytes:
@@ -33,7 +36,7 @@ def body_of(size: int, seed: int = 0) -> bytes:
 
 
 def body_files(broker: Broker) -> list[Path]:
-    return list(Path(broker.dir, "data", "bodies").glob("*"))
+    return list(Path(broker.data, "bodies").glob("*"))
 
 
 def wait_for_no_files(broker: Broker) -> None:
@@ -47,7 +50,7 @@ def next_event(wire: Wire, *kinds: type) -> Any:
         wire.early.extend(event for event in events if event is not found)
         return found
 
-    return until(arrived, f"none of {kinds} arrived")
+    return until(arrived, f"none of {kinds} arrived", pause_s=0)
 
 
 def publish(broker: Broker, exchange: str, key: str, body: bytes, **options: Any) -> str:
@@ -112,13 +115,13 @@ def moves(broker: Broker) -> None:
     expect(broker, "q", [body, body], reject=True)
     until(lambda: wire.depth(1, "dead"), "there is no dead letter")
     check(broker.stop() == 0, "the stop failed")
-    api(broker.start(), "queues/%2F/dead/redrive", {"target": "origin"})
+    broker.start().api("queues/%2F/dead/redrive", {"target": "origin"})
     check(body_files(broker) == files, "the body was copied")
     expect(broker, "q", [body])
 
     wire = connect(broker)
-    request(broker.http, "PUT", "/api/exchanges/%2F/later",
-            {"type": "x-delayed-message", "durable": True, "arguments": {"x-delayed-type": "fanout"}})
+    broker.request("PUT", "/api/exchanges/%2F/later",
+                   {"type": "x-delayed-message", "durable": True, "arguments": {"x-delayed-type": "fanout"}})
     bind(wire, "dead", "later")
     wire.declare(1, "expiring", {"x-message-ttl": 100, **TO_DEAD})
     store(broker, "later", "", body, headers={"x-delay": 200})
@@ -141,12 +144,12 @@ def fan_out(broker: Broker) -> None:
     store(broker, "amq.fanout", "", body, persistent=False)
     check(len(body_files(broker)) == 1, "the queues do not share one file")
     expect(broker, "q599", [body])
-    request(broker.http, "DELETE", "/api/vhosts/%2F")
+    broker.request("DELETE", "/api/vhosts/%2F")
     wait_for_no_files(broker)
 
 
 def unfinished_messages(broker: Broker) -> None:
-    wire = Wire(broker.start().port, channel_max=1000)
+    wire = Wire(broker.start().amqp, channel_max=1000)
     wire.declare(wire.open(), "q")
     body = body_of(262_000)
     for channel in range(2, 1001):
@@ -161,21 +164,21 @@ def management(broker: Broker) -> None:
     body = body_of(20 * MB)
     connect(broker.start()).declare(1, "q", {"x-delayed-retry-min": 3_600_000})
     store(broker, "", "q", body)
-    refusal = api(broker, "queues/%2F/q/get", {"ackmode": "ack_requeue_false"})
+    refusal = broker.request("POST", "/api/queues/%2F/q/get", {"ackmode": "ack_requeue_false"}).body
     check("memory_limit_bytes" in refusal["reason"], refusal)
-    [got] = api(broker, "queues/%2F/q/get", {"ackmode": "reject_requeue_true", "truncate": 50_000})
-    [waiting] = until(lambda: api(broker, "queues/%2F/q/delayed?payload_bytes=50000")["items"], "nothing waits")
+    [got] = broker.api("queues/%2F/q/get", {"ackmode": "reject_requeue_true", "truncate": 50_000})
+    [waiting] = until(lambda: broker.api("queues/%2F/q/delayed?payload_bytes=50000")["items"], "nothing waits")
     for shown in (got, waiting):
         check(shown["payload_bytes"] == len(body), shown["payload_bytes"])
         check(base64.b64decode(shown["payload"])[:49_990] == body[:49_990], "the payload differs")
 
     connect(broker).declare(1, "saved")
     store(broker, "", "saved", body)
-    api(broker, "backup", {"directory": broker.dir + "/copy"})
-    until(lambda: api(broker, "backup")["state"] == "done", "the backup does not finish")
+    broker.api("backup", {"directory": broker.dir + "/copy"})
+    until(lambda: broker.api("backup")["state"] == "done", "the backup does not finish")
     broker.kill()
-    shutil.rmtree(broker.dir + "/data")
-    Path(broker.dir, "copy").rename(broker.dir + "/data")
+    shutil.rmtree(broker.data)
+    Path(broker.dir, "copy").rename(broker.data)
     expect(broker.start(), "saved", [body])
 
 
@@ -188,7 +191,7 @@ def damaged_body(broker: Broker) -> None:
     with open(path, "r+b") as file:
         file.seek(4 * MB)
         file.write(b"damage")
-    dump = subprocess.run([broker.binary + "-dump", broker.dir + "/data"], capture_output=True, text=True)
+    dump = subprocess.run([DUMP, broker.data], capture_output=True, text=True)
     check(f"DAMAGE {path} is damaged" in dump.stdout, dump.stdout)
     expect_cut(wire, "q")
     wire = connect(broker)
@@ -215,7 +218,7 @@ def unreadable_body(broker: Broker) -> None:
     expect_cut(wire, "q")
     wire = connect(broker)
     wire.consume(1, "q")
-    until(lambda: api(broker, "overview")["read_alarm"], "there is no read alarm")
+    until(lambda: broker.api("overview")["read_alarm"], "there is no read alarm")
     away.rename(path)
     check(receive(wire, 1)[0].body == body, "the body differs")
 
@@ -224,8 +227,7 @@ def failed_sync(broker: Broker) -> None:
     broker.environment = faulty_disk(broker, "0")
     connect(broker.start()).declare(1, "q")
     store(broker, "", "q", body_of(MB))
-    with open(broker.environment["DISK_SHIM_WORD"], "r+") as word:
-        word.write("Y")
+    set_fault(broker, "Y")
     refusal = publish(broker, "", "q", body_of(MB))
     check("Input/output error" in refusal, refusal)
 
@@ -248,7 +250,7 @@ def no_room(broker: Broker) -> None:
 
 
 def full_disk(broker: Broker) -> None:
-    broker.args += ["--disk-free-min-bytes", str(10 * MB)]
+    broker.flags += ["--disk-free-min-bytes", str(10 * MB)]
     with SmallDisk(broker, 100) as disk:
         bodies = [body_of(15 * MB, seed) for seed in range(3)]
         connect(broker.start()).declare(1, "q")
@@ -262,7 +264,7 @@ def full_disk(broker: Broker) -> None:
         until(lambda: len(body_files(broker)) == 2, "the consumer has made no room")
         if not disk.real:
             disk.make_room()
-        until(lambda: not api(broker, "overview").get("disk_alarm_reason"), "the alarm does not end")
+        until(lambda: not broker.api("overview").get("disk_alarm_reason"), "the alarm does not end")
         check(broker.stop() == 0, "the stop failed")
         expect(broker.start(), "q", bodies[1:])
 
@@ -276,14 +278,11 @@ def commit_on_a_small_disk(broker: Broker) -> None:
 
 def written_by_a_larger_machine(broker: Broker) -> None:
     bodies = [body_of(100 * MB), b"small"]
-    larger = Broker(broker.binary, ["--large-message-bytes", str(200 * MB), "--memory-limit-bytes", str(4000 * MB)])
-    try:
-        connect(larger.start()).declare(1, "q")
+    with Broker(None, "--large-message-bytes", str(200 * MB), "--memory-limit-bytes", str(4000 * MB)) as larger:
+        connect(larger).declare(1, "q")
         store(larger, "", "q", bodies[0])
         check(not body_files(larger) and not larger.kill(), "the body is not in its segment")
-        Path(larger.dir, "data").rename(broker.dir + "/data")
-    finally:
-        larger.end()
+        Path(larger.data).rename(broker.data)
     store(broker.start(), "", "q", bodies[1])
     expect(broker, "q", bodies)
     wait_for_no_files(broker)
@@ -344,48 +343,36 @@ def interrupted_transactions(broker: Broker) -> None:
 
     wire, watcher = begin_transaction(broker, count, 100), connect(broker)
     wire.method(1, 90, 20)
-    until(lambda: watcher.depth(1, "q"), "the commit does not begin")
+    until(lambda: watcher.depth(1, "q"), "the commit does not begin", pause_s=0.02)
     wire.s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     wire.close()
     check(broker.stop() == 0, "the stop failed")
     check(connect(broker.start()).depth(1, "q") == count, "the commit was applied in part")
 
 
-def on_small_machine(case: Callable[[Broker], None], broker: Broker) -> None:
-    broker.args += ["--shutdown-timeout-ms", "50000"]
+CASES: dict[str, Callable[[Broker], None]] = {
+    "messages of 100 MB and 128 MiB survive a kill": largest_messages,
+    "a body file follows every move of its message": moves,
+    "600 queues share one body": fan_out,
+    "999 unfinished messages fit": unfinished_messages,
+    "the HTTP API shows and backs up large messages": management,
+    "a damaged body is never delivered": damaged_body,
+    "an unreadable body costs no attempt": unreadable_body,
+    "a body whose sync fails is not confirmed": failed_sync,
+    "what the disk cannot take is refused": no_room,
+    "consuming a large message makes room on a full disk": full_disk,
+    "a commit needs no room for a second copy": commit_on_a_small_disk,
+    "a large record from a larger machine is delivered": written_by_a_larger_machine,
+    "a million publishes are committed": functools.partial(long_commit, count=MB, size=100),
+    "an interrupted transaction leaves all or nothing": interrupted_transactions,
+}
+TIMED = {f"timed commit of {count} x {size} bytes": functools.partial(long_commit, count=count, size=size, timed=True)
+         for count, size in ((MB, 100), (10 * MB, 100), (40_000, 100_000), (4_000, MB), (40, 100 * MB))
+         if parameter("full_size", 0)}
+
+
+@cases({**CASES, **TIMED}, marks=dict.fromkeys(TIMED, pytest.mark.alone))
+def test(case, broker):
+    broker.flags += ["--shutdown-timeout-ms", "50000"]
     with SmallMachine(broker, 128, descriptors=256):
         case(broker)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
-    parser.add_argument("--full-size", action="store_true", help="also time commits of up to 4 GB")
-    options = parser.parse_args()
-    cases: dict[str, Callable[[Broker], None]] = {
-        "messages of 100 MB and 128 MiB survive a kill": largest_messages,
-        "a body file follows every move of its message": moves,
-        "600 queues share one body": fan_out,
-        "999 unfinished messages fit": unfinished_messages,
-        "the HTTP API shows and backs up large messages": management,
-        "a damaged body is never delivered": damaged_body,
-        "an unreadable body costs no attempt": unreadable_body,
-        "a body whose sync fails is not confirmed": failed_sync,
-        "what the disk cannot take is refused": no_room,
-        "consuming a large message makes room on a full disk": full_disk,
-        "a commit needs no room for a second copy": commit_on_a_small_disk,
-        "a large record from a larger machine is delivered": written_by_a_larger_machine,
-        "a million publishes are committed": functools.partial(long_commit, count=MB, size=100),
-        "an interrupted transaction leaves all or nothing": interrupted_transactions,
-    }
-    if options.full_size:
-        for count, size in ((MB, 100), (10 * MB, 100), (40_000, 100_000), (4_000, MB), (40, 100 * MB)):
-            cases[f"timed commit of {count} x {size} bytes"] = functools.partial(
-                long_commit, count=count, size=size, timed=True)
-    return run_cases("large messages", options.broker, options.only,
-                     [(name, functools.partial(on_small_machine, case)) for name, case in cases.items()])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,29 +1,30 @@
-#!/usr/bin/env python3
 """Loads that grow in a small container: the broker lives, and every memory alarm ends by itself.
 
-    tests/fault/memory_alarm.py --broker build/release/tarrymq [--only TEXT] [--full-size]
+    tools/test tests/fault/memory_alarm.py [-k NAME]
 
-With --full-size the machine has 128 MiB. Otherwise it has 80 MiB and the loads are a quarter as large.
+With TARRY_TEST_FULL_SIZE=1 the machine has 128 MiB. Otherwise it has 80 MiB and the loads are a quarter as large.
 tarrymqperf must be in the broker's directory.
 """
-import argparse
 import contextlib
 import functools
 import os
 import socket
 import struct
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable, Iterable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import api, check, connect, receive, request, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import SmallMachine  # noqa: E402
-from wire import Gone, Wire, short, table  # noqa: E402
+import pytest
+
+from harness import PERF, Broker, cases, check, parameter, until
+from harness.client import connect, receive
+from harness.small_machine import SmallMachine
+from harness.wire import Gone, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 Case = Callable[[Broker, int], None]   # the number is a million at full size
+FULL_SIZE = parameter("full_size", 0)
 HOUR_MS = 3_600_000
 PUBLISH = "/api/exchanges/%2F/amq.default/publish"
 DELIVER = struct.pack(">HH", 60, 60)
@@ -31,8 +32,8 @@ DELIVER = struct.pack(">HH", 60, 60)
 
 def perf(broker: Broker, arguments: str) -> None:
     """Runs tarrymqperf, which fails if a message is lost, doubled or early."""
-    command = [os.path.join(os.path.dirname(broker.binary), "tarrymqperf"), "--json-only", "--queue-prefix", "q",
-               "--uri", f"amqp://guest:guest@127.0.0.1:{broker.port}/", "--drain-seconds", "60", *arguments.split()]
+    command = [PERF, "--json-only", "--queue-prefix", "q", "--uri", broker.url, "--drain-seconds", "60",
+               *arguments.split()]
     done = subprocess.run(command, capture_output=True, text=True, timeout=600)
     check(done.returncode == 0, done.stdout[-400:] + done.stderr[-200:])
 
@@ -68,7 +69,7 @@ def skim(wire: Wire, count: int, when_quiet: Callable[[], None] = lambda: None) 
         return ready
 
     while count > 0:
-        until(readable, f"{count} deliveries are missing")
+        until(readable, f"{count} deliveries are missing", pause_s=0.02)
         more = wire.s.recv(1 << 20)
         check(more, "the broker closed the connection")
         data = rest + more
@@ -84,7 +85,7 @@ def declare_many(wire: Wire, count: int, arguments: Any = None, durable: bool = 
 
 
 def wait_for_total(broker: Broker, field: str, count: int) -> None:
-    until(lambda: api(broker, "overview")["queue_totals"][field] == count, f"{field} never became {count}")
+    until(lambda: broker.api("overview")["queue_totals"][field] == count, f"{field} never became {count}")
 
 
 def bind(wire: Wire, exchange: str, key: str, arguments: Any = None) -> None:
@@ -104,7 +105,7 @@ def retries(broker: Broker, million: int, queues: int = 1, durable: bool = True,
     consume(wire, names)
     skim(wire, count, lambda: wire.nack(1, 0, multiple=True))
     wire.nack(1, 0, multiple=True)
-    until(lambda: api(broker, "overview")["message_stats"]["retry_scheduled"] >= count, "not all were rejected")
+    until(lambda: broker.api("overview")["message_stats"]["retry_scheduled"] >= count, "not all were rejected")
     wire.close()
     wire = connect(broker)
     if kill:
@@ -145,7 +146,7 @@ def delayed(broker: Broker, million: int) -> None:
     send(wire, (message("", 16, "later", {"x-delay": HOUR_MS - i if i % 10 else 1000 - i}) for i in range(1000)),
          2 * million // 1000)
     until(lambda: wire.depth(1, "q") == million // 5, "the short delays did not end")
-    priorities = {os.getpriority(os.PRIO_PROCESS, int(thread)) for thread in os.listdir(f"/proc/{broker.p.pid}/task")}
+    priorities = {os.getpriority(os.PRIO_PROCESS, int(thread)) for thread in os.listdir(f"/proc/{broker.pid}/task")}
     check(len(priorities) == 1, f"a busy machine would starve a thread that deliveries wait for: {priorities}")
 
 
@@ -194,17 +195,17 @@ def many_queues_with_long_records(broker: Broker, million: int) -> None:
 
 def http_bodies(broker: Broker, million: int) -> None:
     connect(broker).declare(1, "q")
-    largest = api(broker, "nodes")[0]["mem_limit"] // 32
+    largest = broker.api("nodes")[0]["mem_limit"] // 32
     with socket.create_connection(("127.0.0.1", broker.http), 60) as raw:
         raw.sendall(f"POST {PUBLISH} HTTP/1.1\r\nHost: h\r\nContent-Length: {largest + 1}\r\n\r\n".encode())
         check(b"memory_limit_bytes" in raw.makefile("rb").read(), "a large body was not refused")
-    status, answer = request(broker.http, "POST", "/api/definitions", {"queues": [{}] * (largest // 5)})
+    status, answer = broker.request("POST", "/api/definitions", {"queues": [{}] * (largest // 5)})
     check(status == 413 and "memory_limit_bytes" in answer["reason"], status)
 
     def publish(size: int) -> int:
         body = {"routing_key": "q", "payload": "x" * size, "payload_encoding": "string", "properties": {}}
         with contextlib.suppress(ConnectionError):   # a refusal closes the connection
-            return request(broker.http, "POST", PUBLISH, body)[0]
+            return broker.request("POST", PUBLISH, body).status
         return 503
 
     with ThreadPoolExecutor(100) as pool:
@@ -212,8 +213,8 @@ def http_bodies(broker: Broker, million: int) -> None:
     check(200 in statuses and set(statuses) <= {200, 503}, statuses)
     wait_for_total(broker, "messages_ready", statuses.count(200))
     queues = [{"name": f"i{i}", "vhost": "/"} for i in range(largest // 60)]
-    check("memory_limit_bytes" in api(broker, "definitions", {"queues": queues})["skipped"][0], "all were imported")
-    request(broker.http, "DELETE", "/api/queues/%2F/q")
+    check("memory_limit_bytes" in broker.api("definitions", {"queues": queues})["skipped"][0], "all were imported")
+    broker.request("DELETE", "/api/queues/%2F/q")
 
 
 def declarations(broker: Broker, million: int, declare: Callable[[Wire, str], object]) -> None:
@@ -227,22 +228,22 @@ def declarations(broker: Broker, million: int, declare: Callable[[Wire, str], ob
         check("406" in str(refusal) and "memory_limit_bytes" in str(refusal), refusal)
     declare(connect(broker), "n0")
     for path in "queues", "exchanges", "bindings", "definitions":
-        check(request(broker.http, "GET", "/api/" + path)[0] == 200, path)
+        check(broker.request("GET", "/api/" + path).status == 200, path)
     for path in "queues/%2F/q", "exchanges/%2F/n0":
-        request(broker.http, "DELETE", "/api/" + path)
-    until(lambda: request(broker.http, "PUT", "/api/queues/%2F/new", {})[0] == 201, "deleting made no room")
+        broker.request("DELETE", "/api/" + path)
+    until(lambda: broker.request("PUT", "/api/queues/%2F/new", {}).status == 201, "deleting made no room")
 
 
 def alarm_ends(broker: Broker, _: int) -> None:
     """Parameters are the cause because an administrator may store any number of them."""
     count = 0
-    while not api(broker, "nodes")[0]["mem_alarm"]:
+    while not broker.api("nodes")[0]["mem_alarm"]:
         count += 1
         check(count < 2000, "no alarm")
-        request(broker.http, "PUT", f"/api/global-parameters/p{count}", {"value": "x" * 100_000})
+        broker.request("PUT", f"/api/global-parameters/p{count}", {"value": "x" * 100_000})
     for i in range(count):   # the last one stays and pins the top of the heap
-        request(broker.http, "DELETE", f"/api/global-parameters/p{i}")
-    until(lambda: (node := api(broker, "nodes")[0])["mem_used"] < node["mem_limit"] * 0.7, "freed memory still counts")
+        broker.request("DELETE", f"/api/global-parameters/p{i}")
+    until(lambda: (node := broker.api("nodes")[0])["mem_used"] < node["mem_limit"] * 0.7, "freed memory still counts")
 
 
 CASES: dict[str, Case] = {
@@ -268,30 +269,16 @@ CASES: dict[str, Case] = {
 }
 
 
-def on_small_machine(case: Case, full_size: bool, broker: Broker) -> None:
-    with SmallMachine(broker, 128 if full_size else 80) as machine:
+@cases(CASES)
+def test(case, broker):
+    with SmallMachine(broker, 128 if FULL_SIZE else 80) as machine:
         wire = connect(broker.start())
         wire.declare(1, "afterwards")
         declare_exchange(wire, "t", "topic")
-        case(broker, 1_000_000 if full_size else 250_000)
-        until(lambda: not api(broker, "nodes")[0]["mem_alarm"], "the alarm did not end")
+        case(broker, 1_000_000 if FULL_SIZE else 250_000)
+        until(lambda: not broker.api("nodes")[0]["mem_alarm"], "the alarm did not end")
         wire = connect(broker)
         wire.consume(1, "afterwards")
         send(wire, [message("afterwards")], 3)
         receive(wire, 3)
-        print(f"peak: {machine.peak_mib():.0f} MiB resident, {broker.log().count('memory alarm:')} alarms",
-              file=sys.stderr)
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
-    parser.add_argument("--full-size", action="store_true")
-    options = parser.parse_args()
-    cases = [(name, functools.partial(on_small_machine, case, options.full_size)) for name, case in CASES.items()]
-    return run_cases("memory", options.broker, options.only, cases)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        print(f"peak: {machine.peak_mib():.0f} MiB resident, {broker.log().count('memory alarm:')} alarms")

@@ -1,21 +1,19 @@
-#!/usr/bin/env python3
 """Unusual requests must neither stop the broker nor keep it from starting again (src/INVARIANTS.md).
 
-    tests/fault/odd_requests.py --broker build/release/tarrymq [--only NAME]
-
-Each case prints one PASS or FAIL line; the exit status is 1 after a failure.
+    tools/test tests/fault/odd_requests.py [-k NAME]
 """
-import argparse
 import concurrent.futures
 import os
 import resource
 import socket
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import DEADLINE_S, check, connect, refused_start, request, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Gone, Wire, short, table  # noqa: E402
+import pytest
+
+from harness import DEADLINE_S, Broker, DidNotStart, cases, check, until
+from harness.client import connect
+from harness.wire import Gone, Wire, short, table
+
+pytestmark = pytest.mark.faults
 
 MIB = 1 << 20
 
@@ -35,8 +33,8 @@ def nan_binding_expires(broker: Broker) -> None:
     bind_headers(wire, {"rate": float("nan")})
     wire.close()
     restart(broker)
-    request(broker.http, "PUT", "/api/policies/%2F/p", {"pattern": "q", "definition": {"expires": 1}})
-    until(lambda: request(broker.http, "GET", "/api/queues/%2F/q")[0] == 404, "the queue does not expire")
+    broker.request("PUT", "/api/policies/%2F/p", {"pattern": "q", "definition": {"expires": 1}})
+    until(lambda: broker.request("GET", "/api/queues/%2F/q").status == 404, "the queue does not expire")
     restart(broker)
 
 
@@ -49,15 +47,15 @@ def deepest_arguments(broker: Broker) -> None:
     bind_headers(wire, arguments)
     wire.close()
     restart(broker)
-    check(request(broker.http, "GET", "/api/queues/%2F/q")[1]["arguments"] == arguments, "the arguments changed")
+    check(broker.request("GET", "/api/queues/%2F/q").body["arguments"] == arguments, "the arguments changed")
 
 
 def deep_definitions_file(broker: Broker) -> None:
     path = os.path.join(broker.dir, "definitions.json")
     with open(path, "w") as file:
         file.write('{"global_parameters": [{"name": "p", "value": ' + "[" * 200_000 + "]" * 200_000 + "}]}")
-    broker.args = ["--load-definitions", path]
-    check("nested more than" in refused_start(broker), "the refusal does not name the depth")
+    broker.flags = ["--load-definitions", path]
+    check("nested more than" in broker.refused_start(), "the refusal does not name the depth")
 
 
 def exchange_chain(broker: Broker) -> None:
@@ -70,7 +68,7 @@ def exchange_chain(broker: Broker) -> None:
     for n in range(1, length):
         wire.method(1, 40, 30, b"\0\0" + short(f"x{n - 1}") + short(f"x{n}") + short("") + b"\1" + table(None))
     wire.call(1, 40, 20, b"\0\0" + short("x0") + b"\0", (40, 21))
-    left = [x["name"] for x in request(broker.http, "GET", "/api/exchanges")[1] if x["auto_delete"]]
+    left = [x["name"] for x in broker.request("GET", "/api/exchanges").body if x["auto_delete"]]
     check(not left, f"{len(left)} exchanges are left")
 
 
@@ -91,12 +89,12 @@ def park(broker: Broker, count: int, arguments: dict[str, object]) -> None:
                           "x-dead-letter-routing-key": "dead", **arguments})
     message = {"payload": "m", "delay_ms": 7_200_000, "properties": {"delivery_mode": 2}}
     for _ in range(count // 100):
-        reply = request(broker.http, "POST", "/api/queues/%2F/q/delayed", {"messages": [message] * 100})
-        check(reply[0] == 200, reply)
+        reply = broker.request("POST", "/api/queues/%2F/q/delayed", {"messages": [message] * 100})
+        check(reply.status == 200, reply.text)
 
 
 def act_on_all(broker: Broker, act: str) -> int:
-    return int(request(broker.http, "POST", "/api/queues/%2F/q/delayed/" + act, {"all": True})[1]["affected"])
+    return int(broker.request("POST", "/api/queues/%2F/q/delayed/" + act, {"all": True}).body["affected"])
 
 
 def never_delivered(broker: Broker) -> None:
@@ -115,30 +113,30 @@ def concurrent_acts(broker: Broker) -> None:
 def no_threads(broker: Broker) -> None:
     """A new thread fails because its stack does not fit into the address space that is left."""
     broker.limits[resource.RLIMIT_STACK] = 512 * MIB
-    broker.args = ["--workers", "1"]
+    broker.flags = ["--workers", "1"]
     broker.start()
-    request(broker.http, "PUT", "/api/users/b", {
+    broker.request("PUT", "/api/users/b", {
         "password_hash": "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW",
         "hashing_algorithm": "bcrypt", "tags": ""})
-    request(broker.http, "PUT", "/api/permissions/%2F/b", {"configure": "", "write": "", "read": ""})
+    broker.request("PUT", "/api/permissions/%2F/b", {"configure": "", "write": "", "read": ""})
     backup = {"directory": os.path.join(broker.dir, "backup")}
-    before = resource.prlimit(broker.p.pid, resource.RLIMIT_AS)
-    resource.prlimit(broker.p.pid, resource.RLIMIT_AS, (broker.status("VmSize") * 1024 + 384 * MIB, before[1]))
-    reply = request(broker.http, "POST", "/api/backup", backup)
-    check("cannot start a thread" in str(reply), reply)
+    before = resource.prlimit(broker.pid, resource.RLIMIT_AS)
+    resource.prlimit(broker.pid, resource.RLIMIT_AS, (broker.status("VmSize") * 1024 + 384 * MIB, before[1]))
+    reply = broker.request("POST", "/api/backup", backup)
+    check("cannot start a thread" in reply.text, reply.text)
     try:
-        Wire(broker.port, user="b", password="secret")
+        Wire(broker.amqp, user="b", password="secret")
         raise AssertionError("the password was checked without a thread")
     except Gone:
         check("could not check a bcrypt password" in broker.log(), "the log does not say why the login failed")
-    resource.prlimit(broker.p.pid, resource.RLIMIT_AS, before)
-    Wire(broker.port, user="b", password="secret").close()
-    check(request(broker.http, "POST", "/api/backup", backup)[0] == 202, "the second backup is refused")
+    resource.prlimit(broker.pid, resource.RLIMIT_AS, before)
+    Wire(broker.amqp, user="b", password="secret").close()
+    check(broker.request("POST", "/api/backup", backup).status == 202, "the second backup is refused")
 
 
 def few_threads_at_start(broker: Broker) -> None:
     """Each start has room for one more thread's stack than the one before, until it has enough."""
-    broker.args = ["--workers", "2"]
+    broker.flags = ["--workers", "2"]
     broker.environment = {"MALLOC_ARENA_MAX": "1"}
     other_bytes = broker.start().status("VmPeak") * 1024
     broker.stop()
@@ -148,28 +146,24 @@ def few_threads_at_start(broker: Broker) -> None:
         try:
             broker.start()
             return
-        except SystemExit:
-            check(broker.p.poll() == 2, f"start {threads} hangs or crashes: {broker.p.poll()}")
+        except DidNotStart:
+            check(broker.process.returncode == 2, f"start {threads} hangs or crashes: {broker.process.returncode}")
     raise AssertionError("the broker never starts")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    args = parser.parse_args()
-    return run_cases("odd requests", args.broker, args.only, (
-        ("a queue with a NaN in a stored binding expires", nan_binding_expires),
-        ("arguments of the greatest depth survive a restart", deepest_arguments),
-        ("a deeply nested definitions file is refused", deep_definitions_file),
-        ("a long chain of auto-delete exchanges is deleted", exchange_chain),
-        ("an oversized HTTP trailer is refused", long_trailer),
-        ("a message that was parked beyond its TTL is redelivered", never_delivered),
-        ("concurrent requests dead-letter each waiting message once", concurrent_acts),
-        ("a backup and a login fail while no thread can start", no_threads),
-        ("a start that gets too few threads is refused", few_threads_at_start),
-    ))
+CASES = (
+    ("a queue with a NaN in a stored binding expires", nan_binding_expires),
+    ("arguments of the greatest depth survive a restart", deepest_arguments),
+    ("a deeply nested definitions file is refused", deep_definitions_file),
+    ("a long chain of auto-delete exchanges is deleted", exchange_chain),
+    ("an oversized HTTP trailer is refused", long_trailer),
+    ("a message that was parked beyond its TTL is redelivered", never_delivered),
+    ("concurrent requests dead-letter each waiting message once", concurrent_acts),
+    ("a backup and a login fail while no thread can start", no_threads),
+    ("a start that gets too few threads is refused", few_threads_at_start),
+)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, broker):
+    case(broker)

@@ -1,54 +1,45 @@
-#!/usr/bin/env python3
 """Checks that the daemon loses nothing when reads fail or when it has more logs than descriptors.
 
-    tests/fault/passing_errors.py --broker build/release/tarrymq [--only NAME] [--full]
+    tools/test tests/fault/passing_errors.py [-k NAME]
 
-It prints "PASS|FAIL passing errors: NAME" for each case and exits with status 1 after a failure.
---full uses up to 100,000 queues and takes several minutes.
+TARRY_TEST_FULL_SIZE=1 uses up to 100,000 queues and takes several minutes.
 """
-import argparse
 import contextlib
 import os
 import resource
 import shutil
-import sys
-import time
+import tempfile
 from functools import partial
 from pathlib import Path
 from typing import Any, Callable, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import api, check, refused_start, until  # noqa: E402
-from disk_faults import Disk, Fail  # noqa: E402
-from process import Broker  # noqa: E402
-from stored_files import JOURNAL, PLACES, SEGMENTS, Place  # noqa: E402
-from wire import Closed, Delivery, Wire, short, table  # noqa: E402
+import pytest
 
+from disk_faults import Disk
+from harness import Broker, cases, check, parameter, until
+from harness.stored_files import JOURNAL, PLACES, SEGMENTS, Place
+from harness.wire import Closed, Delivery, Wire, short, table
+
+pytestmark = pytest.mark.faults
+
+FULL_SIZE = parameter("full_size", 0)
 DEADLINE_S = 240
 DURABLE, NO_WAIT = 2, 16
 
 
 @contextlib.contextmanager
-def limited_broker(binary: str, descriptors: int = 1024) -> Iterator[Broker]:
-    broker = Broker(binary, ["--workers", "2"])
+def limited_broker(folder: str, descriptors: int = 1024) -> Iterator[Broker]:
+    broker = Broker(tempfile.mkdtemp(dir=folder), "--workers", "2")
     broker.limits[resource.RLIMIT_NOFILE] = descriptors
     try:
         yield broker
         check("damaged" not in broker.log(), "the log reports damage")
-    except (Exception, SystemExit) as why:
-        raise Fail("%r\n-- the end of the broker's log:\n%s" % (why, broker.log()[-1500:])) from why
     finally:
         broker.end()
 
 
-def attach_disk(broker: Broker, place: Place) -> Disk:
-    disk = Disk(broker.dir, os.path.join(broker.dir, "data"), place)
-    broker.environment = disk.environment
-    return disk
-
-
 def connect(broker: Broker) -> Wire:
-    wire = Wire(broker.port, timeout=DEADLINE_S)
+    wire = Wire(broker.amqp, timeout=DEADLINE_S)
     wire.open()
     wire.call(1, 90, 10, b"", (90, 11))
     return wire
@@ -112,10 +103,10 @@ def expect_segment_files(broker: Broker, place: Place, logs: int) -> None:
     check(count >= logs if place is SEGMENTS else count == 0, "%d logs have %d segment files" % (logs, count))
 
 
-def many_queues(place: Place, binary: str, full: bool) -> None:
-    with limited_broker(binary, 4096 if full else 256) as broker:
+def many_queues(place: Place, folder: str) -> None:
+    with limited_broker(folder, 4096 if FULL_SIZE else 256) as broker:
         wire, body = connect(broker.start()), body_for(place, b"one")
-        queues = declare(wire, 400 if not full else 100000 if place is JOURNAL else 10000)
+        queues = declare(wire, 400 if not FULL_SIZE else 100000 if place is JOURNAL else 10000)
         for queue in queues:
             wire.publish(1, "", queue, body)
         commit(wire)
@@ -123,10 +114,10 @@ def many_queues(place: Place, binary: str, full: bool) -> None:
         survives_restarts(broker, queues, [body])
 
 
-def fanout(place: Place, binary: str, full: bool) -> None:
-    with limited_broker(binary, 4096 if full else 256) as broker:
+def fanout(place: Place, folder: str) -> None:
+    with limited_broker(folder, 4096 if FULL_SIZE else 256) as broker:
         wire, body = connect(broker.start()), body_for(place, b"all")
-        queues = declare(wire, 400 if not full else 50000 if place is JOURNAL else 10000)
+        queues = declare(wire, 400 if not FULL_SIZE else 50000 if place is JOURNAL else 10000)
         for queue in queues:
             wire.method(1, 50, 20, b"\0\0" + short(queue) + short("amq.fanout") + short("") + b"\1" + table(None))
         wire.publish(1, "amq.fanout", "", body)
@@ -135,8 +126,8 @@ def fanout(place: Place, binary: str, full: bool) -> None:
         survives_restarts(broker, queues, [body])
 
 
-def priorities(place: Place, binary: str, _full: bool) -> None:
-    with limited_broker(binary, 256) as broker:
+def priorities(place: Place, folder: str) -> None:
+    with limited_broker(folder, 256) as broker:
         wire = connect(broker.start())
         queues = declare(wire, 2, {"x-max-priority": 255})
         bodies = [body_for(place, b"%d" % priority) for priority in range(255)]
@@ -163,10 +154,10 @@ def fill(broker: Broker, place: Place, first: int = 0, count: int = 20000) -> li
     return bodies
 
 
-def failing_reads(place: Place, binary: str, _full: bool) -> None:
+def failing_reads(place: Place, folder: str) -> None:
     for word, cause in ((b"R", "Input/output error"), (b"M", "Too many open files")):
-        with limited_broker(binary, 256) as broker:
-            disk = attach_disk(broker, place)
+        with limited_broker(folder, 256) as broker:
+            disk = Disk(broker, place)
             broker.start()
             # Each run begins a journal file, and the broker has too few descriptors to keep twelve of them open.
             runs, bodies = 12 if place is JOURNAL else 1, list[bytes]()
@@ -175,30 +166,30 @@ def failing_reads(place: Place, binary: str, _full: bool) -> None:
                 restart(broker)
             disk.say(word)
             wire = subscribe(broker, ["q0"])
-            until(lambda: api(broker, "overview")["read_alarm"], "no read alarm was raised")
-            reason = api(broker, "overview")["read_alarm_reason"]
+            until(lambda: broker.api("overview")["read_alarm"], "no read alarm was raised")
+            reason = broker.api("overview")["read_alarm_reason"]
             check(place.suffix + ": " + cause in reason and "'q0'" in reason, "the alarm says: " + reason)
             disk.say(b"0")
             check([delivery.body for delivery in receive(wire, len(bodies))] == bodies, "other messages came")
-            until(lambda: not api(broker, "overview")["read_alarm"], "the read alarm did not end")
+            until(lambda: not broker.api("overview")["read_alarm"], "the read alarm did not end")
 
 
 def expect_refusal(broker: Broker, words: str) -> None:
     """Checks that two starts in a row are refused with these words and change no file."""
     def files() -> dict[Path, bytes]:
-        return {path: path.read_bytes() if path.is_file() else b"" for path in Path(broker.dir, "data").rglob("*")}
+        return {path: path.read_bytes() if path.is_file() else b"" for path in Path(broker.data).rglob("*")}
 
     before = files()
     for _ in range(2):
-        check(words in refused_start(broker).splitlines()[-1], "the refusal does not say: " + words)
+        check(words in broker.refused_start().splitlines()[-1], "the refusal does not say: " + words)
         changed = {str(path) for path, _ in before.items() ^ files().items()}
         check(not changed, "the refused start changed %s" % sorted(changed))
 
 
-def failing_start(place: Place, binary: str, _full: bool) -> None:
+def failing_start(place: Place, folder: str) -> None:
     for clean in (True, False):
-        with limited_broker(binary) as broker:
-            disk = attach_disk(broker, place)
+        with limited_broker(folder) as broker:
+            disk = Disk(broker, place)
             bodies = fill(broker.start(), place)
             check(not (broker.stop() if clean else broker.kill()), "the broker ended badly")
             for word in (b"R", b"D", b"A"):
@@ -208,27 +199,27 @@ def failing_start(place: Place, binary: str, _full: bool) -> None:
             survives_restarts(broker.start(), ["q0"], bodies)
 
 
-def other_refusals(binary: str, _full: bool) -> None:
-    with limited_broker(binary) as broker:
-        definitions, older = Path(broker.dir, "data", "definitions-and-index"), Path(broker.dir, "older")
+def other_refusals(folder: str) -> None:
+    with limited_broker(folder) as broker:
+        definitions, older = Path(broker.data, "definitions-and-index"), Path(broker.dir, "older")
         broker.start().stop()
         shutil.copytree(definitions, older)
         fill(broker.start(), JOURNAL)
         broker.stop()
         Path(broker.dir, "cut.json").write_text('{"queues": [')
         for name in ("missing.json", "cut.json"):
-            broker.args = ["--load-definitions", os.path.join(broker.dir, name)]
+            broker.flags = ["--load-definitions", os.path.join(broker.dir, name)]
             expect_refusal(broker, name)
-        broker.args = []
+        broker.flags = []
         shutil.rmtree(definitions)
         older.rename(definitions)
         expect_refusal(broker, "have changed since the last stop")
 
 
-def deleted_queues(binary: str, full: bool) -> None:
-    with limited_broker(binary) as broker:
+def deleted_queues(folder: str) -> None:
+    with limited_broker(folder) as broker:
         broker.start()
-        for _ in range(50 if full else 3):
+        for _ in range(50 if FULL_SIZE else 3):
             wire = connect(broker)
             queues = declare(wire, 100)
             for number, queue in enumerate(queues):
@@ -240,7 +231,7 @@ def deleted_queues(binary: str, full: bool) -> None:
             wire.call(1, 50, 40, b"\0\0" + short(queues[0]) + b"\0", (50, 41))
             check(broker.kill() == "", "the broker had ended by itself")
             broker.start()
-            until(lambda: not os.listdir(os.path.join(broker.dir, "data", "queues")), "directories are left")
+            until(lambda: not os.listdir(os.path.join(broker.data, "queues")), "directories are left")
 
 
 CASES_FOR_EACH_PLACE = {
@@ -250,32 +241,13 @@ CASES_FOR_EACH_PLACE = {
     "reads fail for a while": failing_reads,
     "reads fail during a start": failing_start,
 }
-CASES: dict[str, Callable[[str, bool], None]] = {
+CASES: dict[str, Callable[[str], None]] = {
     **{f"{name} ({place.name})": partial(run, place) for name, run in CASES_FOR_EACH_PLACE.items() for place in PLACES},
     "a refusal stays a refusal": other_refusals,
     "a kill leaves no directory of a deleted queue": deleted_queues,
 }
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--full", action="store_true")
-    args = parser.parse_args()
-    status = 0
-    for name, run in CASES.items():
-        if args.only not in name:
-            continue
-        began = time.monotonic()
-        try:
-            run(args.broker, args.full)
-            print("PASS passing errors: %s (%.1f s)" % (name, time.monotonic() - began), flush=True)
-        except Fail as why:
-            status = 1
-            print("FAIL passing errors: %s -- %s" % (name, why), flush=True)
-    return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@cases(CASES)
+def test(case, folder):
+    case(folder)
