@@ -47,6 +47,7 @@ CASES[every_row_has_a_test.__name__] = every_row_has_a_test
 @cases(CASES, marks={
     "row_42_a_killed_leader_is_replaced_without_waiting_for_its_lease": pytest.mark.core,
     # The followers rightly replace a leader without a lease if it is silent for 2 s, and no setting changes that time.
-    "row_10_a_leader_without_etcd_goes_on_until_a_follower_has_to_be_dropped": pytest.mark.alone})
+    "row_10_a_leader_without_etcd_goes_on_until_a_follower_has_to_be_dropped": pytest.mark.alone,
+    "row_41_a_slow_etcd_costs_no_leader_and_shows_in_a_metric": pytest.mark.alone})
 def test(case: Callable[[Cluster], None]) -> None:
     run_apart(case)
