@@ -1,22 +1,24 @@
-#!/usr/bin/env python3
 """Things that come and go leave nothing behind, and one client's slowness is nobody else's.
 
-    tests/load/churn.py --broker build/release/tarrymq [--case NAME] [--scale 0.01]
+    tools/test tests/load/churn.py                                          # a hundredth of these sizes
+    TARRY_TEST_SCALE=1 tools/test tests/load/churn.py -n 0 -s --timeout 0   # the full sizes, with their figures
 
   slow         a consumer that reads nothing beside fast ones, on its own queue and on theirs
   connections  10,000 connections opened and closed, some politely, some cut
   channels     100,000 channels opened and closed on one connection, in use or not
   queues       20,000 durable queues declared, used and deleted, also with retries; pipelined as clients do
 Memory, open files, threads and files on disk are compared with what they were after the first tenth: they may not grow.
+TARRY_TEST_BROKER_ARGS has more flags for the broker.
 """
-import os
 import struct
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from cases import main, until  # noqa: E402
-from wire import Closed, Confirm, Delivery, Gone, Method, Unconfirmed, Wire, short, table  # noqa: E402
+import pytest
+
+from harness import cases, check, holds_within, parameter
+from harness.wire import Closed, Confirm, Delivery, Gone, Method, Unconfirmed, Wire, short, table
+
+pytestmark = pytest.mark.load
 
 GROWTH_MIB = 24   # allocators keep some; a leak of 1 KiB for each of 20,000 would be as much
 
@@ -38,7 +40,7 @@ class Growth:
     def verdict(self, files=50, seconds=30):
         """Waits until it has settled, at most so long."""
         allowed = {"MiB": GROWTH_MIB, "descriptors": 10, "threads": 0, "files": files}
-        good = until(lambda: all(now <= self.first[k] + allowed[k] for k, now in self.now().items()), seconds, 0.2)
+        good = holds_within(lambda: all(now <= self.first[k] + allowed[k] for k, now in self.now().items()), seconds, 0.2)
         return good, ", ".join("%s %.0f -> %.0f" % (k, self.first[k], now) for k, now in self.now().items())
 
 
@@ -48,18 +50,18 @@ def closing(w, ch=1, timeout=60):
 
 def slow(broker, scale):
     n = max(2000, int(100_000 * scale))
-    stuck = Wire(broker.port)
+    stuck = Wire(broker.amqp)
     stuck.open(1)
     for queue in ("shared", "own", "fast"):
         stuck.declare(1, queue)
     stuck.consume(1, "shared", tag="s")
     stuck.consume(1, "own", tag="o")
-    fast = Wire(broker.port)
+    fast = Wire(broker.amqp)
     fast.open(1)
     fast.qos(1, 500)
     fast.consume(1, "shared", tag="shared")
     fast.consume(1, "fast", tag="fast")
-    p = Wire(broker.port, timeout=60)
+    p = Wire(broker.amqp, timeout=60)
     p.open(1)
     p.confirm(1)
     body = b"z" * 1000
@@ -67,8 +69,9 @@ def slow(broker, scale):
     began = time.monotonic()
     received = 0
     events = fast.take_early()
-    limit = time.monotonic() + 300
-    while (waiting.sent < 3 * n or waiting or got < n) and time.monotonic() < limit:
+
+    def all_through():
+        nonlocal events, got, received
         if waiting.sent < 3 * n and len(waiting) < 3000:
             for _ in range(300):
                 p.publish(1, "", ("shared", "own", "fast")[waiting.sent % 3], body)
@@ -84,6 +87,9 @@ def slow(broker, scale):
                 fast.ack(1, e.tag, flush=False)
         fast.flush()
         events = fast.poll(0.001)
+        return waiting.sent >= 3 * n and not waiting and got >= n
+
+    holds_within(all_through, 300, pause_s=0)
     took = time.monotonic() - began
     good = got == n and received > n and not waiting
     text = "%d of %d through the fast queue, %d of the shared one, in %.1f s; peak %.0f MiB" % (
@@ -97,7 +103,7 @@ def slow(broker, scale):
 def connections(broker, scale):
     n = max(200, int(10_000 * scale))
     growth = Growth(broker)
-    prepared = Wire(broker.port)
+    prepared = Wire(broker.amqp)
     prepared.open()
     prepared.declare(1, "storm")
     began = time.monotonic()
@@ -105,7 +111,7 @@ def connections(broker, scale):
     for i in range(0, n, batch):
         if i >= n // 10 and growth.first is None:
             growth.start()
-        held = [Wire(broker.port, timeout=60) for _ in range(batch)]
+        held = [Wire(broker.amqp, timeout=60) for _ in range(batch)]
         for k, w in enumerate(held):
             w.open()
             w.publish(1, "", "storm", b"m", flush=True)
@@ -125,7 +131,7 @@ def connections(broker, scale):
 def channels(broker, scale):
     n = max(2000, int(100_000 * scale))
     growth = Growth(broker)
-    w = Wire(broker.port, timeout=60, channel_max=200)
+    w = Wire(broker.amqp, timeout=60, channel_max=200)
     w.open(101)
     w.declare(101, "channels")
     began = time.monotonic()
@@ -179,7 +185,7 @@ def queues(broker, scale):
     batch = 500 if n >= 1000 else 50
     args = [None, {"x-delayed-retry-min": 600_000}, {"x-max-priority": 3}, {"x-expires": 3_600_000}]
     growth = Growth(broker)
-    w = Wire(broker.port, timeout=120)
+    w = Wire(broker.amqp, timeout=120)
     w.open()
     declaring = deleting = 0.0
     for i in range(0, n, batch):
@@ -217,6 +223,10 @@ def queues(broker, scale):
     return good, "%d queues: declared %.0f/s, deleted %.0f/s; %s" % (n, n / declaring, n / deleting, text)
 
 
-CASES = {"slow": slow, "connections": connections, "channels": channels, "queues": queues}
-
-sys.exit(main(CASES))
+@cases([slow, connections, channels, queues])
+def test(case, broker):
+    broker.flags += parameter("broker_args", "").split()
+    good, text = case(broker.start(), parameter("scale", 0.01))
+    print(f"{case.__name__}: {text}")
+    check(broker.running(), f"the broker ended with {broker.process.returncode}")
+    check(good, text)

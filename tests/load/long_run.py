@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Minutes of everything at once leave nothing behind, and the broker then ends cleanly.
 
     tests/load/long_run.py --broker build/release/tarrymq [--seconds 300] [--broker-args ARGS]
@@ -10,9 +10,7 @@ are compared with those of the second: they may not grow. A SIGTERM under that l
 0. With LeakSanitizer (build/debug/tarrymq) what is lost ends it with another.
 """
 import argparse
-import base64
 import collections
-import http.client
 import os
 import statistics
 import struct
@@ -20,9 +18,10 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from process import Broker  # noqa: E402
-from wire import Closed, Confirm, Delivery, Gone, Unconfirmed, Wire, short, table  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from harness import Broker, Http  # noqa: E402
+from harness.client import connect  # noqa: E402
+from harness.wire import Closed, Confirm, Delivery, Gone, Unconfirmed, short, table  # noqa: E402
 
 GROWTH_MIB = 24           # allocators keep some
 GROWTH_DESCRIPTORS = 30   # what happens to be open at a moment
@@ -32,11 +31,6 @@ EXPIRING = {"x-message-ttl": 300, "x-dead-letter-exchange": "", "x-dead-letter-r
 SHUT = struct.pack(">H", 200) + short("") + struct.pack(">HH", 0, 0)
 ASKED = ("/api/overview", "/api/queues?page=1&page_size=100", "/api/connections", "/api/channels", "/api/consumers",
          "/metrics", "/api/queues/%2F/work")
-
-
-class PatientWire(Wire):
-    def call(self, ch, cls, mid, args, answer, timeout=60.0):
-        return super().call(ch, cls, mid, args, answer, timeout)
 
 
 class Run:
@@ -54,14 +48,9 @@ class Run:
         while not self.ending.is_set() and len(self.faults) < 10:
             try:
                 work(self)
-            except (Gone, OSError, http.client.HTTPException) as error:
+            except Exception as error:
                 if not self.ending.is_set():
                     self.faults.append("%s: %s %s" % (work.__name__, type(error).__name__, error))
-
-    def wire(self):
-        w = PatientWire(self.broker.port, timeout=60)
-        w.open()
-        return w
 
 
 def refuse_close(event):
@@ -70,7 +59,7 @@ def refuse_close(event):
 
 
 def publisher(run):
-    w, waiting = run.wire(), Unconfirmed()
+    w, waiting = connect(run.broker), Unconfirmed()
     w.confirm(1)
     while not run.ending.is_set():
         if len(waiting) < 400:
@@ -91,7 +80,7 @@ def publisher(run):
 
 
 def consumer(run):
-    w = run.wire()
+    w = connect(run.broker)
     w.qos(1, 50)
     for queue in ("work", "dead", "left", "right"):
         w.consume(1, queue, tag=queue)
@@ -117,7 +106,7 @@ def consumer(run):
 
 def mover(run):
     """Takes from a queue and publishes to another in a transaction; some are rolled back."""
-    w = run.wire()
+    w = connect(run.broker)
     w.call(1, 90, 10, b"", (90, 11))
     for n in range(200):
         w.publish(1, "", "left", b"%d " % n)
@@ -130,7 +119,7 @@ def mover(run):
 
 def churn(run):
     """A connection with its own queues, which hold messages of every kind when they go."""
-    w, n = run.wire(), run.count["connections"]
+    w, n = connect(run.broker), run.count["connections"]
     names = ["churn-%d-%d" % (threading.get_ident(), k) for k in range(12)]
     for k, name in enumerate(names):   # written at once, as clients do that do not wait
         args = (RETRYING, EXPIRING, {"x-max-priority": 3}, None)[k % 4]
@@ -163,12 +152,9 @@ def churn(run):
 
 
 def operator(run):
-    h = http.client.HTTPConnection("127.0.0.1", run.broker.http, timeout=60)
-    login = {"Authorization": "Basic " + base64.b64encode(b"guest:guest").decode()}
+    h = Http(run.broker.http, keep_alive=True)
     for path in ASKED:
-        h.request("GET", path, headers=login)
-        answer = h.getresponse()
-        answer.read()
+        answer = h.request("GET", path)
         if answer.status != 200:
             raise Gone("%s: %d" % (path, answer.status))
     h.close()
@@ -177,8 +163,7 @@ def operator(run):
 
 
 def prepare(broker):
-    w = Wire(broker.port, timeout=60)
-    w.open()
+    w = connect(broker)
     for name, args in (("work", RETRYING), ("expiring", EXPIRING), ("dead", None), ("left", None), ("right", None)):
         w.declare(1, name, args)
     for name in ("left", "right"):
@@ -193,8 +178,7 @@ def main():
     a.add_argument("--growth-mib", type=float, default=GROWTH_MIB, help="more than that is a leak")
     a.add_argument("--broker-args", default="", help="more arguments for the daemon")
     o = a.parse_args()
-    broker = Broker(o.broker, o.broker_args.split()).start()
-    try:
+    with Broker(None, *o.broker_args.split(), program=o.broker) as broker:
         prepare(broker)
         run = Run(broker)
         works = [publisher, publisher, consumer, consumer, mover, churn, churn, operator]
@@ -203,12 +187,12 @@ def main():
             t.start()
         samples = []
         began = time.monotonic()
-        while time.monotonic() - began < o.seconds and not run.faults and broker.p.poll() is None:
+        while time.monotonic() - began < o.seconds and not run.faults and broker.running():
             samples.append((broker.rss_mib(), broker.descriptors(), broker.threads()))
             time.sleep(o.seconds / 300)
         run.ending.set()
         # Under load: what is under way has to be let go of.
-        status = broker.p.poll()
+        status = broker.process.poll()
         if status is not None:
             run.faults.append("the broker ended by itself with %d" % status)
         else:
@@ -232,8 +216,7 @@ def main():
             print("the log ends:\n" + broker.log()[-6000:])
         print("%s long_run: %.0f s, %s" % ("FAIL" if run.faults else "PASS", time.monotonic() - began, ", ".join(text)))
         return 1 if run.faults else 0
-    finally:
-        broker.end()
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,28 +1,32 @@
-#!/usr/bin/env python3
 """Measures a broker that has very many durable queues with one persistent message of 100 bytes in each.
 
 It prints the rate of confirmed publishes, the times of HTTP requests, the confirms of a neighbour during a scrape and
 during changes of a policy and a retry rule, the disk space, and the times to stop and to start. It fails if a
 message is lost or an answer is wrong, but never because the broker is slow. The data directory is below TMPDIR.
 docs/performance.md has the figures.
+
+    tools/test tests/load/many_queues.py
+    TARRY_TEST_QUEUES=100000 TARRY_TEST_BATCH=1000 tools/test tests/load/many_queues.py -n 0 -s --timeout 0
 """
-import argparse
 import functools
-import http.client
 import os
 import re
 import statistics
 import struct
-import sys
 import time
 from typing import Callable, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import api, check, connect, request, run_cases  # noqa: E402
-from neighbours import measure  # noqa: E402
-from process import Broker  # noqa: E402
-from wire import Confirm, Delivery, Unconfirmed, Wire, short, table  # noqa: E402
+import pytest
 
+from harness import Broker, Http, cases, check, parameter
+from harness.client import connect
+from harness.wire import Confirm, Delivery, Unconfirmed, Wire, short, table
+from neighbours import measure
+
+pytestmark = pytest.mark.load
+
+QUEUES = parameter("queues", 500)
+BATCH = parameter("batch", 200)   # the messages in each confirmed batch
 PATIENCE_S = 600
 PAGE_SIZE = 100
 BODY_BYTES = 100
@@ -123,7 +127,7 @@ def measure_page(broker: Broker, title: str, path: str, ordered: list[str], tota
     times = []
     for _ in range(5):
         start = time.monotonic()
-        page = api(broker, f"{path}page={number}&page_size={PAGE_SIZE}")
+        page = broker.api(f"{path}page={number}&page_size={PAGE_SIZE}")
         times.append(time.monotonic() - start)
         check([(queue["name"], queue["messages"]) for queue in page["items"]] == [(name, 1) for name in expected],
               f"{path} has the wrong queues")
@@ -142,7 +146,7 @@ def measure_pages(broker: Broker, names: list[str]) -> None:
 
 def scrape(broker: Broker, pieces: list[bytes]) -> None:
     """Reads in pieces, because one large allocation would stall the neighbour's thread."""
-    connection = http.client.HTTPConnection("127.0.0.1", broker.http, timeout=PATIENCE_S)
+    connection = Http(broker.http, timeout=PATIENCE_S).connect()
     connection.request("GET", "/metrics/per-object", headers={"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
     reply = connection.getresponse()
     check(reply.status == 200, f"/metrics/per-object has status {reply.status}")
@@ -174,7 +178,7 @@ def measure_rules(broker: Broker, names: list[str]) -> None:
     runs: dict[str, list[tuple[float, float]]] = {kind: [] for kind in bodies}
 
     def change(method: str, kind: str) -> None:
-        status, answer = request(broker.http, method, f"/api/{kind}/%2F/all", bodies[kind] if method == "PUT" else None)
+        status, answer = broker.request(method, f"/api/{kind}/%2F/all", bodies[kind] if method == "PUT" else None)
         check(status in (201, 204), f"{method} of {kind} has status {status}")
         check(not answer or answer["queues"] == len(names), f"the rule does not cover all queues: {answer}")
 
@@ -182,7 +186,7 @@ def measure_rules(broker: Broker, names: list[str]) -> None:
         for kind in bodies:
             seconds, confirms = measure(broker, functools.partial(change, "PUT", kind), 1, interval_s=0.001)
             runs[kind].append((seconds, confirms[-1]))
-            check(api(broker, f"queues/%2F/{names[0]}")["delivery_limit"] == 5, f"{kind} did not reach {names[0]}")
+            check(broker.api(f"queues/%2F/{names[0]}")["delivery_limit"] == 5, f"{kind} did not reach {names[0]}")
             change("DELETE", kind)
     for kind, title in (("policies", "a policy"), ("retry-rules", "a retry rule")):
         seconds, slowest = (statistics.median(column) for column in zip(*runs[kind]))
@@ -193,7 +197,7 @@ def measure_rules(broker: Broker, names: list[str]) -> None:
 def allocated_bytes(broker: Broker) -> int:
     """Counts the blocks of directories as well as those of files."""
     return sum(os.lstat(os.path.join(folder, name)).st_blocks * 512
-               for folder, _, files in os.walk(os.path.join(broker.dir, "data")) for name in [".", *files])
+               for folder, _, files in os.walk(broker.data) for name in [".", *files])
 
 
 def stop(broker: Broker) -> None:
@@ -201,15 +205,16 @@ def stop(broker: Broker) -> None:
     check(status == 0, f"the broker stopped with status {status}")
 
 
-def run(options: argparse.Namespace, broker: Broker) -> None:
-    names = [f"many-queues.orders.{n}" for n in range(options.queues)]
+def run(broker: Broker) -> None:
+    check(QUEUES >= 1 and BATCH >= 1, "TARRY_TEST_QUEUES and TARRY_TEST_BATCH must be at least 1")
+    names = [f"many-queues.orders.{n}" for n in range(QUEUES)]
     start = functools.partial(broker.start, PATIENCE_S)
     start()
     stop(broker)
     empty = allocated_bytes(broker)
     start()
     show(f"declarations of {len(names):,} queues", f"{len(names) / seconds_of(lambda: declare(broker, names)):,.0f}/s")
-    show(f"publishes in confirmed batches of {options.batch:,}", publish(broker, names, 1, options.batch))
+    show(f"publishes in confirmed batches of {BATCH:,}", publish(broker, names, 1, BATCH))
     measure_pages(broker, names)
     measure_metrics(broker, names)
     show("peak memory", f"{broker.peak_mib():,.0f} MiB")
@@ -219,7 +224,7 @@ def run(options: argparse.Namespace, broker: Broker) -> None:
     show("  beyond that of an empty broker", f"{(used - empty) / len(names):,.0f} bytes for each queue")
     show("start after the stop", f"{seconds_of(start):.2f} s")
     take_messages(broker, names, 1)
-    show("publishes to the same queues again", publish(broker, names, 2, options.batch))
+    show("publishes to the same queues again", publish(broker, names, 2, BATCH))
     crash = broker.kill()
     check(not crash, crash)
     show("start after kill -9", f"{seconds_of(start):.2f} s")
@@ -227,16 +232,6 @@ def run(options: argparse.Namespace, broker: Broker) -> None:
     take_messages(broker, names, 2)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--broker", required=True, help="path of the program tarrymq")
-    parser.add_argument("--queues", type=int, default=100_000, help="number of queues (default: 100000)")
-    parser.add_argument("--batch", type=int, default=1000, help="messages in each confirmed batch (default: 1000)")
-    options = parser.parse_args()
-    if options.queues < 1 or options.batch < 1:
-        parser.error("--queues and --batch must be at least 1")
-    return run_cases("many queues", options.broker, "", [(f"{options.queues} queues", functools.partial(run, options))])
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@cases({f"{QUEUES} queues": run})
+def test(case, broker):
+    case(broker)

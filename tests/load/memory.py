@@ -1,23 +1,24 @@
-#!/usr/bin/env python3
 """Memory stays bounded whatever piles up: five cases, each with a broker of its own, and the peak of its resident memory.
 
-    tests/load/memory.py --broker build/release/tarrymq [--case NAME] [--scale 0.01]
+    tools/test tests/load/memory.py                                          # a hundredth of these sizes
+    TARRY_TEST_SCALE=1 tools/test tests/load/memory.py -n 0 -s --timeout 0   # the full sizes, with their figures
 
   backlog   20,000,000 small persistent messages in one queue without a consumer
   retries   1,000,000 rejected messages wait for their delay
   unacked   a consumer with unlimited prefetch takes 2,000,000 messages and never acknowledges one
   fast      a publisher that is faster than the disk: 3 GiB of 16 KiB messages, as fast as the socket takes them
   half      10,000 connections that have sent half a frame
-`--scale` makes every number smaller; the limits stay. Exit status 1 if a case is over its limit or loses a message.
+The limits are the same at every scale. TARRY_TEST_BROKER_ARGS has more flags for the broker.
 """
-import os
 import struct
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from cases import main, until  # noqa: E402
-from wire import Closed, Confirm, Delivery, Gone, Unconfirmed, Wire, short  # noqa: E402
+import pytest
+
+from harness import cases, check, holds_within, parameter
+from harness.wire import Closed, Confirm, Delivery, Gone, Unconfirmed, Wire, short
+
+pytestmark = pytest.mark.load
 
 BLOCK = 1000
 
@@ -33,7 +34,7 @@ def publish_frames(queue, body, count):
 
 def publish(broker, queue, body, count, window=20):
     """Confirmed publishes in blocks, `window` blocks ahead at most. Returns messages per second."""
-    w = Wire(broker.port, timeout=120)
+    w = Wire(broker.amqp, timeout=120)
     w.open()
     w.confirm(1)
     block = publish_frames(queue, body, BLOCK)
@@ -58,14 +59,14 @@ def publish(broker, queue, body, count, window=20):
 
 
 def prepare(broker, queue, args=None):
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     w.declare(1, queue, args)
     w.close()
 
 
 def depth(broker, queue):
-    w = Wire(broker.port)
+    w = Wire(broker.amqp)
     w.open()
     n = w.depth(1, queue)
     w.close()
@@ -108,7 +109,7 @@ def retries(broker, scale):
     n = thousands(1_000_000, scale)
     prepare(broker, "retries", {"x-delayed-retry-min": 3_600_000, "x-delayed-retry-multiplier": 1})
     publish(broker, "retries", b"x" * 16, n)
-    w = Wire(broker.port, timeout=120)
+    w = Wire(broker.amqp, timeout=120)
     w.open()
     w.qos(1, 5000)
     w.consume(1, "retries")
@@ -124,7 +125,7 @@ def unacked(broker, scale):
     n = thousands(2_000_000, scale)
     prepare(broker, "unacked")
     publish(broker, "unacked", b"x" * 16, n)
-    w = Wire(broker.port, timeout=120)
+    w = Wire(broker.amqp, timeout=120)
     w.open()
     w.consume(1, "unacked")
     try:
@@ -133,14 +134,14 @@ def unacked(broker, scale):
     except Gone as stopped:   # the broker may stop delivering to such a channel, if it says so
         text = "stopped: %s" % stopped
     w.close()
-    return until(lambda: depth(broker, "unacked") == n), text   # they come back
+    return holds_within(lambda: depth(broker, "unacked") == n), text   # they come back
 
 
 def fast(broker, scale):
     size = 16384
     n = thousands(3 * (1 << 30) // size, scale)
     prepare(broker, "fast")
-    w = Wire(broker.port, timeout=300)
+    w = Wire(broker.amqp, timeout=300)
     w.open()
     block = publish_frames("fast", b"x" * size, 100)
     began = time.monotonic()
@@ -160,7 +161,7 @@ def half(broker, scale):
     head = struct.pack(">BHI", 3, 1, 1000) + b"y" * 500
     open_ones = []
     for i in range(n):
-        w = Wire(broker.port, timeout=60)
+        w = Wire(broker.amqp, timeout=60)
         w.open()
         w.publish(1, "", "nowhere", b"", flush=False)
         w.out.clear()
@@ -168,21 +169,23 @@ def half(broker, scale):
         w.out += struct.pack(">BHI", 2, 1, 14) + struct.pack(">HHQH", 60, 0, 1000, 0) + b"\xce" + head
         w.flush()
         open_ones.append(w)
-    read = until(lambda: broker.unread_bytes() == 0)   # nothing answers to half a frame
+    read = holds_within(lambda: broker.unread_bytes() == 0)   # nothing answers to half a frame
     idle = broker.rss_mib() - before
     for w in open_ones:
         w.close()
-    gone = until(lambda: broker.descriptors() <= 200)
+    gone = holds_within(lambda: broker.descriptors() <= 200)
     return read and gone, "%d connections, %.1f KiB each" % (n, idle * 1024 / n)
 
 
-CASES = {"backlog": backlog, "retries": retries, "unacked": unacked, "fast": fast, "half": half}
 LIMITS_MIB = {"backlog": 500, "retries": 500, "unacked": 700, "fast": 700, "half": 900}
 
 
-def peak(broker, name):
-    mib = broker.peak_mib()
-    return mib <= LIMITS_MIB[name], "peak %.0f MiB (limit %d)" % (mib, LIMITS_MIB[name])
-
-
-sys.exit(main(CASES, peak))
+@cases([backlog, retries, unacked, fast, half])
+def test(case, broker):
+    broker.flags += parameter("broker_args", "").split()
+    good, text = case(broker.start(), parameter("scale", 0.01))
+    check(broker.running(), f"the broker ended with {broker.process.returncode}")
+    peak, limit = broker.peak_mib(), LIMITS_MIB[case.__name__]
+    text = f"{case.__name__}: peak {peak:.0f} MiB (limit {limit}): {text}"
+    print(text)
+    check(good and peak <= limit, text)

@@ -1,25 +1,30 @@
-#!/usr/bin/env python3
 """Measures the confirms of light publishers while the broker is busy, on a machine with 128 MiB.
 
 Each worker has a neighbour that publishes one durable message every 50 ms. No confirm may take more than a third of
-the time that the load lasts. With --full-size, the chains must also keep every confirm within 100 ms, which needs an
-otherwise idle machine. docs/performance.md has the figures.
+the time that the load lasts. The full size is five times the load with 1, 2 and 4 workers. There the chains must also
+keep every confirm within 100 ms, which needs an otherwise idle machine. docs/performance.md has the figures.
+
+    tools/test tests/load/neighbours.py
+    TARRY_TEST_FULL_SIZE=1 tools/test tests/load/neighbours.py -n 0 -s --timeout 0
 """
-import argparse
 import functools
-import os
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import Callable
+from typing import Any, Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import DEADLINE_S, check, connect, request, run_cases, until  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import SmallMachine  # noqa: E402
-from wire import Confirm, Wire, short, table  # noqa: E402
+import pytest
 
+from harness import DEADLINE_S, Broker, cases, check, parameter, until
+from harness.client import connect
+from harness.small_machine import SmallMachine
+from harness.wire import Confirm, Wire, short, table
+
+# A confirm waits for the disk and for a core, which other cases would take.
+pytestmark = [pytest.mark.load, pytest.mark.alone]
+
+FULL_SIZE = parameter("full_size", 0)
+MEMORY_MIB = parameter("memory_mib", 128)
 INTERVAL_S = 0.05
 CHAIN_LIMIT_S = 0.1
 HICCUP_S = 2.0   # a shared machine can stall this long by itself
@@ -44,7 +49,7 @@ def wait_for_depth(wire: Wire, queue: str, count: int) -> None:
         depth = wire.depth(1, queue)
 
 
-def dead_letters_to(queue: str) -> dict[str, object]:
+def dead_letters_to(queue: str) -> dict[str, Any]:
     return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
 
 
@@ -60,8 +65,7 @@ def expiry(broker: Broker, wire: Wire, ends: list[str], count: int) -> Load:
     """Returns a load that expires everything in the source queues at once."""
     def load() -> None:
         policy = {"pattern": "^source", "definition": {"message-ttl": 1}}
-        status, text = request(broker.http, "PUT", "/api/policies/%2F/expire", policy)
-        check(status < 300, text)
+        broker.api("policies/%2F/expire", policy, "PUT")
         for end in ends:
             wait_for_depth(wire, end, count)
     return load
@@ -185,28 +189,18 @@ SCENARIOS: dict[str, Scenario] = {
 }
 
 
-def run(name: str, workers: int, options: argparse.Namespace, broker: Broker) -> None:
-    broker.args += ["--workers", str(workers)]
-    with SmallMachine(broker, options.memory_mib) as machine:
+def run(name: str, workers: int, broker: Broker) -> None:
+    broker.flags += ["--workers", str(workers)]
+    with SmallMachine(broker, MEMORY_MIB) as machine:
         broker.start()
-        duration, times = measure(broker, SCENARIOS[name](broker, 1 if options.full_size else 5), workers)
+        duration, times = measure(broker, SCENARIOS[name](broker, 1 if FULL_SIZE else 5), workers)
         print(f"{name}, workers={workers}: {duration:.1f} s, peak {machine.peak_mib():.0f} MiB, {len(times)} confirms, "
               f"median {times[len(times) // 2] * 1000:.0f} ms, slowest {times[-1] * 1000:.0f} ms", flush=True)
-    limit = CHAIN_LIMIT_S if options.full_size and name.startswith("chain") else max(duration / 3, HICCUP_S)
+    limit = CHAIN_LIMIT_S if FULL_SIZE and name.startswith("chain") else max(duration / 3, HICCUP_S)
     check(times[-1] <= limit, f"a confirm took {times[-1]:.3f} s of the load's {duration:.1f} s")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--only", default="", help="run the cases whose name contains this text")
-    parser.add_argument("--full-size", action="store_true", help="run five times the load with 1, 2 and 4 workers")
-    parser.add_argument("--memory-mib", type=int, default=128)
-    options = parser.parse_args()
-    cases = [(f"{name}, workers={workers}", functools.partial(run, name, workers, options))
-             for name in SCENARIOS for workers in ((1, 2, 4) if options.full_size else (2,))]
-    return run_cases("neighbours", options.broker, options.only, cases)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@cases({f"{name}, workers={workers}": functools.partial(run, name, workers)
+        for name in SCENARIOS for workers in ((1, 2, 4) if FULL_SIZE else (2,))})
+def test(case, broker):
+    case(broker)

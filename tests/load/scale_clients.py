@@ -1,17 +1,16 @@
 """AMQP and HTTP clients that send many requests at little cost to themselves."""
-import http.client
 import json
 import select
 import socket
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Iterable, Mapping, Sequence
 
-from broker_cases import check, until
-from wire import Wire, short, table
+from harness import Http, check, until
+from harness.wire import Wire, short, table
 
 STALL_S = 300
 HTTP_CONNECTIONS = 16
-HTTP_HEADERS = {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q=", "Content-Type": "application/json"}
 
 PASSIVE, DURABLE, EXCLUSIVE, AUTO_DELETE = 1, 2, 4, 8
 CLOSE_METHODS = (struct.pack(">HH", 10, 50), struct.pack(">HH", 20, 40))
@@ -122,26 +121,28 @@ def reset(connection: socket.socket) -> None:
         connection.close()
 
 
-class Http:
-    """Sends requests as guest over connections that stay open."""
+class Api:
+    """Sends requests to the HTTP API as guest."""
 
     def __init__(self, port: int) -> None:
-        self.connections = [http.client.HTTPConnection("127.0.0.1", port, STALL_S) for _ in range(HTTP_CONNECTIONS)]
+        self.port = port
 
     def call_all(self, verb: str, requests: Iterable[tuple[str, object]]) -> list[bytes]:
         """Sends a request for each path and body, several at a time, and returns the bodies of the responses."""
-        todo = [(path, None if body is None else json.dumps(body).encode()) for path, body in requests]
-        bodies = []
-        for first in range(0, len(todo), HTTP_CONNECTIONS):
-            batch = list(zip(self.connections, todo[first:first + HTTP_CONNECTIONS]))
-            for connection, (path, body) in batch:
-                connection.request(verb, path, body, HTTP_HEADERS)
-            for connection, (path, _) in batch:
-                response = connection.getresponse()
-                bodies.append(response.read())
-                check(response.status < 300, f"{verb} {path} got {response.status} {bodies[-1][:200]!r}")
-        self.close()   # The broker would close them if they stayed idle.
-        return bodies
+        def send(http: Http, request: tuple[str, object]) -> bytes:
+            response = http.request(verb, *request)
+            check(response.status < 300, f"{verb} {request[0]} got {response.status} {response.raw[:200]!r}")
+            return response.raw
+
+        todo = list(requests)
+        clients = [Http(self.port, timeout=STALL_S, keep_alive=True) for _ in range(HTTP_CONNECTIONS)]
+        try:
+            with ThreadPoolExecutor(HTTP_CONNECTIONS) as pool:
+                return [body for first in range(0, len(todo), HTTP_CONNECTIONS)
+                        for body in pool.map(send, clients, todo[first:first + HTTP_CONNECTIONS])]
+        finally:
+            for http in clients:
+                http.close()
 
     def call(self, verb: str, path: str, body: object = None) -> bytes:
         return self.call_all(verb, [(path, body)])[0]
@@ -157,7 +158,3 @@ class Http:
         """Waits until a listing has this many entries whose name matches the expression."""
         query = f"{path}?page=1&page_size=1&use_regex=true&name={name}"
         until(lambda: self.get(query)["filtered_count"] == count, f"{path} does not list {count} entries")
-
-    def close(self) -> None:
-        for connection in self.connections:
-            connection.close()

@@ -4,10 +4,10 @@ import socket
 import struct
 from functools import partial
 
-from broker_cases import Skip, check, until
+from harness import check, skip, until
+from harness.wire import long, short, table
 from scale_clients import STALL_S, method, open_channel, read_methods, reset
 from scale_trial import Case, Trial
-from wire import long, short, table
 
 HANDSHAKE = b"".join([
     b"AMQP\0\0\x09\x01",
@@ -61,9 +61,9 @@ class Crowd:
 def connections(limits: tuple[str, ...], trial: Trial, size: int) -> None:
     files_needed = size * 11 // 10 + 200   # The broker keeps a share for other uses.
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < files_needed:
-        raise Skip(f"{size} connections need a limit of {files_needed} open files")
+        skip(f"{size} connections need a limit of {files_needed} open files")
     set_limits(trial, limits)
-    others, crowd = total(trial, "connections"), Crowd(trial.broker.port)
+    others, crowd = total(trial, "connections"), Crowd(trial.broker.amqp)
     trial.clients.callback(crowd.close)
     with trial.step("connect"):
         crowd.connect(size)

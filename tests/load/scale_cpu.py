@@ -3,7 +3,7 @@ import ctypes
 import os
 import time
 
-from broker_cases import check
+from harness import check, until
 from scale_clients import STALL_S
 
 LIBC = ctypes.CDLL(None)
@@ -44,10 +44,9 @@ def has_active_thread(pid: int) -> bool:
 
 def wait_until_idle(pid: int) -> None:
     """Waits until all threads sleep and have hardly run for a moment. Waiting for a core does not count as sleep."""
-    end = time.monotonic() + STALL_S
-    while True:
+    def idle() -> bool:
         before_s = process_cpu_s(pid)
         time.sleep(IDLE_WINDOW_S)
-        if not has_active_thread(pid) and process_cpu_s(pid) - before_s < IDLE_WINDOW_S * IDLE_SHARE:
-            return
-        check(time.monotonic() < end, "the broker stays busy")
+        return not has_active_thread(pid) and process_cpu_s(pid) - before_s < IDLE_WINDOW_S * IDLE_SHARE
+
+    until(idle, "the broker stays busy", STALL_S, pause_s=0)

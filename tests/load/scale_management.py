@@ -2,7 +2,7 @@
 import json
 import re
 
-from broker_cases import check
+from harness import check
 from scale_clients import DURABLE, bind, consume, declare_queue
 from scale_queues import queue_names
 from scale_trial import Case, Trial

@@ -3,18 +3,20 @@
 They run in a process of their own, so that the interpreter's lock does not make them wait for the load's client.
 """
 import functools
+import gc
 import multiprocessing
 import threading
 import time
 from multiprocessing.connection import Connection
 from typing import Callable, NamedTuple
 
-from broker_cases import check, connect
+from harness import Broker, check
+from harness.client import connect
+from harness.process import end_with_parent
+from harness.wire import Wire, short
 from neighbours import INTERVAL_S, time_confirm
-from process import Broker, end_with_parent
 from scale_clients import STALL_S
 from scale_cpu import thread_cpu_s, times_scheduled
-from wire import Wire, short
 
 PROBE_INTERVAL_S = 0.01
 PINGS_TO_FIND_WORKER = 40
@@ -83,7 +85,8 @@ class Watcher:
 
 def serve(broker: Broker, workers: int, parent: Connection) -> None:
     end_with_parent()
-    pid = broker.p.pid
+    gc.freeze()   # Collecting the objects inherited from pytest would look like a wait for the broker.
+    pid = broker.pid
     # The broker gives consecutive connections, and consecutive queues, to its workers in turn.
     probes = [(find_worker(pid, wire), wire) for wire in [connect(broker) for _ in range(workers)]]
     publishers = {f"neighbour{n}": connect(broker) for n in range(workers)}
@@ -113,7 +116,6 @@ class Neighbours:
         self.process = context.Process(target=serve, args=(broker, workers, other_end), daemon=True)
         self.process.start()
         other_end.close()
-        self.worst_since(0)
 
     def worst_since(self, start: float) -> tuple[float, Wait]:
         """Returns the longest turn and the longest wait that ended after this reading of the monotonic clock."""

@@ -4,8 +4,8 @@ import os
 from functools import partial
 from typing import Callable, NamedTuple
 
-from broker_cases import check
-from scale_clients import Http
+from harness import check
+from scale_clients import Api
 from scale_trial import Case, Trial
 
 QUEUES_EACH = 4
@@ -16,7 +16,7 @@ class Kind(NamedTuple):
     section: str
     path: str
     settings: Callable[[int], dict[str, object]]   # puts a number into the settings
-    in_force: Callable[[Http, str], object]   # reads that number from the queue with this path
+    in_force: Callable[[Api, str], object]   # reads that number from the queue with this path
 
 
 POLICIES = Kind("policies", "/api/policies/%2F", lambda value: {"definition": {"max-length": value}},

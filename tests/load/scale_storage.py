@@ -2,12 +2,12 @@
 import os
 from functools import partial
 
-from broker_cases import until
+from harness import until
+from harness.wire import short
 from neighbours import send, time_confirm
 from scale_clients import DURABLE, Amqp, declare_queue, delete_queue, method
 from scale_queues import expect_queues, queue_names
 from scale_trial import Case, Trial
-from wire import short
 
 OWN_FILE_BYTES = 66_000   # A message of this size goes to its queue's file instead of the journal.
 

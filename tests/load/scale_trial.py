@@ -6,9 +6,8 @@ import shutil
 import time
 from typing import Callable, Iterator, NamedTuple
 
-from broker_cases import Skip, check
-from process import Broker
-from scale_clients import STALL_S, Amqp, Http
+from harness import Broker, check, skip
+from scale_clients import STALL_S, Amqp, Api
 from scale_cpu import process_cpu_s, wait_until_idle
 from scale_neighbours import Neighbours, Wait
 
@@ -28,10 +27,14 @@ class Trial:
 
     def __enter__(self) -> "Trial":
         if not os.path.exists("/proc/self/schedstat"):
-            raise Skip("the kernel does not report the CPU time of threads")
-        shutil.rmtree(os.path.join(self.broker.dir, "data"), ignore_errors=True)
+            skip("the kernel does not report the CPU time of threads")
+        shutil.rmtree(self.broker.data, ignore_errors=True)
         self.broker.start()
-        self._attach()
+        try:
+            self._attach()
+        except BaseException:
+            self.clients.close()
+            raise
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -40,17 +43,18 @@ class Trial:
         check(not failure, failure)
 
     def _attach(self) -> None:
-        wait_until_idle(self.broker.p.pid)
+        wait_until_idle(self.broker.pid)
         self.neighbours = self.clients.enter_context(contextlib.closing(Neighbours(self.broker, self.workers)))
-        self.http = self.clients.enter_context(contextlib.closing(Http(self.broker.http)))
+        self.neighbours.worst_since(0)   # They answer once they have connected.
+        self.http = Api(self.broker.http)
 
     def connect(self, vhost: str = "/") -> Amqp:
-        return self.clients.enter_context(contextlib.closing(Amqp(self.broker.port, vhost)))
+        return self.clients.enter_context(contextlib.closing(Amqp(self.broker.amqp, vhost)))
 
     @contextlib.contextmanager
     def step(self, label: str) -> Iterator[None]:
         """Measures the enclosed work, including what the broker goes on to do in the background."""
-        pid = self.broker.p.pid
+        pid = self.broker.pid
         wait_until_idle(pid)
         before_s, start = process_cpu_s(pid), time.monotonic()
         yield
@@ -61,10 +65,10 @@ class Trial:
         """Closes all clients, stops the broker, and measures its next start."""
         self.clients.close()
         check(self.broker.stop(STALL_S) == 0, "the broker did not stop cleanly")
-        self.broker.args += arguments
+        self.broker.flags += arguments
         self.broker.start(STALL_S)
         self._attach()
-        self.steps[label] = Step(process_cpu_s(self.broker.p.pid))
+        self.steps[label] = Step(process_cpu_s(self.broker.pid))
 
 
 class Case(NamedTuple):

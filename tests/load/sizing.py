@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Measures what a broker takes on machines of 128, 256 and 512 MiB, and prints the table of docs/sizing.md.
 
     tests/load/sizing.py --broker build/release/tarrymq [--sizes 128 256 512] [--seconds 2]
@@ -16,11 +16,11 @@ import subprocess
 import sys
 from typing import Any, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "support"))
-from broker_cases import check, connect, receive  # noqa: E402
-from process import Broker  # noqa: E402
-from small_machine import MIB, SmallMachine  # noqa: E402
-from wire import Gone, Wire, short, table  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from harness import Broker, check  # noqa: E402
+from harness.client import connect, receive  # noqa: E402
+from harness.small_machine import MIB, SmallMachine  # noqa: E402
+from harness.wire import Gone, Wire, short, table  # noqa: E402
 
 QUEUE_STEP, QUEUES_MAX, CONNECTIONS_MAX = 100, 50_000, 10_000
 PERSISTENT = ("--durable", "--persistent", "--confirm-window", "1000")
@@ -28,7 +28,7 @@ PERSISTENT = ("--durable", "--persistent", "--confirm-window", "1000")
 
 @contextlib.contextmanager
 def small_broker(binary: str, memory_mib: int) -> Iterator[Broker]:
-    broker = Broker(binary)
+    broker = Broker(program=binary)
     try:
         with SmallMachine(broker, memory_mib, one_core=True):
             yield broker.start()
@@ -38,10 +38,10 @@ def small_broker(binary: str, memory_mib: int) -> Iterator[Broker]:
 
 def perf(broker: Broker, *args: str) -> Any:
     """Runs tarrymqperf on the cores that the broker does not use, if there are any."""
-    cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.p.pid) or os.sched_getaffinity(0)
+    cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.pid) or os.sched_getaffinity(0)
     return json.loads(subprocess.check_output(
-        ["taskset", "-c", ",".join(map(str, cores)), os.path.join(os.path.dirname(broker.binary), "tarrymqperf"),
-         "--uri", f"amqp://guest:guest@127.0.0.1:{broker.port}/", "--json-only", *args], timeout=120))
+        ["taskset", "-c", ",".join(map(str, cores)), os.path.join(os.path.dirname(broker.program), "tarrymqperf"),
+         "--uri", f"amqp://guest:guest@127.0.0.1:{broker.amqp}/", "--json-only", *args], timeout=120))
 
 
 def rate(broker: Broker, seconds: float, *args: str) -> str:
