@@ -1,13 +1,14 @@
 #!/usr/bin/python3
 """Checks that a build is compatible with every release.
 
+    tools/test tests/released/check.py
     tests/released/check.py BIN_DIR [RELEASE_DIR ...]
 
 The script starts the build on copies of each release's data and compares the content with expected.json, and checks
 that the upgrade leaves the files in place. It then compares the programs' interfaces with api.json. Additions pass;
 anything that is gone or has another type fails.
-It prints three PASS or FAIL lines for each release, and exits with status 1 after a failure.
 """
+import functools
 import json
 import os
 import pathlib
@@ -15,15 +16,24 @@ import re
 import shutil
 import sys
 import tarfile
-import tempfile
 import time
 from typing import Any
 
+if __name__ == "__main__":  # This comes before the imports that need pytest's search path.
+    if len(sys.argv) < 2 or not os.access(sys.argv[1] + "/tarrymq", os.X_OK):
+        sys.exit(__doc__)
+    os.environ.update(TARRYMQ=sys.argv[1] + "/tarrymq", TARRY_TEST_RELEASES=os.pathsep.join(sys.argv[2:]))
+    os.execv(sys.executable, [sys.executable, "-B", "-m", "pytest", "-v", __file__])
+
 import pika
+import pytest
 
 import surface
-from harness import HERE, Broker, Object, Report, digest, quote, set_clock, until
-from typed_tables import PROPERTIES, Typed
+from compare import HERE, STOP_S, Object, Report, broker_on, connect, digest, set_clock, time_of_day
+from harness import BUILD, Broker, cases, check, holds_within, parameter, quote
+from typed_tables import PROPERTIES, Typed, patched_pika
+
+pytestmark = pytest.mark.core
 
 
 def message_of(method: Any, properties: Any, body: bytes) -> Object:
@@ -76,7 +86,7 @@ def check_messages(report: Report, where: str, expected: list[Object], found: li
 
 
 def check_waiting(report: Report, broker: Broker, where: str, vhost: str, name: str, expected: list[Object]) -> None:
-    status, page = broker.ask(
+    status, page = broker.request(
         "GET", f"/api/queues/{quote(vhost)}/{quote(name)}/delayed?page_size=500&payload_bytes=65536"
     )
     if not report.that(status == 200, f"{where}: the list of delayed messages", f"{status} {page}"):
@@ -89,7 +99,7 @@ def check_waiting(report: Report, broker: Broker, where: str, vhost: str, name: 
         item = found.get(message["payload"], {})
         if not report.that(item, f"{where}: '{message['payload'][:40]}' waits"):
             continue
-        first, last = map(broker.time_of_day, message["due"])
+        first, last = (time_of_day(broker, ms) for ms in message["due"])
         report.that(
             first <= item["due_at"] <= last,
             f"{where}: when '{message['payload'][:40]}' is due",
@@ -99,7 +109,7 @@ def check_waiting(report: Report, broker: Broker, where: str, vhost: str, name: 
 
 
 def check_definitions(report: Report, broker: Broker, expected: Object) -> None:
-    status, found = broker.ask("GET", "/api/definitions")
+    status, found = broker.request("GET", "/api/definitions")
     report.that(status == 200, "GET /api/definitions", status)
     names = [
         "vhost",
@@ -127,19 +137,18 @@ def check_definitions(report: Report, broker: Broker, expected: Object) -> None:
 
 def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> None:
     set_clock(data, expected["stopped_ms"] + 3600_000)
-    with Broker(bin_dir, data) as broker:
-        with open(broker.log) as log:
-            bad = [line for line in log if re.search(r" (error|critical) ", line)]
+    with broker_on(bin_dir, data) as broker:
+        bad = [line for line in broker.log().splitlines(keepends=True) if re.search(r" (error|critical) ", line)]
         report.that(not bad, "the start logs no error", "".join(bad[:2]).strip())
         check_definitions(report, broker, expected["definitions"])
         for user, password, vhost in expected["logins"]:
             try:
-                broker.connect(vhost, user, password).close()
+                connect(broker, vhost, user, password).close()
                 report.that(True, "")
             except Exception as error:  # pika has several exception classes for a refusal
                 report.that(False, f"log-in of '{user}'", repr(error)[:200])
         for path, answer in expected["answers"].items():
-            report.same(answer, broker.ask("GET", path)[1], f"GET {path}")
+            report.same(answer, broker.request("GET", path).body, f"GET {path}")
         for entry in expected["queues"]:
             if "waiting" in entry:
                 check_waiting(
@@ -148,11 +157,11 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> No
         links: Object = {}
         patience = time.monotonic() + 60  # for all messages that came due or expired while no broker ran
         for entry in expected["declared"]:
-            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], broker.connect(entry["vhost"]))
+            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], connect(broker, entry["vhost"]))
             declare_again(report, link, entry)
         for entry in expected["queues"]:
             where = f"{entry['vhost']} {entry['name']}"
-            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], broker.connect(entry["vhost"]))
+            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], connect(broker, entry["vhost"]))
             channel = link.channel()
             if "with" in entry:  # a redrive is moving them from one to the other
                 found = read_queue(channel, entry["name"]) + read_queue(channel, entry["with"])
@@ -162,12 +171,12 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object) -> No
                 )
             elif "ready" in entry:
                 least = sum(not one.get("may") for one in entry["ready"])
-                until(
+                holds_within(
                     lambda: channel.queue_declare(entry["name"], passive=True).method.message_count >= least,
                     patience - time.monotonic(),
                 )
                 check_messages(report, where, entry["ready"], read_queue(channel, entry["name"]))
-        report.that(broker.stop() == 0, "the broker stops cleanly")
+        report.that(broker.stop(STOP_S) == 0, "the broker stops cleanly")
 
 
 def declare_again(report: Report, link: Any, entry: Object) -> None:
@@ -193,13 +202,14 @@ def declare_again(report: Report, link: Any, entry: Object) -> None:
 
 
 def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> None:
-    with Broker(bin_dir, data) as broker:
+    with broker_on(bin_dir, data) as broker:
         now = time.time() * 1000
-        link = broker.connect()
+        link = connect(broker)
         for entry in expected["queues"]:
             where, channel = f"killed: {entry['name']}", link.channel()
             path = f"/api/queues/%2F/{quote(entry['name'])}/delayed?page_size=1000&payload_bytes=0"
-            waiting = {item["properties"]["message_id"]: item for item in broker.ask("GET", path)[1].get("items", [])}
+            items = broker.request("GET", path).body.get("items", [])
+            waiting = {item["properties"]["message_id"]: item for item in items}
             ready = read_queue(channel, entry["name"])
             ids = [one["message_id"] for one in ready]
             of = {one["message_id"]: one for one in ready}
@@ -212,7 +222,7 @@ def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> N
                         id in of and of[id]["body"] == message["body"], f"{where}: {id}, confirmed and never settled"
                     )
                 elif state == "waiting":  # until it is due, then it is ready
-                    item, due = waiting.get(id), [broker.time_of_day(ms) for ms in message["due"]]
+                    item, due = waiting.get(id), [time_of_day(broker, ms) for ms in message["due"]]
                     well = (
                         id in of
                         and of[id]["count"] == 1
@@ -249,8 +259,8 @@ def check_in_place(report: Report, bin_dir: str, data: str, stopped_ms: int) -> 
     before, journal_bytes = log_files(data), used_journal_bytes(data)
     # The links keep a new file from getting the inode of the one that it replaces.
     shutil.copytree(data, data + "-links", copy_function=os.link)
-    with Broker(bin_dir, data) as broker:
-        report.that(broker.stop() == 0, "the upgraded broker stops cleanly")
+    with broker_on(bin_dir, data) as broker:
+        report.that(broker.stop(STOP_S) == 0, "the upgraded broker stops cleanly")
     after = log_files(data)
     for name, (inode, content) in before.items():
         if name in after:
@@ -267,7 +277,7 @@ def used_journal_bytes(data: str) -> int:
     return sum(len(path.read_bytes().rstrip(b"\0")) for path in pathlib.Path(data).glob("journal/*.jnl"))
 
 
-def check_part(report: Report, bin_dir: str, release: str, part: str, folder: str) -> None:
+def check_part(release: str, part: str, report: Report, bin_dir: str, folder: str) -> None:
     with open(f"{release}/expected.json") as file:
         expected = json.load(file)
     if part == "data after a kill":
@@ -285,27 +295,20 @@ def check_part(report: Report, bin_dir: str, release: str, part: str, folder: st
     surface.compare(report, api, found)
 
 
-def main() -> None:
-    if len(sys.argv) < 2 or not os.access(sys.argv[1] + "/tarrymq", os.X_OK):
-        sys.exit(__doc__)
-    releases = sys.argv[2:] or sorted(e.path for e in os.scandir(HERE) if os.path.exists(e.path + "/expected.json"))
-    if not releases:
-        sys.exit("FAIL there is no release to compare with")
-    failed = 0
-    for release in [os.path.abspath(path) for path in releases]:
-        for part in "data after a clean stop", "data after a kill", "interfaces":
-            report = Report()
-            with tempfile.TemporaryDirectory(prefix="released-") as folder:
-                try:
-                    check_part(report, sys.argv[1], release, part, folder)
-                except Exception as error:  # The other parts can still run.
-                    report.that(False, "the check ended early", repr(error))
-            verdict = "FAIL" if report.failed else "PASS"
-            counts = f"{report.passed} of {report.passed + report.failed} comparisons hold"
-            print(f"{verdict} released {os.path.basename(release)}, {part}: {counts}", flush=True)
-            failed += report.failed
-    sys.exit(1 if failed else 0)
+def releases() -> list[str]:
+    given = [os.path.abspath(path) for path in parameter("releases", "").split(os.pathsep) if path]
+    found = given or sorted(str(path.parent) for path in pathlib.Path(HERE).glob("*/expected.json"))
+    check(found, "there is no release to compare with")
+    return found
 
 
-if __name__ == "__main__":
-    main()
+@cases([(f"{os.path.basename(release)}, {part}", functools.partial(check_part, release, part))
+        for release in releases() for part in ("data after a clean stop", "data after a kill", "interfaces")])
+def test(case, folder):
+    report = Report()
+    try:
+        with patched_pika():
+            case(report, BUILD, folder)
+    finally:  # A mismatch may explain an exception.
+        print(f"{report.passed} of {report.passed + len(report.mismatches)} comparisons hold")
+        check(not report.mismatches, "\n".join(report.mismatches))

@@ -4,11 +4,12 @@ import subprocess
 import time
 from typing import Any
 
+from compare import STOP_S, Object, broker_on
 from fixture_definitions import (
     BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, OPERATOR_POLICIES, PERMISSIONS, POLICIES,
     QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
 from fixture_ledger import Ledger, now_ms
-from harness import Broker, Object, quote, until
+from harness import Broker, holds_within, quote
 from typed_tables import Typed
 
 
@@ -16,7 +17,7 @@ def define(broker: Broker) -> None:
     """Creates users, vhosts, permissions, parameters and limits over HTTP."""
 
     def put(path: str, body: Any, method: str = "PUT") -> None:
-        status, answer = broker.ask(method, path, body)
+        status, answer = broker.request(method, path, body)
         assert status in (200, 201, 204), (path, status, answer)
 
     for vhost in VHOSTS:
@@ -51,7 +52,7 @@ def declare(ledger: Ledger) -> None:
         bind(destination, source, key, arguments=Typed(arguments))
     for section, policies in ("policies", POLICIES), ("operator-policies", OPERATOR_POLICIES):
         for p in policies:
-            status, answer = ledger.broker.ask("PUT", f"/api/{section}/shop/{p['name']}", p)
+            status, answer = ledger.broker.request("PUT", f"/api/{section}/shop/{p['name']}", p)
             assert status == 201, answer
 
 
@@ -157,7 +158,7 @@ def retry(shop: Ledger) -> None:
             )
     tag = shop.take("retry", "rejected twice")
     shop.reject_with(tag, delay=30, error="the first time")
-    assert until(lambda: shop.count("retry") == 1)
+    assert holds_within(lambda: shop.count("retry") == 1)
     tag = shop.take("retry", "rejected twice")  # min * n: the second delay would be above the cap
     shop.wait("retry", "rejected twice", lambda: shop.reject_with(tag), 2**32 - 1, attempt=2, error="the first time")
     shop.publish("retry-all", "with everything", expect=False, headers={"tenant": S("t1")}, message_id="id")
@@ -177,10 +178,10 @@ def retry(shop: Ledger) -> None:
     # Three retries follow the declared arguments, and the fourth follows the override.
     shop.publish("retry-override", "overridden", expect=False)
     for turn in range(3):
-        assert until(lambda: shop.count("retry-override") == 1)
+        assert holds_within(lambda: shop.count("retry-override") == 1)
         shop.channel.basic_nack(shop.take("retry-override"), requeue=True)
-    assert until(lambda: shop.count("retry-override") == 1)
-    status, answer = shop.broker.ask(
+    assert holds_within(lambda: shop.count("retry-override") == 1)
+    status, answer = shop.broker.request(
         "PUT",
         "/api/queues/shop/retry-override/retry",
         {"min": 2_000_000_000, "limit": 30, "max": 2_100_000_000, "jitter": 0},
@@ -198,7 +199,7 @@ def retry(shop: Ledger) -> None:
     shop.publish("retry-override", "back again")  # ready, with a counter and an error
     tag = shop.take("retry-override", "back again")
     shop.reject_with(tag, delay=20, error="once")
-    assert until(lambda: shop.count("retry-override") == 1)
+    assert holds_within(lambda: shop.count("retry-override") == 1)
     shop.ready["retry-override"][0].update(count=1, headers={"x-last-error": S("once")})
     # Retries and parked messages wait at most 50 days. Only x-delay can last years.
     for years, attempt, error in (1, 0, ""), (30, 3, "from elsewhere"), (500, 12, ""):
@@ -214,7 +215,7 @@ def retry(shop: Ledger) -> None:
         shop.wait(
             "parked",
             body,
-            lambda: shop.broker.ask("POST", "/api/queues/shop/parked/delayed", {"messages": [given]}),
+            lambda: shop.broker.request("POST", "/api/queues/shop/parked/delayed", {"messages": [given]}),
             2**32 - 1,
             attempt=attempt,
             error=error or None,
@@ -234,7 +235,7 @@ def rule(shop: Ledger) -> None:
     """Makes messages wait in queues that get their retries from a rule or an override."""
 
     def change(method: str, path: str, body: Any = None) -> None:
-        status, answer = shop.broker.ask(method, "/api/" + path, body)
+        status, answer = shop.broker.request(method, "/api/" + path, body)
         assert status in (201, 204), (path, status, answer)
 
     # This message is requeued twice before its queue counts, and turning retries on stores that counter.
@@ -243,7 +244,7 @@ def rule(shop: Ledger) -> None:
     first = shop.take("ruled")
     for _ in range(2):
         shop.channel.basic_nack(shop.take("ruled", "requeued before the rule"), requeue=True)
-        assert until(lambda: shop.count("ruled") == 1)
+        assert holds_within(lambda: shop.count("ruled") == 1)
     for one in RETRY_RULES:
         change("PUT", f"retry-rules/shop/{quote(one['name'])}", one)
     change("PUT", "retry-rules/shop/gone", {"pattern": "^ruled-once$", "min": 2_000_000_000})
@@ -287,7 +288,7 @@ def die(shop: Ledger) -> int:
     )
     published("dying-tried", "tried")
     reject("dying-tried", True)
-    assert until(lambda: shop.count("dying-tried") == 1)
+    assert holds_within(lambda: shop.count("dying-tried") == 1)
     shop.letter("dying-tried", "dead", "tried", "delivery_limit", lambda: reject("dying-tried", True), "graves", "dead")
     published("dying-old", "too old")
     time.sleep(0.05)
@@ -301,9 +302,9 @@ def die(shop: Ledger) -> int:
     for i in range(7):
         published("origin", f"failed {i}")
         shop.letter("origin", "failed", f"failed {i}", "rejected", lambda: reject("origin"), "", "failed")
-    status, answer = shop.broker.ask("POST", "/api/queues/shop/failed/redrive", {"target": "classic", "limit": 1})
-    assert status == 202 and until(
-        lambda: shop.broker.ask("GET", f"/api/redrives/{answer['id']}")[1]["state"] == "completed"
+    status, answer = shop.broker.request("POST", "/api/queues/shop/failed/redrive", {"target": "classic", "limit": 1})
+    assert status == 202 and holds_within(
+        lambda: shop.broker.request("GET", f"/api/redrives/{answer['id']}").body["state"] == "completed"
     ), answer
     moved = shop.ready["failed"].pop(0)
     shop.ready["classic"].append({"body": moved["body"]})
@@ -324,7 +325,7 @@ def end(shop: Ledger) -> Object:
         shop.publish("after-delay", f"let go {i}", "later", "later.soon", headers={"x-delay": ["I", 60000]})
         shop.ready["after-delay"][-1]["headers"] = {"x-delay": ["I", -60000]}
     order = {"rate": 0.001, "filter": {"queue": "origin", "reason": "rejected"}, "reset_budget": False}
-    status, answer = shop.broker.ask("POST", "/api/queues/shop/failed/redrive", order)
+    status, answer = shop.broker.request("POST", "/api/queues/shop/failed/redrive", order)
     assert status == 202, answer
     shop.with_others["failed"] = "origin"
     return {
@@ -344,7 +345,7 @@ def end(shop: Ledger) -> Object:
 
 def make_clean(bin_dir: str, data: str) -> Object:
     shop, guests = Ledger("shop"), Ledger("gäste/ü")
-    with Broker(bin_dir, data, "--large-message-bytes", "100000") as broker:
+    with broker_on(bin_dir, data, "--large-message-bytes", "100000") as broker:
         define(broker)
         shop.attach(broker)
         declare(shop)
@@ -353,10 +354,10 @@ def make_clean(bin_dir: str, data: str) -> Object:
         retry(shop)
         rule(shop)
         over = die(shop)
-        assert broker.stop() == 0
+        assert broker.stop(STOP_S) == 0
     # A second run appends to the ack logs and adds segments after sealed ones.
     shop.ready["plain"] = [m for m in shop.ready["plain"] if not m.get("may")]
-    with Broker(bin_dir, data) as broker:
+    with broker_on(bin_dir, data) as broker:
         shop.attach(broker)
         guests.attach(broker)
         for i in range(100):
@@ -364,7 +365,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         guests.channel.queue_declare("gäste", durable=True, arguments=Typed({"x-queue-type": S("quorum")}))
         guests.publish("gäste", "herzlich willkommen", headers={"für": S("alle")})
         answers = end(shop)
-        assert broker.stop() == 0
+        assert broker.stop(STOP_S) == 0
     answers.update(
         {
             f"/api/redrives/{over}": {"state": "completed", "moved": 1, "target": "classic", "limit": 1},

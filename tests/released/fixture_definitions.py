@@ -1,10 +1,9 @@
 """The definitions and the sample values that make.py stores in a fixture."""
 import base64
-import crypt
 import hashlib
 from typing import Any, Callable
 
-from harness import Object
+from compare import Object
 
 YEAR = 365 * 86400_000
 
@@ -192,7 +191,7 @@ USERS: list[Object] = [
     },
     {
         "name": "slow",
-        "password_hash": crypt.crypt("slow-word", "$2b$04$abcdefghijklmnopqrstuu"),
+        "password_hash": "$2b$04$abcdefghijklmnopqrstuu99tfb2IRB0jJmk4Nk453UgbK4E.SRkq",  # of "slow-word"
         "hashing_algorithm": "bcrypt",
         "tags": ["management", "policymaker"],
     },

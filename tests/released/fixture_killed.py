@@ -1,18 +1,17 @@
 """Writes the data directory of a broker that was killed under load."""
-import signal
 import threading
 import time
 
 import pika
 
+from compare import Object, broker_on, connect, digest
 from fixture_ledger import now_ms
-from harness import Broker, Object, digest
 
 
 def make_killed(bin_dir: str, data: str, seconds: float = 4) -> Object:
     """Kills a broker while two publishers and two consumers are working."""
-    broker = Broker(bin_dir, data, "--large-message-bytes", "350")
-    link = broker.connect()
+    broker = broker_on(bin_dir, data, "--large-message-bytes", "350").start()
+    link = connect(broker)
     link.channel().queue_declare("load", durable=True)
     link.channel().queue_declare("load-retry", durable=True, arguments={"x-delayed-retry-min": 4_000_000_000})
     ledgers: Object = {"load": {}, "load-retry": {}}
@@ -20,7 +19,7 @@ def make_killed(bin_dir: str, data: str, seconds: float = 4) -> Object:
     def publish(queue: str) -> None:
         ledger = ledgers[queue]
         try:
-            channel = broker.connect().channel()
+            channel = connect(broker).channel()
             channel.confirm_delivery()
             for i in range(100000):
                 id, body = f"{queue}-{i:06}", f"{i} " * (i % 97)
@@ -32,7 +31,7 @@ def make_killed(bin_dir: str, data: str, seconds: float = 4) -> Object:
             pass
 
     def consume(queue: str) -> None:
-        channel = broker.connect().channel()
+        channel = connect(broker).channel()
         channel.confirm_delivery()
         number = 0
         try:
@@ -65,7 +64,7 @@ def make_killed(bin_dir: str, data: str, seconds: float = 4) -> Object:
     for thread in threads:
         thread.start()
     time.sleep(seconds)
-    broker.stop(signal.SIGKILL)
+    broker.kill()
     for thread in threads:
         thread.join()
     return {

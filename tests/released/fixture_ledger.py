@@ -4,8 +4,9 @@ from typing import Any, Callable
 
 import pika
 
+from compare import Object, connect, digest
 from fixture_definitions import L, S, T
-from harness import Broker, Object, digest, until
+from harness import Broker, holds_within
 from typed_tables import Typed
 
 
@@ -23,7 +24,7 @@ class Ledger:
         self.with_others: dict[str, str] = {}
 
     def attach(self, broker: Broker) -> None:
-        self.broker, self.link = broker, broker.connect(self.vhost)
+        self.broker, self.link = broker, connect(broker, self.vhost)
         self.channel = self.link.channel()
         self.channel.confirm_delivery()
 
@@ -122,7 +123,7 @@ class Ledger:
         """Calls `act`, which must dead-letter a message from `queue` to `target`, and records the result."""
         there = len(self.ready.get(target, []))
         act()
-        assert until(lambda: self.count(target) == there + 1), (queue, body, self.count(target), there)
+        assert holds_within(lambda: self.count(target) == there + 1), (queue, body, self.count(target), there)
         self.ready.setdefault(target, []).append(self.dead(queue, body, reason, exchange, key, count, error))
 
     def dead(

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Writes the fixtures of a release into tests/released/NAME.
+"""Writes the fixtures of a release into tests/released/NAME, or into NAME if that is an absolute path.
 
     tests/released/make.py BIN_DIR NAME [WORK_DIR]
 
@@ -13,10 +13,12 @@ import sys
 import tarfile
 import tempfile
 
-import surface
-from fixture_clean import check_layout, make_clean
-from fixture_killed import make_killed
-from harness import HERE
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+import surface  # noqa: E402
+from compare import HERE  # noqa: E402
+from fixture_clean import check_layout, make_clean  # noqa: E402
+from fixture_killed import make_killed  # noqa: E402
+from typed_tables import patched_pika  # noqa: E402
 
 
 def pack(data: str, archive: str) -> None:
@@ -32,7 +34,7 @@ def pack(data: str, archive: str) -> None:
 def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    bin_dir, out = sys.argv[1], f"{HERE}/{sys.argv[2]}"
+    bin_dir, out = sys.argv[1], os.path.join(HERE, sys.argv[2])
     work = tempfile.mkdtemp(prefix="make-", dir=sys.argv[3] if len(sys.argv) > 3 else None)
     os.makedirs(out, exist_ok=True)
     expected = {"clean": make_clean(bin_dir, f"{work}/data")}
@@ -50,4 +52,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    with patched_pika():
+        main()

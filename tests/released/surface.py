@@ -13,7 +13,8 @@ from typing import Any
 
 import pika
 
-from harness import HERE, Broker, Object, Report, quote, set_clock, until
+from compare import HERE, STOP_S, Object, Report, broker_on, connect, set_clock
+from harness import Broker, Http, free_port, holds_within, quote
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 RETRY = {"x-delayed-retry-min": 60000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
@@ -38,6 +39,12 @@ CTL_FINAL = "drain --timeout 0"
 # These responses were wrong in a release, so their fields are not compared. RabbitMQ's clients expect the version as a
 # plain string, which conformance/http_paths.py checks.
 CORRECTED = {"GET /api/version"}
+
+
+def ctl(broker: Broker, *arguments: str, uri: str = "") -> subprocess.CompletedProcess[str]:
+    uri = uri or f"http://guest:guest@127.0.0.1:{broker.http}"
+    command = [os.path.dirname(broker.program) + "/tarrymqctl", "--uri", uri, *arguments]
+    return subprocess.run(command, input="", timeout=30, capture_output=True, text=True)
 
 
 def read_steps(name: str) -> str:
@@ -127,7 +134,7 @@ class Places:
         return re.sub(r"\{(\w+)\}", lambda match: str(values[match[1]]()) if match[1] in values else match[0], text)
 
     def first(self, path: str, key: str = "name") -> str:
-        answer = self.broker.ask("GET", path)[1]
+        answer = self.broker.request("GET", path).body
         return (answer["items"] if isinstance(answer, dict) else answer)[0][key]
 
     def backup(self) -> str:
@@ -144,7 +151,7 @@ def ask_all(broker: Broker, place: Places, steps: str) -> Object:
             path = re.sub(r"\{\w+\}", lambda _: quote(place(value)), path, count=1)
         for name, constant in ("ALL", ALL), ("RETRY", RETRY), ("PARKED", PARKED), ("MESSAGE", MESSAGE):
             body = body.replace(name, json.dumps(constant))
-        status, answer = broker.ask(method, path, json.loads(place(body)) if body else None)
+        status, answer = broker.request(method, path, json.loads(place(body)) if body else None)
         shape = fields(answer, {}) if not isinstance(answer, str) else {}
         if "openapi" in operation:
             shape = {path: kinds for path, kinds in shape.items() if path.count(".") < 2}
@@ -164,11 +171,11 @@ def run_all(broker: Broker, place: Places, lines: str) -> Object:
     for line in filter(None, lines.splitlines()):
         shows, words = line.startswith("* "), line.removeprefix("* ").split(" ")
         words = [place(word) for word in words]
-        run = broker.ctl(*words)
+        run = ctl(broker, *words)
         entry: Object = {"status": run.returncode}
         if shows:
             entry["head"] = re.split(r"\s{2,}", run.stdout.split("\n")[0].strip()) if "list" in line else []
-            asked = broker.ctl("-f", "json", *words)
+            asked = ctl(broker, "-f", "json", *words)
             try:
                 entry["fields"] = fields(json.loads(asked.stdout), {})
             except ValueError:
@@ -179,7 +186,7 @@ def run_all(broker: Broker, place: Places, lines: str) -> Object:
 
 def retry_headers(broker: Broker) -> Object:
     """Returns the broker's capabilities and the effect of each header that a consumer can send to amq.retry."""
-    link = broker.connect("shop")
+    link = connect(broker, "shop")
     channel, out = link.channel(), {"capabilities": link._impl.server_properties["capabilities"]}
     channel.confirm_delivery()
     channel.queue_declare("words-dead", durable=True)
@@ -203,11 +210,11 @@ def retry_headers(broker: Broker) -> Object:
         channel.basic_publish(
             "amq.retry", str(channel.basic_get(queue)[0].delivery_tag), b"", pika.BasicProperties(headers=headers)
         )
-        waiting = broker.ask("GET", f"/api/queues/shop/{quote(queue)}/delayed")[1]["items"]
+        waiting = broker.request("GET", f"/api/queues/shop/{quote(queue)}/delayed").body["items"]
         out[name] = [
             [round((one["due_at"] - one["rejected_at"]) / 1000), one["attempt"], one["last_error"]] for one in waiting
         ]
-    until(lambda: channel.queue_declare("words-dead", passive=True).method.message_count, 5)
+    holds_within(lambda: channel.queue_declare("words-dead", passive=True).method.message_count, 5)
     properties = channel.basic_get("words-dead")[1]
     out["dead letter"] = (
         {name: properties.headers[name] for name in ("x-last-error", "x-first-death-reason")} if properties else {}
@@ -236,33 +243,33 @@ def exit_statuses(bin_dir: str, broker: Broker, data: str) -> Object:
             ),
             "tarrymq --help": run("--help"),
             "tarrymq --version": run("--version"),
-            "tarrymqctl, done": broker.ctl("ping").returncode,
-            "tarrymqctl, refused": broker.ctl("check", "port", "1").returncode,
-            "tarrymqctl, wrong usage": broker.ctl("no_such_command").returncode,
-            "tarrymqctl, no broker": broker.ctl("ping", uri=nowhere).returncode,
-            "tarrymqctl, a wrong password": broker.ctl("list_queues", uri=own("guest:wrong")).returncode,
-            "tarrymqctl, not found": broker.ctl("delete_queue", "no-such-queue").returncode,
+            "tarrymqctl, done": ctl(broker, "ping").returncode,
+            "tarrymqctl, refused": ctl(broker, "check", "port", "1").returncode,
+            "tarrymqctl, wrong usage": ctl(broker, "no_such_command").returncode,
+            "tarrymqctl, no broker": ctl(broker, "ping", uri=nowhere).returncode,
+            "tarrymqctl, a wrong password": ctl(broker, "list_queues", uri=own("guest:wrong")).returncode,
+            "tarrymqctl, not found": ctl(broker, "delete_queue", "no-such-queue").returncode,
         }
 
 
 def commands(broker: Broker) -> Object:
     """Returns the options of each command. The key "" holds the global options."""
-    general = broker.ctl("--help").stdout
+    general = ctl(broker, "--help").stdout
     out = {"": options(general.split("Status:")[0])}
     for names in re.findall(
         r"^  ([a-z_]{2,}(?:, [a-z_]+)*)(?:  |$)", general.split("\nStatus:")[1].split("\nExamples:")[0], re.M
     ):
         for name in names.split(", "):
-            out[name] = options(broker.ctl(name, "--help").stdout)
+            out[name] = options(ctl(broker, name, "--help").stdout)
     return out
 
 
-def start(bin_dir: str, data: str, config: str) -> Broker:
-    """Starts a broker with the configuration file that the release printed."""
+def configured(bin_dir: str, data: str, config: str, metrics_port: int) -> Broker:
+    """Returns a broker with the configuration file that the release printed."""
     path = data + ".toml"
     with open(path, "w") as file:
         file.write(config)
-    return Broker(bin_dir, data, "--config", path, "--log-level", "info")
+    return broker_on(bin_dir, data, "--metrics-port", str(metrics_port), "--config", path, "--log-level", "info")
 
 
 def collect(
@@ -287,15 +294,16 @@ def collect(
         os.mkdir(folder)
         shutil.copytree(data, folder + "/data")
         set_clock(folder + "/data", stopped_ms + 3600_000)
-        with start(bin_dir, folder + "/data", config or out["config"]) as broker:
+        metrics_port = free_port()
+        with configured(bin_dir, folder + "/data", config or out["config"], metrics_port) as broker:
             place = Places(broker, folder + "/data")
-            link = broker.connect("shop")
+            link = connect(broker, "shop")
             channel = link.channel()
             channel.basic_qos(prefetch_count=1)
             channel.basic_consume("big", lambda *_: None, consumer_tag="watcher")
-            until(lambda: broker.ask("GET", "/api/consumers")[1])
+            holds_within(lambda: broker.request("GET", "/api/consumers").body)
             if part == "http":
-                routes = broker.ask("GET", "/api/openapi.json")[1]["paths"]
+                routes = broker.request("GET", "/api/openapi.json").body["paths"]
                 out["routes"] = {
                     f"{method.upper()} {re.sub('{[^}]*}', '{}', path)}": sorted(
                         p["name"] for p in about.get("parameters", []) if p.get("in") == "query"
@@ -306,8 +314,8 @@ def collect(
                 }
                 out["http"] = ask_all(broker, place, read_steps("http_requests.txt"))
                 out["metrics"] = {
-                    path: metrics(broker.ask("GET", path, port=port)[1])
-                    for path, port in [("/metrics", broker.metrics), ("/metrics/per-object", None)]
+                    path: metrics(Http(port).request("GET", path).body)
+                    for path, port in [("/metrics", metrics_port), ("/metrics/per-object", broker.http)]
                 }
                 out["http"].update(ask_all(broker, place, HTTP_FINAL))
             else:
@@ -316,7 +324,7 @@ def collect(
                 out["exit"] = exit_statuses(bin_dir, broker, folder + "/data")
                 out["ctl"] = run_all(broker, place, read_steps("ctl_commands.txt"))
                 out["ctl"].update(run_all(broker, place, CTL_FINAL))
-            out["exit"] = {**out.get("exit", {}), "tarrymq, a clean stop": broker.stop()}
+            out["exit"] = {**out.get("exit", {}), "tarrymq, a clean stop": broker.stop(STOP_S)}
     return out
 
 

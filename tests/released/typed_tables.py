@@ -1,9 +1,11 @@
 """Makes pika send and receive field tables with the type of every value, such as ["S", "text"].
 
-By itself, pika forgets which integer type a value had. Importing this module patches it.
+By itself, pika forgets which integer type a value had.
 """
+import contextlib
 import struct
-from typing import Any
+from typing import Any, Iterator
+from unittest import mock
 
 import pika.data
 import pika.spec
@@ -129,7 +131,9 @@ def decode_properties(self: Any, data: bytes, at: int = 0) -> Any:
     return self
 
 
-def patch_pika() -> None:
+@contextlib.contextmanager
+def patched_pika() -> Iterator[None]:
+    """Other cases use pika in the same process, so the patch ends with the block."""
     plain = pika.data.encode_table
 
     def encode_table(pieces: list[bytes], table: Any) -> int:
@@ -138,8 +142,8 @@ def patch_pika() -> None:
         pieces.append(put_table(table))
         return len(pieces[-1])
 
-    pika.data.encode_table = encode_table
-    pika.spec.BasicProperties.decode = decode_properties
-
-
-patch_pika()
+    with (
+        mock.patch.object(pika.data, "encode_table", encode_table),
+        mock.patch.object(pika.spec.BasicProperties, "decode", decode_properties),
+    ):
+        yield
