@@ -39,6 +39,8 @@ CTL_FINAL = "drain --timeout 0"
 # These responses were wrong in a release, so their fields are not compared. RabbitMQ's clients expect the version as a
 # plain string, which conformance/http_paths.py checks.
 CORRECTED = {"GET /api/version"}
+# An object has this field only after a second without work, so its presence depends on the speed of the machine.
+SOMETIMES = ".idle_since"
 
 
 def ctl(broker: Broker, *arguments: str, uri: str = "") -> subprocess.CompletedProcess[str]:
@@ -347,7 +349,7 @@ def narrower(old: str, new: str) -> bool:
 
 def compare_fields(report: Report, what: str, old: Object, new: Object) -> None:
     for path, kinds in old.items():
-        there = new.get(path)
+        there = new.get(path, kinds if path.endswith(SOMETIMES) else None)
         report.that(
             there and set(there) <= set(kinds),
             f"{what}: field {path or 'itself'}",
