@@ -18,5 +18,5 @@ def test(report, folder, url):
     tree = sources.unpack("kombu", folder)
     # Another case may have port 12345, but the tests expect a refusal there.
     sources.edit(tree, [(":12345", ":%d" % free_port())], "t/integration/test_py_amqp.py")
-    pytest_suite.run(report, tree, ["t/integration/test_py_amqp.py"], "kombu.txt",
+    pytest_suite.run(report, tree, ["t/integration/test_py_amqp.py", "-E", "py-amqp"], "kombu.txt",
                      {"RABBITMQ_HOST": url.hostname, "RABBITMQ_5672_TCP": str(url.port)})

@@ -12,7 +12,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def run(report, tree, tests, skips, environment=None, python_path=()):
-    """`tests`: paths below `tree`, which is in the report's folder; `skips`: the name of the skip list."""
+    """`tests`: options and paths below `tree`, which is in the report's folder; `skips`: the name of the skip list."""
     # A suite without settings of its own finds these empty ones before ours, wherever the temporary folder is.
     Path(report.folder, "pytest.ini").write_text("[pytest]\n")
     result = os.path.join(tree, "result.xml")
@@ -36,3 +36,4 @@ def run(report, tree, tests, skips, environment=None, python_path=()):
         else:
             report.say("PASS", name)
     check(status == 0 or report.count("FAIL"), ending)
+    check(report.count("PASS"), "no test of the suite has passed")
