@@ -58,13 +58,12 @@ def tools_run(broker: Broker, *flags: str, build: str = "") -> Iterator[Terminal
     (root / "build/release").mkdir(parents=True)
     (root / "build/release/tarrymq").symlink_to(broker.program)
     (root / "tools").mkdir()
-    for name in "run", "lib.sh":
-        shutil.copy(f"{ROOT}/tools/{name}", root / "tools")
-    for name, script in ("setup", ""), ("cmake", ""), ("ninja", build):
+    shutil.copy(f"{ROOT}/tools/run", root / "tools")
+    for name, script in ("setup", ""), ("build", build):
         (root / "tools" / name).write_text(f"#!/bin/sh\n{script}\n")
         (root / "tools" / name).chmod(0o755)
     command = [f"{root}/tools/run", "--amqp-port", str(broker.amqp), "--http-port", str(broker.http), *flags]
-    terminal = Terminal(command, {"PATH": f"{root}/tools:{os.environ['PATH']}", **broker.environment})
+    terminal = Terminal(command, broker.environment)
     try:
         yield terminal
     finally:
@@ -116,6 +115,17 @@ def during_build(broker: Broker) -> None:
         terminal.expect_success()
         subprocess.run(["flock", broker.dir + "/building", "true"], check=True, timeout=DEADLINE_S)
         check(not os.path.exists(broker.data), "the broker was started")
+
+
+def during_background_build(broker: Broker) -> None:
+    build = '[ "$1" = tarrymq ] && exit; exec 9>building; flock 9; touch begun; exec sleep 600'
+    with tools_run(broker, build=build) as terminal:
+        until(lambda: terminal.shows("Ctrl-C"), "the broker waits for the build of the other programs")
+        until(lambda: os.path.exists(broker.dir + "/begun"), "the build does not begin")
+        terminal.ctrl_c()
+        terminal.expect_success()
+        check(subprocess.run(["flock", "--nonblock", broker.dir + "/building", "true"]).returncode == 0,
+              "the build outlives the script")
 
 
 def refused_start(broker: Broker) -> None:
@@ -174,6 +184,7 @@ CASES: dict[str, Callable[[Broker], None]] = {
     "SIGKILL to the script": keeps_messages(lambda terminal: terminal.process.kill(), killed=True),
     "a later Ctrl-C cuts the stop short": second_ctrl_c,
     "Ctrl-C during the build": during_build,
+    "Ctrl-C during the build of the other programs": during_background_build,
     "a refused start": refused_start,
     "a start that hangs in a read": lambda broker: interrupted_import(broker, True),
     "a start that waits for a failing disk": lambda broker: interrupted_import(broker, False),
