@@ -31,7 +31,7 @@ class NodeContext {
   const NodeOptions options;
   const NodePorts ports;
   const std::string instance;  // identifies this run of the program
-  const std::shared_ptr<spdlog::logger> log = log_for("cluster");
+  const Logger* const log = log_for("cluster");
 
   int64_t now_ns() const { return ports.clock.steady_now().ns; }
   int64_t now_ms() const { return now_ns() / 1'000'000; }

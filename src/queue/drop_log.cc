@@ -37,8 +37,8 @@ void DropLog::flush() {
   if (count == 0) return;
   timer_.cancel();
   last_line_ms_ = std::max(queue_.now_ms(), last_line_ms_ + kDropLogMs);
-  spdlog::logger& log = *queue_.home.impl().log;
-  const auto level = last_cause_.warns ? spdlog::level::warn : spdlog::level::debug;
+  const Logger& log = *queue_.home.impl().log;
+  const auto level = last_cause_.warns ? LogLevel::warn : LogLevel::debug;
   if (queue_.serves_delayed_exchange()) {
     return log.log(level,
                    "exchange '{}' in vhost '{}': dropped {} message(s) whose delay was over: {}",

@@ -41,7 +41,7 @@ struct QueueShard::Impl {
     if (paused_stop) shard.post(std::exchange(paused_stop, {}));
   }
   DeadLetterSink* dead_letters = nullptr;
-  const std::shared_ptr<spdlog::logger> log;
+  const Logger* const log;
   std::unordered_set<std::shared_ptr<void>> ended;  // logs of queues that ended in this turn
 
   // Every actor that lives here, so that they can be closed before the store is. create() may run

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <spdlog/pattern_formatter.h>
 #include <spdlog/sinks/base_sink.h>
+#include <spdlog/spdlog.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -194,6 +195,7 @@ struct Logs {
   std::shared_ptr<LineKeeper> keeper = std::make_shared<LineKeeper>();
   spdlog::level::level_enum level = spdlog::level::info;
   std::map<std::string, spdlog::level::level_enum, std::less<>> levels;  // of rooms that differ
+  std::map<std::string, Logger, std::less<>> loggers;
 
   Logs() { out->set_formatter(std::make_unique<TextFormatter>()); }
   spdlog::level::level_enum level_of(std::string_view room) const {
@@ -234,17 +236,29 @@ bool is_level(std::string_view word) {
 
 }  // namespace
 
-std::shared_ptr<spdlog::logger> log_for(std::string_view room) {
+void Logger::write(LogLevel level, fmt::string_view text, fmt::format_args args) const {
+  static_assert(static_cast<int>(LogLevel::debug) == spdlog::level::debug &&
+                static_cast<int>(LogLevel::critical) == spdlog::level::critical);
+  const auto as = static_cast<spdlog::level::level_enum>(level);
+  if (!out_->should_log(as)) return;
+  try {
+    out_->log(as, spdlog::string_view_t(fmt::vformat(text, args)));
+  } catch (const std::exception&) {  // A line that cannot be formatted must not end its caller.
+    out_->log(as, text);
+  }
+}
+
+const Logger* log_for(std::string_view room) {
   Logs& all = logs();
   std::lock_guard lock(all.mutex);
-  std::string name(room);
-  if (auto known = spdlog::get(name)) return known;
+  if (const auto known = all.loggers.find(room); known != all.loggers.end()) return &known->second;
+  const std::string name(room);
   auto logger =
       std::make_shared<spdlog::logger>(name, spdlog::sinks_init_list{all.out, all.keeper});
   logger->set_level(all.level_of(name));
   logger->flush_on(spdlog::level::warn);
   spdlog::register_logger(logger);
-  return logger;
+  return &all.loggers.emplace(name, std::move(logger)).first->second;
 }
 
 bool set_log_level(std::string_view level) {

@@ -1,6 +1,6 @@
 #include "storage/store_digest.h"
 
-#include <spdlog/fmt/fmt.h>
+#include <fmt/core.h>
 
 #include <array>
 

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <spdlog/spdlog.h>
+#include <fmt/core.h>
 
 #include <cstdint>
 #include <memory>
@@ -8,11 +8,54 @@
 #include <string_view>
 #include <vector>
 
+namespace spdlog {
+class logger;
+}
+
 namespace tarry {
 
+enum class LogLevel : uint8_t { debug = 1, info, warn, error, critical };  // spdlog's numbers
+
+/// Writes the lines of one category. Any thread may use it. The arguments lose their types here,
+/// so that only log.cc compiles spdlog and the formatter.
+class Logger {
+ public:
+  explicit Logger(std::shared_ptr<spdlog::logger> out) : out_(std::move(out)) {}
+
+  template <class... Args>
+  void log(LogLevel level, fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(level, text, fmt::make_format_args(args...));
+  }
+  template <class... Args>
+  void debug(fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(LogLevel::debug, text, fmt::make_format_args(args...));
+  }
+  template <class... Args>
+  void info(fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(LogLevel::info, text, fmt::make_format_args(args...));
+  }
+  template <class... Args>
+  void warn(fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(LogLevel::warn, text, fmt::make_format_args(args...));
+  }
+  template <class... Args>
+  void error(fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(LogLevel::error, text, fmt::make_format_args(args...));
+  }
+  template <class... Args>
+  void critical(fmt::format_string<const Args&...> text, const Args&... args) const {
+    write(LogLevel::critical, text, fmt::make_format_args(args...));
+  }
+
+ private:
+  void write(LogLevel level, fmt::string_view text, fmt::format_args args) const;
+
+  std::shared_ptr<spdlog::logger> out_;
+};
+
 /// One logger a module; `log_for("queue")`. Lines name the vhost and queue or the connection. Any
-/// thread may call. Levels follow set_log_level and set_log_levels.
-std::shared_ptr<spdlog::logger> log_for(std::string_view module);
+/// thread may call. Levels follow set_log_level and set_log_levels. A logger is never destroyed.
+const Logger* log_for(std::string_view module);
 /// `trace`, `debug`, `info`, `warning`, `error` or `off`; false for any other word. Of all modules.
 bool set_log_level(std::string_view level);
 /// Modules that differ from that, as "queue=debug,http=warning". "" is none. The error says what is
