@@ -20,7 +20,7 @@
 #include "storage/definition_reader.h"
 #include "storage/definition_store.h"
 #include "storage/due_store.h"
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 #include "storage/out_of_room.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"

@@ -5,7 +5,7 @@
 #include <array>
 
 #include "fault/storage_world.h"
-#include "storage/store_digest.h"
+#include "storage/offline/store_digest.h"
 #include "support/test_follower.h"
 
 namespace tarry {

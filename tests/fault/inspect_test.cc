@@ -1,7 +1,7 @@
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 
 #include "fault/journal_world.h"
-#include "storage/journal_snapshot.h"
+#include "storage/offline/journal_snapshot.h"
 
 namespace tarry {
 namespace {

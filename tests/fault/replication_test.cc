@@ -4,8 +4,8 @@
 #include <random>
 
 #include "fault/cluster_world.h"
-#include "storage/journal_snapshot.h"
 #include "storage/loss_mark.h"
+#include "storage/offline/journal_snapshot.h"
 #include "storage/record_scanner.h"
 
 namespace tarry {

@@ -1,7 +1,7 @@
-#include "storage/restore.h"
+#include "storage/offline/restore.h"
 
 #include "fault/journal_world.h"
-#include "storage/salvage.h"
+#include "storage/offline/salvage.h"
 
 namespace tarry {
 namespace {

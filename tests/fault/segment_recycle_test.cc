@@ -6,7 +6,7 @@
 #include <boost/system/errc.hpp>
 
 #include "fault/storage_world.h"
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 
 namespace tarry {
 namespace {

@@ -2,7 +2,7 @@
 #include <gmock/gmock.h>
 
 #include "fault/storage_world.h"
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 
 namespace tarry {
 namespace {

@@ -6,7 +6,7 @@
 
 #include "fault/storage_world.h"
 #include "fuzz/storage_fuzz.h"
-#include "storage/journal_snapshot.h"
+#include "storage/offline/journal_snapshot.h"
 #include "support/test_follower.h"
 #include "tarrymq/runtime/log.h"
 

@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "fuzz/storage_fuzz.h"
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
 #include "support/journal_sizes.h"

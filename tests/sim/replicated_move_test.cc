@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "sim/sim_machine.h"
-#include "storage/store_digest.h"
+#include "storage/offline/store_digest.h"
 #include "support/test_follower.h"
 #include "tarrymq/runtime/log.h"
 

@@ -12,10 +12,10 @@
 #include <set>
 #include <string>
 
-#include "storage/inspect.h"
-#include "storage/journal_snapshot.h"
-#include "storage/restore.h"
-#include "storage/store_digest.h"
+#include "storage/offline/inspect.h"
+#include "storage/offline/journal_snapshot.h"
+#include "storage/offline/restore.h"
+#include "storage/offline/store_digest.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 

@@ -9,7 +9,7 @@
 #include <mutex>
 
 #include "storage/change_codec.h"
-#include "storage/store_digest.h"
+#include "storage/offline/store_digest.h"
 #include "storage/store_impl.h"
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store_error.h"

@@ -1,4 +1,4 @@
-#include "storage/inspect.h"
+#include "storage/offline/inspect.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -6,8 +6,8 @@
 #include <optional>
 
 #include "storage/delivery_notes.h"
-#include "storage/journal_snapshot.h"
 #include "storage/log_stream.h"
+#include "storage/offline/journal_snapshot.h"
 #include "storage/segment_files.h"
 #include "storage/segment_index.h"
 #include "storage/stream_reader.h"

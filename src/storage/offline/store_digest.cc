@@ -1,4 +1,4 @@
-#include "storage/store_digest.h"
+#include "storage/offline/store_digest.h"
 
 #include <fmt/core.h>
 
@@ -6,7 +6,7 @@
 
 #include "storage/ack_events.h"
 #include "storage/definition_reader.h"
-#include "storage/journal_snapshot.h"
+#include "storage/offline/journal_snapshot.h"
 #include "storage/record_scanner.h"
 #include "storage/segment_survey.h"
 

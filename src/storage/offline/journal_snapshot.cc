@@ -1,4 +1,4 @@
-#include "storage/journal_snapshot.h"
+#include "storage/offline/journal_snapshot.h"
 
 #include <algorithm>
 #include <array>

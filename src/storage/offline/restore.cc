@@ -1,4 +1,4 @@
-#include "storage/restore.h"
+#include "storage/offline/restore.h"
 
 #include <algorithm>
 #include <charconv>
@@ -9,11 +9,11 @@
 #include <vector>
 
 #include "storage/ack_events.h"
-#include "storage/inspect.h"
 #include "storage/inventory.h"
-#include "storage/journal_snapshot.h"
 #include "storage/log_stream.h"
-#include "storage/salvage.h"
+#include "storage/offline/inspect.h"
+#include "storage/offline/journal_snapshot.h"
+#include "storage/offline/salvage.h"
 #include "storage/segment_files.h"
 #include "storage/unknown_content.h"
 #include "tarrymq/storage/replace_file.h"

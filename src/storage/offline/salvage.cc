@@ -1,4 +1,4 @@
-#include "storage/salvage.h"
+#include "storage/offline/salvage.h"
 
 #include <algorithm>
 
