@@ -120,8 +120,10 @@ class DueDbResumer : public std::enable_shared_from_this<DueDbResumer> {
   bool resume() {
     using Properties = rocksdb::DB::Properties;
     rocksdb::DB& db = *db_->db;
+#if ROCKSDB_MAJOR < 9
     // A failed write of the manifest turns deletions off to protect a reopening, which never comes.
     (void)db.EnableFileDeletions(true);
+#endif
     (void)begin_due_flush(db);  // a failure leaves a memtable behind
     for (const auto* work :
          {&Properties::kNumImmutableMemTable, &Properties::kNumRunningCompactions}) {

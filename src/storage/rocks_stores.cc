@@ -147,6 +147,9 @@ rocksdb::DBOptions database_options(const std::string& directory) {
 
 rocksdb::ColumnFamilyOptions family_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   rocksdb::BlockBasedTableOptions table;
+  // These are the defaults of RocksDB 7.8, which cannot read what later versions would choose.
+  table.format_version = 5;
+  table.checksum = rocksdb::kXXH3;
   table.block_cache = cache;
   table.cache_index_and_filter_blocks = true;
   table.block_size = 16 * kKiB;

@@ -118,6 +118,22 @@ TEST_F(DefinitionStoreTest, WhatWasWrittenIsThereAfterAReopenInKeyOrder) {
   EXPECT_EQ(store().read("gone"), std::nullopt);
 }
 
+TEST_F(DefinitionStoreTest, TablesHaveTheFormatOfRocksDb78) {
+  put("a", "1");
+  open();
+  stores_ = {};
+  int tables = 0;
+  for (const auto& entry : std::filesystem::recursive_directory_iterator(directory_)) {
+    if (entry.path().extension() != ".sst") continue;
+    ++tables;
+    std::string footer(53, '\0');
+    std::ifstream(entry.path(), std::ios::binary).seekg(-53, std::ios::end).read(footer.data(), 53);
+    EXPECT_EQ(footer[0], 4) << "the checksum must be XXH3";
+    EXPECT_EQ(footer[41], 5) << "the format version";
+  }
+  EXPECT_GT(tables, 0);
+}
+
 TEST_F(DefinitionStoreTest, CreatedIsTrueUntilTheFirstDefinitionAndNeverAgain) {
   EXPECT_TRUE(store().created());
   (void)take_id();  // no definition
