@@ -110,22 +110,28 @@ constexpr bool has_names(uint32_t id) {
          id == method_id::connection_open;
 }
 
+bool is_malformed(const NameReader& reader, uint32_t id) {
+  return reader.cut() || reader.left() != 0 || reader.table_fault() ||
+         (has_names(id) && !reader.text());
+}
+
+/// This is not part of parse_as, which is compiled once for each method.
+[[gnu::noinline]] Result<Method, PeerError> malformed(const NameReader& reader, ByteSpan payload) {
+  if (reader.cut() || reader.left() != 0) return method_syntax_error(payload);
+  const uint32_t id = peek_method_id(payload);
+  return method_error(reply::frame_error, id,
+                      reader.table_fault() ? "malformed table in the arguments of " +
+                                                 method_name(id) + ": " + *reader.table_fault()
+                                           : "malformed UTF-8 in a name of " + method_name(id));
+}
+
 template <class M>
 Result<Method, PeerError> parse_as(ByteSpan payload) {
   M parsed;
   NameReader reader(payload.subspan(4));
   M::fields(parsed, reader);
-  if (reader.cut() || reader.left() != 0) return method_syntax_error(payload);
-  if (reader.table_fault()) {
-    return method_error(
-        reply::frame_error, M::id,
-        "malformed table in the arguments of " + method_name(M::id) + ": " + *reader.table_fault());
-  }
-  if (has_names(M::id) && !reader.text()) {
-    return method_error(reply::frame_error, M::id,
-                        "malformed UTF-8 in a name of " + method_name(M::id));
-  }
-  return Method(parsed);
+  if (is_malformed(reader, M::id)) return malformed(reader, payload);
+  return Method(std::in_place_type<M>, parsed);
 }
 
 using Parser = Result<Method, PeerError> (*)(ByteSpan);
