@@ -1,36 +1,35 @@
-# tarry_module(NAME MODULES <modules it may use> LINK <libraries>): every .cc below src/NAME. The files of src/NAME/pages, which
-# browsers get, become bytes in it.
-function(tarry_module name)
-  cmake_parse_arguments(R "" "" "MODULES;LINK" ${ARGN})
-  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${name}/*.cc)
-  if(NOT sources)
-    file(WRITE ${CMAKE_BINARY_DIR}/empty_${name}.cc "")
-    set(sources ${CMAKE_BINARY_DIR}/empty_${name}.cc)
+# tarry_compile(TARGET [COLD | ONCE]) gives a target the flags of our code. A release spends less time on optimising
+# COLD code, which handles no single message, and the least on code that runs ONCE in the life of a process.
+function(tarry_compile target)
+  target_link_libraries(${target} PUBLIC tarry_flags)
+  if(NOT CMAKE_BUILD_TYPE STREQUAL "Release")
+    # A release has few units, and GCC would give each the header's level of optimisation.
+    target_precompile_headers(${target} REUSE_FROM tarry_pch)
+  elseif("COLD" IN_LIST ARGN)
+    target_compile_options(${target} PRIVATE -O1)
+  elseif("ONCE" IN_LIST ARGN)
+    target_compile_options(${target} PRIVATE -Og)
   endif()
-  if(EXISTS ${PROJECT_SOURCE_DIR}/src/${name}/pages)
-    set(pages ${CMAKE_BINARY_DIR}/pages_of_${name}.cc)
-    file(GLOB_RECURSE files CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${name}/pages/*)
-    add_custom_command(OUTPUT ${pages} DEPENDS ${files} ${PROJECT_SOURCE_DIR}/cmake/pages.cmake
-      COMMAND ${CMAKE_COMMAND} -DFOLDER=${PROJECT_SOURCE_DIR}/src/${name}/pages -DOUT=${pages}
-        -P ${PROJECT_SOURCE_DIR}/cmake/pages.cmake)
-    set_source_files_properties(${pages} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-    list(APPEND sources ${pages})
-  endif()
-  add_library(tarry_${name} STATIC ${sources})
-  list(TRANSFORM R_MODULES PREPEND tarry_)
-  target_link_libraries(tarry_${name} PUBLIC tarry_flags ${R_MODULES} ${R_LINK})
-  target_precompile_headers(tarry_${name} REUSE_FROM tarry_pch)
 endfunction()
 
-# tarry_program(NAME DIR <folder> MODULES ... LINK ...): an executable in the build's top folder.
-function(tarry_program name)
-  cmake_parse_arguments(R "" "DIR" "MODULES;LINK" ${ARGN})
-  file(GLOB sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${R_DIR}/*.cc)
-  if(NOT sources)
-    return()
-  endif()
-  add_executable(${name} ${sources})
+# tarry_module(NAME [COLD | ONCE] MODULES <modules it may use> LINK <libraries>): every .cc below src/NAME, except those
+# of offline/.
+function(tarry_module name)
+  cmake_parse_arguments(R "" "" "MODULES;LINK" ${ARGN})
+  file(GLOB_RECURSE sources RELATIVE ${PROJECT_SOURCE_DIR} CONFIGURE_DEPENDS src/${name}/*.cc)
+  list(FILTER sources EXCLUDE REGEX /offline/)
+  add_library(tarry_${name} STATIC ${sources})
   list(TRANSFORM R_MODULES PREPEND tarry_)
-  target_link_libraries(${name} PRIVATE tarry_flags ${R_MODULES} ${R_LINK})
-  target_precompile_headers(${name} REUSE_FROM tarry_pch)
+  target_link_libraries(tarry_${name} PUBLIC ${R_MODULES} ${R_LINK})
+  tarry_compile(tarry_${name} ${R_UNPARSED_ARGUMENTS})
+  set(tarry_objects ${tarry_objects} $<TARGET_OBJECTS:tarry_${name}> PARENT_SCOPE)
 endfunction()
+
+# The files that browsers get become bytes in a library. As a part of http, they would hold up its compilation until the
+# modules below it are built.
+file(GLOB_RECURSE pages CONFIGURE_DEPENDS src/http/pages/*)
+add_custom_command(OUTPUT pages.cc DEPENDS ${pages} cmake/pages.cmake
+  COMMAND ${CMAKE_COMMAND} -DFOLDER=${PROJECT_SOURCE_DIR}/src/http/pages -DOUT=pages.cc
+    -P ${PROJECT_SOURCE_DIR}/cmake/pages.cmake)
+add_library(tarry_pages STATIC pages.cc)
+target_link_libraries(tarry_pages PRIVATE tarry_flags)

@@ -1,12 +1,12 @@
 # Each module's unit tests are one program: tests/unit/<module>/*_test.cc. tests/<kind>/<name>_test.cc: one program a kind.
-# OPTIMISED: the test's own code too, not only the modules'.
+# OPTIMISED: the test's own code too, not only the modules'. A test's label is its group in tools/test.
 include(GoogleTest)
 
 # What a test does itself takes no time worth optimising, and half of its compile went into that and into GoogleTest's
 # headers: so a precompiled header with them, without optimisation.
 add_library(tarry_test_flags INTERFACE)
 target_link_libraries(tarry_test_flags INTERFACE tarry_flags GTest::gtest GTest::gmock)
-target_compile_options(tarry_test_flags INTERFACE $<$<CONFIG:RelWithDebInfo>:-O0>)
+target_compile_options(tarry_test_flags INTERFACE $<$<CONFIG:Release>:-O0>)
 file(WRITE ${CMAKE_BINARY_DIR}/tarry_test_pch.cc "")
 add_library(tarry_test_pch OBJECT ${CMAKE_BINARY_DIR}/tarry_test_pch.cc)
 target_link_libraries(tarry_test_pch PRIVATE tarry_test_flags)
@@ -29,58 +29,61 @@ function(tarry_tests target dir)
   target_link_libraries(${target} PRIVATE tarry_flags ${T_MODULES} ${T_LINK} tarry_source_tree
     GTest::gtest GTest::gmock GTest::gtest_main)
   if(T_OPTIMISED)
-    target_precompile_headers(${target} REUSE_FROM tarry_pch)
+    tarry_compile(${target} COLD)
   else()
     target_link_libraries(${target} PRIVATE tarry_test_flags)
     target_precompile_headers(${target} REUSE_FROM tarry_test_pch)
   endif()
   target_include_directories(${target} PRIVATE ${PROJECT_SOURCE_DIR}/tests)
-  gtest_discover_tests(${target} PROPERTIES LABELS ${T_LABEL} TIMEOUT 120 DISCOVERY_TIMEOUT 60)
+  gtest_discover_tests(${target} PROPERTIES LABELS ${T_LABEL} DISCOVERY_TIMEOUT 60)
 endfunction()
 
-foreach(module runtime amqp storage routing retry queue session net broker http cluster)
-  tarry_tests(${module}_test unit/${module} LABEL unit MODULES ${module})
+foreach(module runtime settings amqp storage routing retry queue session net broker http cluster)
+  tarry_tests(${module}_test unit/${module} LABEL core MODULES ${module})
 endforeach()
 target_sources(session_test PRIVATE unit/session/fake_queues.cc)
 target_sources(net_test PRIVATE unit/session/fake_queues.cc)
+target_link_libraries(http_test PRIVATE tarry_settings)
 # A file system that crashes where a test wants it to.
 add_library(tarry_faults STATIC support/faulty_file_system.cc support/rocks_files.cc)
-target_link_libraries(tarry_faults PUBLIC tarry_storage)
+target_link_libraries(tarry_faults PUBLIC tarry_offline)
 target_include_directories(tarry_faults PUBLIC ${PROJECT_SOURCE_DIR}/tests)
-target_precompile_headers(tarry_faults REUSE_FROM tarry_pch)
+tarry_compile(tarry_faults)
 target_link_libraries(storage_test PRIVATE tarry_faults)
 target_link_libraries(broker_test PRIVATE tarry_faults)
 target_link_libraries(cluster_test PRIVATE tarry_faults)
-tarry_tests(fault_test fault LABEL fault MODULES storage LINK tarry_faults)
+tarry_tests(fault_test fault LABEL core MODULES storage LINK tarry_faults)
 target_sources(fault_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc)
 if(TARRY_BENCH)
   add_executable(storage_bench bench/storage_bench.cc)
   target_link_libraries(storage_bench PRIVATE tarry_storage)
-  target_precompile_headers(storage_bench REUSE_FROM tarry_pch)
+  tarry_compile(storage_bench)
   # What the machine can do when a broker does next to nothing.
   add_executable(ceiling bench/ceiling.cc)
   target_link_libraries(ceiling PRIVATE tarry_flags)
   find_package(benchmark REQUIRED)
   add_executable(micro_bench bench/micro_bench.cc)
   target_link_libraries(micro_bench PRIVATE tarry_storage tarry_routing tarry_amqp benchmark::benchmark)
-  target_precompile_headers(micro_bench REUSE_FROM tarry_pch)
+  tarry_compile(micro_bench)
   # A message's whole way on one thread: what tests/bench/instructions counts.
   add_executable(path_bench bench/path_bench.cc ${PROJECT_SOURCE_DIR}/tools/perf/wire.cc)
   target_link_libraries(path_bench PRIVATE tarry_broker tarry_faults)
   target_include_directories(path_bench PRIVATE ${PROJECT_SOURCE_DIR}/tools ${PROJECT_SOURCE_DIR}/tests)
-  target_precompile_headers(path_bench REUSE_FROM tarry_pch)
+  tarry_compile(path_bench)
 endif()
-# The whole broker but its sockets on one thread, from a seed; it has a main of its own (sim_test --seed N).
-tarry_tests(sim_test sim OPTIMISED LABEL sim MODULES broker LINK tarry_faults)
-target_sources(sim_test PRIVATE sim/sim_client.cc sim/sim_client_read.cc sim/sim_client_settle.cc sim/sim_link.cc
-  sim/sim_model.cc sim/sim_model_end.cc sim/sim_model_queues.cc sim/sim_operator.cc sim/sim_topology.cc
-  sim/sim_world.cc sim/sim_world_start.cc)
-# Random scenarios are checked against an exact model (docs/simulation.md).
-tarry_tests(scenario_test sim/scenario OPTIMISED LABEL sim MODULES broker LINK tarry_faults)
-file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
-list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
-target_sources(scenario_test PRIVATE ${scenario_sources} sim/sim_link.cc)
-tarry_tests(main_test unit/main LABEL unit MODULES runtime storage LINK CLI11::CLI11)
+if(TARRY_LONG_TESTS)
+  # The whole broker but its sockets on one thread, from a seed; it has a main of its own (sim_test --seed N).
+  tarry_tests(sim_test sim OPTIMISED LABEL faults MODULES broker LINK tarry_faults)
+  target_sources(sim_test PRIVATE sim/sim_client.cc sim/sim_client_read.cc sim/sim_client_settle.cc sim/sim_link.cc
+    sim/sim_model.cc sim/sim_model_end.cc sim/sim_model_queues.cc sim/sim_operator.cc sim/sim_topology.cc
+    sim/sim_world.cc sim/sim_world_start.cc)
+  # Random scenarios are checked against an exact model (docs/simulation.md).
+  tarry_tests(scenario_test sim/scenario OPTIMISED LABEL faults MODULES broker LINK tarry_faults)
+  file(GLOB scenario_sources CONFIGURE_DEPENDS sim/scenario/*.cc)
+  list(FILTER scenario_sources EXCLUDE REGEX "_test.cc$")
+  target_sources(scenario_test PRIVATE ${scenario_sources} sim/sim_link.cc)
+endif()
+tarry_tests(main_test unit/main LABEL core MODULES settings storage LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.
 target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc
   ${PROJECT_SOURCE_DIR}/src/main/command_line.cc ${PROJECT_SOURCE_DIR}/src/main/machine_memory.cc
@@ -92,5 +95,5 @@ target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc
 foreach(check layers style)
   add_test(NAME check_${check} COMMAND ${PROJECT_SOURCE_DIR}/tools/check_${check} ${PROJECT_SOURCE_DIR})
   add_test(NAME check_${check}_finds_breaches COMMAND ${PROJECT_SOURCE_DIR}/tools/check_${check} --self-test)
-  set_tests_properties(check_${check} check_${check}_finds_breaches PROPERTIES LABELS style TIMEOUT 60)
+  set_tests_properties(check_${check} check_${check}_finds_breaches PROPERTIES LABELS core)
 endforeach()

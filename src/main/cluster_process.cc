@@ -18,9 +18,9 @@
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/cluster/tcp_network.h"
-#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 namespace {

@@ -3,7 +3,7 @@
 #include <string>
 #include <vector>
 
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 

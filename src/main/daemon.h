@@ -22,8 +22,8 @@
 #include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/passed_client.h"
-#include "tarrymq/runtime/settings.h"
 #include "tarrymq/runtime/tls.h"
+#include "tarrymq/settings/settings.h"
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 

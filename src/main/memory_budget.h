@@ -4,7 +4,7 @@
 #include <cstdint>
 
 #include "tarrymq/runtime/process_memory.h"
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 

@@ -4,8 +4,8 @@
 
 #include <sys/resource.h>
 
-#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 

@@ -7,8 +7,8 @@
 #include "main/descriptor_budget.h"
 #include "main/memory_budget.h"
 #include "tarrymq/http/management_server.h"
-#include "tarrymq/runtime/settings.h"
 #include "tarrymq/runtime/tls.h"
+#include "tarrymq/settings/settings.h"
 #include "tarrymq/storage/store.h"
 
 // Translates the settings for the parts that both a broker and a follower have.

@@ -8,8 +8,8 @@
 #include "tarrymq/cluster/client_front.h"
 #include "tarrymq/http/standby_server.h"
 #include "tarrymq/runtime/cluster_control.h"
-#include "tarrymq/runtime/settings.h"
 #include "tarrymq/runtime/tls.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 

@@ -15,8 +15,8 @@
 #include "main/service_manager.h"
 #include "main/start_watch.h"
 #include "tarrymq/cluster/membership.h"
-#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 namespace {

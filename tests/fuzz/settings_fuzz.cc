@@ -1,7 +1,7 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 /// A text is refused with one line that says why, or makes settings that say the same again when
 /// they are written as a file of their own names and values.

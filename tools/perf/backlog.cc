@@ -7,13 +7,12 @@
 
 #include "perf/link.h"
 #include "perf/load.h"
+#include "perf/process_stats.h"
 #include "perf/report.h"
 #include "perf/wire.h"
 
 namespace tarry::perf {
 namespace {
-
-uint64_t grown(uint64_t before, uint64_t after) { return after - std::min(before, after); }
 
 double per_message_ns(const ProcessStats& before, const ProcessStats& after, uint64_t messages) {
   return (after.cpu_seconds - before.cpu_seconds) * 1e9 /

@@ -12,6 +12,7 @@
 
 #include "perf/delivery_reader.h"
 #include "perf/filler.h"
+#include "perf/process_stats.h"
 #include "perf/report.h"
 
 namespace tarry::perf {
@@ -108,8 +109,6 @@ double work(Parker& parker, const Options& options, const char* verb) {
   thread.join();
   return static_cast<double>(now_ns() - began) * 1e-9;
 }
-
-uint64_t grown(uint64_t before, uint64_t after) { return after - std::min(before, after); }
 
 }  // namespace
 

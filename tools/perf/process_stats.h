@@ -15,4 +15,8 @@ struct ProcessStats {
 /// From /proc; `pid` 0 is this process. Zeros when there is no such process.
 ProcessStats process_stats(int pid);
 
+inline uint64_t grown(uint64_t before, uint64_t after) {
+  return after > before ? after - before : 0;
+}
+
 }  // namespace tarry::perf

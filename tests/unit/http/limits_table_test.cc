@@ -11,7 +11,7 @@
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/limit_hits.h"
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 namespace {

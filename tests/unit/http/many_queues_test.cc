@@ -116,7 +116,7 @@ TEST_F(ManyQueues, AFilterMayLookAheadButMustNotTakeLong) {
     broker.queue_list.push_back(make_queue("/", std::string(60, 'a') + "-" + std::to_string(i)));
   const auto refused = get("/api/queues?page=1&use_regex=true&name=%5E(%3F!b)(a%2B)%2B%24");
   EXPECT_EQ(refused.status, 400);
-  EXPECT_THAT(refused.json().value("reason", ""), testing::HasSubstr("takes too long"));
+  EXPECT_THAT(refused.json().value("reason", ""), ::testing::HasSubstr("takes too long"));
 }
 
 TEST_F(ManyQueues, APageHasOnlyTheVhostsOfTheUser) {

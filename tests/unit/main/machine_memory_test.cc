@@ -10,7 +10,7 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kMiB = 1 << 20;
+constexpr uint64_t kMebibyte = 1 << 20;
 
 /// A /proc and a /sys of its own.
 class MachineMemory : public testing::Test {
@@ -41,33 +41,33 @@ TEST_F(MachineMemory, WithoutControlGroupsItIsTheMachines) {
 TEST_F(MachineMemory, AContainersBoundCounts) {
   write("/proc/self/cgroup", "0::/");
   write("/sys/fs/cgroup/memory.max", "67108864");
-  EXPECT_EQ(machine_memory(root_), 64 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 64 * kMebibyte);
 }
 
 TEST_F(MachineMemory, AUnitsBoundCounts) {
   write("/proc/self/cgroup", "0::/system.slice/tarrymq.service");
   write("/sys/fs/cgroup/system.slice/tarrymq.service/memory.max", "33554432");
-  EXPECT_EQ(machine_memory(root_), 32 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 32 * kMebibyte);
 }
 
 TEST_F(MachineMemory, TheLeastBoundOnTheWayUpCounts) {
   write("/proc/self/cgroup", "0::/system.slice/tarrymq.service");
   write("/sys/fs/cgroup/system.slice/tarrymq.service/memory.max", "max");
   write("/sys/fs/cgroup/system.slice/memory.max", "16777216");
-  EXPECT_EQ(machine_memory(root_), 16 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 16 * kMebibyte);
 }
 
 TEST_F(MachineMemory, OfVersionOneTheMemoryControllersBoundCounts) {
   write("/proc/self/cgroup", "5:cpu,cpuacct:/box\n4:hugetlb,memory:/box\n0::/");
   write("/sys/fs/cgroup/memory/box/memory.limit_in_bytes", "67108864");
   write("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712");
-  EXPECT_EQ(machine_memory(root_), 64 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 64 * kMebibyte);
 }
 
 TEST_F(MachineMemory, APathOfTheOutsideLeadsToTheContainersOwnFolder) {
   write("/proc/self/cgroup", "4:memory:/docker/0123abcd");
   write("/sys/fs/cgroup/memory/memory.limit_in_bytes", "67108864");
-  EXPECT_EQ(machine_memory(root_), 64 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 64 * kMebibyte);
 }
 
 TEST_F(MachineMemory, NoBoundIsTheMachines) {
@@ -81,7 +81,7 @@ TEST_F(MachineMemory, TheThrottlingBoundCounts) {
   write("/proc/self/cgroup", "0::/");
   write("/sys/fs/cgroup/memory.max", "67108864");
   write("/sys/fs/cgroup/memory.high", "33554432");
-  EXPECT_EQ(machine_memory(root_), 32 * kMiB);
+  EXPECT_EQ(machine_memory(root_), 32 * kMebibyte);
 }
 
 TEST_F(MachineMemory, CpuQuotasOfBothVersionsLimitTheCores) {

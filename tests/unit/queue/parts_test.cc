@@ -107,7 +107,7 @@ struct Middle {
   Answers& answers;
   Consumers consumers{false};
   DeadLetterStage dead_letters{queue, lanes, work, answers};
-  Expiry expiry{queue, lanes, work, dead_letters};
+  tarry::Expiry expiry{queue, lanes, work, dead_letters};
   Errands errands{queue, lanes, answers};
   WaitingMessages waiting{queue, lanes, work, dead_letters, expiry, errands};
   Retries retries{queue, lanes, answers, dead_letters, expiry, waiting};
@@ -179,8 +179,9 @@ TEST_F(QueuePart, AnswersRefuseWaitingConfirmsAtTheEndButKeepCommits) {
 
 TEST_F(QueuePart, HeldLettersWaitTwiceAsLongAfterEachTry) {
   build();
-  HeldLetters held(*context_, *lanes_, *work_);
-  std::vector<HeldLetters::Letter> due{{0, deliver_one().run.first, DeathReason::max_age, 3}};
+  tarry::HeldLetters held(*context_, *lanes_, *work_);
+  std::vector<tarry::HeldLetters::Letter> due{
+      {0, deliver_one().run.first, DeathReason::max_age, 3}};
   for (const uint32_t wait_ms : {100U, 200U, 400U}) {
     step([&] { held.hold(due[0], "test", false); });
     advance(wait_ms - 1);
@@ -224,7 +225,7 @@ TEST_F(QueuePart, ExpiryKillsFreshAndRequeuedMessagesInTheOrderOfTheirExpiry) {
   dead_letter_to("dead");
   build();
   DeadLetterStage stage(*context_, *lanes_, *work_, *answers_);
-  Expiry expiry(*context_, *lanes_, *work_, stage);
+  tarry::Expiry expiry(*context_, *lanes_, *work_, stage);
   const auto publish_with_ttl = [&](uint32_t ttl_ms) {
     const bool first = lanes_->ready() == 0;
     const Position position = append(ttl_ms);

@@ -1,11 +1,11 @@
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 #include <algorithm>
 #include <charconv>
 
-#include "tarrymq/runtime/cluster_settings.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/networks.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 namespace {

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/cluster_settings.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 #include <netdb.h>
 #include <unistd.h>

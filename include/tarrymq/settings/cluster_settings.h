@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "tarrymq/runtime/result.h"
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 

@@ -5,9 +5,9 @@
 #include <sstream>
 #include <system_error>
 
-#include "runtime/toml_library.h"
-#include "tarrymq/runtime/settings.h"
+#include "settings/toml_library.h"
 #include "tarrymq/runtime/utf16.h"
+#include "tarrymq/settings/settings.h"
 
 namespace tarry {
 namespace {

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/settings.h"
+#include "tarrymq/settings/settings.h"
 
 #include <gtest/gtest.h>
 
