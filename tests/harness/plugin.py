@@ -64,6 +64,8 @@ def pytest_ignore_collect(collection_path, config):
     """Only a script that names a selected group is imported, so it may import what only that group installs."""
     if collection_path.suffix == ".py" and not groups_named_in(collection_path) & {*selected_groups(config)}:
         return True
+    if collection_path.name == "external_cases.py" and not config.option.cases:
+        return True
     return None
 
 

@@ -21,8 +21,8 @@ class Report:
     def count(self, verdict: str) -> int:
         return sum(result[0] == verdict for result in self.results)
 
-    def run(self, command: Sequence[object], **popen: Any) -> None:
-        """Runs a program that prints a line "PASS|FAIL|SKIP NAME -- REASON" for each case."""
+    def run(self, command: Sequence[object], **popen: Any) -> str:
+        """Runs a program that prints a line "PASS|FAIL|SKIP NAME -- REASON" for each case, and returns its output."""
         program = Process(f"{self.folder}/program.log")
         program.spawn(command, stdout=subprocess.PIPE, start_new_session=True, **popen)
         try:
@@ -34,3 +34,4 @@ class Report:
             self.say(*result)
         status = program.process.returncode
         check(found and (status == 0 or self.count("FAIL")), f"it ended with status {status}: {output[-1000:]}")
+        return str(output)
