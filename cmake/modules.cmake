@@ -6,7 +6,7 @@ function(tarry_compile target)
     # A release has few units, and GCC would give each the header's level of optimisation.
     target_precompile_headers(${target} REUSE_FROM tarry_pch)
   elseif("COLD" IN_LIST ARGN)
-    target_compile_options(${target} PRIVATE -O1)
+    target_compile_options(${target} PRIVATE -O1 ${tarry_cold_options})
   elseif("ONCE" IN_LIST ARGN)
     target_compile_options(${target} PRIVATE -Og)
   endif()
