@@ -8,7 +8,7 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 
 option(TARRY_TESTS "Build the tests" OFF)
-option(TARRY_LONG_TESTS "Also build the simulations and the replays of the fuzz targets" OFF)
+option(TARRY_LONG_TESTS "Also build fault_test, the simulations and the replays of the fuzz targets" OFF)
 option(TARRY_BENCH "Build the benchmarks" OFF)
 option(TARRY_FUZZ "Build the libFuzzer targets (Clang only)" OFF)
 set(TARRY_SANITIZE "" CACHE STRING "Sanitizers, as -fsanitize= takes them")
