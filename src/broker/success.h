@@ -11,7 +11,7 @@ namespace tarry {
 /// saying so: an error could be made of one, too.
 template <class T>
 Result<T, PeerError> success(T value) {
-  return Result<T, PeerError>(boost::system::in_place_value, std::move(value));
+  return Result<T, PeerError>(kAsValue, std::move(value));
 }
 
 }  // namespace tarry

@@ -61,7 +61,7 @@ std::unique_ptr<BindingIndex> make_index(const ExchangeArguments& arguments) {
 constexpr uint64_t kListingSliceClaimBytes = 16 << 20;
 
 /// A bool alone doesn't say whether it is the value.
-Result<bool, PeerError> outcome(bool is_new) { return {boost::system::in_place_value, is_new}; }
+Result<bool, PeerError> outcome(bool is_new) { return {kAsValue, is_new}; }
 
 template <class Value>
 void sort_unique_from(std::vector<Value>& values, size_t first) {

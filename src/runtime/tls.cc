@@ -174,7 +174,7 @@ Result<Names, std::string> read_names(const TlsSettings& settings, bool clients)
     if (!made) return made.error();
     names.emplace(lower_case(file.stem().string()), std::move(*made));
   }
-  return Result<Names, std::string>(boost::system::in_place_value, std::move(names));
+  return Result<Names, std::string>(kAsValue, std::move(names));
 }
 
 Result<TlsContext::Made, std::string> read_everything(const TlsSettings& settings, bool clients) {

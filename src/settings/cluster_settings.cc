@@ -243,7 +243,7 @@ std::string own_host_name() {
 
 /// GCC would also accept a bare string as a SettingError, and then refuses to choose.
 Result<std::string, SettingError> setting_value(std::string text) {
-  return Result<std::string, SettingError>(boost::system::in_place_value, std::move(text));
+  return Result<std::string, SettingError>(kAsValue, std::move(text));
 }
 
 /// Prefers IPv4, so that "localhost" means the same as the default of `bind`.

@@ -331,8 +331,7 @@ Result<bool> Barrier::sync_at_once(const std::vector<BarrierLink*>& links) {
     if (!first || link->first_written_rank < first->first_written_rank) first = link;
   }
   if (!first || (!needed && count <= kSyncFilesMax)) return false;
-  if (FileError error = first->first_written->sync_file_system())
-    return {boost::system::in_place_error, error};
+  if (FileError error = first->first_written->sync_file_system()) return {kAsError, error};
   return files_.syncfs_reports_errors();
 }
 

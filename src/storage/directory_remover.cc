@@ -12,7 +12,7 @@ Result<bool> remove_tree(FileSystem& files, const std::string& path) {
   constexpr auto kMissing = boost::system::errc::no_such_file_or_directory;
   const auto entries = files.list(path);
   if (entries.error() == kMissing) return false;
-  if (!entries) return {boost::system::in_place_error, entries.error()};
+  if (!entries) return {kAsError, entries.error()};
   FileError first;
   // In reverse order a segment goes before its ack log, so a crash revives no settled message.
   for (auto it = entries->rbegin(); it != entries->rend(); ++it) {
@@ -23,7 +23,7 @@ Result<bool> remove_tree(FileSystem& files, const std::string& path) {
     if (!first && error != kMissing) first = error;
   }
   if (!first) first = files.remove_directory(path);
-  if (first) return {boost::system::in_place_error, first};
+  if (first) return {kAsError, first};
   return true;
 }
 

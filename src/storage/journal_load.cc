@@ -121,7 +121,7 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                                    JournalIndex& index) {
   const std::string directory = data_dir + kJournalDirectory;
   auto entries = files.list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
   if (!entries)
     return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
   LoadedJournal loaded;

@@ -36,7 +36,7 @@ Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data
       path.append("/").append(name);
       const auto status = files.status(path);
       if (!status && status.error() != boost::system::errc::no_such_file_or_directory)
-        return {boost::system::in_place_error, read_failure_text(path, status.error())};
+        return {kAsError, read_failure_text(path, status.error())};
       if (bytes <= kFileHeaderBytes || (status && status->size_bytes >= bytes)) continue;
       lost = true;
       log_for("storage")->error(
@@ -44,12 +44,11 @@ Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data
           path, bytes, status ? "shorter now" : "missing");
     }
   }
-  if (!lost) return {boost::system::in_place_value, has_loss_mark(files, data_dir)};
+  if (!lost) return {kAsValue, has_loss_mark(files, data_dir)};
   if (const FileError error = set_loss_mark(files, data_dir)) {
-    return {boost::system::in_place_error,
-            "cannot write " + loss_mark_path(data_dir) + ": " + error.message()};
+    return {kAsError, "cannot write " + loss_mark_path(data_dir) + ": " + error.message()};
   }
-  return {boost::system::in_place_value, true};
+  return {kAsValue, true};
 }
 
 FileError set_loss_mark(FileSystem& files, const std::string& data_dir) {

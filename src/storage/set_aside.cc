@@ -113,8 +113,8 @@ Result<std::string> finish_directory(FileSystem& files, const std::string& data_
       numbered_directory(data_dir, last_number_set_aside(files, data_dir) + 1);
   FileError error = files.rename(partial, target);
   if (!error) error = files.sync_directory(data_dir + kSetAsideDirectory);
-  if (error) return {boost::system::in_place_error, error};
-  return {boost::system::in_place_value, target};
+  if (error) return {kAsError, error};
+  return {kAsValue, target};
 }
 
 }  // namespace
@@ -151,7 +151,7 @@ std::string set_body_aside(FileSystem& files, const std::string& data_dir, BodyR
 
 Result<bool> holds_broker_data(FileSystem& files, const std::string& data_dir) {
   const auto queues = files.list(data_dir + "/queues");
-  if (!queues && !is_absent(queues.error())) return {boost::system::in_place_error, queues.error()};
+  if (!queues && !is_absent(queues.error())) return {kAsError, queues.error()};
   if (queues && !queues->empty()) return true;
   // Definitions that cannot be read are somebody's too.
   const auto stored = read_definitions(RocksOptions{data_dir + "/" + kRocksDirectoryName});

@@ -125,7 +125,7 @@ class BodyFileTest : public testing::Test {
   }
   void overwrite(const std::string& path, uint64_t offset) {
     const ByteSpan junk = as_bytes("?");
-    ASSERT_FALSE(fs_.open(path, FileSystem::Open::write).value()->pwritev({&junk, 1}, offset));
+    ASSERT_FALSE((*fs_.open(path, FileSystem::Open::write))->pwritev({&junk, 1}, offset));
   }
 
   FaultyFileSystem fs_;
@@ -169,7 +169,7 @@ TEST_F(BodyFileTest, OnlySegmentsWithReferencesHaveTheNewVersion) {
   std::vector<uint32_t> versions;
   for (const std::string& path : segment_paths()) {
     std::byte version[4];
-    ASSERT_TRUE(fs_.open(path, FileSystem::Open::read).value()->pread(version, 8));
+    ASSERT_TRUE((*fs_.open(path, FileSystem::Open::read))->pread(version, 8));
     versions.push_back(load_le<uint32_t>(version));
   }
   EXPECT_THAT(versions, testing::ElementsAre(1, 2));

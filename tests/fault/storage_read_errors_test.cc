@@ -50,7 +50,7 @@ class ReadErrors : public testing::Test {
   }
   /// Sets a byte of a file's first record or event, and corrects the checksum.
   static void rewrite_first(FaultyFileSystem& disk, const std::string& path, size_t at, int value) {
-    const auto file = disk.open(path, FileSystem::Open::write).value();
+    const auto file = *disk.open(path, FileSystem::Open::write);
     std::vector<std::byte> bytes(disk.size_of(path));
     ASSERT_TRUE(file->pread(bytes, 0));
     FileHeader header;

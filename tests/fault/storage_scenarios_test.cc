@@ -158,7 +158,7 @@ TEST(StorageScenario, ADeletedQueueGoesInTheEndAndNoOtherWithIt) {
         if (w.deleted.contains(0)) {
           w.store().remove_queue_directory(QueueId{1});
           for (int i = 0; i < 3; ++i) w.pass_time(50);
-          for (QueueId id : w.store().queue_directories().value()) EXPECT_NE(id, QueueId{1});
+          for (QueueId id : *w.store().queue_directories()) EXPECT_NE(id, QueueId{1});
         }
         w.check(1);
       });

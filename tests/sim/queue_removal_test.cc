@@ -57,7 +57,7 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
     machine.run();
   }
   static size_t directories(const MachineDisk& disk) {
-    return disk.files->list("/d/queues").value().size();
+    return disk.files->list("/d/queues")->size();
   }
   static void expect_no_trace(const MachineDisk& disk) {
     EXPECT_EQ(directories(disk), 0u);

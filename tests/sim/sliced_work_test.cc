@@ -169,7 +169,7 @@ TEST_F(SlicedChange, AVhostIsWholeOrGoneAfterACrash) {
     EXPECT_EQ(stored(disk, "parameter"), 4 + 2 * kept);
     EXPECT_EQ(after.parameters().size(), 4 + 2 * kept);
     EXPECT_EQ(after.queues({}).size(), kept * kQueues);
-    EXPECT_EQ(disk.files->list("/d/queues").value().size(), kept);
+    EXPECT_EQ(disk.files->list("/d/queues")->size(), kept);
   });
 }
 

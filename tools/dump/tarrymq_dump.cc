@@ -223,7 +223,7 @@ Lanes lanes_in(const JournalIndex& index) {
 std::optional<std::vector<DirectoryEntry>> entries_of(const std::string& directory,
                                                       Totals& totals) {
   auto entries = posix_file_system().list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
   if (entries) return std::move(*entries);
   print_error("cannot read " + directory + ": " + entries.error().message(), totals);
   return {};

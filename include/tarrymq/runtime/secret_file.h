@@ -38,7 +38,7 @@ inline Result<std::string, SecretFileError> read_secret_file(const std::string& 
   const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };
   if (!is_utf8(text) || std::any_of(text.begin(), text.end(), is_control))
     return SecretFileError{"the file must hold a single line of text"};
-  return Result<std::string, SecretFileError>(boost::system::in_place_value, std::move(text));
+  return Result<std::string, SecretFileError>(kAsValue, std::move(text));
 }
 
 }  // namespace tarry

@@ -16,7 +16,7 @@ Result<std::thread, std::string> start_thread(Work work) {
   try {
     return std::thread(std::move(work));
   } catch (const std::system_error& error) {
-    return {boost::system::in_place_error, "cannot start a thread: " + error.code().message()};
+    return {kAsError, "cannot start a thread: " + error.code().message()};
   }
 }
 

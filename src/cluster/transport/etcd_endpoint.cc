@@ -45,7 +45,7 @@ Result<std::vector<EtcdEndpoint>, std::string> parse_etcd_endpoints(std::string_
     begin = text.find_first_not_of(kBetweenUrls, end);
   }
   if (endpoints.empty()) return std::string("etcd_endpoints has no URL");
-  return {boost::system::in_place_value, std::move(endpoints)};
+  return {kAsValue, std::move(endpoints)};
 }
 
 }  // namespace tarry::transport

@@ -88,7 +88,7 @@ SocketAddresses resolve(const HostPort& where, bool numeric) {
     std::memcpy(&address.storage, one->ai_addr, one->ai_addrlen);
   }
   ::freeaddrinfo(found);
-  return {boost::system::in_place_value, std::move(addresses)};
+  return {kAsValue, std::move(addresses)};
 }
 
 HostPort local_end(int socket) { return end_of_socket(socket, ::getsockname); }

@@ -169,9 +169,7 @@ Answer<bool> updated(Responder responder) {
 }
 
 Result<Json, Response> body_object(const Request& request) {
-  const auto value = [](Json body) {
-    return Result<Json, Response>(boost::system::in_place_value, std::move(body));
-  };
+  const auto value = [](Json body) { return Result<Json, Response>(kAsValue, std::move(body)); };
   if (request.body.empty()) return value(Json::object());
   const auto converted = utf8_from_utf16(request.body);
   const std::string& text = converted ? *converted : request.body;

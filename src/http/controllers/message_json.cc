@@ -18,10 +18,9 @@ std::optional<std::string> short_text(BodyReader& reader, const char* key) {
 
 Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes) {
   using Answer = Result<std::string, std::string>;
-  constexpr auto kError = boost::system::in_place_error;
   static const Json kNone = Json::object();
   const Json& from = properties.is_array() && properties.empty() ? kNone : properties;
-  if (!from.is_object()) return Answer(kError, "'properties' must be an object");
+  if (!from.is_object()) return Answer(kAsError, "'properties' must be an object");
   BodyReader reader(from);
   PropertiesBuilder builder;
   builder.content_type = short_text(reader, "content_type");
@@ -50,8 +49,8 @@ Result<std::string, std::string> properties_from_json(const Json& properties, ui
                             : static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
   }
   if (has("headers")) builder.headers = reader.table("headers");
-  if (reader.reason()) return Answer(kError, "properties: " + *reader.reason());
-  return Answer(boost::system::in_place_value, builder.build(body_bytes));
+  if (reader.reason()) return Answer(kAsError, "properties: " + *reader.reason());
+  return Answer(kAsValue, builder.build(body_bytes));
 }
 
 Json properties_json(std::string_view header) {

@@ -51,7 +51,7 @@ inline Result<ShovelMove, std::string> move_of_shovel(const Json& value, const s
                                                       const std::vector<uint16_t>& amqp_ports) {
   using Strings = std::vector<std::string_view>;
   const auto refused = [](std::string why) {
-    return Result<ShovelMove, std::string>(boost::system::in_place_error, std::move(why));
+    return Result<ShovelMove, std::string>(kAsError, std::move(why));
   };
   const auto is_one_of = [](const Json& is, const Strings& allowed) {
     return is.is_string() &&

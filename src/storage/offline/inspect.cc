@@ -351,7 +351,7 @@ Result<std::map<uint32_t, FoundParts>> find_segments(FileSystem& files,
                                                      const std::string& directory,
                                                      const LogInJournal& journal) {
   auto entries = files.list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries.emplace();
+  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
   if (!entries) return entries.error();
   std::map<uint32_t, FoundParts> found;
   for (const DirectoryEntry& entry : *entries) {

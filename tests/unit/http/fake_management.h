@@ -331,7 +331,7 @@ class FakeManagement : public Management {
 
   Result<std::string, PeerError> export_definitions(const std::string&) override {
     during_export();
-    return Result<std::string, PeerError>(boost::system::in_place_value, R"({"queues":[]})");
+    return Result<std::string, PeerError>(kAsValue, R"({"queues":[]})");
   }
   void import_definitions(const std::string&, std::string json,
                           Answer<ImportReport> answer) override {
@@ -351,7 +351,7 @@ class FakeManagement : public Management {
   template <class T>
   void give(const Answer<T>& answer, T value) {
     if (auto error = std::exchange(next_error, std::nullopt)) return answer(*error);
-    answer(Result<T, PeerError>(boost::system::in_place_value, std::move(value)));
+    answer(Result<T, PeerError>(kAsValue, std::move(value)));
   }
   void give(const Answer<void>& answer) {
     if (auto error = std::exchange(next_error, std::nullopt)) return answer(*error);

@@ -48,7 +48,7 @@ TEST_F(BrokerTime, AFileThatCannotBeOpenedOrReadIsAnError) {
   EXPECT_EQ(time_file().read().error(), "cannot read " + path + ": Is a directory");
   std::filesystem::remove(path);
   std::filesystem::create_symlink(path, path);
-  EXPECT_TRUE(time_file().read().has_error());
+  EXPECT_FALSE(time_file().read());
 }
 
 TEST_F(BrokerTime, Rule29_TheOffsetSurvivesARestart) {

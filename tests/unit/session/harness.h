@@ -83,14 +83,14 @@ struct FakeVhost : VhostPort {
         return done(PeerError::not_found("no exchange '" + d.name + "' in vhost '/'"));
       }
       exchanges[d.name];
-      done(boost::system::in_place_value, stored());
+      done({}, stored());
     });
   }
   void delete_exchange(const Actor&, std::string n, bool, VhostAnswer<void> done) override {
     calls.push_back("exchange.delete " + n);
     exchanges.erase(n);
     ++version;
-    answer([done, this] { done(boost::system::in_place_value, stored()); });
+    answer([done, this] { done({}, stored()); });
   }
   void declare_queue(const Actor&, QueueDeclare d, VhostAnswer<QueueDeclared> done) override {
     calls.push_back("queue.declare " + d.name);
@@ -106,19 +106,19 @@ struct FakeVhost : VhostPort {
   void delete_queue(const Actor&, std::string n, bool, bool, VhostAnswer<uint64_t> done) override {
     calls.push_back("queue.delete " + n);
     queues.erase(n);
-    answer([done, this] { done({boost::system::in_place_value, uint64_t{5}}, stored()); });
+    answer([done, this] { done({kAsValue, uint64_t{5}}, stored()); });
   }
   void purge_queue(const Actor&, std::string n, VhostAnswer<uint64_t> done) override {
     calls.push_back("queue.purge " + n);
-    answer([done] { done({boost::system::in_place_value, uint64_t{7}}); });
+    answer([done] { done({kAsValue, uint64_t{7}}); });
   }
   void bind(const Actor&, BindingSpec b, VhostAnswer<void> done) override {
     bindings.push_back(std::move(b));
-    answer([done, this] { done(boost::system::in_place_value, stored()); });
+    answer([done, this] { done({}, stored()); });
   }
   void unbind(const Actor&, BindingSpec b, VhostAnswer<void> done) override {
     bindings.push_back(std::move(b));
-    answer([done, this] { done(boost::system::in_place_value, stored()); });
+    answer([done, this] { done({}, stored()); });
   }
   Result<std::shared_ptr<QueueHandle>, PeerError> open_queue(const Actor&,
                                                              std::string_view n) override {

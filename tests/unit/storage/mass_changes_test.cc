@@ -124,9 +124,9 @@ TEST_F(MassChanges, DirectoriesAreRemovedInSlices) {
   }
   round();
   store_->impl().store_thread.run_queued();
-  EXPECT_GT(store_->queue_directories().value().size(), kQueues / 2);
+  EXPECT_GT(store_->queue_directories()->size(), kQueues / 2);
   settle_down();
-  EXPECT_TRUE(store_->queue_directories().value().empty());
+  EXPECT_TRUE(store_->queue_directories()->empty());
   EXPECT_EQ(removed, kQueues);
 }
 

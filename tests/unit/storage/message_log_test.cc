@@ -537,7 +537,7 @@ TEST_F(MessageLogTest, DestroyLeavesNoFiles) {
   log_.reset();
   store_->remove_queue_directory(QueueId{7});
   settle_down();
-  EXPECT_THAT(store_->queue_directories().value(), IsEmpty());
+  EXPECT_THAT(*store_->queue_directories(), IsEmpty());
 }
 
 TEST_F(MessageLogTest, NonDurableLogsSpillOnlyWhenMemoryIsShort) {
