@@ -1,5 +1,8 @@
 # All from the system's packages (tools/setup installs them); nothing is downloaded.
 find_package(Threads REQUIRED)
+if(POLICY CMP0167)
+  cmake_policy(SET CMP0167 NEW)
+endif()
 find_package(Boost 1.81 REQUIRED)
 find_package(spdlog REQUIRED)
 find_package(nlohmann_json REQUIRED)
@@ -11,8 +14,10 @@ find_package(tomlplusplus REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(prometheus_core REQUIRED IMPORTED_TARGET prometheus-cpp-core)
 add_library(prometheus::core ALIAS PkgConfig::prometheus_core)
-pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
-add_library(re2::re2 ALIAS PkgConfig::re2)
+# On Debian 13, pkg-config takes a minute to walk from RE2 through Abseil's libraries.
+find_library(RE2_LIBRARY re2 REQUIRED)
+add_library(re2::re2 UNKNOWN IMPORTED)
+set_target_properties(re2::re2 PROPERTIES IMPORTED_LOCATION ${RE2_LIBRARY})
 pkg_check_modules(pcre2 REQUIRED IMPORTED_TARGET libpcre2-8)
 add_library(pcre2::pcre2 ALIAS PkgConfig::pcre2)
 # CRC-32C with the processor's instructions: Intel's ISA-L, since Debian 12 has no crc32c package.

@@ -51,11 +51,12 @@ Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string te
         pcre2_compile(code_units(text), text.size(), flags, &error, &offset, context.get());
     if (code != nullptr) return BacktrackingRegex(code);
     // RabbitMQ's PCRE also reads the hyphen in [\w-.] as a hyphen, whereas PCRE2 needs an escape.
+    const size_t at = PCRE2_MINOR < 45 ? offset : offset - 1;  // From 10.45 on it points behind it.
     const bool hyphen =
-        error == PCRE2_ERROR_CLASS_INVALID_RANGE && offset < text.size() && text[offset] == '-';
+        error == PCRE2_ERROR_CLASS_INVALID_RANGE && at < text.size() && text[at] == '-';
     if (!hyphen || inserted == kEscapedHyphensMax)
       return pcre2_message(error) + " at offset " + std::to_string(offset - inserted);
-    text.insert(offset, 1, '\\');
+    text.insert(at, 1, '\\');
   }
 }
 

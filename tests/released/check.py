@@ -243,6 +243,7 @@ def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> N
 
 def unpack(archive: str, into: str) -> str:
     with tarfile.open(archive) as tar:
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)
         tar.extractall(into)
     return into + "/data"
 

@@ -104,6 +104,8 @@ def options(help_text: str) -> Object:
     """Maps each option and positional argument of a help text to the values it accepts."""
     out: Object = {}
     for line in help_text.splitlines():
+        # CLI11 2.1 shows a default as "INT=1", and later versions as "INT [1] ".
+        line = re.sub(r"^(  \S+ (?:TEXT|INT|UINT)\S*(?: in \[.*?\]\S*)?) \[(\S*)\](?: $)?", r"\1=\2", line)
         if match := re.match(
             r"  ((?:-\S+)|\w+)"
             r"(?: ((?:TEXT|INT|UINT)\S*(?: in \[.*?\]\S*)?(?: \.\.\.)?(?: REQUIRED)?)| )?(?:  |$|\s*\()",

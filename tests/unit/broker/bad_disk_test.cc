@@ -227,6 +227,9 @@ TEST_F(BadDisk, ARepeatedDeclarationWaitsOnlyForItsOwnObject) {
   EXPECT_EQ(bind_early("new"), Stored::not_yet);
   EXPECT_EQ(bind_early("old"), Stored::yes);
   EXPECT_EQ(declare_early(queue("q", true)).second, Stored::yes);
+  fill(false);  // The fixture expects a clean stop.
+  auto stored = ask_for_disk();
+  EXPECT_TRUE(take(stored));
 }
 
 TEST_F(BadDisk, ADeletionTakesEffectBeforeItIsDurableAndTheNameIsFree) {
