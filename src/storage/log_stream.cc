@@ -282,7 +282,7 @@ Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocki
   const size_t journal_bytes = slice.empty() ? 0 : std::min(slice.end() - offset, out.size());
   size_t bytes = 0;
   if (from.part.on_disk && !slice.covers(offset, out.size())) {
-    const auto got = read_file(from, out, offset, blocking);
+    auto got = read_file(from, out, offset, blocking);
     if (got) bytes = *got;
     if (!got && blocking == Blocking::yes) return got;
   }

@@ -27,7 +27,7 @@ class Result {
   Result() : Result(kAsValue) {}
   template <FitsOnly<T, E> A = T>
   Result(A&& value) : value_(std::forward<A>(value)), has_value_(true) {}
-  template <FitsOnly<E, T> A = E>
+  template <FitsOnly<E, T> A = E, class = void>  // Tells the two apart if T is E.
   Result(A&& error) : error_(std::forward<A>(error)), has_value_(false) {}
   template <class... A>
   Result(AsValue, A&&... parts) : value_(std::forward<A>(parts)...), has_value_(true) {}
