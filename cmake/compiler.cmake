@@ -20,7 +20,7 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # These passes take another tenth, and tests/bench/instructions shows no gain from them.
   target_compile_options(tarry_flags INTERFACE -fno-schedule-insns2 -fno-ipa-icf -fno-ipa-cp -fno-gcse -fno-tree-pre
     -fno-code-hoisting -fno-tree-vrp -fno-rerun-cse-after-loop -fno-expensive-optimizations)
-  # The path of a message needs these passes, but COLD code compiles a tenth faster without them.
+  # COLD code compiles faster without these passes. The path of a message needs at least the threading of jumps.
   set(tarry_cold_options -fno-thread-jumps -fno-inline-functions-called-once -fno-tree-pta -fno-ipa-modref -fno-dse
     -fno-tree-dse -fno-tree-dominator-opts -fno-tree-loop-optimize)
   # The compiler collects its garbage only above 1 GB.

@@ -51,7 +51,8 @@ Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string te
         pcre2_compile(code_units(text), text.size(), flags, &error, &offset, context.get());
     if (code != nullptr) return BacktrackingRegex(code);
     // RabbitMQ's PCRE also reads the hyphen in [\w-.] as a hyphen, whereas PCRE2 needs an escape.
-    const size_t at = PCRE2_MINOR < 45 ? offset : offset - 1;  // From 10.45 on it points behind it.
+    // From PCRE2 10.45 on, the error's offset is one byte past the hyphen.
+    const size_t at = PCRE2_MINOR < 45 ? offset : offset - 1;
     const bool hyphen =
         error == PCRE2_ERROR_CLASS_INVALID_RANGE && at < text.size() && text[at] == '-';
     if (!hyphen || inserted == kEscapedHyphensMax)
