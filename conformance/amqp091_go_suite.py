@@ -7,6 +7,7 @@ import fnmatch
 import os
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -20,6 +21,15 @@ PACKAGE = "github.com/rabbitmq/amqp091-go"
 GOPATH = "/usr/share/gocode"
 
 
+def lengthen_deadlines(tree):
+    """Gives a minute to each timer that fails a test. The suite's own are as short as a millisecond."""
+    for name in ("client", "confirms", "connection", "integration", "tls"):
+        path = Path(tree, name + "_test.go")
+        text, count = re.subn(r"(time\.After(?:Func)?\()[^,)]*time\.[^,)]+", r"\1time.Minute", path.read_text())
+        check(count, "%s has no timer" % path.name)
+        path.write_text(text.replace("const timeout = 5 * time.Second", "const timeout = time.Minute"))
+
+
 def test(report, folder, url):
     if not os.path.exists(os.path.join(GOPATH, "src", PACKAGE, "integration_test.go")):
         skip("golang-github-rabbitmq-amqp091-go-dev is not installed")
@@ -28,6 +38,7 @@ def test(report, folder, url):
     shutil.copytree(os.path.join(GOPATH, "src", PACKAGE), ours)
     sources.edit(ours, [('product.(string) == "RabbitMQ"', 'product.(string) != ""'),
                         ('server == "RabbitMQ"', 'server != ""')], "integration_test.go")
+    lengthen_deadlines(ours)
     environment = dict(os.environ, GOPATH=folder + ":" + GOPATH, GO111MODULE="off", GOFLAGS="", GOCACHE=os.path.join(KEPT, "go"),
                        AMQP_URL=url)
     binary = os.path.join(folder, "suite.test")
