@@ -243,7 +243,8 @@ def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> N
 
 def unpack(archive: str, into: str) -> str:
     with tarfile.open(archive) as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)
+        # Debian 12's type stubs do not know this attribute. Without it, Debian 13's Python prints a warning.
+        setattr(tar, "extraction_filter", getattr(tarfile, "data_filter", None))
         tar.extractall(into)
     return into + "/data"
 
