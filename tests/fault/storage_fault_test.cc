@@ -80,11 +80,11 @@ TEST(StorageFault, WhileTheDiskIsFullAppendsAreRefusedAndWaitersWaitThenAllGoesO
   (void)set_log_level("off");
   FaultyFileSystem fs;
   ASSERT_EQ(fs.make_directory("/d"), FileError{});
+  bool full = true;
   StorageWorld w(fs);
   ASSERT_TRUE(w.start());
   ASSERT_TRUE(w.append(1));
   ASSERT_TRUE(w.commit());
-  bool full = true;
   fs.set_fault([&](const std::string& k, const std::string&) -> FileError {
     return full && k == "write" ? FileError(errc::make_error_code(errc::no_space_on_device))
                                 : FileError{};
@@ -210,9 +210,9 @@ TEST(StorageFault, OfAQueueThatIsRemovedNothingMoreIsWritten) {
   (void)set_log_level("off");
   FaultyFileSystem fs;
   ASSERT_EQ(fs.make_directory("/d"), FileError{});
+  int touched = 0;
   StorageWorld w(fs);
   ASSERT_TRUE(w.start());
-  int touched = 0;
   fs.set_fault([&](const std::string& k, const std::string& path) -> FileError {
     touched += (k == "write" || k == "create") && path.find("/queues/") != std::string::npos;
     return {};

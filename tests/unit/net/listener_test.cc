@@ -500,6 +500,7 @@ TEST_F(Net, AStopBeforeTheStartHolds) {
 
 TEST_F(Net, OutOfDescriptorsItWaitsAndTriesAgain) {
   start(1);
+  on_shard([] {});  // Under the sanitizers, a thread needs descriptors while it starts.
   Client client;
   rlimit before{};
   ASSERT_EQ(::getrlimit(RLIMIT_NOFILE, &before), 0);
