@@ -293,8 +293,14 @@ TEST_F(ManagementApi, APageOfTenThousandQueuesIsQuick) {
     EXPECT_EQ(get("/api/queues?page=50&sort=messages").json()["item_count"], 100);
     took = std::min(took, std::chrono::steady_clock::now() - begin);
   }
-  // This is a hundred times the aim, because the test may run with a sanitizer on a busy machine.
-  EXPECT_LT(std::chrono::duration_cast<std::chrono::milliseconds>(took).count(), 10'000);
+  // Ten times the aim: this may run unoptimised, beside other tests; a hundred times with a
+  // sanitizer.
+#ifdef TARRY_SANITIZED
+  constexpr int64_t kMostMs = 10'000;
+#else
+  constexpr int64_t kMostMs = 1000;
+#endif
+  EXPECT_LT(std::chrono::duration_cast<std::chrono::milliseconds>(took).count(), kMostMs);
 }
 
 // -- Messages

@@ -161,7 +161,11 @@ TEST_F(DefinitionStoreTest, DoneRunsOnTheStoreThreadInOrderOfTheWrites) {
       where.push_back(std::this_thread::get_id());
     });
   }
-  store().write_and_wait({});
+  // write_and_wait() may return before the callbacks of earlier writes have run.
+  const auto last = std::make_shared<std::promise<void>>();
+  const auto all_done = last->get_future();
+  store().write({}, [last] { last->set_value(); });
+  all_done.wait();
   ASSERT_EQ(order.size(), static_cast<size_t>(kCount));
   EXPECT_TRUE(std::is_sorted(order.begin(), order.end()));
   for (auto id : where) EXPECT_EQ(id, thread_->id());
