@@ -5,7 +5,7 @@
 namespace tarry::cluster::sim {
 
 /// A test fails if one of the protocol's claims was violated at any time.
-class SimFixture : public testing::Test {
+class SimFixture : public ::testing::Test {
  protected:
   void TearDown() override { EXPECT_EQ(sim.violation, ""); }
 
