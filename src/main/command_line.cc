@@ -61,6 +61,9 @@ CommandLine read_command_line(int argc, const char* const* argv) {
       "cluster as a new node, and exit");
   leave->excludes(aside)->disable_flag_override();
   aside->disable_flag_override();
+  app.add_flag("--accept-journal-loss", result.accept_journal_loss,
+               "Start although journal files are missing. Their messages are lost, and messages "
+               "that they settled are delivered again");
 
   auto rows = setting_rows();
   std::vector<std::string> values(rows.size());
@@ -108,7 +111,9 @@ Result<Settings, SettingError> load_settings(const CommandLine& command_line) {
           "{} in the environment is no setting that the broker knows, so it is ignored", name);
   }
   layers.push_back(command_line.flags);
-  return resolve_settings(layers);
+  auto settings = resolve_settings(layers);
+  if (settings) settings->accept_journal_loss = command_line.accept_journal_loss;
+  return settings;
 }
 
 }  // namespace tarry

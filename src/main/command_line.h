@@ -14,10 +14,11 @@ struct CommandLine {
   std::string output;       // for stdout (exit_well) or stderr (exit_badly): one line then
   std::string config_path;  // "": no file
   SettingLayer flags;
+  bool accept_journal_loss = false;
 };
 
 /// Every setting is a flag (`--data-dir DIR`); --config, --print-config, --leave-cluster,
-/// --set-data-aside, --version and --help are there too.
+/// --set-data-aside, --accept-journal-loss, --version and --help are there too.
 CommandLine read_command_line(int argc, const char* const* argv);
 
 /// Defaults, file, environment, flags. Called at the start and again at SIGHUP. Names in the

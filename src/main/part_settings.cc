@@ -82,6 +82,7 @@ StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
   options.parked_listed_max = static_cast<uint32_t>(memory.parked_listed_max);
   options.disk_free_min_bytes = settings.disk_free_min_bytes;
   options.record_memory_bytes = memory.record_bytes;
+  options.accept_journal_loss = settings.accept_journal_loss;
   return options;
 }
 

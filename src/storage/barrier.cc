@@ -164,6 +164,8 @@ void Barrier::each_second() {
   check_free_space();
   open_files_->sweep();
   options_.each_second();
+  options_.pool->each_second();
+  if (cleans_) cleaner_.each_second();
   if (++space_checks_ % kChecksATrim == 0 || disk_alarm()) options_.pool->trim_idle();
   if (!disk_alarm()) return;
   std::lock_guard lock(mutex_);

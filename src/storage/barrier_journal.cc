@@ -6,14 +6,19 @@
 
 namespace tarry {
 
-Result<LoadedJournal, JournalFailure> Barrier::load_journal(const Inventory& inventory) {
+Result<LoadedJournal, JournalFailure> Barrier::load_journal(const Inventory& inventory,
+                                                            bool accept_loss) {
   // The mutex keeps the barrier's thread out of a new round, in which it would look at the journal.
   std::unique_lock lock(mutex_);
   round_over_.wait(lock, [this] { return !in_round_; });
-  auto loaded = journal_.load(inventory);
-  // Otherwise every later start would report the same damage.
-  if (loaded) cleaner_.retire_through(loaded->last_damaged_file);
-  return loaded;
+  return journal_.load(inventory, accept_loss);
+}
+
+std::string Barrier::begin_inventory() {
+  std::unique_lock lock(mutex_);
+  round_over_.wait(lock, [this] { return !in_round_; });
+  const FileError error = journal_.begin_inventory();
+  return error ? "cannot remove " + journal_.failed_path() + ": " + error.message() : "";
 }
 
 void Barrier::enable_journal() {

@@ -17,7 +17,7 @@ namespace {
 
 constexpr char kInventoryName[] = "/inventory";
 constexpr char kInventoryWord[] = "tarrymq-inventory";
-constexpr std::string_view kHeldPrefix = "/held/";
+constexpr std::string_view kHeldPrefix = "/held/", kNeededPrefix = "/needed/";
 constexpr int kInventoryVersion = 1;
 
 uint32_t text_checksum(const std::string& text) {
@@ -44,6 +44,10 @@ FileError list_sizes(FileSystem& files, const std::string& data_dir, const std::
 
 FileError write_inventory(FileSystem& files, const std::string& data_dir, std::string lines,
                           const Inventory::Sizes& journal) {
+  // A name that a power cut could still take back would refuse the next start.
+  if (FileError error =
+          journal.empty() ? FileError{} : files.sync_directory(data_dir + kJournalDirectory))
+    return error;
   for (const auto& [name, bytes] : journal)
     lines += std::to_string(bytes) + " " + kJournalDirectory + "/" + name + "\n";
   char head[64];
@@ -72,11 +76,19 @@ FileError Inventory::write_held(FileSystem& files, const std::string& data_dir,
   return write_inventory(files, data_dir, lines.str(), journal);
 }
 
+FileError Inventory::write_running(FileSystem& files, const std::string& data_dir,
+                                   const std::set<std::string>& journal) {
+  if (journal.empty()) return remove(files, data_dir);
+  std::string lines = "definitions ?\n";
+  for (const std::string& name : journal) lines.append("0 ").append(kNeededPrefix) += name + "\n";
+  return write_inventory(files, data_dir, std::move(lines), {});
+}
+
 FileError Inventory::remove(FileSystem& files, const std::string& data_dir) {
-  FileError error = files.unlink(data_dir + kInventoryName);
-  if (error == boost::system::errc::no_such_file_or_directory) return {};
-  if (!error) error = files.sync_directory(data_dir);
-  return error;
+  const FileError error = files.unlink(data_dir + kInventoryName);
+  // An earlier call may have unlinked it and then failed to sync.
+  if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+  return files.sync_directory(data_dir);
 }
 
 Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir) {
@@ -91,7 +103,7 @@ Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir
   auto read = (*file)->pread({reinterpret_cast<std::byte*>(text.data()), text.size()}, 0);
   if (!read) return read.error();
   std::istringstream in(text);
-  std::string word, directory;
+  std::string word;
   int version = 0;
   uint32_t sum = 0;
   in >> word >> version >> std::hex >> sum >> std::dec;
@@ -115,7 +127,10 @@ Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir
       continue;
     }
     const size_t slash = word.rfind('/');
-    inventory.sizes_[data_dir + word.substr(0, slash)][word.substr(slash + 1)] = size;
+    const std::string directory = word.substr(0, slash), name = word.substr(slash + 1);
+    const bool running = word.starts_with(kNeededPrefix);
+    if (running || (directory == kJournalDirectory && size > 0)) inventory.needed_.insert(name);
+    if (!running) inventory.sizes_[data_dir + directory][name] = size;
   }
   return inventory;
 }

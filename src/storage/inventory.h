@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 
 #include "storage/journal_codec.h"
@@ -11,15 +12,15 @@ namespace tarry {
 
 /// The files of all logs and their sizes at a clean stop (FORMAT.md "inventory"). With it the next
 /// start notices what no checksum shows: a file that vanished, or one that was cut at the end of a
-/// record. Not changed after read(): any thread.
+/// record. While a store runs, the inventory only names the journal's files. Every release removes
+/// it at a start, so it is never out of date. Not changed after read(): any thread.
 class Inventory {
  public:
   using Sizes = std::map<std::string, uint64_t>;  // by file name, bytes
 
-  /// What the last stop left, if that was a clean one; empty if not. A failed open or read is an
-  /// error.
+  /// Returns what the last run left, which may be nothing. A failed open or read is an error.
   static Result<Inventory> read(FileSystem& files, const std::string& data_dir);
-  /// It holds for one start: durably away before anything changes. Fine if there is none.
+  /// Removes it durably. It is no error if there is none.
   [[nodiscard]] static FileError remove(FileSystem& files, const std::string& data_dir);
   /// Writes it anew, when nothing else writes to the directory any more.
   /// `definitions`: their fingerprint, one word. `journal`: where each of its files ends.
@@ -30,18 +31,24 @@ class Inventory {
   [[nodiscard]] static FileError write_held(FileSystem& files, const std::string& data_dir,
                                             const std::map<SegmentKey, uint32_t>& held,
                                             const Sizes& journal);
+  /// Writes that of a running store. `journal` has the files whose names are durable.
+  [[nodiscard]] static FileError write_running(FileSystem& files, const std::string& data_dir,
+                                               const std::set<std::string>& journal);
 
   /// The files in `directory` (a lane's or the journal's) at the last stop. Null: nothing is known
   /// about it.
   const Sizes* of(const std::string& directory) const;
   const std::map<std::string, Sizes>& by_directory() const { return sizes_; }
   const std::map<SegmentKey, uint32_t>& held() const { return held_; }
+  /// The names of the journal files that must exist, however the last run ended.
+  const std::set<std::string>& needed() const { return needed_; }
   /// The fingerprint of the definitions at the last stop; "" if it is not known.
   const std::string& definitions() const { return definitions_; }
 
  private:
   std::map<std::string, Sizes> sizes_;
   std::map<SegmentKey, uint32_t> held_;
+  std::set<std::string> needed_;
   std::string definitions_;
 };
 

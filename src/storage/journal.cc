@@ -25,8 +25,8 @@ Journal::Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::
       sizes_(sizes),
       index_(sizes.write_bytes / 4 * 3) {}
 
-Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory) {
-  auto loaded = load_journal(files_, open_files_, data_dir_, inventory.of(directory_), index_);
+Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory, bool accept_loss) {
+  auto loaded = load_journal(files_, open_files_, data_dir_, inventory, accept_loss, index_);
   if (!loaded) return loaded;
   spare_paths_ = loaded->spare_paths;
   has_reserve_ = loaded->has_reserve;
@@ -48,6 +48,7 @@ void Journal::append(JournalRecord record, std::span<const ByteSpan> payload) {
     owed_bytes_ = pending_.size();
   }
   needs_sync_ |= record.copy;
+  if (!record.copy) appended_bytes_ += record.bytes();
 }
 
 void Journal::when_committed(Task task) { when_committed_.push_back(std::move(task)); }
@@ -142,7 +143,12 @@ FileError Journal::commit() {
 }
 
 void Journal::show_pending() {
-  if (!pending_.empty()) index_.commit(pending_);
+  if (!pending_.empty()) {
+    const bool begins_file = index_.files().back()->end == 0;
+    index_.commit(pending_);
+    inventory_lacks_files_ |= begins_file;
+    if (begins_file) update_inventory();  // before anything in the file is confirmed
+  }
   pending_.clear();
   if (pending_.capacity() > 2 * kJournalBatchBytes) pending_.shrink_to_fit();
   written_bytes_ = owed_bytes_ = 0;
@@ -209,6 +215,33 @@ Inventory::Sizes Journal::written_ends() const {
     ends[file->name().text()] = file->end + (is_active ? written_bytes_ : 0);
   }
   return ends;
+}
+
+FileError Journal::write_inventory(size_t skipped) {
+  inventory_lacks_files_ = true;
+  if (FileError error = sync_names()) return error;
+  std::set<std::string> names;
+  for (size_t i = skipped; i < index_.files().size(); ++i) {
+    // A file without committed records may still be abandoned and removed.
+    if (index_.files()[i]->end > 0) names.insert(index_.files()[i]->name().text());
+  }
+  const FileError error = Inventory::write_running(files_, data_dir_, names);
+  inventory_lacks_files_ = error.failed();
+  return error;
+}
+
+void Journal::update_inventory() {
+  // No confirm waits for a second attempt. An inventory that lacks a file is merely less strict.
+  if (inventory_lacks_files_) (void)write_inventory(0);
+}
+
+FileError Journal::replace_inventory(size_t skipped) {
+  if (!write_inventory(skipped)) return {};
+  // The old one has to go even on a full disk, where that also makes room for the new one.
+  if (FileError error = Inventory::remove(files_, data_dir_))
+    return failed("remove", data_dir_ + "/inventory", error);
+  (void)write_inventory(skipped);  // update_inventory() tries again
+  return {};
 }
 
 std::string Journal::last_path() const {

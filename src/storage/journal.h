@@ -24,7 +24,12 @@ class Journal {
           Durability durability, const JournalSizes& sizes);
 
   /// Reads what earlier runs wrote. The thread that opens the store calls it before anything else.
-  Result<LoadedJournal, JournalFailure> load(const Inventory& inventory);
+  Result<LoadedJournal, JournalFailure> load(const Inventory& inventory, bool accept_loss);
+  /// Replaces the last run's inventory with one that names the journal's files. The thread that
+  /// opens the store calls it before any log changes.
+  [[nodiscard]] FileError begin_inventory() { return replace_inventory(0); }
+  /// Writes the inventory if a file has its first records, or if an earlier attempt has failed.
+  void update_inventory();
   /// Allows new writes. Before that, releases without a journal can still open the data directory.
   void enable() { enabled_ = sizes_.write_bytes > 0; }
   bool enabled() const { return enabled_; }
@@ -73,6 +78,8 @@ class Journal {
   void keep_reserve();
   /// Returns how many bytes can be appended without new blocks.
   uint64_t room_bytes() const;
+  /// Returns how many bytes were ever appended, apart from copies.
+  uint64_t appended_bytes() const { return appended_bytes_; }
   /// Returns the name of each file and the end of what was written to it.
   Inventory::Sizes written_ends() const;
   /// Returns the path of the only file that may have unsynced bytes, or "". Any thread may call it.
@@ -81,6 +88,10 @@ class Journal {
  private:
   [[nodiscard]] FileError begin_file();
   [[nodiscard]] FileError write_pending();
+  /// Both leave out the oldest `skipped` files. After a success of the second one, there may be no
+  /// inventory at all.
+  [[nodiscard]] FileError write_inventory(size_t skipped);
+  [[nodiscard]] FileError replace_inventory(size_t skipped);
   void extend_to(uint64_t end);
   [[nodiscard]] static FileError write_zeros(File& file, uint64_t from, uint64_t to);
   /// Returns true if it removed a file.
@@ -107,6 +118,8 @@ class Journal {
   std::vector<std::string> spare_paths_;
   bool has_reserve_ = false;
   bool bytes_unsynced_ = false, names_unsynced_ = false, directory_unsynced_ = true;
+  bool inventory_lacks_files_ = false;
+  uint64_t appended_bytes_ = 0;
 
   std::vector<std::byte> pending_;  // encoded records that follow the committed ones
   size_t written_bytes_ = 0;        // of those

@@ -10,6 +10,8 @@ namespace tarry {
 namespace {
 
 constexpr uint64_t kScarceJournalBytes = uint64_t{2} << 20;
+// A journal is quiet if it has taken less than this many bytes in this many seconds.
+constexpr uint64_t kQuietJournalBytes = uint64_t{1} << 20, kQuietJournalSeconds = 20;
 constexpr uint32_t kCopyRecordBytes = uint32_t{256} << 10;
 // A step copies or writes this much. Both limits grow while the journal is far over its size.
 constexpr uint64_t kStepCopiedBytes = uint64_t{128} << 10;
@@ -41,24 +43,37 @@ void JournalCleaner::set_space(uint64_t free_bytes, bool scarce) {
   if (scarce) journal_.drop_spares();
 }
 
+void JournalCleaner::each_second() {
+  journal_.update_inventory();
+  ++quiet_seconds_;
+  if (journal_.appended_bytes() - appended_before_bytes_ >= kQuietJournalBytes) {
+    appended_before_bytes_ = journal_.appended_bytes();
+    quiet_seconds_ = 0;
+  }
+  if (is_quiet()) journal_.drop_spares();
+}
+
+bool JournalCleaner::is_quiet() const { return quiet_seconds_ >= kQuietJournalSeconds; }
+
 /// The limit leaves as much room for dead bytes as for the ones that stay. Each new byte therefore
-/// causes at most one byte to be copied.
-uint64_t JournalCleaner::excess_bytes() const {
+/// causes at most one byte to be copied. A quiet journal can afford four.
+uint64_t JournalCleaner::excess_bytes(bool quiet) const {
+  const bool tight = scarce_ || quiet;
   const JournalSizes& sizes = journal_.sizes();
   uint64_t total = 0;
   for (const auto& file : journal_.index().files()) {
     // Every run begins a file, and the minimum keeps short runs from piling them up.
-    total += scarce_ ? file->size_bytes : std::max<uint64_t>(file->end, sizes.file_bytes / 4);
+    total += tight ? file->size_bytes : std::max<uint64_t>(file->end, sizes.file_bytes / 4);
   }
-  const uint64_t base =
-      scarce_ ? std::min(kScarceJournalBytes, sizes.kept_bytes) : sizes.kept_bytes;
-  return total - std::min(total, base + 2 * journal_.index().resident_bytes());
+  const uint64_t base = tight ? std::min(kScarceJournalBytes, sizes.kept_bytes) : sizes.kept_bytes;
+  const uint64_t resident = journal_.index().resident_bytes();
+  return total - std::min(total, base + resident + (quiet ? resident / 4 : resident));
 }
 
 bool JournalCleaner::oldest_file_is_due() const {
-  const auto& files = journal_.index().files();
-  return !files.empty() &&
-         (files.front()->name().sequence <= retire_through_ || excess_bytes() > 0);
+  // Every start would report a damaged file again, and it can go only after the older ones.
+  return std::ranges::any_of(journal_.index().files(), &JournalFile::damaged) ||
+         excess_bytes(false) > 0 || (is_quiet() && excess_bytes(true) > 0);
 }
 
 bool JournalCleaner::has_work() const {
@@ -119,7 +134,7 @@ bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
     pause();
   } else if (!error) {
     buffer_ = {};
-    error = journal_.retire_oldest_file(may_reuse && !scarce_);
+    error = journal_.retire_oldest_file(may_reuse && !scarce_ && !is_quiet());
   }
   if (error) warn(std::string(journal_.failed_action()) + " " + journal_.failed_path(), error);
   return true;
@@ -128,7 +143,7 @@ bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
 void JournalCleaner::move_segments(std::set<std::string>& unsynced_directories) {
   constexpr uint64_t kDoublingsMax = 8;
   const uint64_t doublings =
-      std::min(excess_bytes() * 2 / journal_.sizes().file_bytes, kDoublingsMax);
+      std::min(excess_bytes(false) * 2 / journal_.sizes().file_bytes, kDoublingsMax);
   const size_t segments_max =
       files_.syncfs_reports_errors()
           ? kStepWrittenSegments << doublings

@@ -26,8 +26,8 @@ class JournalCleaner {
 
   /// While space is scarce, the journal keeps no spare files and as little else as it can.
   void set_space(uint64_t free_bytes, bool scarce);
-  /// Retires all files up to this one soon, whatever the journal's size is.
-  void retire_through(uint32_t sequence) { retire_through_ = sequence; }
+  /// Notices that little is being written. The journal then shrinks as if space were scarce.
+  void each_second();
   /// Moves a segment to its files soon, however little the journal holds of it.
   void request_write_back(const SegmentKey& segment) { requested_.insert(segment); }
 
@@ -39,8 +39,9 @@ class JournalCleaner {
   bool step(std::set<std::string>& unsynced_directories, bool may_reuse);
 
  private:
-  /// Returns by how many bytes the journal exceeds its limit.
-  uint64_t excess_bytes() const;
+  /// Returns by how many bytes the journal exceeds its limit, or the lower one of a quiet journal.
+  uint64_t excess_bytes(bool quiet) const;
+  bool is_quiet() const;
   bool oldest_file_is_due() const;
   bool find_room_for(const std::vector<SegmentKey>& segments);
   void move_segments(std::set<std::string>& unsynced_directories);
@@ -62,7 +63,7 @@ class JournalCleaner {
   uint64_t free_bytes_ = UINT64_MAX;
   bool scarce_ = false;
   bool lacks_room_ = false;  // until the next call of set_space()
-  uint32_t retire_through_ = 0;
+  uint64_t quiet_seconds_ = 0, appended_before_bytes_ = 0;  // before those seconds
   std::vector<SegmentKey> to_move_;  // out of the oldest file
   std::set<SegmentKey> requested_;
   std::vector<std::byte> buffer_;

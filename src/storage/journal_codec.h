@@ -49,6 +49,9 @@ struct JournalRecord {
   uint64_t bytes() const { return uint64_t{kJournalHeadBytes} + payload_bytes; }
 };
 
+/// Compares the sequence numbers of two journal files. They begin again at 0 after the largest one.
+inline bool sequence_precedes(uint32_t a, uint32_t b) { return static_cast<int32_t>(a - b) < 0; }
+
 /// A place in the journal. Places only grow, also across restarts.
 struct JournalPosition {
   uint32_t file = 0;  // its sequence number

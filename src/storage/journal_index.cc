@@ -20,7 +20,7 @@ auto first_extent_ending_after(Extents& extents, uint64_t offset) {
 const std::shared_ptr<JournalFile>* JournalIndex::find_file(uint32_t sequence) const {
   const auto found = std::partition_point(
       files_.begin(), files_.end(),
-      [sequence](const auto& file) { return file->name().sequence < sequence; });
+      [sequence](const auto& file) { return sequence_precedes(file->name().sequence, sequence); });
   return found == files_.end() ? nullptr : &*found;
 }
 

@@ -78,7 +78,6 @@ class JournalFileScan {
     loaded_.damage.push_back(file_.path() + " is damaged between bytes " + std::to_string(end_) +
                              " and " + std::to_string(to) +
                              "; messages there may be lost or delivered again");
-    loaded_.last_damaged_file = file_.name().sequence;
     file_.damaged = true;
     end_ = to;
   }
@@ -112,12 +111,32 @@ std::optional<JournalFailure> load_journal_file(FileSystem& files, JournalFile& 
   return JournalFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
 }
 
+/// Returns the journal files among `entries`, the oldest first.
+std::vector<JournalFileName> journal_files_among(const std::vector<DirectoryEntry>& entries) {
+  std::vector<JournalFileName> names;
+  for (const DirectoryEntry& entry : entries) {
+    if (const auto name = JournalFileName::parse(entry.name)) names.push_back(*name);
+  }
+  const auto is_before_the_wrap = [&](const JournalFileName& name) {
+    return sequence_precedes(name.sequence, names.front().sequence);
+  };
+  std::ranges::rotate(names, std::ranges::find_if(names, is_before_the_wrap));
+  return names;
+}
+
+std::string missing_files_text(const std::string& directory, const std::set<std::string>& names) {
+  std::string text;
+  for (const std::string& name : names)
+    text.append(text.empty() ? "" : ", ").append(directory).append("/").append(name);
+  return text + (names.size() == 1 ? " is missing" : " are missing");
+}
+
 }  // namespace
 
 Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                                    const std::shared_ptr<OpenFiles>& open_files,
                                                    const std::string& data_dir,
-                                                   const Inventory::Sizes* at_stop,
+                                                   const Inventory& inventory, bool accept_loss,
                                                    JournalIndex& index) {
   const std::string directory = data_dir + kJournalDirectory;
   auto entries = files.list(directory);
@@ -125,40 +144,46 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
   if (!entries)
     return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
   LoadedJournal loaded;
-  Inventory::Sizes unseen = at_stop != nullptr ? *at_stop : Inventory::Sizes{};
-  std::vector<std::byte> buffer;
+  std::set<std::string> missing = inventory.needed();
   for (const DirectoryEntry& entry : *entries) {
     if (entry.name.ends_with(".spare")) loaded.spare_paths.push_back(directory + "/" + entry.name);
     loaded.has_reserve |= entry.name == kJournalReserveName;
-    const auto name = JournalFileName::parse(entry.name);
-    if (!name) continue;
-    if (!index.files().empty() && index.files().back()->name().sequence == name->sequence) {
+    missing.erase(entry.name);
+  }
+  if (!missing.empty()) {
+    const std::string text = missing_files_text(directory, missing);
+    if (!accept_loss) {
+      return JournalFailure{make_error_code(StoreError::damaged),
+                            text +
+                                "; restore the journal, or start once with "
+                                "--accept-journal-loss to go on without the messages in it"};
+    }
+    loaded.damage.push_back(text + "; messages there are lost or delivered again");
+    loaded.lacks_files = true;
+  }
+  const Inventory::Sizes* at_stop = inventory.of(directory);
+  std::vector<std::byte> buffer;
+  for (const JournalFileName& name : journal_files_among(*entries)) {
+    const std::string text = name.text();
+    const JournalFile* before = index.files().empty() ? nullptr : index.files().back().get();
+    if (before != nullptr && !sequence_precedes(before->name().sequence, name.sequence)) {
       return JournalFailure{
           make_error_code(StoreError::damaged),
-          index.files().back()->path() + " and " + entry.name +
+          before->path() + " and " + text +
               " have the same number; one of them is from another data directory"};
     }
-    // The inventory names missing files itself.
-    if (at_stop == nullptr && !index.files().empty() &&
-        index.files().back()->name().sequence + 1 < name->sequence) {
-      loaded.damage.push_back("a journal file is missing between " + index.files().back()->path() +
-                              " and " + entry.name +
-                              "; its messages are lost, or are delivered again");
-      loaded.last_damaged_file = index.files().back()->name().sequence;
-    }
-    const auto listed = unseen.extract(entry.name);
-    index.add_file(std::make_shared<JournalFile>(files, open_files, directory, *name));
-    if (auto failure = load_journal_file(files, *index.files().back(),
-                                         listed ? std::optional(listed.mapped()) : std::nullopt,
-                                         buffer, index, loaded)) {
+    std::optional<uint64_t> end_at_stop;
+    if (at_stop != nullptr && at_stop->contains(text)) end_at_stop = at_stop->at(text);
+    index.add_file(std::make_shared<JournalFile>(files, open_files, directory, name));
+    JournalFile& file = *index.files().back();
+    if (auto failure = load_journal_file(files, file, end_at_stop, buffer, index, loaded))
       return std::move(*failure);
+    // Without an inventory a gap is only a suspicion, because errors of the disk can leave one too.
+    if (before != nullptr && before->name().sequence + 1 != name.sequence && file.end > 0 &&
+        !inventory.needed().contains(text)) {
+      loaded.damage.push_back("a journal file is missing between " + before->path() + " and " +
+                              text + "; its messages are lost, or are delivered again");
     }
-  }
-  for (const auto& [name, bytes] : unseen) {
-    if (bytes == 0) continue;
-    std::string& line = loaded.damage.emplace_back(directory);
-    line += "/" + name + " existed at the last stop (" + std::to_string(bytes) +
-            " bytes) but is missing";
   }
   return loaded;
 }

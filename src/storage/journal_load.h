@@ -12,7 +12,7 @@ namespace tarry {
 /// What a start found in the journal's directory, apart from the records.
 struct LoadedJournal {
   std::vector<std::string> damage;  // one line for each finding
-  uint32_t last_damaged_file = 0;   // its sequence number, or 0 if no file is damaged
+  bool lacks_files = false;         // some of them are about files that the inventory names
   std::vector<std::string> spare_paths;
   bool has_reserve = false;
 };
@@ -23,12 +23,12 @@ struct JournalFailure {
 };
 
 /// Reads all journal files of a data directory into the empty `index`, and changes none of them.
-/// `at_stop` says where the records of each file ended at the last clean stop, and is null if that
-/// is not known. It blocks.
+/// A file that the inventory needs and that is missing is a failure, or with `accept_loss` damage.
+/// It blocks.
 Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                                    const std::shared_ptr<OpenFiles>& open_files,
                                                    const std::string& data_dir,
-                                                   const Inventory::Sizes* at_stop,
+                                                   const Inventory& inventory, bool accept_loss,
                                                    JournalIndex& index);
 
 }  // namespace tarry

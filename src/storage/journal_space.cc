@@ -16,6 +16,7 @@ FileError Journal::retire_oldest_file(bool may_reuse) {
   // This also makes the last retirement durable. A file that outlived a later one would bring back
   // what that one removed.
   if (FileError error = pending_.empty() ? sync() : sync_names()) return error;
+  if (FileError error = replace_inventory(1)) return error;
   const JournalFile& file = *index_.files().front();
   const std::string spare_path = file.path() + ".spare";
   const bool reuse = may_reuse && !file.damaged && spare_paths_.size() < kSpareJournalFilesMax &&

@@ -17,8 +17,7 @@ std::string loss_mark_path(const std::string& data_dir) { return data_dir + "/" 
 
 Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data_dir,
                                       const Inventory& inventory,
-                                      const std::vector<SurveyedSegment>& found) {
-  bool lost = false;
+                                      const std::vector<SurveyedSegment>& found, bool lost) {
   for (const auto& [key, end] : inventory.held()) {
     const auto segment = std::ranges::lower_bound(found, key, {}, &SurveyedSegment::key);
     if (segment != found.end() && segment->key == key && segment->extent.records_end >= end)

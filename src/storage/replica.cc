@@ -97,7 +97,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   if (with_definitions) {
     if (auto checked = check_definitions(*inventory); !checked) return checked;
   }
-  const auto journal = barrier.load_journal(*inventory);
+  const auto journal = barrier.load_journal(*inventory, disk_->options().accept_journal_loss);
   if (!journal) return ReplicaFailure{journal.error().code, journal.error().text};
   for (const std::string& finding : journal->damage) log_for("storage")->error("{}", finding);
   SegmentSurvey survey(files, data_dir, barrier.journal().index(), !journal->damage.empty());
@@ -105,12 +105,12 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   if (!found) return ReplicaFailure{found.error().code, found.error().text};
   if (std::string failure = bodies_.load(); !failure.empty()) return failed(std::move(failure));
 
-  const auto has_loss = mark_losses(files, data_dir, *inventory, *found);
+  const auto has_loss = mark_losses(files, data_dir, *inventory, *found, journal->lacks_files);
   if (!has_loss) return failed(has_loss.error());
 
   remove_leftovers(files, data_dir);
-  if (const FileError error = Inventory::remove(files, data_dir))
-    return failed("cannot remove " + data_dir + "/inventory: " + error.message());
+  if (std::string failure = barrier.begin_inventory(); !failure.empty())
+    return failed(std::move(failure));
   // If this fails, each comparison tries again, and tells the leader why it cannot take changes.
   if (definitions_) (void)definitions_->open();
   bool damaged = *has_loss || !journal->damage.empty() ||

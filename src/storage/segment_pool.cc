@@ -21,6 +21,7 @@ std::optional<std::string> SegmentPool::put(const std::string& path) {
     std::lock_guard lock(mutex_);
     if (off_ || count_ >= kFilesMax) return {};
     ++count_;
+    unused_seconds_ = 0;
   }
   if (auto name = move_in(path)) {
     forget_end(path);
@@ -116,6 +117,7 @@ bool SegmentPool::take(const std::string& path) {
     if (ready_.empty()) return false;
     name = ready_.back();
     ready_.pop_back();
+    unused_seconds_ = 0;
   }
   if (files_.rename(path_of(name), path)) {
     unlink(name);
@@ -172,6 +174,16 @@ void SegmentPool::trim_idle() {
     else
       ++it;
   }
+}
+
+void SegmentPool::each_second() {
+  constexpr uint64_t kUnusedSecondsMax = 20;
+  std::unique_lock lock(mutex_);
+  if (++unused_seconds_ < kUnusedSecondsMax) return;
+  const std::vector<std::string> names = std::exchange(ready_, {});
+  count_ -= names.size();
+  lock.unlock();
+  for (const std::string& name : names) unlink_later(path_of(name));
 }
 
 FileError SegmentPool::trim_all() {

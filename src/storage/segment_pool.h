@@ -51,6 +51,8 @@ class SegmentPool {
   /// Cuts those that were not written since the last call where they were written to, so that a
   /// queue at rest keeps no more than it holds.
   void trim_idle();
+  /// Gives its files back when none has come or gone for a while.
+  void each_second();
   /// Cuts all, durably. An error: some file may still hold more.
   [[nodiscard]] FileError trim_all();
   /// `off`: gives back what it has and takes nothing more, until it is called with false.
@@ -95,6 +97,7 @@ class SegmentPool {
   std::vector<std::string> ready_, discarded_;
   bool unlinking_ = false;  // a task for discarded_ is queued or running
   size_t count_ = 0;  // ready or on the way
+  uint64_t unused_seconds_ = 0;
   bool off_ = false;
   std::map<std::string, End> ends_;
 };

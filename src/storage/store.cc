@@ -218,7 +218,7 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 namespace {
 
 FileError read_journal(Store::Impl& impl, std::string* why) {
-  const auto loaded = impl.barrier->load_journal(impl.inventory);
+  const auto loaded = impl.barrier->load_journal(impl.inventory, impl.options.accept_journal_loss);
   if (!loaded) {
     if (why) *why = loaded.error().text;
     return loaded.error().code;
@@ -306,8 +306,7 @@ std::string Store::begin_writing() {
   remove_leftovers(impl.files, data_dir);  // The rest may need their space.
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
     return failure;
-  if (FileError error = Inventory::remove(impl.files, data_dir))
-    return "cannot remove " + data_dir + "/inventory: " + error.message();
+  if (std::string failure = impl.barrier->begin_inventory(); !failure.empty()) return failure;
   impl.writing = true;
   impl.repair(std::exchange(impl.repairs, {}));
   if (!impl.open_databases) impl.barrier->enable_journal();

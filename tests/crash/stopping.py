@@ -87,7 +87,8 @@ def keeps_messages(stop: Callable[[Terminal], None], killed: bool = False) -> Ca
                 subprocess.run(["flock", broker.data + "/lock", "true"], check=True, timeout=DEADLINE_S)
             else:
                 terminal.expect_success()
-        check(os.path.exists(broker.data + "/inventory"), "the stop was not clean")
+        with open(broker.data + "/inventory") as inventory:
+            check("definitions ?" not in inventory.read(), "the stop was not clean")
         depth = connect(broker.start()).depth(1, "q")
         check(depth == MESSAGES, f"{depth} of {MESSAGES} messages are left")
 

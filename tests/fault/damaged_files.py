@@ -289,11 +289,6 @@ def truncated_file(_: pathlib.Path, last: pathlib.Path) -> Iterable[int]:
     return range(15, 20)
 
 
-def missing_file(first: pathlib.Path, _: pathlib.Path) -> Iterable[int]:
-    first.unlink()
-    return range(10)
-
-
 def damaged_journal(damage: Damage, kill: bool, broker: Broker) -> None:
     work(broker, range(10))
     work(broker, range(10, 20), kill=kill)
@@ -305,14 +300,38 @@ def damaged_journal(damage: Damage, kill: bool, broker: Broker) -> None:
     before = everything(broker)
     output = dump(broker, int(noticed), f" segments: {len(left)} ready")
     check(everything(broker) == before, "the dump changed a file")
-    if noticed and not (kill and damage is missing_file):
+    if noticed:
         check(re.search(r"DAMAGE .*\.jnl", output), f"no journal file is named: {output}")
     expect_queue(broker, left, damage=noticed)
-    if noticed and damage is not missing_file:
+    if noticed:
         until(lambda: not last.exists(), "the damaged file is not retired")
     check(broker.stop() == 0, "the stop failed")
     work(broker, [20])
     expect_queue(broker, [*left, 20])
+
+
+def missing_journal_files(missing: list[int], kill: bool, broker: Broker) -> None:
+    """Each of three runs begins a file and writes five messages to it."""
+    for run in range(3):
+        work(broker, range(5 * run, 5 * run + 5), kill=kill)
+    files = JOURNAL.files(broker)
+    lost = [files[run] for run in missing]
+    for path in lost:
+        path.unlink()
+    if lost == files:
+        files[0].parent.rmdir()
+    before = everything(broker)
+    refusal, output = broker.refused_start(), dump(broker, 1, "DAMAGE")
+    check("--accept-journal-loss" in refusal, f"the refusal names no way out: {refusal}")
+    for text in refusal, output:
+        check([path for path in files if path.name in text] == lost, f"other files are named: {text}")
+    check(everything(broker) == before, "a file was changed")
+    left = [number for number in range(15) if number // 5 not in missing]
+    broker.flags.append("--accept-journal-loss")
+    expect_queue(broker, left, damage=True)
+    broker.flags.pop()
+    check(broker.kill() == "", "the broker had ended")
+    expect_queue(broker, left)
 
 
 CASES: Listed = [
@@ -320,11 +339,16 @@ CASES: Listed = [
     queue_without_files, file_with_gaps,
     *((f"journal: {damage.__name__} after {'kill -9' if kill else 'a clean stop'}",
        functools.partial(damaged_journal, damage, kill))
-      for damage in (wrong_byte_in_a_payload, wrong_byte_in_a_head, zeroed_block, truncated_file, missing_file)
+      for damage in (wrong_byte_in_a_payload, wrong_byte_in_a_head, zeroed_block, truncated_file)
+      for kill in (False, True)),
+    *((f"journal: missing {name} after {'kill -9' if kill else 'a clean stop'}",
+       functools.partial(missing_journal_files, missing, kill))
+      for name, missing in {"oldest file": [0], "middle file": [1], "newest file": [2], "directory": [0, 1, 2]}.items()
       for kill in (False, True)),
 ]
 
 
-@cases(CASES, marks={"journal: wrong byte in a payload after kill -9": pytest.mark.core})
+@cases(CASES, marks={"journal: wrong byte in a payload after kill -9": pytest.mark.core,
+                     "journal: missing directory after kill -9": pytest.mark.core})
 def test(case, broker):
     case(broker)

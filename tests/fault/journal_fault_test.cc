@@ -293,7 +293,7 @@ TEST_F(JournalFaults, AWrongByteIsReportedAndCostsAtMostOneMessage) {
   }
 }
 
-TEST_F(JournalFaults, AMissingOrTruncatedFileIsReportedAfterACleanStop) {
+TEST_F(JournalFaults, ATruncatedFileIsReportedAfterACleanStop) {
   const std::string path = stop_with_six_messages();
   const auto truncated = fs.clone();
   truncated->cut(path, journal_end / 3);
@@ -301,19 +301,16 @@ TEST_F(JournalFaults, AMissingOrTruncatedFileIsReportedAfterACleanStop) {
   ASSERT_TRUE(after.start());
   EXPECT_EQ(after.store().impl().journal_damage, 1U);
   EXPECT_EQ(after.look().fresh, (std::vector<uint32_t>{1, 2}));
-
-  ASSERT_EQ(fs.unlink(path), FileError{});
-  ASSERT_TRUE(world.start());
-  EXPECT_EQ(world.store().impl().journal_damage, 1U);
 }
 
-TEST_F(JournalFaults, AFileThatIsMissingBetweenTwoOthersIsReportedAfterAKill) {
+TEST_F(JournalFaults, AFileThatIsMissingBetweenTwoOthersIsReportedWithoutAnInventory) {
   world.journal.kept_bytes = 100'000;
   ASSERT_TRUE(world.start());
   for (uint32_t id = 1; id <= 20; ++id) ASSERT_TRUE(world.append(id) && world.commit());
   const auto disk = fs.clone();
   disk->reboot(FaultyFileSystem::Survives::everything, 0);
   ASSERT_EQ(disk->unlink(files_ending_with(fs, ".jnl").at(1)), FileError{});
+  ASSERT_EQ(disk->unlink("/d/inventory"), FileError{});
   Reopened after(*disk, world);
   ASSERT_TRUE(after.start());
   EXPECT_EQ(after.store().impl().journal_damage, 1U);

@@ -109,6 +109,26 @@ TEST_F(JournalUse, ItShrinksWhenSpaceIsScarce) {
   EXPECT_EQ(world.look().fresh, std::vector<uint32_t>{1});
 }
 
+TEST_F(JournalUse, ItShrinksWhenItIsQuietAndThenWritesNothing) {
+  world.body_bytes = 20'000;
+  ASSERT_TRUE(world.start() && world.append(1) && world.commit());
+  const auto pass_a_second = [this] {
+    world.store().impl().barrier->each_second();
+    for (int i = 0; i < 4; ++i) world.pass_time(250);
+  };
+  for (uint32_t id = 2; id < 3000; ++id) {
+    publish_and_consume(id, 1);
+    if (id % 20 == 0) pass_a_second();
+  }
+  ASSERT_GT(journal_bytes(), 40'000'000U) << "a busy journal has shrunk";
+  for (int second = 0; second < 30; ++second) pass_a_second();
+  EXPECT_LE(journal_bytes(), uint64_t{3} << 20);
+  count_calls();
+  for (int second = 0; second < 100; ++second) pass_a_second();
+  EXPECT_EQ(calls, (std::map<std::string, int>{}));
+  EXPECT_EQ(world.look().fresh, std::vector<uint32_t>{1});
+}
+
 TEST_F(JournalUse, SpaceIsReclaimedInASegmentWhoseFooterIsInTheJournal) {
   world.body_bytes = 1000;
   world.segment_bytes = 100'000;

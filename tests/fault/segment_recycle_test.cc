@@ -81,6 +81,27 @@ TEST(SegmentRecycle, AMassRemovalLeavesUnlinkingToAnotherThread) {
   EXPECT_LE(spare_files(), 8u);
 }
 
+TEST(SegmentRecycle, ThePoolKeepsItsFilesOnlyWhileTheyAreUsed) {
+  FaultyFileSystem fs;
+  StorageWorld w(fs);
+  w.segment_bytes = kSmallSegment;
+  w.body_bytes = 900;
+  ASSERT_TRUE(w.start());
+  const auto pass_seconds = [&w](int seconds) {
+    for (; seconds > 0; --seconds) w.store().impl().barrier->each_second();
+    w.pass_time(1);
+  };
+  uint32_t next = 1;
+  for (int burst = 0; burst < 12; ++burst) {
+    ASSERT_TRUE(fill(w, next, 17, 0) && drain(w, 1, 0));
+    pass_seconds(15);
+    EXPECT_FALSE(fs.list("/d/spare")->empty());
+    if (burst % 2 == 0) continue;
+    pass_seconds(15);
+    EXPECT_TRUE(fs.list("/d/spare")->empty());
+  }
+}
+
 // One queue's file becomes another's, which has other numbers, and another directory to sync.
 TEST(SegmentRecycle, AFileGoesFromOneQueueToAnother) {
   const auto scenario = [](StorageWorld& w) {

@@ -35,6 +35,7 @@ struct Settings {
   uint64_t cluster_min_in_sync, cluster_lease_seconds, cluster_follower_timeout_ms,
       cluster_copy_rate;
   bool cluster_tls;
+  bool accept_journal_loss = false;  // It is only a flag, so that no file makes it permanent.
 };
 
 /// The declaration of one setting; all else (flags, TOML keys, environment names, `--help`, the

@@ -51,6 +51,8 @@ struct StoreOptions {
   uint64_t record_memory_bytes = UINT64_MAX;
   /// If set, opening the store and its logs changes no file until Store::begin_writing().
   bool defer_writing = false;
+  /// If set, a missing journal file counts as damage. Otherwise the store does not open.
+  bool accept_journal_loss = false;
   JournalSizes journal = {};
 };
 

@@ -43,8 +43,7 @@ Result<LoadedJournal, JournalFailure> JournalSnapshot::load() {
   }
   for (int attempt = 1;; ++attempt) {
     auto index = std::make_unique<JournalIndex>(0);
-    auto loaded = load_journal(files_, open_files_, data_dir_,
-                               inventory->of(data_dir_ + kJournalDirectory), *index);
+    auto loaded = load_journal(files_, open_files_, data_dir_, *inventory, true, *index);
     if (loaded) index_ = std::move(index);
     // A running broker may retire a file after it was listed.
     if (loaded || loaded.error().code != boost::system::errc::no_such_file_or_directory ||
@@ -62,7 +61,7 @@ bool JournalSnapshot::outdated() const {
     }
   }
   for (const auto& file : index_->files()) known.push_back(file->name().text());
-  if (names != known) return true;
+  if (!std::ranges::is_permutation(names, known)) return true;
   if (known.empty()) return false;
   JournalFile& last = *index_->files().back();
   std::array<std::byte, kJournalHeadBytes> head{};

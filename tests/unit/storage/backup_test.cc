@@ -223,8 +223,9 @@ TEST_F(BackupTest, AJournalFileThatGotLostOnTheWayIsNoticedAtTheStart) {
   ASSERT_EQ(back_up_to("copy"), "");
   close();
   ASSERT_GT(std::filesystem::remove_all(directory_ + "/copy/journal"), 1U);
-  open(directory_ + "/copy");
-  EXPECT_EQ(store_->impl().journal_damage, 1U);
+  std::string why;
+  EXPECT_FALSE(Store::open({.data_dir = directory_ + "/copy"}, posix_file_system(), &why));
+  EXPECT_NE(why.find(".jnl is missing"), std::string::npos) << why;
 }
 
 TEST_F(BackupTest, IsWholeWhileTheJournalIsCleanedAndReused) {
