@@ -22,7 +22,8 @@ uint32_t own_ttl_ms(const PropertiesView& properties) {
   uint32_t ttl_ms = 0;
   const std::string_view text = *properties.expiration;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), ttl_ms);
-  return error == std::errc{} && end == text.data() + text.size() ? ttl_ms : kNoTtl;
+  return error == std::errc{} && end == text.data() + text.size() ? std::min(ttl_ms, kNoTtl - 1)
+                                                                  : kNoTtl;
 }
 
 }  // namespace

@@ -189,7 +189,7 @@ void Deliveries::serve(Consumer& consumer) {
       ++count;
     }
   }
-  consumer.outstanding += count;
+  consumer.outstanding += std::min(count, UINT32_MAX - consumer.outstanding);
   if (consumer.request.channel_limited) consumer.credit -= count;
   consumers_.refresh(consumer);
   if (consumer.batch_bytes >= pass_bytes_) {

@@ -128,7 +128,9 @@ void QueueActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t 
 }
 
 void QueueActor::apply(QueueSettings settings) {
-  if (queue_.gone() || settings.revision < queue_.settings().revision) return;
+  // The difference tells which is newer even after the revisions have wrapped.
+  if (queue_.gone() || static_cast<int32_t>(settings.revision - queue_.settings().revision) < 0)
+    return;
   const bool needs_turn = settings_at_rest(settings) != settings_at_rest(queue_.settings());
   const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();

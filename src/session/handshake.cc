@@ -231,6 +231,7 @@ void ConnectionImpl::open_channel_method(uint16_t number) {
                                                    std::to_string(channel_max_) + ")"));
   }
   if (!admit_another("channel", channels_.size())) return;
+  if (next_serial_ == 0) ++next_serial_;  // It has wrapped, and 0 stands for the connection.
   auto opened = std::make_unique<Channel>(*this, number, next_serial_++);
   std::unique_lock admission = lock_admission(list_);
   const auto allowed = vhost_->may_open_channel(*login_);

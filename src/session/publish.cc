@@ -19,6 +19,7 @@ constexpr size_t kTargetsAtOnce = 1024;
 bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
   if (text.empty() || text.front() == '+' || text.front() == '-') return false;
   auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), ttl_ms);
+  ttl_ms = std::min(ttl_ms, kNoTtl - 1);  // The largest value would never expire.
   return error == std::errc{} && end == text.data() + text.size();
 }
 

@@ -1,5 +1,6 @@
 #include <algorithm>
 #include <random>
+#include <utility>
 
 #include "storage/log_state.h"
 #include "storage/store_impl.h"
@@ -80,8 +81,9 @@ Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
     segment_bytes_ = next_segment_bytes();
   }
   segment_opened_ = shard_.shard().steady_now();
-  next_number_ = std::max(next_number_, shard_.impl().origin_floor.load());
-  Segment* segment = new_segment(next_number_++, random_incarnation(), body_file);
+  next_number_ = std::max<uint64_t>(next_number_, shard_.impl().origin_floor.load());
+  Segment* segment =
+      new_segment(static_cast<uint32_t>(next_number_++), random_incarnation(), body_file);
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.
   if (options.durable && shard_.store().options().durability == Durability::fsync &&
@@ -110,6 +112,15 @@ Result<Position> LogState::append(const RecordParts& parts) {
   Segment* segment = segments.empty() ? nullptr : segments.back().get();
   if (!segment || segment->sealed || segment->target_bytes < segment->end + uint64_t{bytes} ||
       parts.body.in_file()) [[unlikely]] {
+    if (next_number_ >= UINT32_MAX) {
+      if (std::exchange(next_number_, UINT64_MAX) != UINT64_MAX) {
+        log_for("storage")->error(
+            "{} has used up its segment numbers and refuses new messages; declare it anew, or "
+            "restart the broker once it is empty",
+            options.label);
+      }
+      return make_error_code(StoreError::disk_full);
+    }
     segment = &open_segment(bytes, parts.body.in_file());
     if (parts.body.in_file())
       bodies().add({segment->number, segment->count},

@@ -85,11 +85,11 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   const bool leads = shard_.impl().changes != nullptr;
   const uint32_t gap = leads ? kNumbersBetweenLeaders : 0;
   const WallTime now = leads ? std::max(clock.system_now(), clock.wall_now()) : clock.system_now();
-  log_.next_number_ = std::max(
+  log_.next_number_ = std::max<uint64_t>(
       {number_from_clock(now) + gap, shard_.impl().segment_floor.load(), log_.next_number_});
   if (log_.options.durable) {
     for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
-      log_.next_number_ = std::max(log_.next_number_, segment.number + 1 + gap);
+      log_.next_number_ = std::max(log_.next_number_, uint64_t{segment.number} + 1 + gap);
       found[segment.number].journal = std::move(segment);
     }
   }
@@ -103,7 +103,7 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   for (const DirectoryEntry& entry : *entries) {
     auto name = SegmentFileName::parse(entry.name);
     if (!name) continue;
-    log_.next_number_ = std::max(log_.next_number_, name->number + 1 + gap);
+    log_.next_number_ = std::max(log_.next_number_, uint64_t{name->number} + 1 + gap);
     if (entry.name.ends_with(".damaged")) shard_.impl().bodies->doubt_references();
     if (entry.name.ends_with(".damaged") && !shard_.impl().writing) {
       log_for("storage")->warn(

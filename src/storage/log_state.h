@@ -238,7 +238,7 @@ class LogState {
   Cursor cursor_;
   uint32_t peeked_bytes_ = 0, peeked_body_ = 0;
   uint64_t last_published_ms_ = 0;
-  uint32_t next_number_ = 1;
+  uint64_t next_number_ = 1;  // It has 64 bits so that append() can see the numbers run out.
   uint32_t segment_bytes_;
   SteadyTime segment_opened_;
   uint32_t chunk_bytes_ = ChunkPool::kSmallest;

@@ -34,7 +34,9 @@ void LogState::destroy() {
   fresh_count_ = fresh_bytes_ = unhanded_bytes = 0;
   auto& floor = shard_.impl().segment_floor;
   uint32_t seen = floor.load();
-  while (seen < next_number_ && !floor.compare_exchange_weak(seen, next_number_)) {
+  // A log that has used up its numbers must leave some to the next one.
+  const auto next = static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2));
+  while (seen < next && !floor.compare_exchange_weak(seen, next)) {
   }
 }
 

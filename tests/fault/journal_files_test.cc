@@ -124,6 +124,18 @@ TEST_F(JournalFiles, TheirNumbersBeginAgainAfterTheLargest) {
   EXPECT_LT(journal_of(world).files().front()->name().sequence, 1000U);
 }
 
+TEST_F(JournalFiles, ALogRefusesMessagesWhenItsSegmentNumbersRunOut) {
+  world.on_opened = [](Store& store) { store.impl().segment_floor = UINT32_MAX - 2; };
+  ASSERT_TRUE(world.start());
+  while (last_id < 100 && world.append(++last_id)) ASSERT_TRUE(world.commit());
+  EXPECT_LT(last_id, 100U);
+  world.stop();
+  world.on_opened = [](Store&) {};
+  ASSERT_TRUE(world.start());
+  EXPECT_FALSE(world.append(last_id));
+  world.check();
+}
+
 TEST(JournalFilesOfAFollower, ALossMakesItsDataUnusableUnlessItIsAccepted) {
   ClusterWorld world(JournalSizes{});
   world.publish(3);

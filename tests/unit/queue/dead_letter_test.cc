@@ -55,6 +55,15 @@ struct Letter {
   }
 };
 
+TEST(DeadLetter, HopsStopAtTheirLargestValue) {
+  Letter letter;
+  letter.hops = UINT8_MAX - 1;
+  for (int i = 0; i < 2; ++i) {
+    letter.die("q", DeathReason::expired);
+    EXPECT_EQ(letter.hops, UINT8_MAX);
+  }
+}
+
 TEST(DeadLetter, Rule30_AnEntrySaysWhereWhenAndWhy) {
   Letter letter;
   letter.headers.set("h", FieldValue::int32(1));

@@ -150,6 +150,10 @@ TEST_P(Publish, BadExpirationsAre406) {
   publish(1, "", "q", "x", false, p);
   expect_nothing();
   EXPECT_EQ(queue().published.at(0).ttl_ms, 4294967294u);
+  p.expiration = "4294967295";
+  publish(1, "", "q", "x", false, p);
+  expect_nothing();
+  EXPECT_EQ(queue().published.at(1).ttl_ms, kNoTtl - 1);
 }
 
 TEST_P(Publish, UserIdMustBeTheUsers) {
