@@ -106,7 +106,7 @@ bool DeadLetterStage::kill_refused(const PublishRequest& request, ByteSpan heade
 }
 
 /// The record and its dying event go to different files, and a crash can keep the record alone. The
-/// record therefore carries an origin with queue id 0, which recover() recognizes.
+/// record therefore carries an origin with queue id 0, which recovery recognizes.
 bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan header) {
   Lane* lane = lanes_.for_priority(request.priority);
   if (lane == nullptr) return false;
@@ -321,11 +321,7 @@ void DeadLetterStage::close() {
 
 // -- Recovery
 
-void DeadLetterStage::recover(uint8_t lane, MessageLog& log) {
-  for (const RecoveredDying& dying : log.recovered_dying()) {
-    log.take_back(dying.position);
-    held_.add_recovered(lane, dying);
-  }
+void DeadLetterStage::recover_refused(uint8_t lane, MessageLog& log) {
   // A crash may have lost the dying event of a refused publish. The event is written again before
   // the broker closes the record's origin, as it does for any source that does not exist.
   constexpr auto kReason = static_cast<uint8_t>(DeathReason::maxlen);

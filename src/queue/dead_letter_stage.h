@@ -72,7 +72,6 @@ class DeadLetterStage {
 
   // -- Steps
 
-  void begin_turn() { held_.adopt_recovered(); }
   void try_held();
   void send_letters();
   void move_done(uint64_t token, DeadLetterResult result);
@@ -87,7 +86,8 @@ class DeadLetterStage {
 
   // -- Recovery
 
-  void recover(uint8_t lane, MessageLog& log);
+  void recover_held(uint8_t lane, const RecoveredDying& dying) { held_.add_recovered(lane, dying); }
+  void recover_refused(uint8_t lane, MessageLog& log);
   /// Returns the logged death of a message whose move a crash has interrupted, if there is one.
   std::optional<HeldLetters::Letter> claim_recovered(uint8_t lane, const Position& position) {
     return held_.claim_recovered(lane, position);

@@ -1,15 +1,13 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <optional>
-#include <utility>
 #include <vector>
 
 #include "queue/lanes.h"
-#include "queue/lazy_container.h"
 #include "queue/lazy_timer.h"
+#include "queue/recovered_letters.h"
 #include "queue/work_share.h"
 #include "tarrymq/storage/due_index.h"
 
@@ -32,7 +30,9 @@ class HeldLetters {
   HeldLetters(QueueContext& queue, const Lanes& lanes, WorkShare& work)
       : queue_(queue), lanes_(lanes), work_(work) {}
 
-  uint64_t count() const { return (index_ ? index_->size() : 0) + recovered_.size(); }
+  uint64_t count() const {
+    return (index_ ? index_->size() : 0) + (recovered_ ? recovered_->count() : 0);
+  }
   bool in_use() const { return index_ != nullptr; }
   /// Returns true if letters are held and the disk refused the latest one.
   bool wait_for_disk() const { return for_disk_; }
@@ -45,26 +45,22 @@ class HeldLetters {
   /// If a letter has got through, the others are tried without waiting.
   void try_ended(bool got_through);
 
-  /// Recovered letters stay apart until the first turn, so that recovery can claim those whose move
-  /// a crash has interrupted.
+  /// Recovered letters stay apart until their first try, because an index cannot write to the disk
+  /// during a start. Recovery claims those whose move a crash has interrupted.
   void add_recovered(uint8_t lane, const RecoveredDying& dying);
   std::optional<Letter> claim_recovered(uint8_t lane, const Position& position);
-  void adopt_recovered() {
-    if (!recovered_.empty()) index_recovered();
-  }
 
   void close();
 
  private:
-  void add(const Letter& letter, uint64_t due_ms, uint32_t delay_ms);
-  void index_recovered();
+  DueIndex& made_index();
+  size_t take_some(uint64_t until_ms, std::span<DueEntry> out);
 
   QueueContext& queue_;
   const Lanes& lanes_;
   WorkShare& work_;
   std::unique_ptr<DueIndex> index_;
-  // by lane and position_key
-  LazyContainer<std::map<std::pair<uint8_t, uint64_t>, Letter>> recovered_;
+  std::unique_ptr<RecoveredLetters> recovered_;  // null if there are none
   LazyTimer timer_;
   uint64_t last_batch_ms_ = 0, last_log_ms_ = 0;
   uint32_t trying_ = 0;         // letters of the current batch that have no result yet

@@ -44,10 +44,12 @@ Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
   return lane;
 }
 
-Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch) {
+Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch,
+                                                       SeeDying see_dying) {
   MessageLog::Options options = log_options(number);
   options.queue_ttl_ms = queue_.ttl_ms();
   options.in_batch = std::move(in_batch);
+  options.see_dying = std::move(see_dying);
   return MessageLog::open(queue_.store, std::move(options));
 }
 

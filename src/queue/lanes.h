@@ -27,6 +27,7 @@ class Lanes {
  public:
   using List = std::vector<std::unique_ptr<Lane>>;
   using SeeParked = std::function<void(const RecoveredPark&)>;
+  using SeeDying = std::function<void(const RecoveredDying&)>;
 
   explicit Lanes(QueueContext& queue) : queue_(queue) {}
 
@@ -49,7 +50,8 @@ class Lanes {
     return lane ? lane : create(number);
   }
   /// Opens a log at startup. `in_batch` sees each waiting message that the log only counts.
-  Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch);
+  Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch,
+                                                  SeeDying see_dying);
   Lane& adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log);
   /// Gives up all lanes. Their logs no longer call this queue.
   List release();

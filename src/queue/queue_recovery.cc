@@ -8,13 +8,10 @@ namespace {
 void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<MessageLog> opened) {
   MessageLog& log = *opened;
   for (const RecoveredPark& park : log.recovered_parked()) parts.waiting.recover(number, park);
-  parts.dead_letters.recover(number, log);
-  const bool used = log.fresh_count() > 0 || !log.recovered_parked().empty() ||
-                    !log.recovered_dying().empty() || !log.recovered_origins().empty() ||
-                    log.segment_count() > 0;
+  parts.dead_letters.recover_refused(number, log);
   const std::vector<ParkedBatch> batches = log.recovered_batches();
   log.forget_recovered();
-  if (!used) return;
+  if (log.segment_count() == 0) return;
   parts.lanes.adopt_recovered(number, std::move(opened));
   for (const ParkedBatch& batch : batches) parts.waiting.recover_batch(number, batch);
 }
@@ -26,7 +23,8 @@ void recover_queue(const QueueParts& parts, std::vector<std::pair<Origin, QueueI
   for (uint16_t priority = 0; priority <= parts.queue.identity.max_priority; ++priority) {
     const auto number = static_cast<uint8_t>(priority);
     auto log = parts.lanes.recover_log(
-        number, [&waiting = parts.waiting](const auto& park) { waiting.count_in_batch(park); });
+        number, [&waiting = parts.waiting](const auto& park) { waiting.count_in_batch(park); },
+        [&](const RecoveredDying& dying) { parts.dead_letters.recover_held(number, dying); });
     if (!log) return;  // Store::unopened_log() says why, and the start is refused.
     for (const RecoveredOrigin& found : (*log)->recovered_origins())
       origins.emplace_back(found.origin, parts.queue.id);

@@ -18,7 +18,6 @@ void QueueActor::on_turn_end() {
 
   // 1. Finish what earlier turns and recovery have left.
   work_.begin_turn(queue_.counts[Figure::published]);
-  dead_letters_.begin_turn();
   if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
   retries_.begin_turn();
 

@@ -200,7 +200,7 @@ FileError LogRecovery::take_stock(Opening& opening) {
     take_stock_of_run(opening, *run, ordinal, offset);
     uint32_t fresh = ordinal;
     while (!first_found && fresh < ordinal + run->count &&
-           (segment.is_gone(fresh) || segment.held.test(fresh))) {
+           (segment.is_gone(fresh) || segment.held.test(fresh) || segment.not_fresh.test(fresh))) {
       ++fresh;
     }
     if (!first_found && fresh < ordinal + run->count) {
@@ -251,9 +251,9 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
     if (auto dying = opening.dying.empty() ? opening.dying.end() : opening.dying.find(i);
         dying != opening.dying.end()) {
       const AckDying& d = dying->second;
-      log_.recovered_dying.push_back(
-          {{segment.number, i, offset}, d.reason, d.delivery_count, d.died_ms, run.body_bytes});
-      segment.held.set(i);
+      if (const auto& see = log_.options.see_dying)
+        see({{segment.number, i, offset}, d.reason, d.delivery_count, d.died_ms, run.body_bytes});
+      segment.not_fresh.set(i);
       continue;
     }
     if (opening.parks.get(i) != 0) {
@@ -288,6 +288,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   // It was out, so it may be in an interrupted move, which gets its counter from the log.
   if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);
+  out.admitted = segment.notes.admitted.test(ordinal);
   if (!opening.in_batch) {
     log_.recovered_parked.push_back(out);
     return;

@@ -116,7 +116,6 @@ class LogState {
   std::vector<RecoveredPark> recovered_parked;
   std::vector<ParkedBatch> recovered_batches;
   std::vector<RecoveredOrigin> recovered_origins;
-  std::vector<RecoveredDying> recovered_dying;
   std::vector<std::unique_ptr<Segment>> segments;  // ascending numbers; the last may be open
 
  private:

@@ -104,11 +104,7 @@ const std::vector<ParkedBatch>& MessageLog::recovered_batches() const {
 const std::vector<RecoveredOrigin>& MessageLog::recovered_origins() const {
   return state_->recovered_origins;
 }
-const std::vector<RecoveredDying>& MessageLog::recovered_dying() const {
-  return state_->recovered_dying;
-}
 void MessageLog::forget_recovered() {
-  std::vector<RecoveredDying>().swap(state_->recovered_dying);
   std::vector<RecoveredPark>().swap(state_->recovered_parked);
   std::vector<ParkedBatch>().swap(state_->recovered_batches);
   std::vector<RecoveredOrigin>().swap(state_->recovered_origins);

@@ -72,6 +72,8 @@ class StorageWorld {
       o.label = "test";
       o.in_batch = [this, i](const RecoveredPark&) { ++in_batches_[i]; };
       in_batches_[i] = 0;
+      o.see_dying = [this, i](const RecoveredDying& dying) { dying_[i].push_back(dying); };
+      dying_[i].clear();
       auto log = MessageLog::open(*store_shard_, o);
       if (!log) return false;
       logs_[i] = std::move(*log);
@@ -279,7 +281,7 @@ class StorageWorld {
       EXPECT_TRUE(found.parked.emplace(id, park).second) << "doubled " << id;
       found.counters[id] = park.counter;
     }
-    for (const RecoveredDying& dying : logs_[i]->recovered_dying()) {
+    for (const RecoveredDying& dying : dying_[i]) {
       Fetched fetched;
       Fetch result = Fetch::pending;
       for (int n = 0; n < 10 && result == Fetch::pending; ++n) {
@@ -368,6 +370,7 @@ class StorageWorld {
   std::unique_ptr<StoreShard> store_shard_;
   size_t starts_ = 0;
   std::array<size_t, kLogs> in_batches_{};
+  std::array<std::vector<RecoveredDying>, kLogs> dying_;
   std::unique_ptr<MessageLog> logs_[kLogs];
 };
 

@@ -60,6 +60,7 @@ class BrokerRun {
     MessageLog::Options log_options;
     log_options.directory = fuzz::kLogDirectory;
     log_options.queue_id = fuzz::kQueueId;
+    log_options.see_dying = [this](const RecoveredDying&) { ++dying_count_; };
     auto log = MessageLog::open(*store_shard_, log_options);
     if (!log) return;
     log_ = std::move(*log);
@@ -67,9 +68,7 @@ class BrokerRun {
   }
 
   bool refused() const { return !log_; }
-  size_t waiting() const {
-    return log_->recovered_parked().size() + log_->recovered_dying().size();
-  }
+  size_t waiting() const { return log_->recovered_parked().size() + dying_count_; }
 
   /// Takes all ready messages without settling them.
   std::vector<std::string> read() {
@@ -113,6 +112,7 @@ class BrokerRun {
   std::unique_ptr<Store> store_;
   std::unique_ptr<StoreShard> store_shard_;
   std::unique_ptr<MessageLog> log_;
+  size_t dying_count_ = 0;
 };
 
 }  // namespace

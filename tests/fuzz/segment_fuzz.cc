@@ -37,11 +37,11 @@ Seen open_and_read(FaultyFileSystem& files) {
   log_options.directory = fuzz::kLogDirectory;
   log_options.queue_id = fuzz::kQueueId;
   Seen seen;
+  log_options.see_dying = [&seen](const RecoveredDying&) { ++seen.dying; };
   auto log = MessageLog::open(store_shard, log_options);
   if (!log) return seen;
   seen.fresh = (*log)->fresh_count();
   seen.parked = (*log)->recovered_parked().size();
-  seen.dying = (*log)->recovered_dying().size();
   for (const RecoveredPark& parked : (*log)->recovered_parked())
     (void)(*log)->park_error(parked.position);
   for (int turn = 0; turn < 10'000 && (*log)->fresh_count() > 0; ++turn) {

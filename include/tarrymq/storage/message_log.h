@@ -73,6 +73,7 @@ struct RecoveredPark {
   uint64_t published_ms;  // 0: not known, and nothing that asks for it (Options::queue_ttl_ms)
   uint32_t ttl_ms;
   uint32_t body_bytes;
+  bool admitted = false;  // see note_admitted(); read_parked() leaves it false
 
   uint64_t expires_ms(uint64_t queue_ttl_ms) const {  // UINT64_MAX: never
     RecordView life;
@@ -144,6 +145,8 @@ class MessageLog {
     /// If given, segments with many parked records (StoreOptions::parked_listed_max) are told as
     /// batches, each of their records once to this while the log is opened.
     std::function<void(const RecoveredPark&)> in_batch;
+    /// Sees each dying record, in the order of the log, while the log is opened.
+    std::function<void(const RecoveredDying&)> see_dying;
   };
 
   /// Opens what is there (nothing: an empty log). Cost: segments and their ack logs, not messages,
@@ -222,8 +225,7 @@ class MessageLog {
   void requeue(const Run& run, uint32_t counter, bool counter_raised);
   /// Out to parked, or parked to parked anew (postponed).
   void park(const Position& position, const ParkEvent& event);
-  /// Out to dying. A record that is found dying when the log is opened counts as waiting until
-  /// take_back().
+  /// Out to dying. A record that is found dying when the log is opened is out.
   void mark_dying(const Position& position, const DyingEvent& event);
   /// A new last error text, without another change. Kept to 4 KiB; empty: nothing happens.
   void note_error(const Position& position, std::string_view error);
@@ -251,7 +253,6 @@ class MessageLog {
   const std::vector<RecoveredPark>& recovered_parked() const;
   const std::vector<ParkedBatch>& recovered_batches() const;
   const std::vector<RecoveredOrigin>& recovered_origins() const;
-  const std::vector<RecoveredDying>& recovered_dying() const;
   void forget_recovered();  // frees the lists
 
   /// The park events of these records, which are durable, will be wanted again: they become part of

@@ -3,6 +3,7 @@
 
 #include <set>
 
+#include "queue/recovered_letters.h"
 #include "support/queue_world.h"
 
 namespace tarry::test {
@@ -112,6 +113,54 @@ TEST_F(HeldLetters, Rule41_HeldLettersSurviveKill9WithReasonCountAndError) {
   }
   crash();
   EXPECT_EQ(ready() + delayed() + dead_lettering(), 0u);
+}
+
+TEST(RecoveredLetters, ComeInTheOrderOfTheLogsWithTheirReasonsAndCounts) {
+  RecoveredLetters letters;
+  for (uint32_t i = 200; i-- > 0;) letters.add(1, {7, i * 3, 0}, i % 2 == 0 ? 1 : 4, i % 5);
+  letters.add(0, {9, 63, 0}, 2, 70'000);
+  EXPECT_FALSE(letters.take(1, {7, 4, 0}));
+  EXPECT_FALSE(letters.take(0, {7, 3, 0}));
+  EXPECT_EQ(letters.take(1, {7, 3, 0})->counter, 1u);
+  EXPECT_FALSE(letters.take(1, {7, 3, 0}));
+  EXPECT_EQ(letters.take_first().counter, 70'000u);
+  for (uint32_t i = 0; i < 200; ++i) {
+    if (i == 1) continue;
+    const DueEntry entry = letters.take_first();
+    ASSERT_EQ(entry.position, (Position{7, i * 3, 0}));
+    EXPECT_EQ(entry.lane, 1);
+    EXPECT_EQ(entry.death_reason, i % 2 == 0 ? 1 : 4);
+    EXPECT_EQ(entry.counter, i % 5);
+  }
+  EXPECT_EQ(letters.count(), 0u);
+}
+
+TEST_F(HeldLetters, Rule41_AfterAStartManyLeaveInOrderAndAPurgeSparesThem) {
+  settings_.message_ttl_ms = 50;
+  at_least_once();
+  declare();
+  letters_->answer = DeadLetterResult::refused;
+  constexpr size_t kCount = 1000;
+  on_shard([&] {
+    for (size_t i = 0; i < kCount; ++i) publish_here({.body = std::to_string(i)});
+  });
+  advance(50);
+  const QueueId id = queue_->id;
+  shut();
+  open();
+  letters_->answer.reset();
+  queue_ = queues_->recover(id, identity_, settings_, origins_);
+  EXPECT_EQ(purge(), 0u);
+  EXPECT_EQ(dead_lettering(), kCount);
+  for (size_t seen = 0; seen < kCount;) {
+    wait_until([&] { return !letters_->letters.empty(); });
+    on_shard([&] {
+      for (const auto& letter : letters_->letters) EXPECT_EQ(letter.body, std::to_string(seen++));
+      letters_->answer_all(kCount);
+    });
+  }
+  turns();
+  EXPECT_EQ(dead_lettering(), 0u);
 }
 
 TEST_F(HeldLetters, Rule41_AWaitQueueThatExpiresIntoAFullQueueLosesNothing) {

@@ -51,12 +51,17 @@ class LogTest : public testing::Test {
     store_.reset();
     shard_.reset();
   }
+  void collect_dying(MessageLog::Options& options) {
+    dying_.clear();
+    options.see_dying = [this](const RecoveredDying& dying) { dying_.push_back(dying); };
+  }
   std::unique_ptr<MessageLog> open_log(const std::string& name = "0", bool durable = true) {
     MessageLog::Options options;
     options.directory = store_->queue_directory(QueueId{7}) + "/" + name;
     options.durable = durable;
     options.queue_id = 7;
     options.label = "/ test";
+    collect_dying(options);
     auto log = MessageLog::open(*store_shard_, options);
     EXPECT_TRUE(log) << log.error().message();
     return log ? std::move(*log) : nullptr;
@@ -186,6 +191,7 @@ class LogTest : public testing::Test {
   std::unique_ptr<Shard> shard_;
   std::unique_ptr<StoreShard> store_shard_;
   std::unique_ptr<MessageLog> log_;
+  std::vector<RecoveredDying> dying_;  // what the latest open found
   Fetched last_;
 };
 

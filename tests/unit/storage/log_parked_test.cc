@@ -26,6 +26,7 @@ class LogParkedTest : public LogTest {
     options.label = "/ test";
     options.queue_ttl_ms = queue_ttl_ms;
     options.in_batch = [this](const RecoveredPark& park) { seen_.push_back(park); };
+    collect_dying(options);
     auto log = MessageLog::open(*store_shard_, options);
     ASSERT_TRUE(log) << log.error().message();
     log_ = std::move(*log);
@@ -83,7 +84,7 @@ TEST_F(LogParkedTest, ABatchGivesEachOnceInTheOrderInWhichTheWaitsEnd) {
   commit();
   kill_and_count();
   EXPECT_THAT(log_->recovered_parked(), IsEmpty());
-  EXPECT_EQ(log_->recovered_dying().size(), 1u);
+  EXPECT_EQ(dying_.size(), 1u);
   ASSERT_EQ(log_->recovered_batches().size(), 1u);
   const ParkedBatch batch = log_->recovered_batches()[0];
   EXPECT_EQ(batch.segment, out[0].segment);

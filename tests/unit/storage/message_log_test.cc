@@ -297,7 +297,7 @@ TEST_F(MessageLogTest, WhatIsDyingIsFoundDyingAfterAKill) {
   settle(out[3]);
   commit();
   kill_and_reopen();
-  const auto dying = log_->recovered_dying();
+  const auto dying = dying_;
   ASSERT_EQ(dying.size(), 2u);
   EXPECT_EQ(dying[0].position, out[0]);
   EXPECT_EQ(dying[0].position.offset, out[0].offset);
@@ -312,17 +312,15 @@ TEST_F(MessageLogTest, WhatIsDyingIsFoundDyingAfterAKill) {
   EXPECT_EQ(log_->recovered_parked()[0].position, out[2]);
   EXPECT_EQ(log_->fresh_count(), 2u);
   log_->forget_recovered();
-  EXPECT_THAT(log_->recovered_dying(), IsEmpty());
   // It is out: a purge spares it, and only its end takes it.
-  for (Position p : {out[0], out[1]}) log_->take_back(p);
   log_->purge();
   EXPECT_TRUE(log_->live(out[0]));
   EXPECT_FALSE(log_->live(out[2]));
   settle(out[0]);
   commit();
   kill_and_reopen();
-  ASSERT_EQ(log_->recovered_dying().size(), 1u);
-  EXPECT_EQ(log_->recovered_dying()[0].position, out[1]);
+  ASSERT_EQ(dying_.size(), 1u);
+  EXPECT_EQ(dying_[0].position, out[1]);
 }
 
 TEST_F(MessageLogTest, PurgeSparesWhatIsOut) {

@@ -1,0 +1,59 @@
+#include "queue/recovered_letters.h"
+
+#include <algorithm>
+#include <bit>
+
+#include "queue/due_entries.h"
+#include "queue/lane.h"
+
+namespace tarry {
+namespace {
+
+std::pair<uint8_t, uint64_t> block_place(uint8_t lane, const Position& position) {
+  return {lane, position_key(position) / 64 * 64};
+}
+
+uint64_t member_bit(const Position& position) { return uint64_t{1} << position.ordinal % 64; }
+
+}  // namespace
+
+void RecoveredLetters::add(uint8_t lane, const Position& position, uint8_t reason,
+                           uint32_t delivery_count) {
+  ++count_;
+  const auto place = block_place(lane, position);
+  const auto [first, end] = std::ranges::equal_range(blocks_, place, {}, &Block::place);
+  const auto alike = std::find_if(first, end, [&](const Block& block) {
+    return block.reason == reason && block.delivery_count == delivery_count;
+  });
+  if (alike == end) {
+    blocks_.insert(end, {place.second, member_bit(position), delivery_count, lane, reason});
+  } else {
+    alike->members |= member_bit(position);
+  }
+}
+
+std::optional<DueEntry> RecoveredLetters::take(uint8_t lane, const Position& position) {
+  const auto place = block_place(lane, position);
+  for (Block& block : std::ranges::equal_range(blocks_, place, {}, &Block::place)) {
+    if ((block.members & member_bit(position)) == 0) continue;
+    block.members &= ~member_bit(position);
+    --count_;
+    DueEntry entry = make_due_entry(DueKind::resend_letter, 0, lane, position);
+    entry.death_reason = block.reason;
+    entry.counter = block.delivery_count;
+    while (!blocks_.empty() && blocks_.front().members == 0) blocks_.pop_front();
+    return entry;
+  }
+  return std::nullopt;
+}
+
+DueEntry RecoveredLetters::take_first() {
+  const auto place = blocks_.front().place();
+  uint64_t members = 0;
+  for (auto it = blocks_.begin(); it != blocks_.end() && it->place() == place; ++it)
+    members |= it->members;
+  const auto index = static_cast<uint64_t>(std::countr_zero(members));
+  return *take(place.first, position_of(place.second + index));
+}
+
+}  // namespace tarry
