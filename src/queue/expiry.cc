@@ -13,6 +13,7 @@ constexpr uint8_t kExpiryPurpose = 2;  // among a queue's due indexes
 constexpr size_t kFreeExpiryChecks = 8192;
 // One turn's search leaves half of the shard's budget for the messages that expire meanwhile.
 constexpr uint64_t kSearchRecords = 1024, kSearchBytes = uint64_t{128} << 10;
+constexpr uint64_t kStaleEntriesMin = 256;
 
 uint64_t first_expiry_ms(const std::unique_ptr<DueIndex>& index) {
   return index ? index->next_due_ms().value_or(UINT64_MAX) : UINT64_MAX;
@@ -52,7 +53,7 @@ void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
   add_entry(entry);
 }
 
-void Expiry::ttl_changed() {
+void Expiry::watch_again() {
   if (came_back_index_) came_back_index_->clear();
   for (Lane* lane : lanes_.all()) {
     if (!applies_to(*lane)) continue;
@@ -124,12 +125,40 @@ void Expiry::add_entry(const DueEntry& entry) {
   index->add(entry);
 }
 
+/// An entry stays in its index when its message is delivered, so with a long TTL the indexes would
+/// grow with each publish and each return. One that is more than half stale is built again.
+void Expiry::drop_stale_entries() {
+  uint64_t fresh = 0;
+  for (const Lane* lane : lanes_.all()) fresh += lane->log->fresh_count();
+  const auto is_stale = [](const std::unique_ptr<DueIndex>& index, uint64_t live) {
+    return index && index->size() > 2 * live + kStaleEntriesMin;
+  };
+  if (is_stale(came_back_index_, lanes_.ready() - fresh)) watch_again();
+  // A message that has died before the cursor reached it keeps its entry while it is held.
+  if (!old_fresh_index_ && is_stale(fresh_index_, fresh + dead_letters_.count()))
+    old_fresh_index_ = std::move(fresh_index_);
+  if (!old_fresh_index_) return;
+  std::array<DueEntry, 128> entries;
+  while (old_fresh_index_->size() > 0) {
+    if (!work_.may_step()) return;
+    const size_t count = old_fresh_index_->take_due(UINT64_MAX, entries);
+    if (count == 0) return;  // The index is reading from the disk, and will ask for a turn.
+    work_.count_steps(count);
+    for (const DueEntry& entry : std::span(entries).first(count)) {
+      const Lane* lane = lanes_.find_live(entry.lane, entry.position);
+      if (lane && !lane->log->cursor_has_passed(entry.position)) add_entry(entry);
+    }
+  }
+  old_fresh_index_.reset();
+}
+
 // -- Killing
 
 void Expiry::expire(bool consumer_can_take) {
   for (Lane* lane : lanes_.all()) {
     if (search_recovered(*lane)) break;
   }
+  if (fresh_index_ || old_fresh_index_ || came_back_index_) drop_stale_entries();
   run_checks();
   if (fresh_index_ || came_back_index_) expire_indexed();
   for (Lane* lane : lanes_.all()) {
@@ -206,6 +235,7 @@ void Expiry::set_timer() {
 }
 
 void Expiry::purge() {
+  old_fresh_index_.reset();
   if (fresh_index_) fresh_index_->clear();
   if (came_back_index_) came_back_index_->clear();
   checks_.clear();
@@ -213,6 +243,7 @@ void Expiry::purge() {
 
 void Expiry::close() {
   fresh_index_.reset();
+  old_fresh_index_.reset();
   came_back_index_.reset();
   checks_.clear();
   timer_.cancel();

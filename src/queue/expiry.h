@@ -55,8 +55,9 @@ class Expiry {
   void watch_postponed(Lane& lane, const Position& position, uint64_t retry_due_ms) {
     watch(lane, {position, 1}, DueKind::expire_waiting, retry_due_ms);
   }
-  /// A policy has changed the queue's TTL.
-  void ttl_changed();
+  /// Starts over with the messages that came back. A change of the queue's TTL requires this.
+  void watch_again();
+  size_t unchecked_count() const { return checks_.size(); }
 
   // -- Steps
 
@@ -86,6 +87,7 @@ class Expiry {
   bool search_recovered(Lane& lane);
   void index(const Check& check, const Fetched& fetched);
   void add_entry(const DueEntry& entry);
+  void drop_stale_entries();
   void expire_indexed();
   void expire_entry(const DueEntry& entry);
   void expire_heads(Lane& lane, bool ttl_zero_too);
@@ -97,6 +99,7 @@ class Expiry {
 
   /// Fresh messages that expire by their own TTL before some message ahead of them does.
   std::unique_ptr<DueIndex> fresh_index_;
+  std::unique_ptr<DueIndex> old_fresh_index_;  // its live entries are on their way to that one
   /// Requeued and returned messages. These entries depend on the queue's TTL.
   std::unique_ptr<DueIndex> came_back_index_;
   Fifo<Check> checks_;

@@ -34,8 +34,9 @@ void park_appended(const QueueParts& parts, Lane& lane, const Position& position
                  .delay_ms = static_cast<uint32_t>(std::min(message.delay_ms, kDelayMsMax)),
                  .body_bytes = static_cast<uint32_t>(message.body.size()),
                  .lane = lane.number};
-  set_wait(entry, due_after(now_ms, entry.delay_ms),
-           ttl_ms == UINT64_MAX ? UINT64_MAX : due_after(now_ms, ttl_ms));
+  const uint64_t expires_ms = ttl_ms == UINT64_MAX ? UINT64_MAX : due_after(now_ms, ttl_ms);
+  set_wait(entry, due_after(now_ms, entry.delay_ms), expires_ms);
+  parts.waiting.note_expiry(expires_ms);
   (void)lane.log->take_fresh(position, entry.body_bytes);  // It has just been appended.
   lane.log->park(position,
                  {entry.retry_due_ms, now_ms, entry.counter, entry.delay_ms, message.last_error});

@@ -44,8 +44,9 @@ bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
 
 }  // namespace
 
-bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes) {
-  return exceeds_limits(settings, lanes, 1, body_bytes);
+bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes,
+                    uint64_t count) {
+  return exceeds_limits(settings, lanes, count, body_bytes);
 }
 
 void drop_overflow(QueueContext& queue, Lanes& lanes, WorkShare& work,

@@ -15,8 +15,9 @@ inline bool refuses_when_full(const QueueSettings& settings) {
   return settings.overflow != Overflow::drop_head;
 }
 
-/// Returns true if one more message of this size would put the queue over a limit.
-bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes);
+/// Returns true if `count` more messages of this total size would put the queue over a limit.
+bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes,
+                    uint64_t count = 1);
 
 /// Kills the oldest messages until the queue is within its limits. If it has to stop early,
 /// whatever makes room or finishes a read asks for another turn.

@@ -140,7 +140,7 @@ void QueueActor::apply(QueueSettings settings) {
   if (!needs_turn) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
   if (queue_.ttl_ms() != ttl_before_ms) {
-    expiry_.ttl_changed();
+    expiry_.watch_again();
     retime_waiting(parts());
   }
   auto_deletion_.watch();

@@ -121,6 +121,8 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
   // is not possible if a TTL applies, or for a transient message, whose event may never be written.
   entry.stored = queue_.identity.durable && !record && !expiry_.applies_to(lane) &&
                  !lanes_.may_hold_transient();
+  if (record || expiry_.applies_to(lane))
+    waiting_.note_expiry(record ? record->expires_ms(queue_.ttl_ms()) : 0);
   waiting_.park(entry);
   queue_.counts.add(Figure::retries_scheduled);
   if (rejection.word) answers_.confirm_settlement(*rejection.word);

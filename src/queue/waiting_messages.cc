@@ -18,6 +18,7 @@ constexpr size_t kFreeDrainCount = 16;
 constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
 constexpr uint64_t kReturnBytes = 128;
 constexpr uint64_t kReadAgainMs = 10;
+constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
 
 DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue_ttl_ms) {
   DueEntry entry{.position = park.position,
@@ -38,9 +39,16 @@ void describe_record(ParkEvent& event, const RecordView& record) {
   event.body_bytes = static_cast<uint32_t>(record.body.size());
 }
 
+void log_due_time(Lane& lane, DueEntry& entry) {
+  ParkEvent event{entry.retry_due_ms, delay_start_ms(entry), entry.counter, entry.delay_ms, {}};
+  event.no_ttl = !lane.own_ttl_seen;
+  lane.log->park(entry.position, event);
+  set_postponed(entry, false);
+}
+
 uint64_t WaitingMessages::owed_since_ms() const {
   const uint64_t next_due_ms = companion_ ? companion_->next_due_ms().value_or(0) : 0;
-  return next_due_ms == 0 || returns_full_ ? 0 : std::max(next_due_ms, room_since_ms_);
+  return next_due_ms == 0 || wait_for_consumers() ? 0 : std::max(next_due_ms, room_since_ms_);
 }
 
 Companion& WaitingMessages::made_companion() {
@@ -67,11 +75,13 @@ void WaitingMessages::park(const DueEntry& entry) {
 
 void WaitingMessages::purge() {
   if (companion_) companion_->clear();
+  admitted_ = {};
 }
 
 void WaitingMessages::close() {
   purge();
   companion_.reset();
+  rest_timer_.cancel();
   report_returns(0);
 }
 
@@ -79,6 +89,14 @@ void WaitingMessages::close() {
 
 void WaitingMessages::drain() {
   queue_.refresh_time();
+  if (std::exchange(resting_, false)) {
+    room_since_ms_ = queue_.now_ms();
+    companion_->resume();
+  }
+  if (queue_.now_ms() >= second_ends_ms_) {
+    second_ends_ms_ = queue_.now_ms() + 1000;
+    postponed_count_ = 0;
+  }
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
     if (const bool full = lanes_.returns_count() >= returns_max();
@@ -94,10 +112,18 @@ void WaitingMessages::drain() {
       break;
     }
     const size_t count = companion_->drain(queue_.now_ms(), std::span(due).first(wanted));
+    const uint32_t postponed_before = postponed_count_;
     for (size_t i = 0; i < count; ++i) end_wait(due[i]);
     if (wanted > kFreeDrainCount) work_.count_steps(count);
+    if (postponed_count_ > postponed_before && may_rest()) {
+      companion_->pause();
+      resting_ = true;
+      break;
+    }
     if (count < wanted) break;
   }
+  // An errand may hold entries that it puts back.
+  if (count() == 0 && errands_.all().empty()) first_expiry_ms_ = UINT64_MAX;
   report_returns(lanes_.returns_count());
   queue_.schedule();
 }
@@ -108,6 +134,7 @@ void WaitingMessages::resume() {
     companion_->resume();
     drain();
   }
+  if (resting_ && !may_rest()) drain();
   if (!waits_for_room_ || lanes_.returns_count() >= returns_max() / 2) return;
   if (!dead_letters_.has_room() || errands_.companion_is_being_emptied()) return;
   waits_for_room_ = false;
@@ -139,18 +166,46 @@ void WaitingMessages::end_wait(DueEntry entry) {
   if (retiming_ && !retime_due_entry(*lane, entry)) [[unlikely]]
     return;
   if (kind_of(entry) == DueKind::expire_waiting) return expire(*lane, entry);
-  if (refuses_when_full(queue_.settings())) {
-    // A start finds due retries parked again, so the log notes those that were already let in.
-    if (lanes_.unpaced() > 0 && would_overflow(queue_.settings(), lanes_, entry.body_bytes) &&
-        !lane->log->was_admitted(entry.position))
-      return postpone(*lane, entry);
-    lane->log->note_admitted(entry.position);
-  }
+  const bool refuses = refuses_when_full(queue_.settings());
+  if (refuses && !admit(*lane, entry)) return postpone(*lane, entry);
+  // The due time is the retry's place in the queue, which a restart has to keep.
+  if (is_postponed(entry) && !queue_.disk_refuses()) log_due_time(*lane, entry);
+  if (refuses) lane->log->note_admitted(entry.position);
   lane->returns.add(entry.retry_due_ms, {entry.position, entry.counter, entry.body_bytes});
   expiry_.watch_returned(*lane, entry.position, entry.retry_due_ms);
   const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
   queue_.counts.add(Figure::retries_redelivered);
   queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms);
+}
+
+/// A start finds due retries parked again, so the log notes those that were let in. They keep their
+/// room, although postponed retries come before them with the due times that the log has.
+bool WaitingMessages::admit(Lane& lane, const DueEntry& entry) {
+  if (entry.due_ms > admitted_.last_due_ms) admitted_ = {};  // The rest has left in another way.
+  if (!lane.log->was_admitted(entry.position)) return !is_full_for(entry.body_bytes, admitted_);
+  admitted_.count -= std::min<uint64_t>(admitted_.count, 1);
+  admitted_.body_bytes -= std::min<uint64_t>(admitted_.body_bytes, entry.body_bytes);
+  return true;
+}
+
+bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
+  return refuses_when_full(queue_.settings()) && lanes_.unpaced() + besides.count > 0 &&
+         would_overflow(queue_.settings(), lanes_, body_bytes + besides.body_bytes,
+                        1 + besides.count);
+}
+
+/// Postponing a large backlog over and over would take a core, and its entries would circle through
+/// the index on the disk. They stay due instead, until there is room or one of them may expire
+/// (retry-rules 25). If this returns true, a turn follows when it may no longer be.
+bool WaitingMessages::may_rest() {
+  if (admitted_.count > 0 || !is_full_for(postponed_bytes_, {})) return false;
+  if (expiry_.unchecked_count() >= kPostponedPerSecondMax) return true;
+  const uint64_t until_ms =
+      std::max(count() > kPostponedPerSecondMax ? first_expiry_ms_ : 0,
+               postponed_count_ >= kPostponedPerSecondMax ? second_ends_ms_ : 0);
+  if (until_ms <= queue_.now_ms()) return false;
+  if (until_ms != UINT64_MAX) queue_.schedule_at(rest_timer_, until_ms);
+  return true;
 }
 
 void WaitingMessages::note_all_admitted() {
@@ -168,30 +223,26 @@ void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
 }
 
 /// The retry waits for its delay once more (retry-rules 25), or for as many as it takes to pass
-/// now.
+/// now. Nothing is written, because a start that finds the queue full computes the same time.
 void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
   const uint64_t period_ms = std::max<uint64_t>(entry.delay_ms, 1);
   const uint64_t periods = (queue_.now_ms() - entry.retry_due_ms) / period_ms + 1;
   const uint64_t due_ms = due_after(entry.retry_due_ms, period_ms * periods);
-  ParkEvent event{due_ms, entry.retry_due_ms, entry.counter, entry.delay_ms, {}};
-  event.no_ttl = !lane.own_ttl_seen;
   uint64_t expires_ms = UINT64_MAX;
-  if (expiry_.applies_to(lane) && lane.log->read_failure().empty()) {
+  if (first_expiry_ms_ <= due_ms && expiry_.applies_to(lane) && lane.log->read_failure().empty()) {
     Fetched fetched;
     if (lane.log->read(entry.position, fetched) == Fetch::ok) {
-      describe_record(event, fetched.record);
       expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
     } else {
       expiry_.watch_postponed(lane, entry.position, due_ms);
     }
   }
-  // On a full disk, one event for each period would pile up in memory. Without the event, a restart
-  // only postpones the message again.
-  if (!queue_.disk_refuses()) lane.log->park(entry.position, event);
   DueEntry again = entry;
   set_wait(again, due_ms, expires_ms);
-  again.stored = false;  // The event is not durable yet.
+  set_postponed(again, true);
   park_at_once(again);
+  ++postponed_count_;
+  postponed_bytes_ = entry.body_bytes;
   queue_.counts.add(Figure::retries_postponed);
 }
 
@@ -199,6 +250,7 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
 
 bool WaitingMessages::begin_retiming() {
   if (!companion_ || queue_.serves_delayed_exchange()) return false;
+  note_expiry(0);
   retime_again_ = std::exchange(retiming_, true);
   return !retime_again_;
 }
@@ -247,11 +299,20 @@ bool WaitingMessages::mark_moving(uint8_t lane, const Position& position) {
   return !std::exchange(tidying_, true);
 }
 
+void WaitingMessages::note_recovered(const RecoveredPark& park) {
+  note_expiry(park.expires_ms(queue_.ttl_ms()));
+  if (!park.admitted) return;
+  admitted_ = {admitted_.count + 1, admitted_.body_bytes + park.body_bytes,
+               std::max(admitted_.last_due_ms, park.due_ms)};
+}
+
 void WaitingMessages::recover(uint8_t lane, const RecoveredPark& park) {
+  note_recovered(park);
   park_at_once(recovered_entry(park, lane, queue_.ttl_ms()));
 }
 
 void WaitingMessages::count_in_batch(const RecoveredPark& park) {
+  note_recovered(park);
   made_companion().count_cold(park.ends_ms(queue_.ttl_ms()));
 }
 

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <set>
@@ -11,12 +12,15 @@
 #include "queue/expiry.h"
 #include "queue/lanes.h"
 #include "queue/lazy_container.h"
+#include "queue/lazy_timer.h"
 #include "tarrymq/retry/companion.h"
 
 namespace tarry {
 
 /// Copies what decides a message's expiry into its park event, so that recovery need not read it.
 void describe_record(ParkEvent& event, const RecordView& record);
+/// Logs the changed due time of a waiting message. Its error text stays.
+void log_due_time(Lane& lane, DueEntry& entry);
 
 /// Owns a queue's companion, `amq.retry-<queue>`, and handles each message whose wait is over
 /// (retry-rules 23 to 26). The message returns to its lane, is postponed because the queue is full,
@@ -38,7 +42,7 @@ class WaitingMessages {
   /// Returns how many park events are not known to be durable yet.
   uint64_t gated_count() const { return companion_ ? companion_->gated_count() : 0; }
   /// Returns true while due retries stay in the companion until consumers make room.
-  bool wait_for_consumers() const { return returns_full_; }
+  bool wait_for_consumers() const { return returns_full_ || resting_; }
   /// Returns since when the broker has been free to return its next retry, or 0.
   uint64_t owed_since_ms() const;
 
@@ -47,6 +51,10 @@ class WaitingMessages {
   void park(const DueEntry& entry);
   /// Adds a message whose counter has not been raised, so it needs no barrier.
   void park_at_once(const DueEntry& entry) { made_companion().park_at_once(entry); }
+  /// Call this for each new waiting message that may expire. 0 means that the time is unknown.
+  void note_expiry(uint64_t expires_ms) {
+    first_expiry_ms_ = std::min(first_expiry_ms_, expires_ms);
+  }
 
   /// Handles the messages that are due. The companion's timer calls this.
   void drain();
@@ -92,13 +100,22 @@ class WaitingMessages {
     return {entry.lane, position_key(entry.position)};
   }
 
+  /// Retries that the queue had let in before the start, and that have yet to return.
+  struct Admitted {
+    uint64_t count, body_bytes, last_due_ms;
+  };
+
   Companion& made_companion();
   ColdReader make_cold(uint8_t lane, uint32_t segment, std::span<const DueEntry> entries);
   ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
   void resume();
   size_t returns_max() const;
   void report_returns(size_t count);
+  void note_recovered(const RecoveredPark& park);
   void end_wait(DueEntry entry);
+  bool admit(Lane& lane, const DueEntry& entry);
+  bool is_full_for(uint64_t body_bytes, Admitted besides) const;
+  bool may_rest();
   bool retime_due_entry(Lane& lane, DueEntry& entry);
   void expire(Lane& lane, const DueEntry& entry);
   void postpone(Lane& lane, const DueEntry& entry);
@@ -114,6 +131,13 @@ class WaitingMessages {
   LazyContainer<std::set<Place>> moving_;
   size_t returns_reported_ = 0;  // this queue's part of the shard's returns_count
   uint64_t room_since_ms_ = 0;   // when consumers last made room for returns
+  uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
+  Admitted admitted_{};
+  LazyTimer rest_timer_;
+  uint64_t second_ends_ms_ = 0;
+  uint32_t postponed_count_ = 0;  // in the second that ends then
+  uint32_t postponed_bytes_ = 0;  // the size of the latest message that was postponed
+  bool resting_ = false;          // see may_rest()
   bool waits_for_budget_ = false;
   bool waits_for_room_ = false;  // in the lanes or in the dead-letter stage, or for an errand
   bool returns_full_ = false;

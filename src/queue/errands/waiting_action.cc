@@ -321,10 +321,8 @@ void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Fetched>& re
 void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
   DueEntry entry = found.entry;
   redelivered_ms_ = queue_.now_ms();
-  // An empty error text keeps the earlier one.
-  lane.log->park(entry.position,
-                 {redelivered_ms_, delay_start_ms(entry), entry.counter, entry.delay_ms, {}});
   set_wait(entry, redelivered_ms_);
+  log_due_time(lane, entry);
   parts_.waiting.park_at_once(entry);
   ++outcome_.affected;
 }

@@ -84,6 +84,7 @@ bool Model::act_on(int index, int) {
   ++progress_[copy.request].succeeded;
   copy.request = kUnset;
   copy.due = now();
+  copy.stored_due = 0;
   if (action != Action::redeliver_waiting) copy.place = Place::gone;
   return true;
 }

@@ -43,7 +43,7 @@ void Model::offer_queue(int queue, Events& events) const {
         return is_in(c, queue, Place::waiting) && c.due <= now() &&
                (c.due < expiry(c) || !progress_.empty());
       },
-      [](const Copy& c) { return c.due; });
+      [&](const Copy& c) { return std::pair(!c.admitted && rejects_when_full(queue), c.due); });
   for (int copy : first_due) events.push_back({&Model::come_due, copy});
   for (int i = 0; i < std::ssize(consumers_); ++i) {
     if (consumers_[i].queue == queue && consumers_[i].closed) events.push_back({&Model::leave, i});
@@ -268,10 +268,12 @@ bool Model::come_due(int index, int) {
     copy.destination = kDelayedFanout;
   } else if (rejects_when_full(copy.queue) && !copy.admitted &&
              count(copy.queue, Place::ready) > 0 && exceeds_limit(copy.queue, &copy)) {
+    if (copy.stored_due == 0) copy.stored_due = copy.due;
     while (copy.due <= now()) copy.due += std::max(copy.period, 1);
     ++counters.postponed;
   } else {
     copy.place = Place::ready;
+    copy.stored_due = 0;
     copy.admitted = rejects_when_full(copy.queue);
     ++counters.redelivered;
   }

@@ -91,6 +91,7 @@ std::vector<Copy> Model::on_disk(int lineage) const {
       copy.destination = copy.kept_counter = 0;
       if (copy.due != kNever) copy.reason = 0;
     }
+    if (copy.stored_due != 0) copy.due = std::exchange(copy.stored_due, 0);
     copy.counter = copy.stored_counter;
     copy.last_shown = std::min(copy.last_shown, copy.counter);
     copy.actor = copy.request = kUnset;

@@ -38,6 +38,7 @@ struct Copy {
   int counter = 0, stored_counter = 0, redelivered = 0, error = 0;
   int last_shown = 0;        // the x-delivery-count of its last delivery
   int due = 0, period = 0;   // of its latest delay, which it keeps until it is settled
+  int stored_due = 0;        // differs from `due` while it is postponed, and is 0 otherwise
   int admitted = 0;          // a queue that may postpone it has let it in (retry-rules 25)
   int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-rules 31)
   int may_escape_redrive = 0;

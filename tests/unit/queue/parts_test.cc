@@ -260,7 +260,7 @@ TEST_F(QueuePart, ExpiryForgetsATtlThatAPolicyHasRaised) {
     parts.expiry.expire(false);
     settings_.message_ttl_ms = 500;
     change_settings();
-    parts.expiry.ttl_changed();
+    parts.expiry.watch_again();
   });
   advance(499);
   step([&] { parts.expiry.expire(false); });

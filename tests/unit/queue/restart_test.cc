@@ -129,6 +129,48 @@ TEST_P(Restarts, ARetryThatWasLetInOnceCanBePostponedTheNextTime) {
   EXPECT_EQ(delayed(), 1U);
 }
 
+TEST_P(Restarts, APostponedRetryKeepsItsTimeAndTakesNoRoomFromThoseThatWereLetIn) {
+  retry_queue(1000, 1);
+  settings_.max_length = 1;
+  settings_.overflow = Overflow::reject_publish;
+  declare();
+  for (const char* body : {"a", "b"}) {
+    publish({body});
+    settle(Outcome::reject_requeue, {next()});
+    advance(100);
+  }
+  publish({"c"});
+  advance_to(1000);  // a is postponed
+  settle(Outcome::ack, {next()});
+  advance_to(1100);  // b is let in
+  start_again();
+  EXPECT_EQ(ready(), 1U);
+  EXPECT_EQ(next().body, "b");
+  advance_to(1999);
+  EXPECT_EQ(drain(), "");
+  advance(1);
+  EXPECT_EQ(drain(), "a*");
+}
+
+TEST_P(Restarts, ARetryThatWasPostponedAndThenLetInKeepsItsPlace) {
+  retry_queue(1000, 1);
+  settings_.max_length = 2;
+  settings_.overflow = Overflow::reject_publish;
+  declare();
+  for (const char* body : {"a", "b"}) {
+    publish({body});
+    settle(Outcome::reject_requeue, {next()});
+    advance(100);
+  }
+  publish({"c", "d"});
+  advance_to(1000);
+  settle(Outcome::ack, {next(), next()});
+  advance_to(1100);
+  advance_to(2000);
+  start_again();
+  EXPECT_EQ(drain(), "b*a*");
+}
+
 TEST_P(Restarts, TheSearchCoversALongBacklogInEveryPriority) {
   identity_.max_priority = 1;
   declare();
