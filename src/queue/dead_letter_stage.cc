@@ -67,7 +67,7 @@ DeadLetterStage::DyingRun DeadLetterStage::dying_run_of(const HeldLetters::Lette
                                                         bool logged) {
   DyingRun dying{letter.lane, {letter.position, 1}, letter.reason, letter.delivery_count};
   dying.logged = logged;
-  dying.held_ms = letter.held_ms;
+  dying.was_held = letter.was_held;
   return dying;
 }
 
@@ -163,8 +163,7 @@ bool DeadLetterStage::start_move() {
   if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
     guess_death(dying, fetched);
 
-  const auto body_bytes = static_cast<uint32_t>(fetched.record.body.size());
-  Move move{{lane.number, position, dying.reason, dying.delivery_count, body_bytes, dying.held_ms}};
+  Move move{{lane.number, position, dying.reason, dying.delivery_count, dying.was_held}};
   // A delayed message is parked in the log, which already says that it has to leave.
   move.logged = dying.logged || queue_.serves_delayed_exchange();
   std::vector<QueueId> holders = dying.holders;
@@ -266,7 +265,7 @@ void DeadLetterStage::try_held() {
 }
 
 void DeadLetterStage::end_try(const Move& move, bool got_through) {
-  if (move.letter.held_ms > 0) held_.try_ended(got_through);
+  if (move.letter.was_held) held_.try_ended(got_through);
 }
 
 // -- Logging deaths

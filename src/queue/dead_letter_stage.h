@@ -110,7 +110,7 @@ class DeadLetterStage {
     std::vector<QueueId> holders = {};  // targets that got the letter before a crash
     bool guessed = false;               // the reason was lost in a crash
     bool logged = false;                // the log knows that the messages are dying
-    uint32_t held_ms = 0;               // as in HeldLetters::Letter
+    bool was_held = false;              // as in LoggedLetter
     Ticket ticket = 0;                  // must pass before the letters are sent; 0 if none
   };
   struct Move {

@@ -16,8 +16,6 @@ enum class DueKind : uint8_t {
   expire_fresh,
   expire_requeued,
   expire_returned,  ///< `retry_due_ms` is its key in Lane::returns.
-  // In the index of held letters:
-  resend_letter,
 };
 
 inline DueKind kind_of(const DueEntry& entry) { return static_cast<DueKind>(entry.kind); }

@@ -131,6 +131,7 @@ rocksdb::DBOptions database_options(const std::string& directory) {
   options.max_background_jobs = 2;
   options.rate_limiter.reset(rocksdb::NewGenericRateLimiter(64 * kMiB));
   options.max_total_wal_size = 16 * kMiB;
+  options.max_manifest_file_size = kMiB;  // It gains a record with each flush and compaction.
   options.bytes_per_sync = kMiB;
   // Preallocation takes megabytes for logs that stay small, and on a full disk it takes the room
   // that consumers have just made.

@@ -356,8 +356,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
   if (result == DeadLetterResult::no_room) {
     // Some targets may have their copy already, so the message must not be retried here as well.
     const uint32_t shown = lanes_.last_shown(lanes_.at(entry.lane), entry.position, entry.counter);
-    parts_.dead_letters.hold_for_disk(
-        {entry.lane, entry.position, DeathReason::rejected, shown, entry.body_bytes});
+    parts_.dead_letters.hold_for_disk({entry.lane, entry.position, DeathReason::rejected, shown});
     ++outcome_.affected;
     outcome_.reason =
         "the disk is full or writes to it fail; the dead letters are held until it recovers";

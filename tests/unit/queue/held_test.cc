@@ -3,7 +3,7 @@
 
 #include <set>
 
-#include "queue/recovered_letters.h"
+#include "queue/letter_set.h"
 #include "support/queue_world.h"
 
 namespace tarry::test {
@@ -115,22 +115,22 @@ TEST_F(HeldLetters, Rule41_HeldLettersSurviveKill9WithReasonCountAndError) {
   EXPECT_EQ(ready() + delayed() + dead_lettering(), 0u);
 }
 
-TEST(RecoveredLetters, ComeInTheOrderOfTheLogsWithTheirReasonsAndCounts) {
-  RecoveredLetters letters;
-  for (uint32_t i = 200; i-- > 0;) letters.add(1, {7, i * 3, 0}, i % 2 == 0 ? 1 : 4, i % 5);
-  letters.add(0, {9, 63, 0}, 2, 70'000);
+TEST(LetterSet, LettersComeInTheOrderOfTheLogsWithTheirReasonsAndCounts) {
+  LetterSet letters;
+  for (uint32_t i = 200; i-- > 0;) letters.add({1, {7, i * 3, 0}, kDeathReasons[i % 2], i % 5});
+  letters.add({0, {9, 63, 0}, DeathReason::expired, 70'000});
   EXPECT_FALSE(letters.take(1, {7, 4, 0}));
   EXPECT_FALSE(letters.take(0, {7, 3, 0}));
-  EXPECT_EQ(letters.take(1, {7, 3, 0})->counter, 1u);
+  EXPECT_EQ(letters.take(1, {7, 3, 0})->delivery_count, 1u);
   EXPECT_FALSE(letters.take(1, {7, 3, 0}));
-  EXPECT_EQ(letters.take_first().counter, 70'000u);
+  EXPECT_EQ(letters.take_first().delivery_count, 70'000u);
   for (uint32_t i = 0; i < 200; ++i) {
     if (i == 1) continue;
-    const DueEntry entry = letters.take_first();
-    ASSERT_EQ(entry.position, (Position{7, i * 3, 0}));
-    EXPECT_EQ(entry.lane, 1);
-    EXPECT_EQ(entry.death_reason, i % 2 == 0 ? 1 : 4);
-    EXPECT_EQ(entry.counter, i % 5);
+    const LoggedLetter letter = letters.take_first();
+    ASSERT_EQ(letter.position, (Position{7, i * 3, 0}));
+    EXPECT_EQ(letter.lane, 1);
+    EXPECT_EQ(letter.reason, kDeathReasons[i % 2]);
+    EXPECT_EQ(letter.delivery_count, i % 5);
   }
   EXPECT_EQ(letters.count(), 0u);
 }

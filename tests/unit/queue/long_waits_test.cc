@@ -68,12 +68,15 @@ TEST_F(LongWaits, Rule41_TriesOfAHeldLetterWriteNothing) {
   dead_letter_to("dead");
   declare();
   letters_->answer = DeadLetterResult::refused;
-  publish({"a"});
-  settle(Outcome::drop, {*get()});
+  for (int i = 0; i < 100; ++i) {
+    publish({"a"});
+    settle(Outcome::drop, {*get()});
+  }
   pass_seconds(2);
   const uint64_t before = figure(Figure::disk_bytes);
   for (int i = 0; i < 10; ++i) advance(10'000);
-  EXPECT_GT(letters_->letters.size(), 10u);
+  EXPECT_GT(letters_->letters.size(), 1000u);
+  EXPECT_EQ(entries_in_memory(), 0);  // of the due indexes, which would spill to the disk
   EXPECT_EQ(figure(Figure::disk_bytes), before);
 }
 

@@ -1,9 +1,8 @@
-#include "queue/recovered_letters.h"
+#include "queue/letter_set.h"
 
 #include <algorithm>
 #include <bit>
 
-#include "queue/due_entries.h"
 #include "queue/lane.h"
 
 namespace tarry {
@@ -17,37 +16,35 @@ uint64_t member_bit(const Position& position) { return uint64_t{1} << position.o
 
 }  // namespace
 
-void RecoveredLetters::add(uint8_t lane, const Position& position, uint8_t reason,
-                           uint32_t delivery_count) {
+void LetterSet::add(const LoggedLetter& letter) {
   ++count_;
-  const auto place = block_place(lane, position);
+  const auto place = block_place(letter.lane, letter.position);
+  const uint64_t bit = member_bit(letter.position);
   const auto [first, end] = std::ranges::equal_range(blocks_, place, {}, &Block::place);
   const auto alike = std::find_if(first, end, [&](const Block& block) {
-    return block.reason == reason && block.delivery_count == delivery_count;
+    return block.reason == letter.reason && block.delivery_count == letter.delivery_count;
   });
   if (alike == end) {
-    blocks_.insert(end, {place.second, member_bit(position), delivery_count, lane, reason});
+    blocks_.insert(end, {place.second, bit, letter.delivery_count, letter.lane, letter.reason});
   } else {
-    alike->members |= member_bit(position);
+    alike->members |= bit;
   }
 }
 
-std::optional<DueEntry> RecoveredLetters::take(uint8_t lane, const Position& position) {
+std::optional<LoggedLetter> LetterSet::take(uint8_t lane, const Position& position) {
   const auto place = block_place(lane, position);
   for (Block& block : std::ranges::equal_range(blocks_, place, {}, &Block::place)) {
     if ((block.members & member_bit(position)) == 0) continue;
     block.members &= ~member_bit(position);
     --count_;
-    DueEntry entry = make_due_entry(DueKind::resend_letter, 0, lane, position);
-    entry.death_reason = block.reason;
-    entry.counter = block.delivery_count;
+    const LoggedLetter letter{lane, position, block.reason, block.delivery_count, true};
     while (!blocks_.empty() && blocks_.front().members == 0) blocks_.pop_front();
-    return entry;
+    return letter;
   }
   return std::nullopt;
 }
 
-DueEntry RecoveredLetters::take_first() {
+LoggedLetter LetterSet::take_first() {
   const auto place = blocks_.front().place();
   uint64_t members = 0;
   for (auto it = blocks_.begin(); it != blocks_.end() && it->place() == place; ++it)
