@@ -16,14 +16,13 @@ DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
   TARRY_INVARIANT((entry.kind | entry.death_reason) <= kKindMask);
   return {.due_ms = entry.due_ms,
           .retry_due_ms = entry.retry_due_ms,
+          .sequence = sequence,
           .segment = entry.position.segment,
           .ordinal = entry.position.ordinal,
           .offset = entry.position.offset,
           .counter = entry.counter,
           .delay_ms = entry.delay_ms,
           .body_bytes = entry.body_bytes,
-          .sequence_low = static_cast<uint32_t>(sequence),
-          .sequence_high = static_cast<uint16_t>(sequence >> 32),
           .lane = entry.lane,
           .bits = static_cast<uint8_t>(entry.kind | entry.death_reason << kKindBits |
                                        (entry.stored ? kStored : 0))};

@@ -20,18 +20,17 @@ class ReadAlarm;
 /// Entries in a page read, and at most in one write.
 inline constexpr size_t kDuePageCount = 4096;
 
-/// A DueEntry as it lies in memory. The sequence has 48 bits: more adds than an index sees.
+/// A DueEntry as it lies in memory. The sequence needs 64 bits, because each group of cold entries
+/// takes 2^22 numbers.
 struct DueItem {
-  uint64_t due_ms, retry_due_ms;
+  uint64_t due_ms, retry_due_ms, sequence;
   uint32_t segment, ordinal, offset, counter, delay_ms, body_bytes;
-  uint32_t sequence_low;
-  uint16_t sequence_high;
   uint8_t lane;
   uint8_t bits;  // From the lowest: kind (3 bits), death reason (3 bits), kStored and kDead.
 
   static DueItem pack(const DueEntry& entry, uint64_t sequence);
   DueEntry unpack() const;
-  DueKey key() const { return {due_ms, uint64_t{sequence_high} << 32 | sequence_low}; }
+  DueKey key() const { return {due_ms, sequence}; }
 
   static constexpr uint8_t kStored = 0x40, kDead = 0x80;
   /// A dead item has been erased. It keeps its place in memory, but is never handed out.
@@ -39,7 +38,7 @@ struct DueItem {
   bool stored() const { return (bits & kStored) != 0; }
   void kill() { bits |= kDead; }
 };
-static_assert(sizeof(DueItem) == 48, "millions of these wait in memory");
+static_assert(sizeof(DueItem) == 56, "millions of these wait in memory");
 
 struct DuePage {
   std::vector<DueItem> items;           // in order

@@ -52,17 +52,15 @@ Value make_value(const DueItem& item) {
 }
 
 DueItem parse(const std::byte* key, const std::byte* value) {
-  const auto sequence = load_be<uint64_t>(key + 16);
   return {.due_ms = load_be<uint64_t>(key + 8),
           .retry_due_ms = load_be<uint64_t>(value + 26),
+          .sequence = load_be<uint64_t>(key + 16),
           .segment = load_be<uint32_t>(value),
           .ordinal = load_be<uint32_t>(value + 4),
           .offset = load_be<uint32_t>(value + 8),
           .counter = load_be<uint32_t>(value + 12),
           .delay_ms = load_be<uint32_t>(value + 16),
           .body_bytes = load_be<uint32_t>(value + 20),
-          .sequence_low = static_cast<uint32_t>(sequence),
-          .sequence_high = static_cast<uint16_t>(sequence >> 32),
           .lane = static_cast<uint8_t>(value[24]),
           .bits = static_cast<uint8_t>(value[25])};
 }

@@ -11,7 +11,7 @@ namespace {
 
 constexpr uint64_t kScarceJournalBytes = uint64_t{2} << 20;
 // A journal is quiet if it has taken less than this many bytes in this many seconds.
-constexpr uint64_t kQuietJournalBytes = uint64_t{1} << 20, kQuietJournalSeconds = 20;
+constexpr uint64_t kQuietJournalBytes = uint64_t{1} << 20, kQuietJournalSeconds = 5;
 constexpr uint32_t kCopyRecordBytes = uint32_t{256} << 10;
 // A step copies or writes this much. Both limits grow while the journal is far over its size.
 constexpr uint64_t kStepCopiedBytes = uint64_t{128} << 10;

@@ -23,6 +23,7 @@ class ReplicaStore final : public Replica {
   std::string receive(ByteSpan frame) override;
   int64_t work() override;
   Status status() const override;
+  void set_comparison_for_test(uint32_t number) { comparison_ = number; }
 
  private:
   struct Mark {

@@ -177,7 +177,7 @@ void SegmentPool::trim_idle() {
 }
 
 void SegmentPool::each_second() {
-  constexpr uint64_t kUnusedSecondsMax = 20;
+  constexpr uint64_t kUnusedSecondsMax = 5;
   std::unique_lock lock(mutex_);
   if (++unused_seconds_ < kUnusedSecondsMax) return;
   const std::vector<std::string> names = std::exchange(ready_, {});

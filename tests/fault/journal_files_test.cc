@@ -1,4 +1,4 @@
-// Checks that a start notices missing journal files, and that their numbers may wrap.
+// Checks that a start notices missing journal files, and what happens to the largest numbers.
 #include <gmock/gmock.h>
 
 #include "fault/cluster_world.h"
@@ -157,6 +157,26 @@ TEST(JournalFilesOfAFollower, ALossMakesItsDataUnusableUnlessItIsAccepted) {
   world.rejoin(1);
   world.expect_equal_stores();
   EXPECT_FALSE(has_loss_mark(world.files[1], "/d"));
+}
+
+TEST(ComparisonNumbers, TheyBeginAgainAfterTheLargest) {
+  ClusterWorld world;
+  static_cast<ReplicaStore&>(*world.follower(1).replica).set_comparison_for_test(UINT32_MAX - 2);
+  for (int i = 0; i < 4; ++i) {
+    world.follower(1).disconnect();
+    world.publish(3);
+    world.write_locally();
+    world.rejoin(1);
+    world.commit();
+    world.expect_equal_stores();
+  }
+}
+
+TEST(PartNumbers, TheLargestOneIsReadFromItsFileName) {
+  const auto name = SegmentFileName::parse(LogStream::part_name("ffffffff", true, UINT32_MAX));
+  ASSERT_TRUE(name && name->ack_log);
+  EXPECT_EQ(name->number, UINT32_MAX);
+  EXPECT_EQ(name->part, UINT32_MAX);
 }
 
 }  // namespace

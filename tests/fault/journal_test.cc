@@ -121,7 +121,7 @@ TEST_F(JournalUse, ItShrinksWhenItIsQuietAndThenWritesNothing) {
     if (id % 20 == 0) pass_a_second();
   }
   ASSERT_GT(journal_bytes(), 40'000'000U) << "a busy journal has shrunk";
-  for (int second = 0; second < 30; ++second) pass_a_second();
+  for (int second = 0; second < 10; ++second) pass_a_second();
   EXPECT_LE(journal_bytes(), uint64_t{3} << 20);
   count_calls();
   for (int second = 0; second < 100; ++second) pass_a_second();

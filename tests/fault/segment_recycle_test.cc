@@ -94,10 +94,10 @@ TEST(SegmentRecycle, ThePoolKeepsItsFilesOnlyWhileTheyAreUsed) {
   uint32_t next = 1;
   for (int burst = 0; burst < 12; ++burst) {
     ASSERT_TRUE(fill(w, next, 17, 0) && drain(w, 1, 0));
-    pass_seconds(15);
+    pass_seconds(3);
     EXPECT_FALSE(fs.list("/d/spare")->empty());
     if (burst % 2 == 0) continue;
-    pass_seconds(15);
+    pass_seconds(3);
     EXPECT_TRUE(fs.list("/d/spare")->empty());
   }
 }

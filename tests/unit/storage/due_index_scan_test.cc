@@ -174,6 +174,27 @@ TEST_F(DueScan, Rule37_AScanTakesNothingAndIsInOrderOverMemoryAndDisk) {
   EXPECT_EQ(skipped[0].entry.due_ms, expected[first + 10]);
 }
 
+TEST_F(DueScan, EntriesKeepTheirOrderWhenColdOnesHaveUsedUp48BitsOfTheSequence) {
+  open(16);
+  const auto read_nothing = [this](size_t, std::function<void(ColdRead)> done) {
+    shard.post([done] { done({}); });
+  };
+  constexpr uint64_t kFirst = (uint64_t{1} << 48) - 50;
+  while (const uint64_t left = kFirst - index->last_sequence()) {
+    const auto ranks = static_cast<uint32_t>(std::min<uint64_t>(left, UINT32_MAX));
+    index->add_cold({1, now(), now(), ranks, read_nothing});
+    settle();
+  }
+  for (uint32_t i = 0; i < 100; ++i) add(now() + 1'000'000, 5, i);
+  settle();
+  const std::vector<DueFound> found = scan({}, 0, 1000);
+  ASSERT_EQ(found.size(), 100u);
+  for (uint32_t i = 0; i < 100; ++i) {
+    EXPECT_EQ(found[i].entry.position.ordinal, i);
+    EXPECT_EQ(found[i].sequence, kFirst + 1 + i);
+  }
+}
+
 TEST_F(DueScan, Rule37_AScanFindsColdEntriesThatReachMemoryWhileItReadsTheTable) {
   open(16);
   for (uint32_t i = 0; i < 100; ++i) add(now() + 1'000'000 + i, 5, i);

@@ -477,10 +477,10 @@ TEST(DueIndex, RangeDeletionsAmidPutsKeepTheTableWhole) {
     rocks->attach(*db);
     FakeTable fake;
     std::mt19937_64 random(5);
-    uint64_t sequence = 0;
+    uint64_t sequence = (uint64_t{1} << 48) - 1000;
     for (int step = 0; step < 400; ++step) {
       const uint64_t generation = 1 + random() % 3;
-      DueKey key{random() % 1000 << (random() % 2 * 40), random() % 3000};
+      DueKey key{random() % 1000 << (random() % 2 * 40), sequence - random() % 3000};
       switch (random() % 4) {
         case 0:
         case 1: {
