@@ -1,5 +1,7 @@
 #include <algorithm>
 #include <compare>
+#include <deque>
+#include <map>
 #include <nlohmann/json.hpp>
 #include <tuple>
 
@@ -77,6 +79,70 @@ bool has_name(const std::vector<Named>& sorted, const std::string& name) {
   return std::ranges::binary_search(sorted, name, {}, &Named::name);
 }
 
+/// Formats a value that stands `depth` levels deep in an export.
+std::string export_text(const json& value, size_t depth) {
+  std::string text;
+  for (const char c : value.dump(2, ' ', false, json::error_handler_t::replace)) {
+    text += c;
+    if (c == '\n') text.append(2 * depth, ' ');
+  }
+  return text;
+}
+
+/// Keeps the entries of an export as text, because a JSON tree takes several times as much memory.
+class ExportText {
+ public:
+  void set(const std::string& key, const json& value) {
+    parts_[key] = {{export_text(value, 1)}, false};
+  }
+  void add_section(const std::string& section) { parts_[section]; }
+  /// The entry may be filled until the next call.
+  json& add(const std::string& section) {
+    close_entry();
+    open_ = &parts_[section];
+    return entry_;
+  }
+
+  std::string text() && {
+    close_entry();
+    size_t bytes = 0;
+    each_text([&](std::string_view text) { bytes += text.size(); });
+    std::string whole;
+    whole.reserve(bytes);
+    each_text([&](std::string_view text) { whole += text; });
+    return whole;
+  }
+
+ private:
+  struct Part {
+    std::deque<std::string> texts;
+    bool is_section = true;
+  };
+
+  void close_entry() {
+    if (open_ == nullptr) return;
+    open_->texts.push_back(export_text(std::exchange(entry_, json()), 2));
+    open_->texts.back().shrink_to_fit();
+  }
+
+  void each_text(const std::function<void(std::string_view)>& take) const {
+    const char* before = "{\n  \"";
+    for (const auto& [key, part] : parts_) {
+      take(std::exchange(before, ",\n  \"") + key + (part.is_section ? "\": [" : "\": "));
+      for (const std::string& text : part.texts) {
+        if (part.is_section) take(&text == &part.texts.front() ? "\n    " : ",\n    ");
+        take(text);
+      }
+      if (part.is_section) take(part.texts.empty() ? "]" : "\n  ]");
+    }
+    take("\n}");
+  }
+
+  std::map<std::string, Part> parts_;
+  Part* open_ = nullptr;
+  json entry_;
+};
+
 /// Builds the sections of an export from listings, which are in the order of their names. Two
 /// exports of the same things are therefore the same text.
 ///
@@ -89,18 +155,22 @@ class Export {
       : core_(core), broker_(broker), with_vhost_(with_vhost) {
     for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
                                 "exchanges", "queues", "bindings"})
-      out_[section] = json::array();
+      out_.add_section(section);
+    out_.set("product_name", "TarryMQ");
+    out_.set("product_version", TARRYMQ_VERSION);
+    out_.set("rabbit_version", "4.0.0");
+    out_.set("rabbitmq_version", "4.0.0");
   }
 
-  json of_broker() && {
+  std::string of_broker() && {
     for (const char* section :
          {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
-      out_[section] = json::array();
+      out_.add_section(section);
     const std::vector<UserInfo> users = broker_.users();
-    for (const UserInfo& user : users) out_["users"].push_back(user_json(user));
+    for (const UserInfo& user : users) out_.add("users") = user_json(user);
     const std::vector<VhostInfo> vhosts = broker_.vhosts_without_totals();
     for (const VhostInfo& vhost : vhosts) {
-      out_["vhosts"].push_back(vhost_json(vhost));
+      out_.add("vhosts") = vhost_json(vhost);
       add_permissions(vhost.name, users);
       add_content(vhost);
     }
@@ -108,22 +178,22 @@ class Export {
       if (parameter.component.empty() || has_name(vhosts, parameter.vhost))
         add_parameter(parameter);
     }
-    return std::move(out_);
+    return std::move(out_).text();
   }
 
-  json of_vhost(const VhostInfo& vhost) && {
+  std::string of_vhost(const VhostInfo& vhost) && {
     add_content(vhost);
     for (const ParameterInfo& parameter : broker_.parameters()) {
       if (!parameter.component.empty() && parameter.vhost == vhost.name) add_parameter(parameter);
     }
-    out_["description"] = vhost.description;
-    out_["metadata"] = vhost_json(vhost)["metadata"];
-    return std::move(out_);
+    out_.set("description", vhost.description);
+    out_.set("metadata", vhost_json(vhost)["metadata"]);
+    return std::move(out_).text();
   }
 
  private:
   json& add_entry(const char* section, const std::string& vhost, const std::string& name) {
-    json& entry = out_[section].emplace_back(json::object());
+    json& entry = out_.add(section);
     entry["name"] = name;
     if (with_vhost_) entry["vhost"] = vhost;
     return entry;
@@ -131,22 +201,22 @@ class Export {
 
   void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
     for (const PermissionInfo& p : broker_.permissions({vhost})) {
-      if (has_name(users, p.user)) out_["permissions"].push_back(permission_json(p));
+      if (has_name(users, p.user)) out_.add("permissions") = permission_json(p);
     }
     for (const TopicPermissionInfo& p : broker_.topic_permissions({vhost})) {
       if (!has_name(users, p.user)) continue;
-      out_["topic_permissions"].push_back({{"user", p.user},
-                                           {"vhost", p.vhost},
-                                           {"exchange", p.exchange},
-                                           {"write", p.write},
-                                           {"read", p.read}});
+      out_.add("topic_permissions") = {{"user", p.user},
+                                       {"vhost", p.vhost},
+                                       {"exchange", p.exchange},
+                                       {"write", p.write},
+                                       {"read", p.read}};
     }
   }
 
   void add_parameter(const ParameterInfo& parameter) {
     json value = json::parse(parameter.value_json, nullptr, false);
     if (parameter.component.empty())
-      out_["global_parameters"].push_back({{"name", parameter.name}, {"value", std::move(value)}});
+      out_.add("global_parameters") = {{"name", parameter.name}, {"value", std::move(value)}};
     else
       add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value));
   }
@@ -246,7 +316,7 @@ class Export {
       return std::is_eq(order) ? a.second < b.second : std::is_lt(order);
     });
     for (auto& [binding, arguments] : rows) {
-      json& entry = out_["bindings"].emplace_back(json::object());
+      json& entry = out_.add("bindings");
       entry["source"] = binding->source;
       entry["destination"] = binding->destination;
       entry["destination_type"] = binding->destination_is_queue ? "queue" : "exchange";
@@ -259,24 +329,16 @@ class Export {
   const Core& core_;
   Management& broker_;
   const bool with_vhost_;
-  json out_ = {{"product_name", "TarryMQ"},
-               {"product_version", TARRYMQ_VERSION},
-               {"rabbit_version", "4.0.0"},
-               {"rabbitmq_version", "4.0.0"}};
+  ExportText out_;
 };
 
 }  // namespace
 
 Result<std::string, PeerError> ManagementFace::export_definitions(const std::string& vhost_name) {
-  json out;
-  if (vhost_name.empty()) {
-    out = Export(core_, *this, true).of_broker();
-  } else {
-    const std::vector<VhostInfo> found = vhosts_without_totals({vhost_name});
-    if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
-    out = Export(core_, *this, false).of_vhost(found.front());
-  }
-  return out.dump(2, ' ', false, json::error_handler_t::replace);
+  if (vhost_name.empty()) return Export(core_, *this, true).of_broker();
+  const std::vector<VhostInfo> found = vhosts_without_totals({vhost_name});
+  if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
+  return Export(core_, *this, false).of_vhost(found.front());
 }
 
 }  // namespace tarry

@@ -8,6 +8,7 @@
 #include "http/controllers/common.h"
 #include "http/secret_login.h"
 #include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/limit_hits.h"
 
 namespace tarry::http {
 namespace {
@@ -91,7 +92,11 @@ Context::Context(Management& management, const HttpSettings& settings)
 ManagementApi::~ManagementApi() = default;
 
 ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
-    : context_(broker, settings) {
+    : context_(broker, settings),
+      lists_(settings.listings_max),
+      scrapes_(settings.listings_max),
+      gets_(settings.listings_max),
+      connections_max_(settings.connections_max) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
@@ -208,16 +213,52 @@ void ManagementApi::stop_workers() {
   bulk_worker_.stop();
 }
 
+Places* ManagementApi::places_for(Work work) {
+  switch (work) {
+    case Work::listing:
+      return &lists_;
+    case Work::monitoring:
+      return &scrapes_;
+    case Work::taking:
+      return &gets_;
+    case Work::exporting:
+      return &exports_;
+    default:
+      return nullptr;
+  }
+}
+
+/// A change that waits for the disk keeps its connection, so readers need some that changes cannot
+/// take. Deletions get a further share, because they make room on the disk.
+bool ManagementApi::count_change(Request& request) {
+  const size_t most = connections_max_ * (request.method == Method::del ? 7 : 6) / 8;
+  if (static_cast<size_t>(changes_.use_count()) > std::max<size_t>(most, 1)) return false;
+  request.held.push_back(changes_);
+  return true;
+}
+
 void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
   const Route* route = router_.match(request->method, request->segments).route;
-  const Work work = request->body.size() > kQuickBodyBytesMax ? Work::bulk : route->work;
-  if (work == Work::quick) return route->handler(std::move(request), std::move(responder));
-  WorkerPool& pool = work == Work::bulk ? bulk_worker_ : listing_workers_;
-  pool.post([route, request = std::move(request),
-             responder = pool.adopt(std::move(responder))]() mutable {
-    route->handler(std::move(request), std::move(responder));
-  });
+  const bool large = request->body.size() > kQuickBodyBytesMax;
+  Work work = route->work;
+  if (work == Work::taking && !large && get_only_looks(*request)) work = Work::listing;
+  if (request->method != Method::get && work != Work::listing && !count_change(*request)) {
+    count_limit_hit(Limit::http_connections);
+    return responder.send(Response::error(
+        503, "busy", "too many changes are waiting, probably for the disk; try again later"));
+  }
+  if (work == Work::quick && !large)
+    return route->handler(std::move(request), std::move(responder));
+  const bool bulky = large || work == Work::bulk || work == Work::exporting;
+  responder = (bulky ? bulk_worker_ : listing_workers_).adopt(std::move(responder));
+  const auto begin = [route, work, request, responder](std::shared_ptr<void> place) {
+    // The broker keeps the messages in memory until their removal is stored.
+    if (work == Work::taking) request->held.push_back(std::move(place));
+    route->handler(request, responder);
+  };
+  if (Places* places = places_for(work)) return places->ask(responder, begin);
+  responder.go_on_later([begin] { begin(nullptr); });
 }
 
 }  // namespace tarry::http

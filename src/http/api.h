@@ -6,6 +6,7 @@
 
 #include "http/history.h"
 #include "http/message.h"
+#include "http/places.h"
 #include "http/router.h"
 #include "http/worker_pool.h"
 #include "tarrymq/broker/management.h"
@@ -47,13 +48,23 @@ class ManagementApi final : public Api {
   const std::vector<Route>& routes() const { return router_.routes(); }
 
  private:
+  Places* places_for(Work work);
+  /// Counts a change until it is answered. It returns false if too many are waiting.
+  bool count_change(Request& request);
+
   Context context_;
   Router router_;
   std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
   std::atomic<int64_t> next_sample_ns_{0};
+  Places lists_, scrapes_, gets_, exports_{1};
+  const size_t connections_max_;
+  const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.
 };
+
+/// Reports whether the body of a get asks only to look at the messages.
+bool get_only_looks(const Request& request);
 
 // One controller a resource; each adds its routes. `context` outlives the router.
 void add_overview_routes(Router& router, Context& context);

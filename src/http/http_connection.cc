@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/asio/write.hpp>
 #include <boost/beast/http/read.hpp>
+#include <sstream>
 
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -100,6 +101,11 @@ struct HttpConnection::Reply final : Responder::Sink {
     });
   }
   void run_later(std::function<void()> work) override { connection->core_->post(std::move(work)); }
+  bool abandoned() const override { return connection->abandoned_; }
+  void hold(std::shared_ptr<void> place) override {
+    connection->held_place_ = std::move(place);
+    connection->watch_for_hang_up();
+  }
   std::shared_ptr<HttpConnection> connection;
 };
 
@@ -254,6 +260,7 @@ void HttpConnection::on_head(error_code ec) {
   auto& message = parser_->get();
   keep_alive_ = message.keep_alive() && core_->settings.keep_alive && !core_->stopping;
   head_only_ = message.method() == bhttp::verb::head;
+  knows_chunks_ = message.version() >= 11;
   if (const char* what = ambiguity_of(message)) {
     keep_alive_ = false;
     return respond(Response::bad_request(std::string("malformed HTTP request: ") + what));
@@ -392,49 +399,66 @@ void HttpConnection::respond_after_delay(Response response) {
 }
 
 void HttpConnection::respond(Response response) {
+  if (in_pieces_) return response.status == 200 ? write_piece(std::move(response), "") : abort();
   if (response.delay_ms > 0 && stream_.socket().is_open())
     return respond_after_delay(std::move(response));
   request_.reset();
   release_body();
-  keeps_us_waiting();
-  keep_alive_ = keep_alive_ && !core_->stopping;
-  stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
-  const uint32_t hsts_s = stream_.has_tls() ? core_->settings.hsts_s : 0;
-  const bool is_long = response.long_body.write_piece != nullptr;
-  if (head_only_ || is_long) {
-    head_answer_ = {};
-    fill_header(head_answer_, response, keep_alive_, hsts_s);
-    head_answer_.content_length(is_long ? response.long_body.bytes : response.body.size());
-    if (!head_only_) long_body_ = std::move(response.long_body);
-    return bhttp::async_write(
-        stream_, head_answer_,
-        [self = shared_from_this()](error_code ec, size_t) { self->write_piece(ec); });
-  }
+  keep_alive_ = keep_alive_ && !core_->stopping && (knows_chunks_ || !response.rest);
+  write_time_left_ = Milliseconds(core_->settings.body_timeout_ms);
   answer_ = {};
-  fill_header(answer_, response, keep_alive_, hsts_s);
+  fill_header(answer_, response, keep_alive_, stream_.has_tls() ? core_->settings.hsts_s : 0);
+  if (response.rest)
+    answer_.chunked(knows_chunks_);
+  else if (response.status != 204)
+    answer_.content_length(response.body.size());
+  if (head_only_ || response.rest) {
+    std::ostringstream header;
+    header << answer_.base();
+    in_pieces_ = !head_only_;
+    return write_piece(head_only_ ? Response() : std::move(response), header.str());
+  }
   answer_.body() = std::move(response.body);
-  if (response.status != 204) answer_.content_length(answer_.body().size());
+  keeps_us_waiting();
+  stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
   bhttp::async_write(stream_, answer_,
                      [self = shared_from_this()](error_code ec, size_t) { self->on_written(ec); });
 }
 
-/// Each piece is made only when the socket has taken the one before it.
-void HttpConnection::write_piece(error_code ec) {
-  piece_.clear();
-  if (!ec && long_body_.write_piece) long_body_.write_piece(piece_);
-  if (piece_.empty()) {
-    long_body_ = {};
-    std::string().swap(piece_);
-    return on_written(ec);
-  }
+/// The client has body_timeout_ms for all pieces together, not counting the time to make them.
+void HttpConnection::write_piece(Response piece, std::string before) {
+  const bool chunked = in_pieces_ && knows_chunks_, framed = chunked && !piece.body.empty();
+  rest_ = std::move(piece.rest);
+  piece_ = std::move(before);
+  piece_.reserve(piece_.size() + piece.body.size() + 32);
+  if (framed) piece_ += fmt::format("{:x}\r\n", piece.body.size());
+  piece_ += piece.body;
+  if (framed) piece_ += "\r\n";
+  if (chunked && !rest_) piece_ += "0\r\n\r\n";
+  keeps_us_waiting();
+  stream_.expires_after(std::chrono::ceil<Milliseconds>(write_time_left_));
   asio::async_write(
       stream_, asio::buffer(piece_),
-      [self = shared_from_this()](error_code error, size_t) { self->write_piece(error); });
+      [self = shared_from_this(), began = std::chrono::steady_clock::now()](error_code ec, size_t) {
+        self->write_time_left_ -= std::chrono::steady_clock::now() - began;
+        self->on_piece_written(ec);
+      });
+}
+
+/// Each piece is made only when the socket has taken the one before it.
+void HttpConnection::on_piece_written(error_code ec) {
+  std::string().swap(piece_);
+  const auto rest = std::exchange(rest_, nullptr);
+  if (ec || !rest) return on_written(ec);
+  keeps_us_waiting_no_more();
+  rest(Responder(std::make_shared<Reply>(shared_from_this())));
 }
 
 void HttpConnection::on_written(error_code ec) {
   if (ec) return abort();
   std::string().swap(answer_.body());  // an idle connection must not keep its last response
+  in_pieces_ = false;
+  give_up_place();
   if (!keep_alive_) return close_gently();
   wait_for_request();
 }

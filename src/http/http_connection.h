@@ -54,7 +54,10 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   void refuse_malformed(boost::system::error_code ec);
   void respond(Response response);
   void respond_after_delay(Response response);
-  void write_piece(boost::system::error_code ec);
+  void write_piece(Response piece, std::string before);
+  void on_piece_written(boost::system::error_code ec);
+  void watch_for_hang_up();
+  void give_up_place();
   void on_written(boost::system::error_code ec);
   void close_gently();
   void end_gently();
@@ -70,9 +73,12 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   std::shared_ptr<Request> request_;
   std::optional<Response> refusal_;  // to be sent once the (small) body is out of the way
   boost::beast::http::response<boost::beast::http::string_body> answer_;
-  boost::beast::http::response<boost::beast::http::empty_body> head_answer_;  // a header alone
-  LongBody long_body_;
-  std::string piece_;  // of long_body_
+  std::string piece_;                    // of a long answer, or a header alone
+  std::function<void(Responder)> rest_;  // makes the next piece
+  std::chrono::steady_clock::duration write_time_left_{};
+  std::shared_ptr<void> held_place_;  // Responder::hold
+  std::optional<boost::asio::steady_timer> hang_up_check_;
+  std::atomic<bool> abandoned_{false};  // Any thread may read it.
   boost::beast::http::response<boost::beast::http::empty_body> continue_;
   std::list<HttpConnection*>::iterator place_;  // in Core::waited_for; its end: none
   std::string peer_host_;                       // the client's, by what its proxy says
@@ -81,6 +87,8 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   uint64_t reserved_ = 0;
   bool peer_loopback_ = false;
   bool head_only_ = false;
+  bool knows_chunks_ = false;  // HTTP/1.0 does not
+  bool in_pieces_ = false;     // the header of a long answer has been sent
   bool keep_alive_ = false;
   bool busy_ = false;  // a request has begun
 };

@@ -1,5 +1,7 @@
 #include "http/http_connection.h"
 
+#include <poll.h>
+
 // How a connection ends, and which one does when there are too many.
 
 namespace tarry::http {
@@ -24,6 +26,27 @@ void HttpConnection::abort() {
   (void)stream_.socket().shutdown(asio::ip::tcp::socket::shutdown_both, ignored);
   stream_.close();
   if (delay_) delay_->cancel();
+  if (held_place_) abandoned_ = true;
+  give_up_place();
+}
+
+void HttpConnection::give_up_place() {
+  hang_up_check_.reset();
+  held_place_.reset();
+}
+
+/// A client that has only ended its own direction looks like one that has left. The first check
+/// therefore comes late enough for most answers.
+void HttpConnection::watch_for_hang_up() {
+  hang_up_check_.emplace(core_->io, Milliseconds(core_->settings.hang_up_check_ms));
+  hang_up_check_->async_wait([self = shared_from_this()](error_code ec) {
+    if (ec || !self->held_place_) return;
+    // Once the answer has begun, a client that has left resets the connection.
+    const bool begun = !self->request_;
+    pollfd state{self->stream_.socket().native_handle(), begun ? short{0} : short{POLLRDHUP}, 0};
+    if (state.fd < 0 || ::poll(&state, 1, 0) > 0) return self->abort();
+    self->watch_for_hang_up();
+  });
 }
 
 void HttpConnection::keeps_us_waiting() {

@@ -69,59 +69,43 @@ class ListWriter {
  public:
   ListWriter(const Request& request, const Listing& listing)
       : request_(request), listing_(listing) {}
-  /// True once the answer is there.
-  bool step();
+  /// Does a slice of the filtering and sorting. It returns true once write() can begin, or there is
+  /// a refusal.
+  bool prepare();
+  /// The refusal, or the answer up to its first row.
   Response take() { return std::move(response_); }
+  /// A BodyWriter.
+  bool write(std::string& text);
 
  private:
-  enum class State : uint8_t { start, keys, cut, rows, done };
   bool refuse(Response response) {
     response_ = std::move(response);
-    state_ = State::done;
     return true;
   }
   bool start();
   void make_keys();
   void sort();
   bool cut();
-  void write_rows();
-  void finish();
+  void finish(std::string& text) const;
   size_t off_page() const { return listing_.omitted.before_page + listing_.omitted.after_page; }
 
   const Request& request_;
   const Listing& listing_;
-  State state_ = State::start;
+  bool started_ = false, sorted_ = false;
   ListQuery query_;
   Fields fields_;
   std::vector<size_t> rows_;
   std::vector<std::pair<Json, size_t>> keyed_;
   size_t at_ = 0, begin_ = 0, end_ = 0;
   uint64_t pages_ = 1;
-  std::string body_;
   Response response_;
 };
 
-bool ListWriter::step() {
-  switch (state_) {
-    case State::start:
-      if (start()) return true;
-      if (state_ == State::keys) return false;
-      [[fallthrough]];
-    case State::cut:
-      if (cut()) return true;
-      [[fallthrough]];
-    case State::rows:
-      write_rows();
-      if (at_ < end_) return false;
-      finish();
-      return true;
-    case State::keys:
-      make_keys();
-      return false;
-    case State::done:
-      break;
-  }
-  return true;
+bool ListWriter::prepare() {
+  if (!std::exchange(started_, true) && start()) return true;
+  if (sorted_) return cut();
+  make_keys();
+  return false;
 }
 
 bool ListWriter::start() {
@@ -134,7 +118,7 @@ bool ListWriter::start() {
   }
   if (const auto failure = query_.filter_failure()) return refuse(Response::bad_request(*failure));
   fields_ = Fields(query_.columns);
-  state_ = query_.sort.empty() ? State::cut : State::keys;
+  sorted_ = query_.sort.empty();
   return false;
 }
 
@@ -156,7 +140,7 @@ void ListWriter::sort() {
   });
   for (size_t i = 0; i < rows_.size(); ++i) rows_[i] = keyed_[i].second;
   keyed_ = {};
-  state_ = State::cut;
+  sorted_ = true;
 }
 
 bool ListWriter::cut() {
@@ -174,44 +158,45 @@ bool ListWriter::cut() {
     end_ = std::min<size_t>(rows_.size(), begin_ + static_cast<size_t>(query_.page_size));
   }
   at_ = begin_;
-  body_ = query_.page ? "{\"items\":[" : "[";
-  state_ = State::rows;
-  return false;
+  response_.body = query_.page ? "{\"items\":[" : "[";
+  return true;
 }
 
-void ListWriter::write_rows() {
-  const size_t until = std::min(end_, at_ + kRowsPerSlice);
-  for (; at_ < until; ++at_) {
-    if (at_ > begin_) body_ += ',';
-    body_ += json_text(fields_.cut(listing_.render(rows_[at_], fields_)));
+bool ListWriter::write(std::string& text) {
+  const size_t until = std::min(end_, at_ + kRowsPerSlice), full = text.size() + kPieceBytes / 4;
+  for (; at_ < until && text.size() < full; ++at_) {
+    if (at_ > begin_) text += ',';
+    text += json_text(fields_.cut(listing_.render(rows_[at_], fields_)));
   }
+  if (at_ == end_) finish(text);
+  return at_ < end_;
 }
 
-void ListWriter::finish() {
-  body_ += ']';
-  if (query_.page) {
-    const size_t total = listing_.count + listing_.omitted.unmatched + off_page();
-    const Json about{{"item_count", end_ - begin_}, {"filtered_count", rows_.size() + off_page()},
-                     {"total_count", total},        {"page", *query_.page},
-                     {"page_count", pages_},        {"page_size", query_.page_size}};
-    body_ += ',';
-    body_ += json_text(about).substr(1);
-  }
-  response_.body = std::move(body_);
-  state_ = State::done;
+void ListWriter::finish(std::string& text) const {
+  text += ']';
+  if (!query_.page) return;
+  const size_t total = listing_.count + listing_.omitted.unmatched + off_page();
+  const Json about{{"item_count", end_ - begin_}, {"filtered_count", rows_.size() + off_page()},
+                   {"total_count", total},        {"page", *query_.page},
+                   {"page_count", pages_},        {"page_size", query_.page_size}};
+  text += ',';
+  text += json_text(about).substr(1);
 }
 
 /// A writer with what it works on.
 struct ListTask : std::enable_shared_from_this<ListTask> {
-  ListTask(std::shared_ptr<const Request> r, Responder to, Listing l)
-      : request(std::move(r)), responder(std::move(to)), listing(std::move(l)) {}
-  void go_on() {
-    if (writer.step()) return responder.send(writer.take());
-    responder.go_on_later([self = shared_from_this()] { self->go_on(); });
+  ListTask(std::shared_ptr<const Request> r, Listing l)
+      : request(std::move(r)), listing(std::move(l)) {}
+  void go_on(const Responder& responder) {
+    const auto self = shared_from_this();
+    if (!writer.prepare()) return responder.go_on_later([=] { self->go_on(responder); });
+    Response start = writer.take();
+    if (start.status != 200) return responder.send(std::move(start));
+    send_in_pieces(responder, std::move(start),
+                   [self](std::string& text) { return self->writer.write(text); });
   }
 
   const std::shared_ptr<const Request> request;
-  const Responder responder;
   const Listing listing;
   ListWriter writer{*request, listing};
 };
@@ -270,13 +255,16 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
 
 Response list_response(const Request& request, const Listing& listing) {
   ListWriter writer(request, listing);
-  while (!writer.step()) {
+  while (!writer.prepare()) {
   }
-  return writer.take();
+  Response response = writer.take();
+  while (response.status == 200 && writer.write(response.body)) {
+  }
+  return response;
 }
 
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing) {
-  std::make_shared<ListTask>(std::move(request), std::move(responder), std::move(listing))->go_on();
+  std::make_shared<ListTask>(std::move(request), std::move(listing))->go_on(responder);
 }
 
 Response list_response(const Request& request, const std::vector<Json>& objects,

@@ -10,7 +10,8 @@ namespace {
 /// Nothing but figures, to anyone.
 class MetricsApi final : public http::Api {
  public:
-  MetricsApi(Management& broker, const HttpSettings& settings) : context_(broker, settings) {
+  MetricsApi(Management& broker, const HttpSettings& settings)
+      : context_(broker, settings), scrapes_(settings.listings_max) {
     http::add_metrics_routes(router_, context_, http::Access::anyone);
   }
   void admit(http::Request& head, Admitted done) override {
@@ -20,13 +21,15 @@ class MetricsApi final : public http::Api {
     done(http::Response::error(405, "method_not_allowed", "allowed methods: " + match.allow), {});
   }
   void serve(std::shared_ptr<http::Request> request, http::Responder responder) override {
-    router_.match(request->method, request->segments)  // NOLINT(bugprone-use-after-move): sequenced
-        .route->handler(std::move(request), std::move(responder));
+    const http::Route* route = router_.match(request->method, request->segments).route;
+    if (route->work == http::Work::survey) return route->handler(request, responder);
+    scrapes_.ask(responder, [=](const auto&) { route->handler(request, responder); });
   }
 
  private:
   http::Context context_;
   http::Router router_;
+  http::Places scrapes_;
 };
 
 }  // namespace

@@ -33,12 +33,27 @@ Response Response::error(int status, std::string_view error, std::string_view re
 }
 
 void Responder::send_later(std::function<Response()> make) const {
-  if (!state_->sink) return;
-  state_->sink->run_later([state = state_, make = std::move(make)] { state->send(make()); });
+  go_on_later([state = state_, make = std::move(make)] { state->send(make()); });
 }
 
 void Responder::go_on_later(std::function<void()> work) const {
-  if (state_->sink) state_->sink->run_later(std::move(work));
+  if (state_->sink && !abandoned()) state_->sink->run_later(std::move(work));
+}
+
+void send_in_pieces(const Responder& responder, Response start, BodyWriter write) {
+  if (!write(start.body)) return responder.send(std::move(start));
+  if (start.body.size() < kPieceBytes) {
+    return responder.go_on_later(
+        [responder, start = std::move(start), write = std::move(write)]() mutable {
+          send_in_pieces(responder, std::move(start), std::move(write));
+        });
+  }
+  Response next;
+  next.rest = std::move(start.rest);
+  start.rest = [next = std::move(next), write = std::move(write)](const Responder& to) mutable {
+    send_in_pieces(to, std::move(next), std::move(write));
+  };
+  responder.send(std::move(start));
 }
 
 }  // namespace tarry::http

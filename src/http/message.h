@@ -48,6 +48,8 @@ struct Request {
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;
   std::string body;
+  /// What the request uses up until it is answered, even if its client has left.
+  std::vector<std::shared_ptr<void>> held;
 
   const std::string& capture(size_t i) const { return captures.at(i); }
   /// The first query parameter of that name.
@@ -56,13 +58,7 @@ struct Request {
   bool query_flag(std::string_view name) const;
 };
 
-/// A body that is made while it is sent, because it is too long to hold in memory.
-struct LongBody {
-  uint64_t bytes = 0;
-  /// Writes the next piece to an empty string, on the server's thread. It leaves the string empty
-  /// after the last piece.
-  std::function<void(std::string&)> write_piece{};
-};
+class Responder;
 
 /// An answer, not yet bytes.
 struct Response {
@@ -70,7 +66,9 @@ struct Response {
   std::string content_type = "application/json";
   std::string body;
   std::vector<std::pair<std::string, std::string>> headers;
-  LongBody long_body{};  // It takes the place of `body` if it has a function.
+  /// If it is set, `body` is only a piece, and this is called once the socket has taken it. The
+  /// answer to it is the next piece. One with a status other than 200 breaks the connection.
+  std::function<void(Responder)> rest{};
   uint32_t delay_ms = 0;  // The connection waits this long before it sends the answer.
 
   static Response json(const Json& value, int status = 200);
@@ -99,6 +97,9 @@ class Responder {
     // Any thread may call these.
     virtual void deliver(Response response) = 0;
     virtual void run_later(std::function<void()> work) = 0;
+    virtual bool abandoned() const { return false; }
+    // Only Api::serve may call this.
+    virtual void hold(std::shared_ptr<void>) {}
   };
   explicit Responder(std::shared_ptr<Sink> sink)
       : state_(std::make_shared<State>(std::move(sink))) {}
@@ -108,8 +109,12 @@ class Responder {
   /// costly to write on a shard.
   void send_later(std::function<Response()> make) const;
   /// Runs `work` where the request is served, on the server's thread or on a worker, after the work
-  /// that is already waiting there.
+  /// that is already waiting there. The work of an abandoned request is dropped.
   void go_on_later(std::function<void()> work) const;
+  /// Keeps `place` until the whole answer is written, or until the client leaves and so abandons
+  /// the request. Only Api::serve may call it.
+  void hold(std::shared_ptr<void> place) const { state_->sink->hold(std::move(place)); }
+  bool abandoned() const { return state_->sink && state_->sink->abandoned(); }
 
  private:
   struct State {
@@ -125,6 +130,15 @@ class Responder {
   };
   std::shared_ptr<State> state_;
 };
+
+/// A long answer is sent in pieces of about this size, and only one of them is in memory.
+inline constexpr size_t kPieceBytes = 512 << 10;
+/// Appends a slice of a body, which takes a few milliseconds at most. It returns false after the
+/// last one. It may be copied between two calls.
+using BodyWriter = std::function<bool(std::string&)>;
+/// Sends `start`, with what `write` makes after its body, and then `start.rest` if it has one.
+/// Other requests are served between two slices.
+void send_in_pieces(const Responder& responder, Response start, BodyWriter write);
 
 /// What the transport asks of the API. All calls on the server's thread.
 class Api {

@@ -50,23 +50,17 @@ void append_label_value(std::string_view value, std::string& text) {
   }
 }
 
-struct Scrape {
-  std::string head;
-  std::vector<MetricSeries> series;
-};
-
-/// One pass over the text of a scrape.
-class ScrapePass {
+/// Writes the text of a scrape.
+class ScrapeWriter {
  public:
-  explicit ScrapePass(std::shared_ptr<const Scrape> scrape) : scrape_(std::move(scrape)) {}
+  explicit ScrapeWriter(std::vector<MetricSeries> series)
+      : series_(std::make_shared<const std::vector<MetricSeries>>(std::move(series))) {}
 
-  bool done() const { return head_written_ && at_ == scrape_->series.size(); }
-
-  /// Appends the next piece, which takes less than a millisecond. It may be empty.
-  void write_piece(std::string& text) {
-    if (!std::exchange(head_written_, true)) text += scrape_->head;
-    for (size_t rows = 0; !done() && rows < kRowsPerPiece && text.size() < kPieceBytes; ++rows) {
-      const MetricSeries& series = scrape_->series[at_];
+  /// A BodyWriter.
+  bool operator()(std::string& text) {
+    const size_t full = text.size() + kSliceBytes;
+    for (size_t rows = 0; !done() && rows < kRowsPerSlice && text.size() < full; ++rows) {
+      const MetricSeries& series = (*series_)[at_];
       if (row_ < series.rows) {
         write_row(series, text);
       } else {
@@ -75,10 +69,13 @@ class ScrapePass {
         has_header_ = false;
       }
     }
+    return !done();
   }
 
  private:
-  static constexpr size_t kPieceBytes = 256 << 10, kRowsPerPiece = 3000;
+  static constexpr size_t kSliceBytes = kPieceBytes / 4, kRowsPerSlice = 3000;
+
+  bool done() const { return at_ == series_->size(); }
 
   void write_row(const MetricSeries& series, std::string& text) {
     const size_t before = text.size();
@@ -89,38 +86,9 @@ class ScrapePass {
     has_header_ = true;
   }
 
-  std::shared_ptr<const Scrape> scrape_;
+  std::shared_ptr<const std::vector<MetricSeries>> series_;
   size_t at_ = 0, row_ = 0;
-  bool head_written_ = false, has_header_ = false;
-};
-
-/// Measures the text piece by piece, and then answers with a body that writes it again.
-class ScrapeTask : public std::enable_shared_from_this<ScrapeTask> {
- public:
-  ScrapeTask(Responder responder, std::shared_ptr<const Scrape> scrape)
-      : responder_(std::move(responder)), scrape_(std::move(scrape)), measuring_(scrape_) {}
-
-  void go_on() {
-    piece_.clear();
-    measuring_.write_piece(piece_);
-    bytes_ += piece_.size();
-    if (!measuring_.done())
-      return responder_.go_on_later([self = shared_from_this()] { self->go_on(); });
-    if (bytes_ == piece_.size()) return responder_.send(metrics_response(std::move(piece_)));
-    Response response = metrics_response("");
-    response.long_body.bytes = bytes_;
-    response.long_body.write_piece = [pass = ScrapePass(scrape_)](std::string& text) mutable {
-      while (text.empty() && !pass.done()) pass.write_piece(text);
-    };
-    responder_.send(std::move(response));
-  }
-
- private:
-  const Responder responder_;
-  const std::shared_ptr<const Scrape> scrape_;
-  ScrapePass measuring_;
-  std::string piece_;
-  uint64_t bytes_ = 0;
+  bool has_header_ = false;
 };
 
 }  // namespace
@@ -179,8 +147,7 @@ void SampleWriter::histogram(std::string_view labels, std::span<const double> bo
 }
 
 void send_metrics(Responder responder, std::string head, std::vector<MetricSeries> series) {
-  auto scrape = std::make_shared<const Scrape>(Scrape{std::move(head), std::move(series)});
-  std::make_shared<ScrapeTask>(std::move(responder), std::move(scrape))->go_on();
+  send_in_pieces(responder, metrics_response(std::move(head)), ScrapeWriter(std::move(series)));
 }
 
 }  // namespace tarry::http

@@ -47,8 +47,7 @@ struct MetricSeries {
   const char* help;  // static
   prometheus::MetricType type;
   size_t rows;  // how many objects there are
-  /// Writes the samples of one object: one, none, or several. It holds what it refers to, and it
-  /// must write the same text each time, because a first pass measures the answer's length.
+  /// Writes the samples of one object: one, none, or several. It holds what it refers to.
   std::function<void(size_t row, SampleWriter& out)> add;
 };
 

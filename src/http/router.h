@@ -29,11 +29,15 @@ using DirectHandler = std::function<Response(const Request&)>;
 /// its size.
 enum class Body : uint8_t { small, large };
 
-/// Says which threads serve a route.
+/// Says which threads serve a route, and which Places its requests wait for.
 enum class Work : uint8_t {
-  quick,    // The server's thread serves requests whose cost does not grow with the broker.
-  listing,  // The listing workers serve requests that may visit or return many objects.
-  bulk,     // One worker serves the requests that need much memory, one after the other.
+  quick,       // The server's thread serves requests whose cost does not grow with the broker.
+  survey,      // The workers serve those that visit many objects. A short answer needs no place.
+  listing,     // They also serve those with a long answer. These must not wait for a write.
+  monitoring,  // The same for metrics and the log, which do not wait for lists.
+  taking,      // The same for a get, which waits for the disk unless it only looks.
+  exporting,   // One worker serves the requests that need much memory, one after the other.
+  bulk,        // The same without a place, because request bodies have a limit of their own.
 };
 
 struct Route {

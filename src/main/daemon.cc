@@ -288,6 +288,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.port = static_cast<uint16_t>(settings_.http_port);
     http.connections_max = static_cast<uint32_t>(budget_.http_connections);
     http.body_bytes_max = memory_.http_body_bytes;
+    http.listings_max = memory_.http_listings;
     http.process = operations_.get();
     http.plain = settings_.http_port != 0;
     http.tls = https_tls_.get();
@@ -308,6 +309,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   http.binds = {settings_.bind};
   http.port = static_cast<uint16_t>(settings_.metrics_port);
   http.connections_max = static_cast<uint32_t>(budget_.metrics_connections);
+  http.listings_max = memory_.http_listings;
   if (lead_) set_cluster_access(http, settings_, *lead_->control);
   auto metrics = ManagementServer::start_metrics(http, broker_->management());
   if (!metrics) return metrics.error();

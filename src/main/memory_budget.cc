@@ -55,6 +55,7 @@ MemoryBudget split_memory(const Settings& settings, const MachineSize& machine) 
           ? settings.outbound_high_bytes
           : std::clamp(limit / 512, 64 * kKiB, settings.outbound_high_bytes);
   budget.http_body_bytes = std::min(limit / 32, 64 * kMiB);
+  budget.http_listings = static_cast<uint32_t>(std::clamp<uint64_t>(limit / (64 * kMiB), 2, 8));
   budget.large_message_bytes = settings.large_message_bytes != 0
                                    ? settings.large_message_bytes
                                    : std::clamp(limit / 256, 256 * kKiB, 16 * kMiB);

@@ -23,6 +23,7 @@ namespace {
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%e%z %l %n: %v";
 constexpr size_t kKeptLines = 5'000;
 constexpr size_t kKeptLineBytes = 4'096;  // of one line's text
+constexpr size_t kKeptTextBytes = 1 << 20;  // of all lines
 constexpr const char* kLevels[] = {"trace", "debug", "info", "warning", "error", "off"};
 
 std::string_view level_word(spdlog::level::level_enum level) {
@@ -56,8 +57,10 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
     line.level = level_word(message.level);
     line.category.assign(message.logger_name.data(), message.logger_name.size());
     line.text.assign(message.payload.data(), std::min(message.payload.size(), kKeptLineBytes));
+    text_bytes_ += line.text.size();
     kept_.push_back({message.level, std::move(line)});
-    if (kept_.size() > kKeptLines) kept_.pop_front();
+    for (; kept_.size() > kKeptLines || text_bytes_ > kKeptTextBytes; kept_.pop_front())
+      text_bytes_ -= kept_.front().line.text.size();
     last_.fetch_add(1, std::memory_order_relaxed);
   }
   void flush_() override {}
@@ -68,6 +71,7 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
     LogLine line;
   };
   std::deque<Kept> kept_;
+  size_t text_bytes_ = 0;
   std::atomic<uint64_t> last_{0};
 };
 

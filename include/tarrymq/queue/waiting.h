@@ -51,6 +51,14 @@ struct WaitingQuery {
   std::optional<uint64_t> due_before_ms{};  // only those
   std::optional<WaitingId> id{};            // that one alone, whatever the above
   uint32_t payload_bytes = 0;               // how much of each body
+  /// If set, the answer is a part of the page that ends once its messages take this much memory.
+  std::optional<uint64_t> part_bytes{};
+  /// Where an earlier part of the page ended. It takes the place of `offset`.
+  struct Cursor {
+    uint64_t due_ms = 0, sequence = 0;
+    uint64_t payload_bytes = 0;  // that the page has shown
+  };
+  std::optional<Cursor> from{};
 };
 
 struct WaitingPage {
@@ -59,6 +67,7 @@ struct WaitingPage {
   std::vector<WaitingMessage> messages;  // by due time
   std::optional<uint64_t> next_due_ms, last_due_ms;
   std::vector<DueHistogram::Row> histogram;
+  std::optional<WaitingQuery> rest;  // asks for the next part, which has only messages
   std::optional<PeerError> error;  // then there is no page
 };
 

@@ -186,7 +186,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                         return binding_json(*binding, fields);
                       });
                     });
-  router.add(Method::del, pattern + "/{props}", Access::management, Work::listing,
+  router.add(Method::del, pattern + "/{props}", Access::management, Work::survey,
              [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
                delete_binding(context, std::move(request), std::move(responder), to_queue);
              });

@@ -288,7 +288,7 @@ void add_connection_routes(Router& router, Context& context) {
     add_list(router, context, pattern, Access::management, all_connections);
   add_list(router, context, "/api/connections/username/{user}", Access::management,
            connections_of_user);
-  router.add(Method::del, "/api/connections/username/{user}", Access::management, Work::listing,
+  router.add(Method::del, "/api/connections/username/{user}", Access::management, Work::survey,
              closing(context, delete_connections_of_user));
   router.add_direct(Method::get, "/api/connections/{name}", Access::management,
                     [&context](const Request& request) {

@@ -79,9 +79,9 @@ void import_definitions(Context& context, std::shared_ptr<Request> request, Resp
 
 void add_definition_routes(Router& router, Context& context) {
   router.add_direct(
-      Method::get, "/api/definitions", Access::administrator, Work::bulk,
+      Method::get, "/api/definitions", Access::administrator, Work::exporting,
       [&context](const Request& request) { return export_definitions(context, request, ""); });
-  router.add_direct(Method::get, "/api/definitions/{vhost}", Access::administrator, Work::bulk,
+  router.add_direct(Method::get, "/api/definitions/{vhost}", Access::administrator, Work::exporting,
                     [&context](const Request& request) {
                       if (!vhost_exists(context, request.capture(0))) return Response::not_found();
                       return export_definitions(context, request, request.capture(0));

@@ -49,26 +49,15 @@ constexpr uint32_t kPayloadBytesDefault = 1024;
 constexpr size_t kParkedAtOnceMax = 1000;
 constexpr size_t kIdsMax = 10'000;
 
-/// A cut through the middle of a UTF-8 sequence is moved before it, so that cut text stays text.
-void drop_cut_character(std::string& text) {
-  size_t at = text.size();
-  for (size_t back = 0; back < 4 && at > 0; ++back) {
-    const auto byte = static_cast<unsigned char>(text[--at]);
-    if ((byte & 0xC0) == 0x80) continue;
-    const size_t length = byte >= 0xF0 ? 4 : byte >= 0xE0 ? 3 : byte >= 0xC0 ? 2 : 1;
-    if (at + length > text.size()) text.resize(at);
-    return;
-  }
-}
-
-Json waiting_json(WaitingMessage& message, TimeOfDay day) {
+ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
   if (message.body.size() < message.body_bytes) drop_cut_character(message.body);
-  GotMessage shown;
-  shown.exchange = message.exchange;
-  shown.routing_key = message.routing_key;
-  shown.header = std::move(message.header);
-  shown.body = std::move(message.body);
-  Json out = got_json(shown, false, std::nullopt);
+  GotMessage got;
+  got.exchange = message.exchange;
+  got.routing_key = message.routing_key;
+  got.header = std::move(message.header);
+  got.body = std::move(message.body);
+  ShownMessage shown = shown_message(std::move(got), false, std::nullopt);
+  Json& out = shown.fields;
   out.erase("redelivered");
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
@@ -79,34 +68,76 @@ Json waiting_json(WaitingMessage& message, TimeOfDay day) {
   out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
   out["delivery_count"] = message.delivery_count;
   out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
-  return out;
+  return shown;
 }
 
 Json instant_json(const std::optional<uint64_t>& ms, TimeOfDay day) {
   return ms ? Json(day.from_broker_ms(*ms)) : Json();
 }
 
-Response page_response(WaitingPage& page, uint64_t number, uint64_t size, TimeOfDay day) {
-  Json items = Json::array();
-  for (WaitingMessage& message : page.messages) items.push_back(waiting_json(message, day));
+/// The fields of a page beside its items and their count.
+Json about_page(const WaitingPage& page, uint64_t number, uint64_t size, TimeOfDay day) {
   Json rows = Json::array();
   for (const auto& row : page.histogram)
     rows.push_back({{"from", day.from_broker_ms(row.from_ms)},
                     {"to", day.from_broker_ms(row.to_ms)},
                     {"count", row.count}});
-  const uint64_t count = items.size();
-  return Response::json(
-      Json{{"items", std::move(items)},
-           {"item_count", count},
-           {"page", number},
-           {"page_size", size},
-           {"page_count", std::max<uint64_t>(1, (page.matching + size - 1) / size)},
-           {"filtered_count", page.matching},
-           {"total_count", page.total},
-           {"next_due_at", instant_json(page.next_due_ms, day)},
-           {"last_due_at", instant_json(page.last_due_ms, day)},
-           {"histogram", std::move(rows)}});
+  return Json{{"page", number},
+              {"page_size", size},
+              {"page_count", std::max<uint64_t>(1, (page.matching + size - 1) / size)},
+              {"filtered_count", page.matching},
+              {"total_count", page.total},
+              {"next_due_at", instant_json(page.next_due_ms, day)},
+              {"last_due_at", instant_json(page.last_due_ms, day)},
+              {"histogram", std::move(rows)}};
 }
+
+BodyWriter waiting_writer(std::vector<WaitingMessage> messages, TimeOfDay day, std::string end) {
+  const size_t count = messages.size();
+  auto show = [day, messages = std::move(messages)](size_t i) mutable {
+    return shown_waiting(messages[i], day);
+  };
+  return messages_writer(count, std::move(show), std::move(end));
+}
+
+/// Sends a page of waiting messages. It asks the queue for the next part only when the client has
+/// taken the one before it.
+struct WaitingPageTask : std::enable_shared_from_this<WaitingPageTask> {
+  void ask(const WaitingQuery& query, const Responder& responder) {
+    operations->list_waiting(
+        login_of(*request), request->capture(0), request->capture(1), query,
+        [self = shared_from_this(), responder](Result<WaitingPage, PeerError> result) {
+          if (!result) return responder.send(error_response(result.error()));
+          responder.go_on_later([self, responder, part = std::move(*result)]() mutable {
+            self->send(std::move(part), responder);
+          });
+        });
+  }
+
+  void send(WaitingPage part, const Responder& responder) {
+    Response start;
+    if (about.is_null()) {
+      about = about_page(part, number, size, day);
+      start.body = R"({"items":[)";
+    }
+    if (items > 0 && !part.messages.empty()) start.body = ",";
+    items += part.messages.size();
+    about["item_count"] = items;
+    if (part.rest)
+      start.rest = [self = shared_from_this(), rest = *part.rest](const Responder& to) {
+        self->ask(rest, to);
+      };
+    std::string end = part.rest ? "" : "]," + json_text(about).substr(1);
+    send_in_pieces(responder, std::move(start),
+                   waiting_writer(std::move(part.messages), day, std::move(end)));
+  }
+
+  RetryOperations* operations = nullptr;
+  std::shared_ptr<Request> request;
+  TimeOfDay day;
+  uint64_t number = 0, size = 0, items = 0;
+  Json about;
+};
 
 void list_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
   RetryOperations* operations = operations_of(context, responder);
@@ -125,14 +156,14 @@ void list_delayed(Context& context, std::shared_ptr<Request> request, Responder 
   query.payload_bytes = static_cast<uint32_t>(*payload);
   const TimeOfDay day = context.broker.time_of_day();
   if (due_before) query.due_before_ms = day.to_broker_ms(*due_before);
-  operations->list_waiting(
-      login_of(*request), request->capture(0), request->capture(1), query,
-      [responder, day, number = *page, page_size = *size](Result<WaitingPage, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        responder.send_later([day, number, page_size, listed = std::move(*result)]() mutable {
-          return page_response(listed, number, page_size, day);
-        });
-      });
+  query.part_bytes = kPieceBytes;
+  const auto task = std::make_shared<WaitingPageTask>();
+  task->operations = operations;
+  task->request = std::move(request);
+  task->day = day;
+  task->number = *page;
+  task->size = *size;
+  task->ask(query, responder);
 }
 
 void get_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -155,7 +186,9 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
        day = context.broker.time_of_day()](Result<WaitingPage, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
         if (result->messages.empty()) return responder.send(missing);
-        responder.send(Response::json(waiting_json(result->messages.front(), day)));
+        responder.go_on_later([responder, day, found = std::move(result->messages)]() mutable {
+          send_in_pieces(responder, {}, waiting_writer(std::move(found), day, ""));
+        });
       });
 }
 
@@ -356,7 +389,8 @@ void add_delayed_routes(Router& router, Context& context) {
              with_context(context, park_messages), Body::large);
   // One name for both, as OpenAPI wants it.
   constexpr const char* kOne = "/api/queues/{vhost}/{name}/delayed/{id}";
-  router.add(Method::get, kOne, Access::management, with_context(context, get_delayed));
+  router.add(Method::get, kOne, Access::management, Work::listing,
+             with_context(context, get_delayed));
   router.add(Method::post, kOne, Access::management, with_context(context, act_on_delayed));
 }
 

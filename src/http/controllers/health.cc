@@ -206,7 +206,7 @@ void add_health_routes(Router& router, Context& context) {
   router.add_direct(Method::get, base + "ready-to-serve-clients", Access::anyone,
                     bound(context, ready_to_serve));
   router.add_direct(Method::get, base + "retries-on-time/{limit_ms}", Access::management,
-                    Work::listing, bound(context, retries_on_time));
+                    Work::survey, bound(context, retries_on_time));
   router.add_direct(Method::get, base + "port-listener/{port}", Access::management,
                     [&context](const Request& request) { return port_listener(context, request); });
   router.add_direct(

@@ -68,7 +68,7 @@ Response logs(const Request& request) {
 }  // namespace
 
 void add_log_routes(Router& router, Context&) {
-  router.add_direct(Method::get, "/api/logs", Access::monitoring, logs);
+  router.add_direct(Method::get, "/api/logs", Access::monitoring, Work::monitoring, logs);
 }
 
 }  // namespace tarry::http

@@ -79,19 +79,61 @@ Json properties_json(std::string_view header) {
   return out;
 }
 
-Json got_json(const GotMessage& message, bool base64, std::optional<uint64_t> truncate) {
-  std::string_view payload = message.body;
-  if (truncate && payload.size() > *truncate)
-    payload = payload.substr(0, static_cast<size_t>(*truncate));
-  const bool as_text = !base64 && is_utf8(payload);
-  return Json{{"payload_bytes", message.body.size() + message.omitted_bytes},
-              {"redelivered", message.redelivered},
-              {"exchange", message.exchange},
-              {"routing_key", message.routing_key},
-              {"message_count", message.message_count},
-              {"properties", properties_json(message.header)},
-              {"payload", as_text ? std::string(payload) : base64_encode(payload)},
-              {"payload_encoding", as_text ? "string" : "base64"}};
+ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64_t> truncate) {
+  const uint64_t bytes = message.body.size() + message.omitted_bytes;
+  if (truncate && message.body.size() > *truncate) message.body.resize(*truncate);
+  const bool as_text = !base64 && is_utf8(message.body);
+  return {Json{{"payload_bytes", bytes},
+               {"redelivered", message.redelivered},
+               {"exchange", message.exchange},
+               {"routing_key", message.routing_key},
+               {"message_count", message.message_count},
+               {"properties", properties_json(message.header)},
+               {"payload_encoding", as_text ? "string" : "base64"}},
+          std::move(message.body), as_text};
+}
+
+void drop_cut_character(std::string& text) {
+  size_t at = text.size();
+  for (size_t back = 0; back < 4 && at > 0; ++back) {
+    const auto byte = static_cast<unsigned char>(text[--at]);
+    if ((byte & 0xC0) == 0x80) continue;
+    const size_t length = byte >= 0xF0 ? 4 : byte >= 0xE0 ? 3 : byte >= 0xC0 ? 2 : 1;
+    if (at + length > text.size()) text.resize(at);
+    return;
+  }
+}
+
+BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show,
+                           std::string end) {
+  // JSON may take six times as much. Base64 needs a multiple of three.
+  constexpr size_t kPayloadBytesPerStep = 24 << 10;
+  return [count, show = std::move(show), end = std::move(end), next = size_t{0}, at = size_t{0},
+          message = std::optional<ShownMessage>()](std::string& text) mutable {
+    for (const size_t full = text.size() + kPieceBytes / 8; text.size() < full;) {
+      if (!message && next == count) {
+        text += end;
+        return false;
+      }
+      if (!message) {
+        if (next > 0) text += ',';
+        message = show(next++);
+        at = 0;
+        text += json_text(std::exchange(message->fields, Json()));
+        text.back() = ',';
+        text += R"("payload":")";
+      }
+      std::string part = message->payload.substr(at, kPayloadBytesPerStep);
+      if (message->as_text) drop_cut_character(part);
+      at += part.size();
+      const std::string quoted = json_text(message->as_text ? part : base64_encode(part));
+      text.append(quoted, 1, quoted.size() - 2);
+      if (at < message->payload.size()) continue;
+      text += "\"}";
+      message.reset();
+    }
+    return true;
+  };
 }
 
 }  // namespace tarry::http

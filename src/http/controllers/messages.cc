@@ -59,11 +59,14 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
       options->truncate.value_or(UINT64_MAX),
       [responder, options = *options](Result<std::vector<GotMessage>, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
-        responder.send_later([options, messages = std::move(*result)] {
-          Json out = Json::array();
-          for (const GotMessage& message : messages)
-            out.push_back(got_json(message, options.base64, options.truncate));
-          return Response::json(out);
+        responder.go_on_later([responder, options, messages = std::move(*result)]() mutable {
+          const size_t count = messages.size();
+          auto show = [options, messages = std::move(messages)](size_t i) mutable {
+            return shown_message(std::move(messages[i]), options.base64, options.truncate);
+          };
+          Response start;
+          start.body = "[";
+          send_in_pieces(responder, std::move(start), messages_writer(count, std::move(show), "]"));
         });
       });
 }
@@ -109,8 +112,15 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
 
 }  // namespace
 
+bool get_only_looks(const Request& request) {
+  const auto body = body_object(request);
+  if (!body) return true;
+  const auto options = get_options(*body);
+  return !options || options->mode == GetMode::ack_requeue_true;
+}
+
 void add_message_routes(Router& router, Context& context) {
-  router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::listing,
+  router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::taking,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                get_messages(context, std::move(request), std::move(responder));
              });

@@ -61,11 +61,11 @@ void detailed_metrics(Context& context, std::shared_ptr<Request> request, Respon
 }  // namespace
 
 void add_metrics_routes(Router& router, Context& context, Access access) {
-  router.add_direct(Method::get, "/metrics", access, Work::listing,
+  router.add_direct(Method::get, "/metrics", access, Work::survey,
                     bound(context, aggregated_metrics));
-  router.add(Method::get, "/metrics/per-object", access, Work::listing,
+  router.add(Method::get, "/metrics/per-object", access, Work::monitoring,
              bound(context, per_object_metrics));
-  router.add(Method::get, "/metrics/detailed", access, Work::listing,
+  router.add(Method::get, "/metrics/detailed", access, Work::monitoring,
              bound(context, detailed_metrics));
 }
 

@@ -204,11 +204,11 @@ bool is_known_node(const Context& context, const std::string& name) {
 }
 
 void add_node_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/nodes", Access::monitoring, Work::listing,
+  router.add_direct(Method::get, "/api/nodes", Access::monitoring, Work::survey,
                     bound(context, list_nodes));
-  router.add_direct(Method::get, "/api/nodes/{name}", Access::monitoring, Work::listing,
+  router.add_direct(Method::get, "/api/nodes/{name}", Access::monitoring, Work::survey,
                     bound(context, get_node));
-  router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring, Work::listing,
+  router.add_direct(Method::get, "/api/nodes/{name}/memory", Access::monitoring, Work::survey,
                     bound(context, get_node_memory));
 }
 

@@ -141,7 +141,7 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
 }  // namespace
 
 void add_overview_routes(Router& router, Context& context) {
-  router.add_direct(Method::get, "/api/overview", Access::management, Work::listing,
+  router.add_direct(Method::get, "/api/overview", Access::management, Work::survey,
                     bound(context, get_overview));
   router.add_direct(Method::get, "/api/whoami", Access::management, [](const Request& request) {
     return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});

@@ -100,7 +100,7 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
                                                                 request.capture(1), is_operator);
                       return policy ? Response::json(policy_json(*policy)) : Response::not_found();
                     });
-  router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::listing,
+  router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::survey,
              [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
                put_policy(context, std::move(request), std::move(responder), is_operator);
              });

@@ -160,7 +160,7 @@ void add_retry_rule_routes(Router& router, Context& context) {
     add_list(router, context, path, Access::management, list_rules);
   router.add_direct(Method::get, kPath, Access::policymaker, Work::listing,
                     bound(context, get_rule));
-  router.add(Method::put, kPath, Access::policymaker, Work::listing, bound(context, put_rule));
+  router.add(Method::put, kPath, Access::policymaker, Work::survey, bound(context, put_rule));
   router.add(Method::del, kPath, Access::policymaker, bound(context, delete_rule));
 }
 

@@ -178,7 +178,7 @@ void add_user_routes(Router& router, Context& context) {
   add_list(router, context, "/api/users", Access::administrator, all_users);
   add_list(router, context, "/api/users/without-permissions", Access::administrator,
            users_without_permissions);
-  router.add(Method::post, "/api/users/bulk-delete", Access::administrator, Work::listing,
+  router.add(Method::post, "/api/users/bulk-delete", Access::administrator, Work::survey,
              bound(context, bulk_delete));
   router.add_direct(Method::get, "/api/users/{user}", Access::administrator,
                     [&context](const Request& request) {

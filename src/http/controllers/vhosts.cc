@@ -114,7 +114,7 @@ Response get_vhost(Context& context, const Request& request) {
 
 void add_vhost_routes(Router& router, Context& context) {
   add_list(router, context, "/api/vhosts", Access::management, list_vhosts);
-  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator, Work::listing,
+  router.add_direct(Method::get, "/api/vhosts/{vhost}", Access::administrator, Work::survey,
                     bound(context, get_vhost));
   router.add(Method::put, "/api/vhosts/{vhost}", Access::administrator, bound(context, put_vhost));
   router.add(Method::del, "/api/vhosts/{vhost}", Access::administrator,

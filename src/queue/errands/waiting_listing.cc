@@ -3,12 +3,15 @@
 #include <algorithm>
 
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
 
 constexpr size_t kListedPerTurn = 256;
 constexpr uint64_t kListedBytesPerTurn = 1 << 20;
+constexpr uint64_t kListedPerPart = 1000;
+constexpr int64_t kBarrierPatienceMs = 2000;
 constexpr size_t kHistogramRows = 60;
 constexpr size_t kPickedFrom = 256;  // Few entries share a millisecond.
 
@@ -19,7 +22,9 @@ WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
     : QueueErrand(parts.queue, parts.lanes),
       waiting_(parts.waiting),
       query_(query),
-      done_(std::move(done)) {}
+      done_(std::move(done)),
+      payload_bytes_(query.from ? query.from->payload_bytes : 0),
+      began_(parts.queue.shard.steady_now()) {}
 
 bool WaitingListing::step() {
   if (advance()) return true;
@@ -35,13 +40,19 @@ bool WaitingListing::advance() {
   for (;;) {
     switch (state_) {
       case State::start:
+        if (query_.from) {
+          state_ = State::read;
+          if (companion) scan_part({query_.from->due_ms, query_.from->sequence}, 0, query_.count);
+          break;
+        }
         state_ = State::barrier;
         durable_ = waiting_.gated_count() == 0;
         // The page includes messages that were rejected a moment ago.
         if (!durable_) wait_for_barrier();
         break;
       case State::barrier:
-        if (!durable_) return false;
+        if (waits_for_barrier()) return false;
+        note_progress();
         state_ = State::place;
         if (!companion) break;
         companion->look_at_gate();
@@ -73,8 +84,8 @@ bool WaitingListing::advance() {
         after_scan_ = state_ = State::read;
         if (query_.id || query_.offset >= page_.matching || query_.count == 0) break;
         const auto place = companion->histogram().find(query_.offset);
-        scan({place.due_ms, 0}, place.skip,
-             std::min({query_.count, kWaitingPageMax, page_.matching - query_.offset}));
+        scan_part({place.due_ms, 0}, place.skip,
+                  std::min({query_.count, kWaitingPageMax, page_.matching - query_.offset}));
         break;
       }
       case State::pick:
@@ -88,6 +99,18 @@ bool WaitingListing::advance() {
         return true;
     }
   }
+}
+
+/// If the disk is full or slow, the page goes without the latest rejections.
+bool WaitingListing::waits_for_barrier() {
+  return !durable_ && !queue_.store.store().refuses_appends() &&
+         queue_.shard.steady_now() < began_.plus_ms(kBarrierPatienceMs);
+}
+
+void WaitingListing::scan_part(DueKey from, uint64_t skip, uint64_t count) {
+  wanted_ = count;
+  // The entry after the part tells where the next one begins.
+  scan(from, skip, query_.part_bytes ? std::min(count, kListedPerPart + 1) : count);
 }
 
 void WaitingListing::scan(DueKey from, uint64_t skip, uint64_t count) {
@@ -127,6 +150,13 @@ bool WaitingListing::read_some() {
       return false;
     }
     const DueFound& found = found_[next_];
+    if (query_.from && query_.due_before_ms && found.entry.due_ms >= *query_.due_before_ms) break;
+    if (query_.part_bytes && (part_bytes_ > *query_.part_bytes || next_ == kListedPerPart)) {
+      page_.rest = query_;
+      page_.rest->count = wanted_ - next_;
+      page_.rest->from = {found.entry.due_ms, found.sequence, payload_bytes_};
+      break;
+    }
     Lane* lane = lanes_.find(found.entry.lane);
     Fetched fetched;
     const Fetch fetch = lane ? lane->log->read(found.entry.position, fetched) : Fetch::none;
@@ -164,6 +194,8 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
     }
   }
   message.last_error = lane.log->park_error(entry.position);
+  part_bytes_ += sizeof message + record.route.size() + message.header.size() +
+                 message.body.size() + message.last_error.size();
   page_.messages.push_back(std::move(message));
 }
 
@@ -172,7 +204,7 @@ void WaitingListing::finish() {
   if (!whole_)
     page_.error =
         PeerError::soft(506, "some waiting messages could not be read from the disk; try again");
-  if (waiting_.companion()) {
+  if (waiting_.companion() && !query_.from) {
     page_.next_due_ms = waiting_.companion()->next_due_ms();
     page_.last_due_ms = waiting_.companion()->last_due_ms();
     page_.histogram = waiting_.companion()->histogram().rows(kHistogramRows);

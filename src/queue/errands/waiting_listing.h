@@ -29,6 +29,8 @@ class WaitingListing final : public QueueErrand {
   enum class State : uint8_t { start, barrier, count, place, scanning, pick, read, done };
   bool advance();
   void scan(DueKey from, uint64_t skip, uint64_t count);
+  void scan_part(DueKey from, uint64_t skip, uint64_t count);
+  bool waits_for_barrier();
   void pick();
   bool read_some();
   void show(const DueFound& found, const Fetched& fetched, Lane& lane);
@@ -41,7 +43,9 @@ class WaitingListing final : public QueueErrand {
   WaitingPage page_;
   std::vector<DueFound> found_;
   size_t next_ = 0;
-  uint64_t payload_bytes_ = 0;
+  uint64_t wanted_ = 0;  // entries from the first of found_ to the end of the page
+  uint64_t payload_bytes_ = 0, part_bytes_ = 0;
+  const SteadyTime began_;
   bool whole_ = true;
 };
 

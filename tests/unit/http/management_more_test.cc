@@ -506,26 +506,24 @@ struct SlicedAnswer {
     std::optional<http::Response> answer;
     send_metrics(http::Responder(std::make_shared<HeldSink>(later, answer)), std::move(head),
                  std::move(series));
-    while (!answer) {
-      EXPECT_EQ(later.size(), 1u) << "one slice at a time";
+    for (bool first = true, more = true; more;) {
       const size_t before = made;
-      auto next = std::move(later.back());
-      later.clear();
-      next();
+      if (answer) {
+        const http::Response piece = *std::exchange(answer, std::nullopt);
+        if (std::exchange(first, false)) {
+          EXPECT_EQ(piece.content_type, "text/plain; version=0.0.4; charset=utf-8");
+        }
+        EXPECT_LT(piece.body.size(), 2 * http::kPieceBytes);
+        body += piece.body;
+        more = piece.rest != nullptr;
+        if (more) piece.rest(http::Responder(std::make_shared<HeldSink>(later, answer)));
+      } else {
+        EXPECT_EQ(later.size(), 1u) << "one slice at a time";
+        std::exchange(later, {}).back()();
+      }
       EXPECT_LE(made - before, slice_max) << "a slice is short";
       ++slices;
     }
-    body = answer->body;
-    while (body.size() < answer->long_body.bytes) {
-      const size_t before = made;
-      std::string piece;
-      answer->long_body.write_piece(piece);
-      EXPECT_LE(made - before, slice_max) << "a piece is short";
-      if (piece.empty()) break;
-      body += piece;
-    }
-    EXPECT_EQ(body.size(), answer->body.size() + answer->long_body.bytes);
-    EXPECT_EQ(answer->content_type, "text/plain; version=0.0.4; charset=utf-8");
   }
 };
 
@@ -549,7 +547,7 @@ TEST(MetricSeries, AFamilyKeepsTogetherOverItsSlices) {
 TEST(MetricSeries, WhatIsLongLeavesTheThreadToOthersInBetween) {
   size_t made = 0;
   const SlicedAnswer run("", {counted("a", 10'000, made), counted("b", 10'000, made)}, made, 4'000);
-  EXPECT_EQ(made, 40'000u) << "each is made once to measure it and once to send it";
+  EXPECT_EQ(made, 20'000u) << "each is made once";
   EXPECT_GE(run.slices, 5u);
   size_t heads = 0;
   for (size_t at = run.body.find('#'); at != std::string::npos; at = run.body.find('#', at + 1))

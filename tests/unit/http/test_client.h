@@ -38,6 +38,7 @@ class TestClient {
   TestClient& operator=(const TestClient&) = delete;
 
   bool connected() const { return connected_; }
+  void end_writing() { ::shutdown(fd_, SHUT_WR); }
   bool send_raw(std::string_view bytes) {
     while (!bytes.empty()) {
       const ssize_t n = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
@@ -76,6 +77,8 @@ class TestClient {
       at = line_end + 2;
     }
     buffer_.erase(0, end + 4);
+    if (!head_only && reply.headers.contains("transfer-encoding"))
+      return read_chunks(reply.body) ? reply : Reply{};
     const size_t length =
         reply.headers.contains("content-length") ? std::stoul(reply.headers["content-length"]) : 0;
     while (!head_only && buffer_.size() < length) {
@@ -86,6 +89,11 @@ class TestClient {
       buffer_.erase(0, length);
     }
     return reply;
+  }
+  std::string read_until_closed() {
+    while (fill()) {
+    }
+    return buffer_;
   }
   /// True when the server closed (nothing more came) within a minute.
   bool closed_by_peer() {
@@ -100,6 +108,21 @@ class TestClient {
   static constexpr std::string_view kNobody = "bm9ib2R5OnB3";
 
  private:
+  bool read_chunks(std::string& body) {
+    for (size_t length = 1; length > 0;) {
+      while (buffer_.find("\r\n") == std::string::npos) {
+        if (!fill()) return false;
+      }
+      length = std::stoul(buffer_, nullptr, 16);
+      buffer_.erase(0, buffer_.find("\r\n") + 2);
+      while (buffer_.size() < length + 2) {
+        if (!fill()) return false;
+      }
+      body.append(buffer_, 0, length);
+      buffer_.erase(0, length + 2);
+    }
+    return true;
+  }
   bool fill() {
     pollfd waiting{fd_, POLLIN, 0};
     if (poll(&waiting, 1, 60'000) != 1) {

@@ -20,6 +20,7 @@ TEST(MemoryBudget, ALargeMachineGetsTheFullSizes) {
   EXPECT_EQ(budget.tail_memory_bytes, mebibytes(64));
   EXPECT_EQ(budget.outbound_high_bytes, mebibytes(1));
   EXPECT_EQ(budget.http_body_bytes, mebibytes(64));
+  EXPECT_EQ(budget.http_listings, 8U);
   EXPECT_EQ(budget.sizes.due_memtable_bytes, MemorySizes().due_memtable_bytes);
   EXPECT_EQ(budget.sizes.spare_chunk_bytes, MemorySizes().spare_chunk_bytes);
 }

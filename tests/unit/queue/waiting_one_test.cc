@@ -1,8 +1,9 @@
-// One waiting message, looked at by its id (retry-rules 37).
+// One waiting message, looked at by its id, and one part of a page (retry-rules 37).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"
 #include "tarrymq/queue/waiting.h"
+#include "tarrymq/storage/due_index.h"
 
 namespace tarry::test {
 namespace {
@@ -56,6 +57,25 @@ TEST_F(WaitingOne, Rule37_OneIsShownByItsId) {
   EXPECT_TRUE(list({.id = other}).messages.empty());
   drop(all.messages[3].id);
   EXPECT_TRUE(list({.id = WaitingId::parse(all.messages[3].id)}).messages.empty());
+}
+
+TEST_F(WaitingOne, Rule37_ThePartsOfAPageAreBoundedAndMakeUpThePage) {
+  store_->due().set_memory_budget(16);  // most of it goes to disk
+  declare();
+  park(1100);
+  for (const uint64_t bytes : {uint64_t{5000}, UINT64_MAX}) {
+    std::optional<WaitingQuery> query{{.offset = 7, .count = 1050}};
+    std::vector<std::string> whole, joined;
+    for (const WaitingMessage& message : list(*query).messages) whole.push_back(message.id);
+    ASSERT_EQ(whole.size(), 1050u);
+    for (query->part_bytes = bytes; query;) {
+      const WaitingPage part = list(*query);
+      EXPECT_LE(part.messages.size(), std::min<uint64_t>(1000, bytes / sizeof(WaitingMessage)));
+      for (const WaitingMessage& message : part.messages) joined.push_back(message.id);
+      query = part.rest;
+    }
+    EXPECT_EQ(joined, whole);
+  }
 }
 
 }  // namespace

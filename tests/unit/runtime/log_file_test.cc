@@ -47,6 +47,12 @@ TEST_F(LogFileTest, AFileThatWasMovedAwayIsLeftWhenItIsOpenedAnew) {
   EXPECT_EQ(text_of(path).find("second"), std::string::npos);
 }
 
+TEST_F(LogFileTest, TheLinesInMemoryAreBoundedByBytes) {
+  ASSERT_EQ(set_log_file(directory_ + "/log"), "");
+  for (int i = 0; i < 300; ++i) log_for("rotation")->warn("{}", std::string(4096, 'x'));
+  EXPECT_EQ(recent_log_lines(0, 5000, "").size(), 256u);
+}
+
 TEST_F(LogFileTest, WhatIsThereIsAppendedTo) {
   const std::string path = directory_ + "/log";
   std::ofstream(path) << "before\n";
