@@ -80,8 +80,10 @@ void Expiry::run_checks() {
     if (n >= kFreeExpiryChecks) work_.count_step(fetched.record);
     if (check.kind != DueKind::expire_waiting) {
       index(check, fetched);
-    } else if (fetched.record.expires_ms(queue_.ttl_ms()) <= check.retry_due_ms) {
-      postponed_expires_ = true;
+    } else {
+      const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      first_postponed_expiry_ms_ = std::min(first_postponed_expiry_ms_, expires_ms);
+      if (expires_ms <= check.retry_due_ms) postponed_expires_ = true;
     }
   }
 }

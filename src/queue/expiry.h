@@ -58,6 +58,10 @@ class Expiry {
   /// Starts over with the messages that came back. A change of the queue's TTL requires this.
   void watch_again();
   size_t unchecked_count() const { return checks_.size(); }
+  /// Returns the first expiry that the checks of postponed retries have found since the last call.
+  uint64_t take_first_postponed_expiry_ms() {
+    return std::exchange(first_postponed_expiry_ms_, UINT64_MAX);
+  }
 
   // -- Steps
 
@@ -103,6 +107,7 @@ class Expiry {
   /// Requeued and returned messages. These entries depend on the queue's TTL.
   std::unique_ptr<DueIndex> came_back_index_;
   Fifo<Check> checks_;
+  uint64_t first_postponed_expiry_ms_ = UINT64_MAX;
   LazyTimer timer_;
   bool has_ttl_zero_ = false;
   bool postponed_expires_ = false;

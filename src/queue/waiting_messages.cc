@@ -69,7 +69,7 @@ Companion& WaitingMessages::made_companion() {
 }
 
 void WaitingMessages::park(const DueEntry& entry) {
-  if (!queue_.identity.durable) return park_at_once(entry);
+  if (!queue_.identity.durable) return made_companion().park_at_once(entry);
   made_companion().park(entry, queue_.store.ticket());
 }
 
@@ -97,6 +97,7 @@ void WaitingMessages::drain() {
     second_ends_ms_ = queue_.now_ms() + 1000;
     postponed_count_ = 0;
   }
+  if (first_expiry_ms_ != UINT64_MAX) end_lap();
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
     if (const bool full = lanes_.returns_count() >= returns_max();
@@ -122,8 +123,6 @@ void WaitingMessages::drain() {
     }
     if (count < wanted) break;
   }
-  // An errand may hold entries that it puts back.
-  if (count() == 0 && errands_.all().empty()) first_expiry_ms_ = UINT64_MAX;
   report_returns(lanes_.returns_count());
   queue_.schedule();
 }
@@ -208,6 +207,17 @@ bool WaitingMessages::may_rest() {
   return true;
 }
 
+/// The message that was to expire first may have left long ago. A lap ends when all entries that
+/// waited at its beginning have been drained, so only those that were parked during it are left.
+void WaitingMessages::end_lap() {
+  if (companion_->next_due_ms().value_or(UINT64_MAX) <= lap_ends_ms_) return;
+  // An errand may hold entries that it puts back.
+  if (!errands_.all().empty() || expiry_.unchecked_count() > 0) return;
+  note_expiry(expiry_.take_first_postponed_expiry_ms());
+  first_expiry_ms_ = std::exchange(lap_expiry_ms_, UINT64_MAX);
+  lap_ends_ms_ = companion_->last_due_ms().value_or(0);
+}
+
 void WaitingMessages::note_all_admitted() {
   for (Lane* lane : lanes_.all()) {
     lane->returns.for_each([&](uint64_t, const DueReturns::Entry& entry) {
@@ -233,14 +243,17 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
     Fetched fetched;
     if (lane.log->read(entry.position, fetched) == Fetch::ok) {
       expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      note_expiry(expires_ms);
     } else {
       expiry_.watch_postponed(lane, entry.position, due_ms);
     }
+  } else if (expiry_.applies_to(lane)) {
+    note_expiry(first_expiry_ms_);
   }
   DueEntry again = entry;
   set_wait(again, due_ms, expires_ms);
   set_postponed(again, true);
-  park_at_once(again);
+  companion_->park_at_once(again);
   ++postponed_count_;
   postponed_bytes_ = entry.body_bytes;
   queue_.counts.add(Figure::retries_postponed);

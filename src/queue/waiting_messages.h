@@ -50,10 +50,14 @@ class WaitingMessages {
   /// durable, so that no delivery carries a counter that a crash could lower (retry-rules 16).
   void park(const DueEntry& entry);
   /// Adds a message whose counter has not been raised, so it needs no barrier.
-  void park_at_once(const DueEntry& entry) { made_companion().park_at_once(entry); }
+  void park_at_once(const DueEntry& entry) {
+    note_expiry(first_expiry_ms_);
+    made_companion().park_at_once(entry);
+  }
   /// Call this for each new waiting message that may expire. 0 means that the time is unknown.
   void note_expiry(uint64_t expires_ms) {
     first_expiry_ms_ = std::min(first_expiry_ms_, expires_ms);
+    lap_expiry_ms_ = std::min(lap_expiry_ms_, expires_ms);
   }
 
   /// Handles the messages that are due. The companion's timer calls this.
@@ -116,6 +120,7 @@ class WaitingMessages {
   bool admit(Lane& lane, const DueEntry& entry);
   bool is_full_for(uint64_t body_bytes, Admitted besides) const;
   bool may_rest();
+  void end_lap();
   bool retime_due_entry(Lane& lane, DueEntry& entry);
   void expire(Lane& lane, const DueEntry& entry);
   void postpone(Lane& lane, const DueEntry& entry);
@@ -132,6 +137,7 @@ class WaitingMessages {
   size_t returns_reported_ = 0;  // this queue's part of the shard's returns_count
   uint64_t room_since_ms_ = 0;   // when consumers last made room for returns
   uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
+  uint64_t lap_ends_ms_ = 0, lap_expiry_ms_ = UINT64_MAX;  // see end_lap()
   Admitted admitted_{};
   LazyTimer rest_timer_;
   uint64_t second_ends_ms_ = 0;

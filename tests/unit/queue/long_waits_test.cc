@@ -61,6 +61,11 @@ TEST_F(LongWaits, Rule25_ALargeBacklogStaysDueUntilThereIsRoomOrAMessageExpires)
   wait_until([&] { return !letters_->letters.empty(); });
   EXPECT_EQ(letters_->letters[0].body, "last");
   EXPECT_EQ(delayed(), kCount - 3);
+  // The queue finds out that none of the others can expire.
+  pass_seconds(10);
+  const uint64_t postponed = figure(Figure::retries_postponed);
+  pass_seconds(5);
+  EXPECT_EQ(figure(Figure::retries_postponed), postponed);
 }
 
 TEST_F(LongWaits, Rule41_TriesOfAHeldLetterWriteNothing) {
