@@ -98,6 +98,7 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
   Pending& pending = pending_[number - first_number_];
   TARRY_INVARIANT(pending.left > 0);
   pending.stored = pending.stored || !range.refused;
+  pending.refused = pending.refused || range.refused;
   pending.no_room = pending.no_room || range.no_room;
   if (pending.sliced_bytes > 0) fan_out_.confirmed(pending.sliced_bytes);
   if (--pending.left > 0) return;
@@ -116,10 +117,11 @@ void ShardDesk::finish(Pending& pending) {
   }
   home_.end_letter(pending.weight);
   // Those that have it already know it by its origin when it comes again.
-  const DeadLetterResult result = pending.no_room  ? DeadLetterResult::no_room
-                                  : pending.stored ? DeadLetterResult::stored
-                                                   : DeadLetterResult::refused;
-  if (result != DeadLetterResult::stored) moves_.erase({pending.source->id.value, pending.token});
+  const DeadLetterResult result = pending.no_room   ? DeadLetterResult::no_room
+                                  : !pending.stored ? DeadLetterResult::refused
+                                  : pending.refused ? DeadLetterResult::stored_in_part
+                                                    : DeadLetterResult::stored;
+  if (pending.no_room || !pending.stored) moves_.erase({pending.source->id.value, pending.token});
   pending.source->dead_letter_done(pending.token, result);
 }
 

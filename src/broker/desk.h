@@ -57,7 +57,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   /// A publish whose confirms are counted down.
   struct Pending {
     uint32_t left = 0;
-    bool stored = false, no_room = false;
+    bool stored = false, refused = false, no_room = false;
     std::shared_ptr<QueueHandle> source;  // a dead letter's
     uint64_t token = 0;
     uint64_t weight = 0;               // from QueueShard::begin_letter

@@ -228,7 +228,7 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
 
   const bool stored = result == DeadLetterResult::stored;
   if (queue_.serves_delayed_exchange()) {
-    if (!stored) drops_.dropped_after_delay(result);
+    if (!stored) drops_.dropped_copy(result);
   } else if (stored) {
     queue_.counts.add(Figure::dead_lettered, move.letter.reason);
   } else {
@@ -246,6 +246,9 @@ void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
 /// Nobody has chosen to lose messages to a full disk, so those are held under every strategy.
 bool DeadLetterStage::must_hold(DeadLetterResult result) const {
   if (result == DeadLetterResult::stored) return false;
+  // A delayed message is a publish, and an exchange drops those that no queue is bound for.
+  if (queue_.serves_delayed_exchange())
+    return result == DeadLetterResult::no_room || result == DeadLetterResult::refused;
   return result == DeadLetterResult::no_room || holds_refused_letters();
 }
 

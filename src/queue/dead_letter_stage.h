@@ -45,8 +45,10 @@ class DeadLetterStage {
   bool has_unfinished_moves() const;
   /// Returns true if deleting the queue now would lose letters that only wait for the disk.
   bool waits_for_disk() const;
-  /// Returns true for x-dead-letter-strategy at-least-once.
-  bool holds_refused_letters() const { return queue_.settings().dead_letter_at_least_once; }
+  /// Returns true for x-dead-letter-strategy at-least-once, and for a delayed exchange.
+  bool holds_refused_letters() const {
+    return queue_.settings().dead_letter_at_least_once || queue_.serves_delayed_exchange();
+  }
 
   // -- Entry points. The messages must no longer be ready, waiting or unacknowledged.
 
@@ -69,6 +71,8 @@ class DeadLetterStage {
   bool kill_refused(const PublishRequest& request, ByteSpan header);
   /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
+  /// Counts and logs a move, of this stage or of an errand, that has left out a target.
+  void note_dropped_copy(DeadLetterResult why) { drops_.dropped_copy(why); }
 
   // -- Steps
 

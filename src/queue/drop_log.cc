@@ -18,9 +18,11 @@ void DropLog::dropped(DeathReason reason, uint64_t count, const char* why) {
   report(count, {why, reason, queue_.settings().dead_letter_exchange.has_value()});
 }
 
-void DropLog::dropped_after_delay(DeadLetterResult result) {
-  const bool refused = result == DeadLetterResult::refused;
-  report(1, {refused ? "no queue has room" : "no queue is bound for them", {}, refused});
+void DropLog::dropped_copy(DeadLetterResult why) {
+  queue_.counts.add(Figure::copies_dropped);
+  const bool full = why == DeadLetterResult::stored_in_part;
+  report(1,
+         {dead_letter_failure(full ? why : DeadLetterResult::no_route), DeathReason::unused, full});
 }
 
 /// A warning that is held back is written when the pause ends, even if no other drop follows.
@@ -43,6 +45,11 @@ void DropLog::flush() {
     return log.log(level,
                    "exchange '{}' in vhost '{}': dropped {} message(s) whose delay was over: {}",
                    queue_.identity.holds_for, queue_.identity.vhost, count, last_cause_.why);
+  }
+  if (last_cause_.reason == DeathReason::unused) {
+    return log.log(
+        level, "{}: dropped {} dead letter(s) or copies of them, the last one because {}{}",
+        queue_.label(), count, last_cause_.why, dead_letter_target_note(queue_.settings()));
   }
   log.log(
       level,

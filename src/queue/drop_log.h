@@ -14,15 +14,15 @@ class DropLog {
 
   /// Reports messages that were dropped instead of dead-lettered. `why` must be a literal.
   void dropped(DeathReason reason, uint64_t count, const char* why);
-  /// Reports a message of a delayed exchange that no queue took when its delay was over.
-  void dropped_after_delay(DeadLetterResult result);
+  /// Reports a delayed message without a route, or a move that only some of its targets took.
+  void dropped_copy(DeadLetterResult why);
   /// Logs the drops that have not been logged yet.
   void flush();
 
  private:
   struct Cause {
     const char* why = "";
-    DeathReason reason{};
+    DeathReason reason{};  // `unused` for dropped_copy()
     bool warns = false;
   };
   void report(uint64_t count, Cause cause);

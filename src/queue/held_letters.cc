@@ -21,6 +21,12 @@ void HeldLetters::hold(const Letter& letter, const char* why, bool for_disk) {
   queue_.schedule();
   if (queue_.now_ms() < last_log_ms_ + kHeldLogMs) return;
   last_log_ms_ = queue_.now_ms();
+  if (queue_.serves_delayed_exchange()) {
+    return queue_.home.impl().log->warn(
+        "exchange '{}' in vhost '{}': {} message(s) whose delay is over are held and will be tried "
+        "again: {}",
+        queue_.identity.holds_for, queue_.identity.vhost, count(), why);
+  }
   queue_.home.impl().log->warn(
       "{}: {} dead letter(s) are held and will be tried again, the last one for reason {}: {}{}",
       queue_.label(), count(), death_reason_name(letter.reason), why,

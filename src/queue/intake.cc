@@ -4,6 +4,18 @@
 #include "tarrymq/amqp/properties.h"
 
 namespace tarry {
+namespace {
+
+bool is_redriven(const PublishRequest& request) { return request.origin && request.origin->sole; }
+
+/// A dead letter or a redriven message may be the very one whose key the queue remembers, so it is
+/// never a duplicate. A delayed publish is one like any other, because it arrives for the first
+/// time.
+bool has_been_in_a_queue(const PublishRequest& request) {
+  return request.hops > 0 || is_redriven(request);
+}
+
+}  // namespace
 
 Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers,
                DeadLetterStage& dead_letters, Expiry& expiry, const Consumers& consumers)
@@ -35,8 +47,11 @@ void Intake::publish(const PublishRequest& request) {
   if (!lane) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::no_room);
   // The first copy may not be on the disk yet, so the confirm of a duplicate waits for it too.
-  if (deduplicator_ && is_duplicate(request)) [[unlikely]]
+  const bool seen = deduplicator_ && seen_before(request);
+  if (seen && !has_been_in_a_queue(request)) [[unlikely]] {
+    queue.counts.add(Figure::duplicates_dropped);
     return accept(request);
+  }
 
   RecordParts parts;
   parts.published_ms = queue.now_ceil_ms();
@@ -52,7 +67,7 @@ void Intake::publish(const PublishRequest& request) {
   const bool first = lane->log->fresh_count() == 0;
   const auto position = lane->log->append(parts);
   if (!position) [[unlikely]] {
-    if (deduplicator_) forget_seen(request);
+    if (deduplicator_ && !seen) forget_seen(request);
     return answers_.confirm(request, Answers::Verdict::no_room);
   }
 
@@ -83,8 +98,7 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
   if (consumer && consumer->capacity() > lanes_.unpaced()) return Room::enough;
   bool stored = false;
   // A redriven message needs no dead letter, because its source keeps it (retry-rules 38).
-  const bool redriven = request.origin && request.origin->sole;
-  if (queue_.settings().overflow == Overflow::reject_publish_dlx && !redriven) {
+  if (queue_.settings().overflow == Overflow::reject_publish_dlx && !is_redriven(request)) {
     // The source of a refused dead letter may send it again, after a crash or because it holds it
     // (retry-rules 41). This queue's dead-letter target would then get it twice.
     if (request.origin && queue_.has_dead_letter_exchange()) return Room::to_die;
@@ -106,7 +120,7 @@ ByteSpan Intake::header_to_store(const PublishRequest& request) {
   return as_bytes(header_);
 }
 
-bool Intake::is_duplicate(const PublishRequest& request) {
+bool Intake::seen_before(const PublishRequest& request) {
   const auto view = PropertiesView::parse(request.header);
   return view && deduplicator_->seen_before(view->headers, queue_.now_ms());
 }

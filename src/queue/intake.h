@@ -30,7 +30,7 @@ class Intake {
     answers_.confirm(request, Answers::Verdict::accepted, answers_.when_stored(request.persistent));
   }
   ByteSpan header_to_store(const PublishRequest& request);
-  bool is_duplicate(const PublishRequest& request);
+  bool seen_before(const PublishRequest& request);
   void forget_seen(const PublishRequest& request);
 
   QueueContext& queue_;

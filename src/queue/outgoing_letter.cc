@@ -76,6 +76,8 @@ const char* dead_letter_failure(DeadLetterResult result) {
   switch (result) {
     case DeadLetterResult::stored:
       return "stored";
+    case DeadLetterResult::stored_in_part:
+      return "one of its targets is full, and only the others have it";
     case DeadLetterResult::no_exchange:
       return "the dead-letter exchange does not exist";
     case DeadLetterResult::no_route:

@@ -194,6 +194,11 @@ bool QueueActor::finish_move(const Origin& origin, std::vector<QueueId> holders)
 }
 
 void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
+  // To wait for the full targets would keep the move open in the others, which holds them up.
+  if (result == DeadLetterResult::stored_in_part) {
+    dead_letters_.note_dropped_copy(result);
+    result = DeadLetterResult::stored;
+  }
   if (Errands::owns_token(token)) return errands_.move_done(token, result);
   dead_letters_.move_done(token, result);
 }

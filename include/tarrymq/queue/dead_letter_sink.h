@@ -36,7 +36,8 @@ struct DeadLetter {
 };
 
 enum class DeadLetterResult : uint8_t {
-  stored,  // every target that takes it has it, durably where owed
+  stored,          // every target has it, durably where owed
+  stored_in_part,  // the same, except for targets that are full
   no_exchange,
   no_route,
   cycle,    // all targets were cut off by the cycle rule

@@ -55,6 +55,8 @@ enum class Figure : uint8_t {
   retry_lag,
   dead_lettered,
   dropped,
+  copies_dropped,
+  duplicates_dropped,
 };
 
 /// How a figure changes, and so how the figures of several queues are combined.
@@ -406,6 +408,16 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .message_stat = "dropped",
      .retry_stat = "dropped",
      .retry_metric = "tarrymq_dropped_total"},
+    {.figure = Figure::copies_dropped,
+     .kind = FigureKind::counter,
+     .help = "Delayed messages without a route, and moves that only some of their targets took",
+     .retry_stat = "copies_dropped",
+     .retry_metric = "tarrymq_copies_dropped_total"},
+    {.figure = Figure::duplicates_dropped,
+     .kind = FigureKind::counter,
+     .help = "Messages that a queue with x-message-deduplication dropped as duplicates",
+     .retry_stat = "duplicates_dropped",
+     .retry_metric = "tarrymq_duplicates_dropped_total"},
 });
 
 constexpr const FigureRow& row_of(Figure figure) {

@@ -55,7 +55,8 @@ std::vector<uint64_t> bucket_counts(const QueueNumbers& numbers, Figure histogra
 bool has_retry_metrics(const QueueSummary& queue) {
   return queue.retry_enabled || queue.numbers[Figure::retries_scheduled] > 0 ||
          queue.numbers[Figure::retries_redelivered] > 0 ||
-         queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0;
+         queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0 ||
+         queue.numbers[Figure::copies_dropped] > 0 || queue.numbers[Figure::duplicates_dropped] > 0;
 }
 
 constexpr bool has_plain_metric(const FigureRow& row) {
@@ -77,7 +78,7 @@ struct QueueSnapshot {
     std::vector<double> values;  // one for each of `labels`
   };
   struct Retrying {
-    size_t queue;  // its position in `labels`
+    std::string labels;
     QueueNumbers numbers;
   };
 
@@ -95,10 +96,11 @@ struct QueueSnapshot {
 
   void add(Management& broker, const Scope& scope) {
     broker.each_queue(scope, [&](const QueueSummary& queue) {
-      if (queue.internal) return;
-      if (with_state && has_retry_metrics(queue))
-        retrying.push_back({labels.size(), queue.numbers});
-      labels.push_back(metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}}));
+      if (queue.internal && queue.type != QueueType::holding) return;
+      std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
+      if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
+      if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.
+      labels.push_back(std::move(own));
       types.push_back(queue.type);
       for (Column& column : columns) {
         const FigureRow& row = *column.row;
@@ -140,7 +142,7 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
     return {name, row.help, metric_type(row), queues->retrying.size(),
             [queues, &row](size_t i, SampleWriter& out) {
               const QueueSnapshot::Retrying& queue = queues->retrying[i];
-              write_retry_samples(row, queues->labels[queue.queue], queue.numbers, out);
+              write_retry_samples(row, queue.labels, queue.numbers, out);
             }};
   }
   const auto column = std::ranges::find(queues->columns, &row, &QueueSnapshot::Column::row);

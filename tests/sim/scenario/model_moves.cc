@@ -87,6 +87,7 @@ bool Model::route(int index, int) {
   Copy& copy = copies_[index];
   copy.place = Place::routed;
   copy.targets = targets_of(copy);
+  copy.found_full = 0;
   return true;
 }
 
@@ -167,6 +168,7 @@ bool Model::refuse(int index, int queue) {
   if (from.trip == Trip::publish && progress_[from.request].phase != Progress::kDone)
     ++progress_[from.request].failed;
   if (from.trip == Trip::redrive) return true;
+  from.found_full = from.trip == Trip::release;
   const bool has_source = from.trip != Trip::publish && from.trip != Trip::refused;
   if (declared(queue)[Option::overflow] != kRejectPublishDlx || (has_source && !passes_on(queue)))
     return true;
@@ -183,7 +185,11 @@ bool Model::end_move(int index, int) {
   Copy& copy = copies_[index];
   const bool stored = copy.reached != 0;
   copy.place = Place::gone;
-  if (!alive(copy) || copy.trip == Trip::release) return true;
+  if (!alive(copy)) return true;
+  if (copy.trip == Trip::release) {
+    if (!stored && copy.found_full) copy.place = Place::held;
+    return true;
+  }
   Queue& source = queues_[copy.queue];
   if (const int number = std::exchange(copy.request, kUnset); number != kUnset) {
     ++(stored ? progress_[number].succeeded : progress_[number].failed);

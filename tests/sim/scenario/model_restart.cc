@@ -82,7 +82,7 @@ std::vector<Copy> Model::on_disk(int lineage) const {
       continue;
     if (copy.queue != kHolding && !catalog_->steps[copy.life].durable()) continue;
     if (copy.place == Place::out || copy.place == Place::settling) note_delivery(copy);
-    if (copy.place == Place::held ||
+    if ((copy.place == Place::held && copy.trip != Trip::release) ||
         (moving(copy) && (copy.trip == Trip::dead_letter || copy.reached != 0))) {
       copy.place = Place::leaving;
     } else {
@@ -95,7 +95,7 @@ std::vector<Copy> Model::on_disk(int lineage) const {
     copy.counter = copy.stored_counter;
     copy.last_shown = std::min(copy.last_shown, copy.counter);
     copy.actor = copy.request = kUnset;
-    copy.consumer = copy.targets = 0;
+    copy.consumer = copy.targets = copy.found_full = 0;
     copy.may_escape_redrive = copy.place != Place::ready;
     copy.settlement = {};
     copy.try_by = kNever;

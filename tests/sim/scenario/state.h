@@ -51,6 +51,7 @@ struct Copy {
   int reason = 0, destination = 0;
   int kept_counter = 0;          // of a redrive that keeps the budget
   int targets = 0, reached = 0;  // these have a bit for each queue
+  int found_full = 0;            // a target has refused this delayed message
   int try_by = kNever;           // a held copy has to leave by then
 
   friend auto operator<=>(const Copy&, const Copy&) = default;
