@@ -152,7 +152,8 @@ def scrape(broker: Broker, pieces: list[bytes]) -> None:
     check(reply.status == 200, f"/metrics/per-object has status {reply.status}")
     while piece := reply.read(1 << 20):
         pieces.append(piece)
-    check(reply.length == 0, "/metrics/per-object ended early")
+    # A chunked body has no length, and read() raises IncompleteRead if its last chunk is missing.
+    check(reply.chunked or reply.length == 0, "/metrics/per-object ended early")
     connection.close()
 
 
