@@ -141,6 +141,10 @@ AckPark load_park(const std::byte* p) {
   return out;
 }
 
+AckDying load_dying(const std::byte* p) {
+  return {static_cast<uint8_t>(p[28]), load_le<uint32_t>(p + 24), load_le<uint64_t>(p + 16)};
+}
+
 namespace {
 
 bool decode_text(const std::byte* p, uint32_t fixed_bytes, AckEvent& out) {
@@ -158,9 +162,7 @@ bool decode_park(const std::byte* p, AckEvent& event) {
 
 bool decode_dying(const std::byte* p, AckEvent& event) {
   if (!decode_text(p, kDyingFixedBytes, event)) return false;
-  event.dying.died_ms = load_le<uint64_t>(p + 16);
-  event.dying.delivery_count = load_le<uint32_t>(p + 24);
-  event.dying.reason = static_cast<uint8_t>(p[28]);
+  event.dying = load_dying(p);
   return load_le<uint32_t>(p + 28) <= kDyingReasonMax;
 }
 

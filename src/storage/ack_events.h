@@ -87,6 +87,7 @@ std::string text_behind_length(ByteSpan bytes);
 void seal_events(std::span<std::byte> events, uint32_t seed);
 /// A park event whose checksum and shape were found good.
 AckPark load_park(const std::byte* event);
+AckDying load_dying(const std::byte* event);
 /// The event at the start of `bytes`; none if it is cut, or its checksum or shape is wrong.
 std::optional<AckEvent> decode_event(ByteSpan bytes, uint32_t seed);
 

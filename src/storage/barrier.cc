@@ -136,7 +136,7 @@ bool Barrier::wait_for_work() {
     return link->anything_unsynced || link->failing || !link->unwritten.empty();
   });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
-  if (cleaning_due() || (flush_wanted() && !any_failing_)) return !stopping_;
+  if (cleaning_due() || rewrite_due() || (flush_wanted() && !any_failing_)) return !stopping_;
   wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
@@ -155,6 +155,7 @@ void Barrier::thread_main() {
 
 void Barrier::run_last_rounds() {
   cleans_ = false;
+  rewrites_.clear();
   run_round(true);
   if (journal_.pending()) run_round(true);  // the first one may have finished removals
 }
@@ -400,6 +401,7 @@ void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry
       if (std::exchange(link->failing, false)) prepare_retry(*link);
     }
   }
+  if (replaced_ && !journal_link_.failing) sync_replacement();
   if (journal_is_retried && !journal_link_.failing) {
     sync_streams(links);  // the journal may need one of their descriptors
     if (journal_link_.out_of_room) make_room_for_journal();
@@ -477,12 +479,14 @@ bool Barrier::run_round(bool lazily_too) {
   drop_given_up(links);
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
   write_links(links, may_retry);
-  const bool cleans = cleaning_due();
-  const std::vector<BarrierLink*> synced = sync_links(links, cleans || flush_wanted(), lazily_too);
+  const bool cleans = cleaning_due(), installs = rewrite_due();
+  const std::vector<BarrierLink*> synced =
+      sync_links(links, cleans || installs || flush_wanted(), lazily_too);
   update_failures(links, may_retry);
   for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
-  if (cleans && synced.size() == links.size()) {
-    clean_journal();
+  if ((cleans || installs) && synced.size() == links.size()) {
+    if (installs) install_rewrite();
+    if (cleans && !journal_link_.failing) clean_journal();
     update_failures(links, true);
   }
   if (footers_wait_) {

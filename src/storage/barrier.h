@@ -24,8 +24,10 @@
 namespace tarry {
 
 struct Chunk;
+class AckRewrite;
 class Barrier;
 class ChangeLog;
+class StagedAcks;
 
 /// One thing for the barrier to do to a segment.
 struct BarrierCall {
@@ -49,7 +51,7 @@ struct BarrierCall {
   OrdinalRun ordinals;             // dead
   std::vector<OrdinalRun> elided;  // records
   std::shared_ptr<std::vector<std::byte>> events;
-  uint32_t events_offset = 0;  // where in the ack log they go
+  uint64_t events_offset = 0;  // where in the ack log they go
   Chunk* chunk = nullptr;      // records: kept by the shard until the submission is back
   bool recycle = false;        // remove: nobody else works on its file
   uint32_t final_end = 0;  // records, set by the barrier: what SegmentFiles::add_records returned
@@ -109,8 +111,8 @@ struct BarrierLink {
 /// memory and is tried again in a new file, while its waiters wait.
 ///
 /// barrier.cc has the rounds, barrier_alarm.cc the disk alarm, barrier_journal.cc the use of the
-/// journal, barrier_removal.cc the removal of segments, and barrier_replication.cc what only the
-/// nodes of a cluster need.
+/// journal, barrier_removal.cc the removal of segments, barrier_acks.cc the replacement of ack
+/// logs, and barrier_replication.cc what only the nodes of a cluster need.
 class Barrier {
  public:
   struct Options {
@@ -176,6 +178,8 @@ class Barrier {
   void note_definitions(std::string change);
   /// Has the journal's bytes of a segment written to its files.
   void request_write_back(const SegmentKey& segment);
+  /// Installs a written log after the next round that syncs everything, and ends the rewrite.
+  void install_when_synced(std::shared_ptr<AckRewrite> work);
   /// Makes the journal forget a queue. `removed` runs on the barrier's thread once that is durable.
   void remove_queue(QueueId id, Task removed);
 
@@ -199,6 +203,9 @@ class Barrier {
   void check_free_space();
   /// Looks at the free space, repeats repairs, and gives space back during an alarm.
   void each_second();
+  /// Makes the staged file its segment's ack log, with the old log's events from `copied_from` on.
+  /// Requires that everything is synced. After an error the old log stays.
+  [[nodiscard]] FileError install_acks(StagedAcks& staged, uint64_t copied_from);
   /// Writes nothing more for a queue whose directory is about to be removed. Call it from a task.
   void give_up(QueueId id) { given_up_.insert(id.value); }
 
@@ -246,6 +253,9 @@ class Barrier {
   void update_failures(const std::vector<BarrierLink*>& links, bool was_attempt);
   bool cleaning_due() const;
   void clean_journal();
+  bool rewrite_due() const { return !rewrites_.empty() && !any_failing_; }
+  void install_rewrite();
+  void sync_replacement();
   bool sync_due(const BarrierLink& link, bool lazily_too) const;
   void sync_streams(const std::vector<BarrierLink*>& links);
   Result<bool> sync_at_once(const std::vector<BarrierLink*>& links);
@@ -266,6 +276,8 @@ class Barrier {
   /// Removed segments whose `.gone` mark stays until the journal has forgotten them.
   std::vector<std::shared_ptr<SegmentFiles>> forgetting_;
   std::set<uint64_t> given_up_;  // the queues that this round's tasks have given up
+  std::deque<std::shared_ptr<AckRewrite>> rewrites_;
+  std::shared_ptr<SegmentFiles> replaced_;  // Its new ack log has no durable name yet.
 
   ChangeLog* changes_ = nullptr;  // only on a leader
   bool footers_wait_ = false;

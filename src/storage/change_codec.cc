@@ -48,7 +48,8 @@ void ChangeFrameWriter::begin(ChangeFrameType type, uint32_t comparison) {
 }
 
 void ChangeFrameWriter::add(Change change, ByteSpan payload) {
-  const bool has_offsets = change.kind == ChangeKind::write || change.kind == ChangeKind::body;
+  const bool has_offsets = change.kind == ChangeKind::write || change.kind == ChangeKind::body ||
+                           change.kind == ChangeKind::stage_acks;
   while (payload.size() > kEntryPayloadBytesMax) {
     Change part = change;
     part.flags = static_cast<uint8_t>(has_offsets ? part.flags & ~Change::kEndsRecord

@@ -48,12 +48,16 @@ enum class ChangeKind : uint8_t {
   // The payload of these is the number of bytes that the leader wants.
   fetch_records = 14,
   fetch_body = 15,
+  // The first brings a piece of a segment's next ack log, and the second installs that log.
+  stage_acks = 16,
+  replace_acks = 17,
   // These are the entries of a follower's holdings.
   holds_segment = 32,
   holds_body = 33,
   holds_definitions = 34,
   holdings_end = 35,
   answers_fetches = 36,
+  replaces_acks = 37,
 };
 
 /// The head of one entry of a frame. For a body, the queue id is its id and the number its size.
@@ -102,6 +106,7 @@ struct SegmentExtent {
 struct SegmentHolding {
   SegmentExtent extent;
   bool records_rest = false, acks_rest = false;
+  bool replaces_acks = false;  // The follower knows that change. It is not encoded.
 
   OwnedChange encode(const SegmentKey& key) const;
   static std::optional<SegmentHolding> decode(const Change& change, ByteSpan payload);

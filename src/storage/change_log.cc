@@ -5,6 +5,7 @@
 #include <condition_variable>
 #include <utility>
 
+#include "storage/ack_rewrite.h"
 #include "storage/barrier.h"
 #include "storage/definition_changes.h"
 #include "storage/follower_feed.h"
@@ -16,6 +17,12 @@ ChangeCatalog::Segment* ChangeCatalog::find(const SegmentKey& key, uint64_t inca
   const auto found = segments.find(key);
   const bool matches = found != segments.end() && found->second.extent.incarnation == incarnation;
   return matches ? &found->second : nullptr;
+}
+
+bool ChangeCatalog::reserve(const SegmentFiles& files) {
+  Segment* segment = find(files.key(), files.incarnation());
+  return segment != nullptr && segment->readers == 0 &&
+         !std::exchange(segment->being_punched, true);
 }
 
 Change change_of(ChangeKind kind, const SegmentFiles& files, uint32_t offset, uint8_t flags) {
@@ -230,12 +237,16 @@ bool ChangeLog::awaited_follower_is_behind() const {
   });
 }
 
-void ChangeLog::body_written(BodyReference body, uint32_t offset, ByteSpan bytes) {
+void ChangeLog::wait_for_followers(std::unique_lock<std::mutex>& lock) const {
   constexpr int kPausesMax = 1000;  // A follower that takes nothing is dropped meanwhile.
-  std::unique_lock lock(mutex_);
-  std::condition_variable pause;  // A channel does not say when it has room again.
+  std::condition_variable pause;    // A channel does not say when it has room again.
   for (int n = 0; n < kPausesMax && !parts_.manual && awaited_follower_is_behind(); ++n)
     pause.wait_for(lock, std::chrono::milliseconds(1));
+}
+
+void ChangeLog::body_written(BodyReference body, uint32_t offset, ByteSpan bytes) {
+  std::unique_lock lock(mutex_);
+  wait_for_followers(lock);
   if (offset + bytes.size() == body.size) catalog_.body_sizes[body.id] = body.size;
   offer(Change::about_body(ChangeKind::body, body, offset), bytes);
   (void)send_offered(false);
@@ -261,10 +272,42 @@ void ChangeLog::queue_removed(uint64_t queue_id) {
 
 bool ChangeLog::begin_punch(const SegmentFiles& files) {
   const std::lock_guard lock(mutex_);
+  return catalog_.reserve(files);
+}
+
+bool ChangeLog::begin_rewrite(const SegmentFiles& files) {
+  const std::lock_guard lock(mutex_);
+  const auto refuses = [](const auto& named) {
+    return named.second.feed != nullptr && named.second.feed->refuses_new_acks();
+  };
+  return std::ranges::none_of(members_, refuses) && catalog_.reserve(files);
+}
+
+void ChangeLog::acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
+                            bool may_wait) {
+  std::unique_lock lock(mutex_);
+  if (may_wait) wait_for_followers(lock);
+  const ChangeCatalog::Segment* segment = catalog_.find(files.key(), files.incarnation());
+  if (segment == nullptr) return;
+  offer(change_of(ChangeKind::stage_acks, files, static_cast<uint32_t>(offset)), bytes,
+        segment->serial);
+  (void)send_offered(false);
+}
+
+void ChangeLog::end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged) {
+  const std::lock_guard lock(mutex_);
+  const SegmentFiles& files = *staged.segment();
   ChangeCatalog::Segment* segment = catalog_.find(files.key(), files.incarnation());
-  if (segment == nullptr || segment->readers > 0) return false;
-  segment->being_punched = true;
-  return true;
+  if (segment == nullptr) return;
+  segment->being_punched = false;
+  if (!installed) return;
+  segment->extent.acks_end = static_cast<uint32_t>(staged.end());
+  segment->extent.acks_digest = staged.digest();
+  const bool damaged = old_log_was_damaged || catalog_.damaged_segments.contains(files.key());
+  offer(change_of(ChangeKind::replace_acks, files, segment->extent.acks_end,
+                  damaged ? Change::kKeepOriginal : 0),
+        {}, segment->serial);
+  (void)send_offered(false);
 }
 
 void ChangeLog::end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) {

@@ -22,6 +22,7 @@ namespace tarry {
 
 class Barrier;
 class FollowerFeed;
+class StagedAcks;
 
 /// A follower's answer to a fetch. It is empty if the follower lacks the bytes, and nothing if the
 /// connection has ended.
@@ -35,7 +36,7 @@ struct ChangeCatalog {
     uint32_t footer_bytes = 0;
     uint64_t serial = 0;   // Later segments have higher ones.
     uint32_t readers = 0;  // comparisons that are copying it
-    bool being_punched = false;
+    bool being_punched = false;  // or its ack log is being rewritten
     bool found = false;  // It was there at the start.
   };
   std::map<SegmentKey, Segment> segments;
@@ -49,6 +50,8 @@ struct ChangeCatalog {
   std::set<uint64_t> damaged_bodies;
 
   Segment* find(const SegmentKey& key, uint64_t incarnation);
+  /// Keeps comparisons away from a segment. Returns false if something else is using it.
+  bool reserve(const SegmentFiles& files);
 };
 
 /// Puts all durable changes of a leader's store into one order, and gives them to the feeds of its
@@ -125,6 +128,12 @@ class ChangeLog final : public ChangeSource {
   bool begin_punch(const SegmentFiles& files);
   /// `gone` is empty if no holes were made.
   void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone);
+  /// Is like begin_punch(), and also returns false while a follower runs an earlier release.
+  bool begin_rewrite(const SegmentFiles& files);
+  /// With `may_wait`, it blocks as body_written() does.
+  void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes, bool may_wait);
+  /// If the log was installed, the barrier's thread calls it between two rounds.
+  void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged);
 
  private:
   friend class FollowerFeed;
@@ -142,6 +151,7 @@ class ChangeLog final : public ChangeSource {
   ByteSpan keep_for_round(ByteSpan bytes);
   // These need the mutex.
   bool awaited_follower_is_behind() const;
+  void wait_for_followers(std::unique_lock<std::mutex>& lock) const;
   void catalog_and_offer(const RoundChange& one);
   void offer(const Change& change, ByteSpan payload, uint64_t serial = 0);
   uint64_t send_offered(bool urgent);

@@ -74,6 +74,8 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
       std::memcpy(incoming_.definitions.sums.data(), payload.data(), payload.size());
     } else if (entry.kind == ChangeKind::answers_fetches) {
       incoming_.answers_fetches = true;
+    } else if (entry.kind == ChangeKind::replaces_acks) {
+      incoming_.replaces_acks = true;
     } else if (entry.kind == ChangeKind::holdings_end) {
       incoming_.trouble = as_text(payload);
       const std::lock_guard lock(log_.mutex_);

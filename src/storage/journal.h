@@ -53,6 +53,11 @@ class Journal {
   [[nodiscard]] FileError write();
   /// Makes the pending records durable and shows them to readers.
   [[nodiscard]] FileError commit();
+  /// Commits as durability `fsync` does.
+  [[nodiscard]] FileError commit_and_sync() {
+    needs_sync_ = true;
+    return commit();
+  }
   /// The action and the path of the last call that failed.
   const char* failed_action() const { return failed_action_; }
   const std::string& failed_path() const { return failed_path_; }

@@ -24,13 +24,15 @@ constexpr std::chrono::seconds kCleanerWarningPause{10};
 /// At durability `os`, a file may have confirmed bytes that only the kernel holds. A sync that
 /// fails may drop them, so they are written again.
 FileError sync_without_losing(File& file) {
+  constexpr uint64_t kUnsyncedBytesMax = uint64_t{32} << 20;
   const auto size = file.size();
   if (!size) return size.error();
-  std::vector<std::byte> bytes(*size);
-  if (const auto read = file.pread(bytes, 0); !read) return read.error();
+  std::vector<std::byte> bytes(std::min(*size, kUnsyncedBytesMax));
+  const uint64_t offset = *size - bytes.size();
+  if (const auto read = file.pread(bytes, offset); !read) return read.error();
   const FileError error = file.sync_data();
   const ByteSpan again(bytes);
-  if (error) (void)file.pwritev({&again, 1}, 0);  // the caller reports the first error
+  if (error) (void)file.pwritev({&again, 1}, offset);  // the caller reports the first error
   return error;
 }
 
@@ -236,7 +238,7 @@ FileError JournalCleaner::sync_written(const std::vector<std::shared_ptr<File>>&
 
 /// A failed sync needs no new part here. The journal keeps the bytes and goes on overruling the
 /// files, and the next attempt writes all of them again.
-void JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
+bool JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
                                 std::set<std::string>& unsynced_directories) {
   const bool at_once = segments.size() > kSegmentsSyncedSinglyMax;
   std::vector<std::shared_ptr<File>> written;
@@ -265,6 +267,7 @@ void JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>
   for (const SegmentFiles* segment : failed) {
     if (!scarce_) (void)copy_forward(segment->key());
   }
+  return failed.empty();
 }
 
 }  // namespace tarry

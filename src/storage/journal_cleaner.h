@@ -37,6 +37,10 @@ class JournalCleaner {
   /// `unsynced_directories`. `may_reuse` is false while retired files must not be overwritten.
   /// Returns true if it may have used disk space.
   bool step(std::set<std::string>& unsynced_directories, bool may_reuse);
+  /// Moves segments to their files now. It requires what step() does, and returns false if some of
+  /// them stay in the journal.
+  bool write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
+                  std::set<std::string>& unsynced_directories);
 
  private:
   /// Returns by how many bytes the journal exceeds its limit, or the lower one of a quiet journal.
@@ -45,8 +49,6 @@ class JournalCleaner {
   bool oldest_file_is_due() const;
   bool find_room_for(const std::vector<SegmentKey>& segments);
   void move_segments(std::set<std::string>& unsynced_directories);
-  void write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
-                  std::set<std::string>& unsynced_directories);
   [[nodiscard]] FileError write_streams(SegmentFiles& segment,
                                         std::vector<std::shared_ptr<File>>& written,
                                         std::set<std::string>& unsynced_directories);

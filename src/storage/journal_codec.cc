@@ -73,10 +73,14 @@ std::string unknown_in_journal_head(const std::byte* head) {
   if (const auto flags = static_cast<unsigned>(head[kJournalFlagsAt]); flags > kJournalFlags)
     return "a record with the flags " + std::to_string(flags);
   const JournalRecord record = decode_journal_head(head);
-  const bool fits = record.offset >= kFileHeaderBytes &&
-                    record.payload_bytes <= UINT32_MAX - record.offset &&
-                    checksum_seed(record.incarnation) != 0;
+  // Earlier releases let the offsets of an ack log wrap, and the index skips those writes.
+  const bool fits =
+      (record.ack_log || record.fits_stream()) && checksum_seed(record.incarnation) != 0;
   return kind != JournalKind::write || fits ? "" : "a write that no segment can hold";
+}
+
+bool JournalRecord::fits_stream() const {
+  return offset >= kFileHeaderBytes && payload_bytes <= UINT32_MAX - offset;
 }
 
 JournalRecord decode_journal_head(const std::byte* head) {

@@ -46,6 +46,7 @@ struct JournalRecord {
   uint32_t payload_bytes = 0;
   uint32_t payload_checksum = 0;
 
+  bool fits_stream() const;
   uint64_t bytes() const { return uint64_t{kJournalHeadBytes} + payload_bytes; }
 };
 

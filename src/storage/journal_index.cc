@@ -214,7 +214,7 @@ void JournalIndex::apply_locked(const JournalRecord& record, JournalPosition pos
   const SegmentKey& key = record.segment;
   switch (record.kind) {
     case JournalKind::write:
-      write(record, position, intact);
+      if (record.fits_stream()) write(record, position, intact);
       break;
     case JournalKind::applied:
     case JournalKind::remove_segment:

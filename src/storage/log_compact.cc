@@ -36,9 +36,11 @@ struct DeadRange {
 };
 
 /// Where the gone ordinals lie, by the segment's index; neighbours as one range.
-std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<OrdinalRun>& gone) {
+std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<OrdinalRun>& gone,
+                                   uint32_t passed) {
   std::vector<DeadRange> ranges;
   const auto add = [&](uint32_t ordinal, uint32_t count, uint64_t offset, uint64_t bytes) {
+    if (ordinal + count > passed) return;
     if (!ranges.empty() && ranges.back().end == offset) {
       ranges.back().end += static_cast<uint32_t>(bytes);
       ranges.back().ordinals.count += count;
@@ -118,7 +120,7 @@ Result<uint64_t> Compaction::punch() {
   if (lacks_footer) return uint64_t{0};
   const ByteSpan index =
       ByteSpan(footer).subspan(kHeadBytes, footer.size() - kHeadBytes - kTrailerBytes);
-  const std::vector<DeadRange> ranges = dead_ranges(index, gone);
+  const std::vector<DeadRange> ranges = dead_ranges(index, gone, passed);
   uint64_t bytes = 0;
   for (const DeadRange& range : ranges) bytes += range.hole_end() - range.hole_start();
   if (bytes < kWorthBytes) return uint64_t{0};
@@ -137,24 +139,27 @@ Result<uint64_t> Compaction::punch() {
   return bytes;
 }
 
-bool LogState::worth_compacting(const Segment& segment) const {
-  const bool alarm = shard_.store().disk_alarm();
+bool LogState::worth_compacting(const Segment& segment, bool pressing) const {
   // Below three quarters gone it costs more than it gives; after a first time, when half of the
-  // rest went too. During a disk alarm the space matters more than the cost.
+  // rest went too. At rest and during a disk alarm the space matters more than the cost.
   const uint32_t rest = segment.count - segment.compacted_gone;
   const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
-  return (options.durable || alarm) && segment.has_files && segment.end >= kWorthBytes &&
-         segment.gone_count > segment.compacted_gone + (alarm ? rest / 8 : usual) &&
-         delivered_in(segment) >= segment.count && segment.files->records().single_part();
+  return (options.durable || pressing) && segment.has_files && segment.end >= kWorthBytes &&
+         segment.gone_count > segment.compacted_gone + (pressing ? rest / 8 : usual) &&
+         (pressing || delivered_in(segment) >= segment.count) &&
+         segment.files->records().single_part();
 }
 
 bool LogState::may_compact(const Segment& segment) const {
   return segment.seal_handed && segment.open_moves == 0 && !segment.all_gone() &&
-         segment.chunks.empty();
+         std::ranges::none_of(segment.chunks, [&](const Chunk* chunk) {
+           return chunk->published != chunk->used || chunk->barrier_refs > 0 ||
+                  chunk->end_ordinal <= delivered_in(segment);
+         });
 }
 
-/// Holes need the index in the footer. During an alarm no publisher comes to fill the segment, so
-/// one waiting message would keep all of it.
+/// Holes need the index in the footer. At rest or during an alarm no publisher comes to fill the
+/// segment, so one waiting message would keep all of it.
 void LogState::seal_for_compaction(Segment& segment) {
   segment.sealed = true;
   touch(segment, true);
@@ -184,13 +189,16 @@ bool LogState::compact(Segment& segment) {
     });
     return true;
   }
-  if (!worth_compacting(segment)) return false;
+  const bool alarm = shard_.store().disk_alarm(), pressing = alarm || at_rest();
+  const bool is_large = segment.end >= 2 * kWorthBytes && !segment.all_gone();
+  if (!worth_compacting(segment, alarm || (is_large && at_rest())))
+    return is_large && !pressing && worth_compacting(segment, true);
   // Cleaning the journal may yet give it a file, and during an alarm nothing else would ask again.
-  if (!segment.files->records().on_disk()) return shard_.store().disk_alarm();
-  if (!may_compact(segment)) {
-    if (!shard_.store().disk_alarm()) return false;
-    if (!segment.seal_handed) seal_for_compaction(segment);
-    return true;
+  const bool has_file = segment.files->records().on_disk();
+  if (!has_file && (alarm || !is_large)) return alarm;
+  if (!may_compact(segment) || (!has_file && !pressing)) {
+    if (pressing && !segment.seal_handed && (alarm || is_large)) seal_for_compaction(segment);
+    return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
   }
   auto work = std::make_shared<Compaction>(shard_.impl().files);
   work->log = this;
@@ -198,21 +206,11 @@ bool LogState::compact(Segment& segment) {
   work->ticket = shard_.ticket();
   if (shard_.store().options().durability == Durability::os)
     work->sync_events_first(shard_.impl().barrier->journal());
-  work->gone = gone_runs(segment);
+  work->passed = delivered_in(segment);
+  work->gone_count = segment.gone_count;
+  work->gone = segment.gone_runs();
   segment.compaction = std::move(work);
   return true;
-}
-
-std::vector<OrdinalRun> LogState::gone_runs(const Segment& segment) const {
-  std::vector<OrdinalRun> runs;
-  if (segment.gone_prefix) runs.push_back({0, segment.gone_prefix});
-  for (uint32_t at = segment.gone_prefix; !segment.gone.empty() && at < segment.count;) {
-    at = segment.gone.find(at, segment.count, true);
-    const uint32_t end = segment.gone.find(at, segment.count, false);
-    if (end > at) runs.push_back({at, end - at});
-    at = end;
-  }
-  return runs;
 }
 
 void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
@@ -226,10 +224,8 @@ void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
   } else if (punched && *punched > 0) {
     segment->hole_bytes = *punched;
   }
-  uint32_t gone = 0;
-  for (const OrdinalRun& run : work.gone) gone += run.count;
   // Also if it came to nothing: not tried again for the same.
-  if (!again) segment->compacted_gone = gone;
+  if (!again) segment->compacted_gone = work.gone_count;
   forget_windows(*segment);  // they have records where there are holes now, and a walk may go on
                              // from one into the other
   segment->compaction.reset();

@@ -34,16 +34,21 @@ std::string ErrorReading::run() {
 
 void ErrorReading::finish() { log->error_read(*this); }
 
+void ErrorReading::begin_again() {
+  outdated = true;  // The waker makes the reader ask again.
+  finish();
+}
+
 /// Where the text of a record begins in the ack log, with its length; 0: it is in memory, or there
 /// is none. `text`: what is in memory.
-uint32_t LogState::error_place(const Segment& segment, uint32_t ordinal, std::string& text) const {
+uint64_t LogState::error_place(const Segment& segment, uint32_t ordinal, std::string& text) const {
   if (const std::string* kept = segment.errors.text(ordinal)) {
     text = *kept;
     return 0;
   }
-  const uint32_t place = segment.errors.place(ordinal);
-  if (place == 0) return 0;
-  const uint32_t start = place - kLengthBytes;
+  const ErrorPlace place = segment.errors.place(ordinal);
+  if (place.bytes == 0) return 0;
+  const uint64_t start = place.offset - kLengthBytes;
   if (start >= segment.events_offset) {
     text = text_behind_length(ByteSpan(segment.events).subspan(start - segment.events_offset));
     return 0;
@@ -66,13 +71,15 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
   if (!found.has_error) [[likely]]
     return Fetch::ok;
   std::string in_memory;
-  const uint32_t place = error_place(segment, found.position.ordinal, in_memory);
+  const uint64_t place = error_place(segment, found.position.ordinal, in_memory);
   if (place == 0) return Fetch::ok;
   for (const auto& reading : error_readings_) {
     if (reading->segment == segment.number && reading->place == place) return Fetch::pending;
   }
   std::byte bytes[kTextBytes];
-  if (const auto n = segment.files->acks().read_nowait(bytes, place)) {
+  const auto n = segment.files->acks().read_nowait(bytes, place);
+  if (adopt_ack_log(segment)) return with_error(segment, found);
+  if (n) {
     if (auto text = text_in({bytes, *n}, false)) {
       keep_read_error(segment.number, place, std::move(*text));
       return Fetch::ok;
@@ -82,19 +89,20 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
   reading->files = segment.files;
   reading->segment = segment.number;
   reading->place = place;
+  reading->ack_replacements = segment.ack_replacements;
   error_readings_.push_back(reading);
   start_reading(reading);
   return Fetch::pending;
 }
 
 void LogState::error_read(ErrorReading& reading) {
-  keep_read_error(reading.segment, reading.place, std::move(reading.text));
+  if (!reading.outdated) keep_read_error(reading.segment, reading.place, std::move(reading.text));
   std::erase_if(error_readings_, [&](const auto& r) { return r.get() == &reading; });
   if (waker) waker();
 }
 
 /// Until the turn's end at least; some for longer.
-void LogState::keep_read_error(uint32_t segment, uint32_t place, std::string text) {
+void LogState::keep_read_error(uint32_t segment, uint64_t place, std::string text) {
   read_errors_.insert_or_assign({segment, place}, std::move(text));
   shard_.list_sweep(*this);
 }
@@ -103,14 +111,14 @@ std::string LogState::park_error(const Position& position) {
   Segment* segment = find(position.segment);
   if (!segment || segment->errors.empty()) return {};
   std::string text;
-  const uint32_t place = error_place(*segment, position.ordinal, text);
+  const uint64_t place = error_place(*segment, position.ordinal, text);
   if (place == 0) return text;
   // Nobody has read the record in this turn.
   ErrorReading reading;
   reading.files = segment->files;
   reading.place = place;
   (void)reading.run();  // after a failure the text stays on disk for the next reader
-  return reading.text;
+  return adopt_ack_log(*segment) ? park_error(position) : reading.text;
 }
 
 }  // namespace tarry

@@ -91,7 +91,9 @@ bool LogState::hand_over_segment(Segment& segment, Submission& submission) {
     call.kind = BarrierCall::Kind::events;
     call.files = segment.files;
     call.events_offset = segment.events_offset;
-    segment.events_offset += static_cast<uint32_t>(segment.events.size());
+    segment.events_offset += segment.events.size();
+    quiet_ticks_ = 0;
+    if (!listed_lazy && worth_rewriting(segment, true)) shard_.list_lazy(*this);
     call.events = std::make_shared<std::vector<std::byte>>(std::move(segment.events));
     segment.events.clear();
     segment.last_gone = SIZE_MAX;
@@ -261,6 +263,7 @@ bool LogState::lazy_tick() {
   bool idle = activity_ == activity_at_tick_;
   activity_at_tick_ = activity_;
   ticked_ = true;
+  quiet_ticks_ = idle ? quiet_ticks_ + 1 : 0;
   bool more = !idle || (bodies_ && bodies_->releasing());
   more |= release_removals();
   for (auto& segment : segments) {
@@ -270,6 +273,7 @@ bool LogState::lazy_tick() {
       shard_.list_dirty(*this, false);
     }
     more |= compact(*segment);
+    more |= compact_acks(*segment);
   }
   if (idle) {
     cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark

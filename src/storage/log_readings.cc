@@ -21,12 +21,17 @@ void LogState::start_reading(const std::shared_ptr<LogReading>& reading) {
 void LogState::reading_back(const std::shared_ptr<LogReading>& reading,
                             const std::string& failure) {
   reading->running = false;
-  reading->outdated |= !find(reading->segment);
-  if (!failure.empty() && !reading->outdated) return reading_failed(reading, failure);
+  Segment* segment = find(reading->segment);
+  reading->outdated |= segment == nullptr;
+  if (segment != nullptr) adopt_ack_log(*segment);
+  const bool again = !reading->outdated && reading->reads_acks() &&
+                     reading->ack_replacements != segment->ack_replacements;
+  if (!failure.empty() && !reading->outdated && !again) return reading_failed(reading, failure);
   if (failed_) {
     std::erase(failed_->readings, reading);
     if (failed_->readings.empty()) end_read_failure();
   }
+  if (again) return reading->begin_again();
   reading->finish();
 }
 

@@ -4,6 +4,7 @@
 
 #include "storage/change_log.h"
 #include "storage/record_scanner.h"
+#include "storage/segment_survey.h"
 #include "storage/store_impl.h"
 #include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
@@ -60,16 +61,12 @@ FileError LogRecovery::run() {
   }
   report_lost_ends();
   if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
+  if (std::ranges::any_of(log_.segments, [this](const auto& one) {
+        return log_.worth_rewriting(*one, true) || log_.worth_compacting(*one, true);
+      }))
+    shard_.list_lazy(log_);
   shard_.list_resting(log_);
   return {};
-}
-
-/// All bytes of a stream at their offsets, each from the part that rules there; zeros where there
-/// are none.
-Result<std::vector<std::byte>> LogRecovery::read_all(Stream& stream) {
-  std::vector<std::byte> bytes(stream.end());
-  if (!stream.read(bytes, 0)) return error_of(stream);
-  return bytes;
 }
 
 FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
@@ -118,21 +115,19 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.found_notes = segment.notes;
   segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
-  if (shard_.impl().changes && segment.count > 0) tell_followers(opening);
-  return {};
+  return shard_.impl().changes && segment.count > 0 ? tell_followers(opening) : FileError{};
 }
 
-void LogRecovery::tell_followers(const Opening& opening) {
+FileError LogRecovery::tell_followers(Opening& opening) {
   const Segment& segment = *opening.segment;
   SegmentExtent extent{
       .incarnation = segment.files->incarnation(), .records_end = segment.end, .sealed = true};
-  if (!opening.acks.empty()) {
-    extent.acks_end = segment.events_offset;
-    extent.acks_digest =
-        extend_digest(0, ByteSpan(opening.acks).first(extent.acks_end).subspan(kFileHeaderBytes));
-  }
+  extent.acks_end = static_cast<uint32_t>(std::min<uint64_t>(segment.events_offset, UINT32_MAX));
+  extent.acks_digest = digest_of_acks(opening.acks, extent.acks_end);
+  if (opening.acks.error()) return error_of(opening.acks);
   shard_.impl().changes->found_segment(segment.files, extent,
                                        kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
+  return {};
 }
 
 /// Sets `opening.sealed` if the segment ends with a whole trailer.

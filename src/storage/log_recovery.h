@@ -2,7 +2,6 @@
 
 #include <map>
 #include <set>
-#include <unordered_map>
 
 #include "storage/inventory.h"
 #include "storage/log_state.h"
@@ -39,7 +38,8 @@ class LogRecovery {
     uint64_t end() const { return parts.size() > 1 ? std::max(size, parts.back().start) : size; }
   };
   struct Opening {
-    Opening(FileSystem& files, const std::string& base) : records(files, base, false) {}
+    Opening(FileSystem& files, const std::string& base)
+        : records(files, base, false), acks(files, base, true) {}
     Segment* segment = nullptr;
     uint32_t number = 0;
     Stream records;
@@ -48,12 +48,10 @@ class LogRecovery {
     bool index_known = false;
     bool sealed = false;         // has its trailer
     bool index_written = false;  // and its whole index
-    ParkPlaces parks;
-    std::vector<std::byte> acks;  // the ack log
+    Stream acks;
+    AckReplay events;
     bool in_batch = false;  // its parked records are only counted
     ParkedBatch batch;
-    std::unordered_map<uint32_t, AckDying> dying;
-    std::set<uint32_t> closed_moves;
   };
 
   /// One file of a stream as it was found.
@@ -97,9 +95,8 @@ class LogRecovery {
   FileError error_of(const Stream& stream);
   FileError refuse(const std::string& path, uint64_t offset, const std::string& unknown);
 
-  Result<std::vector<std::byte>> read_all(Stream& stream);
   [[nodiscard]] FileError recover_segment(uint32_t number, const Found& found);
-  void tell_followers(const Opening& opening);
+  [[nodiscard]] FileError tell_followers(Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);
   /// The segment ends in something that is no whole record: a torn tail, unless it was stopped
@@ -110,12 +107,11 @@ class LogRecovery {
   [[nodiscard]] FileError load_index(Opening& opening);
   [[nodiscard]] FileError read_acks(Opening& opening, const Found& found);
   void report_damaged_acks(uint32_t segment, size_t from, size_t to);
-  void apply(Opening& opening, const AckEvent& event, uint32_t offset);
-  void mark_gone(Opening& opening, uint32_t first, uint32_t count);
   [[nodiscard]] FileError take_stock(Opening& opening);
   void take_stock_of_run(Opening& opening, const IndexRun& run, uint32_t ordinal, uint32_t offset);
   void add_body(Opening& opening, const Position& position, uint32_t record_bytes);
   void add_parked(Opening& opening, const IndexRun& run, uint32_t ordinal, uint32_t offset);
+  void add_dying(Opening& opening, const Position& position, uint32_t body_bytes);
   void keep_batch(Opening& opening);
   bool read_at(Opening& opening, uint32_t offset, std::span<std::byte> out) {
     return opening.records.read_buffered(out, offset, opening.summary.footer_offset);

@@ -1,9 +1,9 @@
 #include <algorithm>
+#include <array>
 #include <atomic>
 
 #include "storage/log_recovery.h"
 #include "storage/store_impl.h"
-#include "storage/unknown_content.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -22,7 +22,7 @@ void keep_numbers_above(const Origin& origin, std::atomic<uint32_t>& floor) {
 }  // namespace
 
 FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
-  Stream stream(files_, segment_base_name(log_.options.directory, opening.number), true);
+  Stream& stream = opening.acks;
   Segment& segment = *opening.segment;
   if (FileError error =
           open_stream(opening.number, true, found.ack_parts, opening.records.incarnation, stream)) {
@@ -36,34 +36,21 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
     }
     return {};
   }
-  auto all = read_all(stream);
-  if (!all) return all.error();
-  opening.acks = std::move(*all);
-  const std::vector<std::byte>& bytes = opening.acks;
-  uint32_t seed = segment.files->seed();
-  size_t at = kFileHeaderBytes;
-  for (size_t part = 0; part < stream.parts.size(); ++part) {
-    bool last = part + 1 == stream.parts.size();
-    size_t end = last ? bytes.size() : stream.parts[part + 1].start;
-    at = stream.parts[part].start;
-    for (size_t look = at; look < end;) {
-      const ByteSpan rest = ByteSpan(bytes).subspan(look, end - look);
-      auto event = decode_event(rest, seed);
-      if (!event) {
-        if (const std::string unknown = unknown_in_event(rest, seed); !unknown.empty())
-          return refuse(stream.path(look), look, unknown);
-        ++look;  // whole events behind it mean damage; none, and it is a torn tail
-        continue;
-      }
-      if (look > at) report_damaged_acks(opening.number, at, look);
-      apply(opening, *event, static_cast<uint32_t>(look));
-      at = look += event->bytes;
-    }
-    if (!last && at < end) report_damaged_acks(opening.number, at, end);
+  AckScan scan;
+  scan.on_event = [&](const AckEvent& event, uint64_t offset) {
+    opening.events.apply(segment, event, offset);
+  };
+  scan.on_damage = [&](uint64_t from, uint64_t to) {
+    report_damaged_acks(opening.number, from, to);
+  };
+  const uint64_t end = stream.end();
+  if (!scan.run(stream, end, segment.files->seed())) {
+    return stream.error() ? error_of(stream)
+                          : refuse(stream.path(scan.whole_end), scan.whole_end, scan.unknown);
   }
+  const uint64_t at = std::max(scan.whole_end, stream.parts.back().start);
   const std::string last_path = stream.path();
-  if (at < bytes.size() && size_at_stop(last_path))
-    report_damaged_acks(opening.number, at, bytes.size());
+  if (at < end && size_at_stop(last_path)) report_damaged_acks(opening.number, at, end);
   if (at < stream.file_size) {
     // So that a later start does not take it for damage. If it fails, that only says too much.
     repairs.truncate(last_path, at);
@@ -75,13 +62,11 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   }
   const bool last_is_torn =
       !found.ack_parts.empty() && stream.parts.back().index != found.ack_parts.back();
-  bool cut = at < bytes.size() || last_is_torn;
-  if (last_is_torn) {
-    stream.parts.push_back(
-        {found.ack_parts.back(), at});  // its header is torn: a number that is taken
-  }
-  segment.files->acks().restore(std::move(stream.parts), at, cut);
-  segment.events_offset = static_cast<uint32_t>(at);
+  bool cut = at < end || last_is_torn;
+  std::vector<LogStream::Part> parts = stream.parts;
+  if (last_is_torn) parts.push_back({found.ack_parts.back(), at});  // a number that is taken
+  segment.files->acks().restore(std::move(parts), at, cut);
+  segment.events_offset = at;
   return {};
 }
 
@@ -93,83 +78,13 @@ void LogRecovery::report_damaged_acks(uint32_t segment, size_t from, size_t to) 
       log_.options.label, segment, log_.options.directory, from, to);
 }
 
-void LogRecovery::mark_gone(Opening& opening, uint32_t first, uint32_t count) {
-  Segment& segment = *opening.segment;
-  if (first >= segment.count)
-    return;  // its record was never written; the ordinal is never given again
-  count = std::min(count, segment.count - first);
-  segment.mark_gone({first, count});
-  if (!segment.counters.empty()) segment.counters.erase({first, count});
-  if (!segment.errors.empty()) segment.errors.erase({first, count});
-  opening.parks.erase({first, count});
-  auto& dying = opening.dying;
-  if (count < dying.size()) {
-    for (uint32_t i = first; i < first + count; ++i) dying.erase(i);
-  } else {
-    std::erase_if(dying,
-                  [&](const auto& p) { return p.first >= first && p.first - first < count; });
-  }
-}
-
-void LogRecovery::apply(Opening& opening, const AckEvent& event, uint32_t offset) {
-  Segment& segment = *opening.segment;
-  const bool lives = event.first < segment.count && !segment.is_gone(event.first);
-  if (lives && event.error_bytes > 0) segment.errors.set(event.first, offset + event.error_at);
-  switch (event.kind) {
-    case AckKind::gone:
-      mark_gone(opening, event.first, event.count);
-      break;
-    case AckKind::park:
-      if (!lives) break;
-      opening.parks.set(event.first, offset);
-      segment.counter_raised({event.first, 1});
-      if (!opening.dying.empty()) opening.dying.erase(event.first);
-      if (!segment.counters.empty()) segment.counters.erase({event.first, 1});
-      break;
-    case AckKind::dying:
-      if (!lives) break;
-      opening.dying[event.first] = event.dying;
-      opening.parks.erase({event.first, 1});
-      break;
-    case AckKind::error:
-      break;
-    case AckKind::raise: {
-      if (event.first >= segment.count) break;
-      OrdinalRun run{event.first, std::min(event.count, segment.count - event.first)};
-      if (event.note) {
-        for (uint32_t i = 0; i < run.count; ++i) segment.notes.apply(*event.note, run.first + i);
-        break;
-      }
-      opening.parks.erase(run);
-      segment.counter_raised(run);
-      segment.counters.set(run, event.counter);
-      break;
-    }
-    case AckKind::delivered:
-      segment.redelivered_below = segment.marked =
-          std::max(segment.marked, std::min(event.first, segment.count));
-      break;
-    case AckKind::all_gone: {
-      uint32_t at = 0;
-      for (const OrdinalRun& spared : event.spared) {
-        if (spared.first > at) mark_gone(opening, at, spared.first - at);
-        at = spared.first + spared.count;
-      }
-      if (at < event.first) mark_gone(opening, at, event.first - at);
-      break;
-    }
-    case AckKind::move_closed:
-      opening.closed_moves.insert(event.first);
-      break;
-  }
-}
-
 /// Counts what is there, from the summary alone if nothing is out of the ordinary, else by the
 /// index.
 FileError LogRecovery::take_stock(Opening& opening) {
   Segment& segment = *opening.segment;
   const SegmentSummary& summary = opening.summary;
-  bool plain = segment.gone_count == 0 && opening.parks.count() == 0 && opening.dying.empty() &&
+  const AckReplay& events = opening.events;
+  bool plain = segment.gone_count == 0 && events.parked.empty() && events.dying.empty() &&
                summary.skipped == 0 && summary.origins == 0 && summary.body_files == 0 &&
                summary.persistent == summary.count;
   if (plain) {
@@ -184,8 +99,10 @@ FileError LogRecovery::take_stock(Opening& opening) {
     return {};
   }
   if (FileError error = load_index(opening)) return error;
-  opening.in_batch =
-      log_.options.in_batch && opening.parks.count() > shard_.store().options().parked_listed_max;
+  size_t parked = 0;
+  for (uint32_t i = 0; (i = events.parked.find(i, segment.count, true)) < segment.count; ++i)
+    parked += !segment.is_gone(i);
+  opening.in_batch = log_.options.in_batch && parked > shard_.store().options().parked_listed_max;
   uint32_t ordinal = 0, offset = kFileHeaderBytes;
   IndexReader index(opening.index);
   bool first_found = false;
@@ -219,7 +136,7 @@ FileError LogRecovery::take_stock(Opening& opening) {
   for (uint32_t i = segment.first_ordinal; i < segment.count; ++i) {
     if (segment.is_gone(i) || segment.held.test(i)) segment.not_fresh.set(i);
   }
-  return error_of(opening.records);  // read_at() may have failed
+  return error_of(opening.acks.error() ? opening.acks : opening.records);  // of any read so far
 }
 
 void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint32_t ordinal,
@@ -228,12 +145,10 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
   for (uint32_t i = ordinal; i < ordinal + run.count; ++i, offset += run.bytes) {
     if (!run.persistent) {
       segment.mark_gone({i, 1});
-      opening.parks.erase({i, 1});
-      opening.dying.erase(i);
       segment.errors.erase({i, 1});
       continue;
     }
-    if (run.origin && !opening.closed_moves.contains(i)) {
+    if (run.origin && !opening.events.closed_moves.test(i)) {
       std::byte head[kHeadBytes + kOriginBytes];
       if (read_at(opening, offset, head)) {
         Origin origin = decode_origin(head);
@@ -248,15 +163,11 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
     }
     if (segment.is_gone(i)) continue;
     if (run.body_file) add_body(opening, {segment.number, i, offset}, run.bytes);
-    if (auto dying = opening.dying.empty() ? opening.dying.end() : opening.dying.find(i);
-        dying != opening.dying.end()) {
-      const AckDying& d = dying->second;
-      if (const auto& see = log_.options.see_dying)
-        see({{segment.number, i, offset}, d.reason, d.delivery_count, d.died_ms, run.body_bytes});
-      segment.not_fresh.set(i);
+    if (opening.events.dying.test(i)) {
+      add_dying(opening, {segment.number, i, offset}, run.body_bytes);
       continue;
     }
-    if (opening.parks.get(i) != 0) {
+    if (opening.events.parked.test(i)) {
       add_parked(opening, run, i, offset);
       continue;
     }
@@ -277,10 +188,23 @@ void LogRecovery::add_body(Opening& opening, const Position& position, uint32_t 
   log_.bodies().add(position, bodies.open(body_reference(record.data(), *head)));
 }
 
+void LogRecovery::add_dying(Opening& opening, const Position& position, uint32_t body_bytes) {
+  std::array<std::byte, kDyingFixedBytes> event{};
+  const uint64_t place = opening.events.last_dying.get(position.ordinal);
+  if (!opening.acks.read_buffered(event, place, opening.segment->events_offset)) return;
+  const AckDying dying = load_dying(event.data());
+  if (const auto& see = log_.options.see_dying)
+    see({position, dying.reason, dying.delivery_count, dying.died_ms, body_bytes});
+  opening.segment->not_fresh.set(position.ordinal);
+}
+
 void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ordinal,
                              uint32_t offset) {
   Segment& segment = *opening.segment;
-  const AckPark park = load_park(opening.acks.data() + opening.parks.get(ordinal));
+  std::array<std::byte, kParkFixedBytes> event{};
+  const uint64_t place = opening.events.last_park.get(ordinal);
+  if (!opening.acks.read_buffered(event, place, segment.events_offset)) return;
+  const AckPark park = load_park(event.data());
   const uint64_t queue_ttl_ms = log_.options.queue_ttl_ms;
   RecoveredPark out =
       park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,

@@ -226,7 +226,8 @@ Result<uint64_t> LogRecovery::incarnation_of_acks(uint32_t number, const Found& 
 /// Makes the header from what must be in it, if the bytes behind it bear that out.
 Result<LogRecovery::Fit> LogRecovery::rebuild_header(PartFile& part, const FileHeader& expected) {
   if (expected.part > 0) return Fit::no;  // where it begins to rule is not known
-  std::vector<std::byte> bytes(part.size);
+  constexpr uint64_t kAckBytesMax = 1 << 20;
+  std::vector<std::byte> bytes(expected.ack_log ? std::min(part.size, kAckBytesMax) : part.size);
   if (auto read = part.file->pread(bytes, 0); !read) return cannot_read(part.path, read.error());
   std::vector<uint64_t> candidates;
   if (expected.incarnation) candidates.push_back(expected.incarnation);
@@ -320,6 +321,8 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
     if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was rebuilt");
     out.incarnation = part.header.incarnation;
     out.size = out.file_size = std::max<uint64_t>(part.size, kFileHeaderBytes);
+    // A rewritten ack log replaces all earlier parts.
+    if (ack_log && part.header.start == kFileHeaderBytes) out.parts.clear();
     out.parts.push_back({index, part.header.start});
   }
   if (!out.journal.empty()) add_journal(out);

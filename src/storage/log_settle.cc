@@ -131,8 +131,8 @@ void LogState::keep_error(Segment& segment, uint32_t ordinal, std::string_view e
     if (process_memory.reached(MemoryLevel::shedding)) return segment.errors.erase({ordinal, 1});
     return segment.errors.keep(ordinal, std::string(error));
   }
-  segment.errors.set(
-      ordinal, static_cast<uint32_t>(segment.events_offset + segment.events.size() - error.size()));
+  segment.errors.set(ordinal, {segment.events_offset + segment.events.size() - error.size(),
+                               static_cast<uint32_t>(error.size())});
 }
 
 void LogState::note_error(const Position& position, std::string_view error) {

@@ -96,6 +96,7 @@ class LogState {
   bool keep_parked(uint32_t number, std::span<const uint32_t> ordinals, uint64_t last_due_ms);
   void read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done);
   void parked_read(ParkedReading& work);
+  void forget_reading(const ParkedReading& work);
 
   // -- log_compact.cc
   void compacted(Compaction& work, const Result<uint64_t>& punched);
@@ -199,10 +200,10 @@ class LogState {
   bool awaits_mending(const Segment& segment, uint32_t offset);
 
   // log_errors.cc
-  uint32_t error_place(const Segment& segment, uint32_t ordinal, std::string& text) const;
+  uint64_t error_place(const Segment& segment, uint32_t ordinal, std::string& text) const;
   Fetch with_error(Segment& segment, const Fetched& found);
   void error_read(ErrorReading& reading);
-  void keep_read_error(uint32_t segment, uint32_t place, std::string text);
+  void keep_read_error(uint32_t segment, uint64_t place, std::string text);
 
   // log_settle.cc
   bool writes_events() const { return options.durable; }
@@ -225,11 +226,21 @@ class LogState {
   bool chunk_dead(const Segment& segment, const Chunk& chunk) const;
 
   // log_compact.cc
-  bool worth_compacting(const Segment& segment) const;
+  bool worth_compacting(const Segment& segment, bool pressing) const;
   void seal_for_compaction(Segment& segment);
   bool may_compact(const Segment& segment) const;
   bool compact(Segment& segment);
-  std::vector<OrdinalRun> gone_runs(const Segment& segment) const;
+  /// Reports whether nothing was appended, settled or handed over for five seconds.
+  bool at_rest() const { return quiet_ticks_ >= kRestTicks; }
+
+  // log_compact_acks.cc
+  bool worth_rewriting(const Segment& segment, bool at_rest) const;
+  /// Returns true if it wants to be asked again soon.
+  bool compact_acks(Segment& segment);
+  /// Changes the segment's offsets if the barrier has replaced its ack log, and then returns true.
+  /// What was read from the log just before must not be used in that case.
+  bool adopt_ack_log(Segment& segment);
+  void finish_rewrite(Segment& segment);
 
   ShardStore& shard_;
   uint64_t& fresh_count_;
@@ -242,6 +253,9 @@ class LogState {
   SteadyTime segment_opened_;
   uint32_t chunk_bytes_ = ChunkPool::kSmallest;
   uint64_t activity_ = 0, activity_at_tick_ = 0;
+  static constexpr uint64_t kRestTicks = 25;
+  uint64_t quiet_ticks_ = 0;
+  SteadyTime next_rewrite_;  // set after a failure
   std::vector<Segment*> dirty_segments_;
   std::map<Origin, Position> open_moves_;
   std::unique_ptr<LogBodies> bodies_;  // null until the first large message
@@ -257,7 +271,7 @@ class LogState {
   std::vector<std::shared_ptr<ErrorReading>> error_readings_;
   std::vector<std::shared_ptr<RecordMending>> mendings_;
   std::unique_ptr<FailedReadings> failed_;  // null while all reads succeed
-  std::map<std::pair<uint32_t, uint32_t>, std::string> read_errors_;  // by segment and place
+  std::map<std::pair<uint32_t, uint64_t>, std::string> read_errors_;  // by segment and place
 };
 
 struct MessageLog::State : LogState {

@@ -190,6 +190,28 @@ void LogStream::drop_pieces() {
   unsynced_ = false;
 }
 
+FileError LogStream::replace_with(const std::string& path, uint64_t end) {
+  const uint32_t index = parts_.back().index;
+  const std::string name = part_name(base_, header_.ack_log, index);
+  // Freeing the old file's blocks takes long, and this descriptor keeps that out of the rename.
+  auto old_file = files_.open(name, FileSystem::Open::read);
+  const std::lock_guard lock(mutex_);
+  if (FileError error = files_.rename(path, name)) return error;
+  if (old_file) replaced_ = std::move(*old_file);
+  cached_.clear();
+  parts_ = {{index}};
+  ++replacements_;
+  end_ = durable_end_ = end;
+  on_disk_ = has_durable_file_ = part_created_ = true;
+  return {};
+}
+
+void LogStream::drop_replaced(SegmentPool& pool) {
+  pool.close_later(std::move(replaced_));
+  for (uint32_t part = 0; part < parts_.back().index; ++part)
+    (void)files_.unlink(part_name(base_, header_.ack_log, part));  // A start ignores it.
+}
+
 FileError LogStream::retire() {
   uint32_t last;
   {
@@ -237,7 +259,7 @@ LogStream::Reader LogStream::reader(uint64_t offset) {
   size_t i = parts_.size() - 1;
   while (i > 0 && parts_[i].start > offset) --i;
   return {cached_.get(parts_[i].index).file, parts_[i],
-          i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX};
+          i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX, replacements_};
 }
 
 std::string LogStream::path(uint64_t offset) {
@@ -256,7 +278,8 @@ Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint6
         files_.open(part_name(base_, header_.ack_log, from.part.index), FileSystem::Open::read);
     if (!file) return file.error();
     from.file = std::move(*file);
-    cached_.put({from.file, from.part.index, false});
+    const std::lock_guard lock(mutex_);
+    if (from.replacements == replacements_) cached_.put({from.file, from.part.index, false});
   }
   auto bytes = from.file->pread(out, offset);
   if (!bytes) cached_.clear();  // the descriptor may be stale, so the next attempt opens a new one

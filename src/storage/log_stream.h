@@ -85,6 +85,11 @@ class LogStream {
   void overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes);
   /// Ends the stream at `offset`. The files are cut durably, and the journal with its next commit.
   [[nodiscard]] FileError cut(uint64_t offset, Journal& journal);
+  /// Renames a complete and durable file over the last part, which then is the only one. Requires
+  /// that all that was added is durable, and that the journal holds nothing of the stream.
+  [[nodiscard]] FileError replace_with(const std::string& path, uint64_t end);
+  /// Removes what replace_with() has made void. Requires that its rename is durable.
+  void drop_replaced(SegmentPool& pool);
   /// Writes the journal's bytes to the files, and adds those to `written` for their sync. `created`
   /// is set if their directory needs a sync too. Requires that nothing else waits for a sync.
   [[nodiscard]] FileError write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
@@ -132,6 +137,9 @@ class LogStream {
 
   // -- Reading, any thread
 
+  /// Counts the calls of replace_with(). If it is the same after a read, the read saw only one
+  /// file.
+  uint32_t replacements() { return reader(kFileHeaderBytes).replacements; }
   /// Returns where the part that rules at `offset` ceases to.
   uint64_t part_end(uint64_t offset) { return reader(offset).end; }
   /// Reports whether read_nowait() has a chance at `offset`.
@@ -163,6 +171,7 @@ class LogStream {
     std::shared_ptr<File> file;  // null if it is not open; holding it keeps a descriptor in use
     Part part;
     uint64_t end = UINT64_MAX;  // where the part ceases to rule
+    uint32_t replacements = 0;
   };
   Reader reader(uint64_t offset);
   Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
@@ -196,12 +205,14 @@ class LogStream {
   std::atomic<bool> on_disk_ = false, in_journal_ = false;
   bool has_durable_file_ = false;
   std::vector<size_t> parts_written_back_;  // by the last write_back()
+  std::unique_ptr<File> replaced_;          // between replace_with() and drop_replaced()
   bool part_created_ = false;
   uint64_t end_ = kFileHeaderBytes;
   std::atomic<uint64_t> durable_end_ = kFileHeaderBytes;
 
   std::mutex mutex_;  // the rest; taken once a batch or read window
   std::vector<Part> parts_{Part{.on_disk = false}};
+  uint32_t replacements_ = 0;
 };
 
 }  // namespace tarry

@@ -12,7 +12,8 @@ LogStream::Range LogStream::unwritten_range() const {
 }
 
 bool LogStream::suits_journal(uint32_t bytes_max) const {
-  if (unsynced_ || unwritten_from_ > 0) return false;
+  // The offsets in the journal have 32 bits.
+  if (unsynced_ || unwritten_from_ > 0 || end_ > UINT32_MAX) return false;
   uint64_t bytes = 0;
   for (const Piece& piece : pieces_) bytes += piece.bytes;
   return bytes < bytes_max;

@@ -16,22 +16,6 @@ constexpr uint32_t kOrdinalsMax = 1u << 22;  // more than a segment has
 
 }  // namespace
 
-void ParkPlaces::set(uint32_t ordinal, uint32_t offset) {
-  if (ordinal >= at_.size()) at_.resize(size_t{ordinal} + 1 + ordinal / 2);
-  if (at_[ordinal] == 0) ++count_;
-  at_[ordinal] = offset;
-}
-
-void ParkPlaces::erase(OrdinalRun run) {
-  if (count_ == 0) return;
-  const size_t end = std::min<size_t>(at_.size(), size_t{run.first} + run.count);
-  for (size_t i = run.first; i < end; ++i) {
-    if (at_[i] == 0) continue;
-    at_[i] = 0;
-    --count_;
-  }
-}
-
 // -- Store's thread
 
 std::string ParkedReading::run() {
@@ -58,33 +42,14 @@ std::string ParkedReading::run() {
 
 /// The last park event of each record that is asked for. What ended a record's wait is no matter:
 /// recovery has looked.
-ParkPlaces ParkedReading::find_places(StreamReader& ack_log) const {
-  // The ack log grows with every retry, so it is read in pieces. An event that is longer than their
-  // overlap is no park event, and may be skipped like damage.
-  constexpr size_t kPieceBytes = 512 << 10, kOverlapBytes = 64 << 10;
-  ParkPlaces places;
-  std::vector<std::byte> piece;
-  for (size_t i = 0; i < ack_log.parts.size(); ++i) {
-    const bool last = i + 1 == ack_log.parts.size();
-    const size_t end =
-        std::min<size_t>(kept_.ack_end, last ? SIZE_MAX : ack_log.parts[i + 1].start);
-    size_t piece_end = 0;
-    for (size_t at = ack_log.parts[i].start; at < end;) {
-      if (piece_end < std::min(end, at + kOverlapBytes)) {
-        piece_end = std::min(end, at + kPieceBytes);
-        piece.resize(piece_end - at);
-        if (!ack_log.read(piece, at)) return {};
-      }
-      const auto event = decode_event(ByteSpan(piece).last(piece_end - at), kept_.files->seed());
-      if (!event) {
-        ++at;  // damage: recovery has reported it
-        continue;
-      }
-      if (event->kind == AckKind::park && kept_.ordinals.test(event->first))
-        places.set(event->first, static_cast<uint32_t>(at));
-      at += event->bytes;
-    }
-  }
+EventPlaces ParkedReading::find_places(StreamReader& ack_log) const {
+  EventPlaces places;
+  AckScan scan;
+  scan.on_event = [&](const AckEvent& event, uint64_t at) {
+    if (event.kind == AckKind::park && kept_.ordinals.test(event.first))
+      places.set(event.first, at);
+  };
+  (void)scan.run(ack_log, kept_.ack_end, kept_.files->seed());  // The reader keeps any error.
   return places;
 }
 
@@ -116,7 +81,7 @@ RecoveredPark ParkedReading::describe(const Wanted& wanted, StreamReader& ack_lo
 }
 
 std::vector<ParkedReading::Wanted> ParkedReading::list_indexed(ByteSpan index_bytes,
-                                                               const ParkPlaces& places) const {
+                                                               const EventPlaces& places) const {
   std::vector<Wanted> wanted;
   wanted.reserve(kept_.count);
   IndexReader index(index_bytes);
@@ -136,7 +101,7 @@ std::vector<ParkedReading::Wanted> ParkedReading::list_indexed(ByteSpan index_by
 }
 
 /// The segment may be open, so that there is no index: offsets are looked up when records are read.
-std::vector<ParkedReading::Wanted> ParkedReading::list_live(const ParkPlaces& places) const {
+std::vector<ParkedReading::Wanted> ParkedReading::list_live(const EventPlaces& places) const {
   std::vector<Wanted> wanted;
   wanted.reserve(kept_.count);
   for (uint32_t i = kept_.ordinals.find(0, kOrdinalsMax, true); i < kOrdinalsMax;
@@ -179,6 +144,15 @@ void ParkedReading::take_earliest(std::vector<Wanted> wanted, StreamReader& ack_
 
 void ParkedReading::finish() { log->parked_read(*this); }
 
+void ParkedReading::begin_again() {
+  log->forget_reading(*this);
+  log->read_parked(segment, at_most_, std::move(done));
+}
+
+void LogState::forget_reading(const ParkedReading& work) {
+  std::erase_if(parked_readings_, [&](const auto& one) { return one.get() == &work; });
+}
+
 bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
                            uint64_t last_due_ms) {
   Segment* segment = find(number);
@@ -199,11 +173,12 @@ bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
 void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done) {
   Segment* segment = find(number);
   if (segment && segment->parked && segment->parked->live)
-    segment->parked->ack_end = static_cast<uint32_t>(segment->files->acks().durable_end());
+    segment->parked->ack_end = segment->files->acks().durable_end();
   auto work = std::make_shared<ParkedReading>(
       segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
   work->log = this;
   work->segment = number;
+  if (segment) work->ack_replacements = segment->ack_replacements;
   work->done = std::move(done);
   parked_readings_.push_back(work);
   if (segment && segment->parked) return start_reading(work);
@@ -213,7 +188,7 @@ void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(P
 }
 
 void LogState::parked_read(ParkedReading& work) {
-  std::erase_if(parked_readings_, [&](const auto& one) { return one.get() == &work; });
+  forget_reading(work);
   Segment* segment = find(work.segment);
   ParkedRead read = std::move(work.read);
   if (!segment || !segment->parked || work.outdated) {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "storage/ack_events.h"
+#include "storage/ack_replay.h"
 #include "storage/bitmap.h"
 #include "storage/log_stream.h"
 #include "storage/read_request.h"
@@ -18,25 +18,14 @@ namespace tarry {
 
 class LogState;
 
-/// Where in its ack log a segment says of each record that it is parked: 4 bytes a record.
-class ParkPlaces {
- public:
-  void set(uint32_t ordinal, uint32_t offset);
-  void erase(OrdinalRun run);
-  uint32_t get(uint32_t ordinal) const { return ordinal < at_.size() ? at_[ordinal] : 0; }  // 0: no
-  size_t count() const { return count_; }
-
- private:
-  std::vector<uint32_t> at_;
-  size_t count_ = 0;
-};
-
 /// What recovery keeps of a segment's batch of parked records instead of a list. What lies in the
-/// ack log before `ack_end` was durable when it was found and never changes, so that it can be read
-/// again for as long as the segment is there; the bits say which records are meant.
+/// ack log before `ack_end` is durable, and a rewrite keeps each record's last park event, so
+/// that can be read again for as long as the segment is there; the bits say which records are
+/// meant.
 struct ParkedKept {
   std::shared_ptr<SegmentFiles> files;
-  uint32_t ack_end = 0, records_end = 0, index_bytes = 0;
+  uint64_t ack_end = 0;
+  uint32_t records_end = 0, index_bytes = 0;
   /// The index of a segment that recovery had to scan. Its footer may not have reached the disk.
   std::shared_ptr<const std::vector<std::byte>> index;
   uint64_t queue_ttl_ms = UINT64_MAX;
@@ -52,6 +41,8 @@ class ParkedReading final : public LogReading {
   ParkedReading(const ParkedKept& kept, size_t at_most) : kept_(kept), at_most_(at_most) {}
   std::string run() override;
   void finish() override;
+  bool reads_acks() const override { return true; }
+  void begin_again() override;
 
   ParkedRead read;
   uint32_t unreadable = 0;  // their events are damaged by now
@@ -60,11 +51,12 @@ class ParkedReading final : public LogReading {
  private:
   /// A record to describe. `place` is that of its park event, or 0 if the event is damaged.
   struct Wanted {
-    uint32_t place, ordinal, offset, body_bytes;
+    uint64_t place;
+    uint32_t ordinal, offset, body_bytes;
   };
-  ParkPlaces find_places(StreamReader& ack_log) const;
-  std::vector<Wanted> list_indexed(ByteSpan index_bytes, const ParkPlaces& places) const;
-  std::vector<Wanted> list_live(const ParkPlaces& places) const;
+  EventPlaces find_places(StreamReader& ack_log) const;
+  std::vector<Wanted> list_indexed(ByteSpan index_bytes, const EventPlaces& places) const;
+  std::vector<Wanted> list_live(const EventPlaces& places) const;
   void take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log, StreamReader& records);
   RecoveredPark describe(const Wanted& wanted, StreamReader& ack_log, StreamReader& records);
 

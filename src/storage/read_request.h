@@ -22,10 +22,14 @@ class LogReading {
   virtual void finish() = 0;
   /// Called after a failure, so that an unreadable file does not keep other logs waiting.
   virtual void release_memory() {}
+  virtual bool reads_acks() const { return false; }
+  /// Takes the place of finish() if the ack log that it has read was replaced meanwhile.
+  virtual void begin_again() {}
 
   LogState* log = nullptr;  // null once the log is gone
   uint32_t segment = 0;
   bool running = false;
+  uint32_t ack_replacements = 0;  // of the segment when the offsets were taken
   bool outdated = false;  // the segment has changed or gone, so the result must not be used
 };
 
@@ -57,9 +61,11 @@ class ErrorReading final : public LogReading {
  public:
   std::string run() override;
   void finish() override;
+  bool reads_acks() const override { return true; }
+  void begin_again() override;
 
   std::shared_ptr<SegmentFiles> files;
-  uint32_t place = 0;  // where its length is
+  uint64_t place = 0;  // where its length is
   std::string text;
 };
 

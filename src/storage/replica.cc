@@ -171,6 +171,7 @@ void ReplicaStore::begin_comparison(std::string failure) {
   segments_.begin_comparison(*writer_);
   bodies_.begin_comparison(*writer_);
   writer_->add({.kind = ChangeKind::answers_fetches});
+  writer_->add({.kind = ChangeKind::replaces_acks});
   writer_->add({.kind = ChangeKind::holdings_end}, as_bytes(failure));
   writer_->send();
   writer_->begin(ChangeFrameType::ack, comparison_);
@@ -255,6 +256,8 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
     case ChangeKind::cut:
     case ChangeKind::footer:
     case ChangeKind::punch:
+    case ChangeKind::stage_acks:
+    case ChangeKind::replace_acks:
     case ChangeKind::remove_segment:
     case ChangeKind::remove_queue:
       return segments_.apply(change, payload, frame);

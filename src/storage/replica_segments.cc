@@ -33,7 +33,8 @@ void ReplicaSegments::begin_comparison(ChangeFrameWriter& holdings) {
   punches_.clear();
   leaving_.clear();
   comparing_ = true;
-  for (const auto& [key, segment] : segments_) {
+  for (auto& [key, segment] : segments_) {
+    segment.staged.reset();
     const SegmentExtent& extent = segment.extent;
     const SegmentHolding holding{extent,
                                  !extent.sealed && segment.records.size > extent.records_end,
@@ -69,6 +70,8 @@ Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const Hel
   if (segment == nullptr) {
     if (Applied problem = create(change, segment)) return problem;
   }
+  if (change.kind == ChangeKind::stage_acks) return stage_acks(*segment, change, payload);
+  if (change.kind == ChangeKind::replace_acks) return replace_acks(*segment, change);
   return change.kind == ChangeKind::footer ? footer(*segment, change, payload)
                                            : write(*segment, change, payload, frame);
 }
@@ -230,6 +233,31 @@ Applied ReplicaSegments::cut(Segment& segment, const Change& change) {
     return disk_problem("could not truncate " + bytes.path() + ": " + error.message());
   if (bytes.in_journal()) disk_.journal_changed();
   stream.size = change.offset;
+  return {};
+}
+
+Applied ReplicaSegments::stage_acks(Segment& segment, const Change& change, ByteSpan bytes) {
+  if (change.offset == kFileHeaderBytes) {
+    segment.staged = std::make_unique<StagedAcks>(disk_.files(), disk_.options().data_dir,
+                                                  segment.files, nullptr);
+  }
+  if (!segment.staged || segment.staged->end() != change.offset)
+    return malformed_change("a piece of an ack log out of order");
+  const FileError error = segment.staged->append(bytes);
+  return disk_problem(error ? "could not write a compacted ack log: " + error.message() : "");
+}
+
+Applied ReplicaSegments::replace_acks(Segment& segment, const Change& change) {
+  const std::unique_ptr<StagedAcks> staged = std::move(segment.staged);
+  if (!staged || staged->end() != change.offset) return malformed_change("an incomplete ack log");
+  if (Applied problem = disk_problem(keep_original(segment, change))) return problem;
+  if (Applied problem = disk_problem(disk_.flush())) return problem;
+  LogStream& acks = segment.files->acks();
+  if (const FileError error = disk_.barrier().install_acks(*staged, acks.end()))
+    return disk_problem("could not replace " + acks.path() + ": " + error.message());
+  disk_.journal_changed();
+  segment.acks.size = segment.extent.acks_end = change.offset;
+  segment.extent.acks_digest = staged->digest();
   return {};
 }
 

@@ -6,6 +6,7 @@
 #include <optional>
 #include <set>
 
+#include "storage/ack_rewrite.h"
 #include "storage/replica_disk.h"
 #include "storage/segment_survey.h"
 
@@ -29,8 +30,8 @@ inline Applied malformed_change(const char* what) {
 using HeldFrame = std::shared_ptr<std::vector<std::byte>>;
 
 /// The segments of a follower. Bytes that it has are only ever replaced by the leader's in one
-/// journal record, or cut off where the leader's stream ends, so it never holds less of the
-/// leader's data than before.
+/// journal record or one rename, or cut off where the leader's stream ends, so it never holds less
+/// of the leader's data than before.
 class ReplicaSegments {
  public:
   struct Stream {
@@ -41,6 +42,7 @@ class ReplicaSegments {
     std::shared_ptr<SegmentFiles> files;
     SegmentExtent extent;
     Stream records, acks;
+    std::unique_ptr<StagedAcks> staged;
     uint32_t punches = 0;
     uint32_t known_damage_at = 0;  // The leader has been asked for these bytes once.
     bool just_verified = false;
@@ -87,6 +89,8 @@ class ReplicaSegments {
   Applied write(Segment& segment, const Change& change, ByteSpan bytes, const HeldFrame& frame);
   Applied footer(Segment& segment, const Change& change, ByteSpan bytes);
   Applied cut(Segment& segment, const Change& change);
+  Applied stage_acks(Segment& segment, const Change& change, ByteSpan bytes);
+  Applied replace_acks(Segment& segment, const Change& change);
   Applied remove(Segment& segment, const Change& change);
   void remove_queue(uint64_t id);
   std::string overwrite(Segment& segment, const Change& change, ByteSpan bytes);

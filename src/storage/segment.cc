@@ -1,7 +1,9 @@
 #include "storage/segment.h"
 
 #include <algorithm>
+#include <utility>
 
+#include "storage/ack_rewrite.h"
 #include "storage/compaction.h"
 #include "storage/parked.h"
 
@@ -11,6 +13,7 @@ Segment::Segment() = default;
 
 Segment::~Segment() {
   if (compaction) compaction->log = nullptr;
+  if (rewrite) rewrite->cancelled = true;
 }
 
 void CounterMap::erase(OrdinalRun run) {
@@ -73,31 +76,22 @@ uint32_t Segment::mark_gone(OrdinalRun run) {
   return added;
 }
 
-void ErrorPlaces::set(uint32_t ordinal, uint32_t ack_offset) {
+void ErrorPlaces::set(uint32_t ordinal, ErrorPlace place) {
   if (ordinal >= at_.size()) at_.resize(size_t{ordinal} + 1);
-  if (at_[ordinal] == 0) ++count_;
-  at_[ordinal] = ack_offset;
+  text_bytes_ += place.bytes - at_[ordinal] % kLengths;
+  at_[ordinal] = place.offset * kLengths + place.bytes;
 }
 
 void ErrorPlaces::erase(OrdinalRun run) {
   if (!texts_.empty()) {
     for (uint32_t i = 0; i < run.count; ++i) texts_.erase(run.first + i);
   }
-  if (count_ == 0) return;
   const size_t end = std::min<size_t>(at_.size(), size_t{run.first} + run.count);
-  for (size_t i = run.first; i < end; ++i) {
-    if (at_[i] == 0) continue;
-    at_[i] = 0;
-    --count_;
-  }
-  if (count_ == 0) std::vector<uint32_t>().swap(at_);
+  for (size_t i = run.first; i < end; ++i) text_bytes_ -= std::exchange(at_[i], 0) % kLengths;
+  if (text_bytes_ == 0) std::vector<uint64_t>().swap(at_);
 }
 
-void ErrorPlaces::clear() {
-  std::vector<uint32_t>().swap(at_);
-  count_ = 0;
-  texts_.clear();
-}
+void ErrorPlaces::clear() { *this = {}; }
 
 const std::string* ErrorPlaces::text(uint32_t ordinal) const {
   auto it = texts_.find(ordinal);
@@ -123,6 +117,18 @@ std::vector<OrdinalRun> Segment::elidable(uint32_t from, uint32_t to) const {
     uint32_t next = gone.find(from, to, false);
     if (next > from) add(from, next);
     from = next;
+  }
+  return runs;
+}
+
+std::vector<OrdinalRun> Segment::gone_runs() const {
+  std::vector<OrdinalRun> runs;
+  if (gone_prefix) runs.push_back({0, gone_prefix});
+  for (uint32_t at = gone_prefix; !gone.empty() && at < count;) {
+    at = gone.find(at, count, true);
+    const uint32_t run_end = gone.find(at, count, false);
+    if (run_end > at) runs.push_back({at, run_end - at});
+    at = run_end;
   }
   return runs;
 }

@@ -15,6 +15,7 @@
 
 namespace tarry {
 
+class AckRewrite;
 class Compaction;
 class LogState;
 struct ParkedKept;
@@ -35,26 +36,35 @@ class CounterMap {
   std::map<uint32_t, Value> runs_;
 };
 
-/// Where the last error text of a record is: in the ack log, 4 bytes a record of a segment that has
+/// Where an error text begins in the ack log. Its length is also in the 4 bytes before it.
+struct ErrorPlace {
+  uint64_t offset = 0;
+  uint32_t bytes = 0;  // 0 if there is no text
+};
+
+/// Where the last error text of a record is: in the ack log, 8 bytes a record of a segment that has
 /// any, since a million may wait with one. Logs without ack events keep the texts themselves.
 class ErrorPlaces {
  public:
-  void set(uint32_t ordinal,
-           uint32_t ack_offset);  // where the text begins; its length is in the 4 bytes before it
+  void set(uint32_t ordinal, ErrorPlace place);
   void keep(uint32_t ordinal, std::string text) { texts_[ordinal] = std::move(text); }
   void erase(OrdinalRun run);
   void clear();
-  bool empty() const { return count_ == 0 && texts_.empty(); }
-  bool has(uint32_t ordinal) const { return place(ordinal) != 0 || texts_.contains(ordinal); }
-  uint32_t place(uint32_t ordinal) const {
-    return ordinal < at_.size() ? at_[ordinal] : 0;
-  }  // 0: none
+  bool empty() const { return text_bytes_ == 0 && texts_.empty(); }
+  bool has(uint32_t ordinal) const { return place(ordinal).bytes != 0 || texts_.contains(ordinal); }
+  ErrorPlace place(uint32_t ordinal) const {
+    const uint64_t packed = ordinal < at_.size() ? at_[ordinal] : 0;
+    return {packed / kLengths, static_cast<uint32_t>(packed % kLengths)};
+  }
+  /// Returns the sum of the lengths of the texts in the ack log.
+  uint64_t text_bytes() const { return text_bytes_; }
   const std::string* text(uint32_t ordinal) const;
   size_t memory_bytes() const { return at_.capacity() * sizeof at_[0] + texts_.size() * 96; }
 
  private:
-  std::vector<uint32_t> at_;  // by ordinal
-  size_t count_ = 0;          // of those that are not 0
+  static constexpr uint64_t kLengths = 2 * kErrorTextBytesMax;
+  std::vector<uint64_t> at_;  // by ordinal: offset * kLengths + bytes
+  uint64_t text_bytes_ = 0;
   std::unordered_map<uint32_t, std::string> texts_;
 };
 
@@ -113,13 +123,20 @@ struct Segment {
   uint32_t compacted_gone = 0;             // how many were gone the last time
   uint64_t hole_bytes = 0;
 
+  // The compaction of the ack log (log_compact_acks.cc).
+  static constexpr uint32_t kAckBytesPerRecord = 96;
+  std::shared_ptr<AckRewrite> rewrite;  // under way
+  uint32_t ack_replacements = 0;        // says which log the shard's offsets refer to
+  uint32_t ack_bytes_per_record = kAckBytesPerRecord;  // that a live record needs besides its text
+  uint64_t rewritten_ack_bytes = 0;                    // what the last rewrite has left
+
   // Records that came from another queue and may not be forgotten yet.
   uint32_t open_moves = 0;
   std::vector<uint32_t> unhanded_origins;  // never elided
 
   // Ack events not handed over yet, and where in the ack log they begin.
   std::vector<std::byte> events;
-  uint32_t events_offset = kFileHeaderBytes;
+  uint64_t events_offset = kFileHeaderBytes;
   size_t last_gone = SIZE_MAX;  // the last event in `events`, if it is a gone range
   size_t last_note_end = 0;     // where the last delivery note in `events` ends
 
@@ -140,6 +157,7 @@ struct Segment {
   uint32_t mark_gone(OrdinalRun run);
   /// The gone ordinals in [from, to) as runs, without those in unhanded_origins.
   std::vector<OrdinalRun> elidable(uint32_t from, uint32_t to) const;
+  std::vector<OrdinalRun> gone_runs() const;
   void put_gone_event(OrdinalRun run);
   Chunk* find_chunk(uint32_t offset) const;
   size_t memory_bytes() const;

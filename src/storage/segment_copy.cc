@@ -135,7 +135,9 @@ bool SegmentCopy::send_run(StreamReader& reader, int64_t& budget, std::vector<Ow
   const uint32_t bytes = std::min(run_.end - run_.offset, 2 * kCopyPieceBytes);
   const bool is_last = run_.offset + bytes == run_.end;
   const auto flags = static_cast<uint8_t>(is_last ? run_.flags : run_.flags & ~Change::kEndsRecord);
-  OwnedChange piece{change(ChangeKind::write, run_.offset, flags), std::vector<std::byte>(bytes)};
+  OwnedChange piece{
+      change(replaces_ ? ChangeKind::stage_acks : ChangeKind::write, run_.offset, flags),
+      std::vector<std::byte>(bytes)};
   if (!reader.read(piece.payload, run_.offset)) return false;
   out.push_back(std::move(piece));
   run_.offset += bytes;
@@ -165,7 +167,8 @@ void SegmentCopy::begin_acks() {
 }
 
 /// Two leaders may have written different events at the same offsets. Unless the follower's log is
-/// the beginning of ours, it gets all of ours, and changes only the bytes that differ.
+/// the beginning of ours, it gets all of ours. It replaces its own at once, or after damage
+/// changes only the bytes that differ.
 std::string SegmentCopy::check_acks(int64_t& budget) {
   const uint32_t their_end = theirs_.extent.acks_end;
   const bool is_prefix =
@@ -182,6 +185,8 @@ std::string SegmentCopy::check_acks(int64_t& budget) {
   }
   if (!is_prefix && digest_ != ours_.acks_digest)
     flags_ |= Change::kDoubtful | Change::kKeepOriginal;
+  replaces_ = !is_prefix && theirs_.replaces_acks && ours_.acks_end > kFileHeaderBytes &&
+              (flags_ & Change::kKeepOriginal) == 0;
   run_ = {is_prefix ? their_end : kFileHeaderBytes, ours_.acks_end, Change::kAckLog};
   stage_ = Stage::acks;
   return {};
@@ -193,7 +198,8 @@ std::string SegmentCopy::copy_acks(int64_t& budget, std::vector<OwnedChange>& ou
     if (!send_run(reader, budget, out)) return reader.failure();
   }
   if (run_.offset < run_.end) return {};
-  out.push_back({change(ChangeKind::cut, ours_.acks_end, Change::kAckLog)});
+  out.push_back({change(replaces_ ? ChangeKind::replace_acks : ChangeKind::cut, ours_.acks_end,
+                        Change::kAckLog)});
   stage_ = Stage::finished;
   return {};
 }

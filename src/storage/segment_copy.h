@@ -55,6 +55,7 @@ class SegmentCopy {
   uint32_t at_ = kFileHeaderBytes;  // how far the present stream was examined
   uint64_t digest_ = 0;
   Run run_;
+  bool replaces_ = false;  // the follower's ack log
 };
 
 }  // namespace tarry

@@ -38,6 +38,10 @@ class SegmentPool {
   /// Unlinks a file on the other thread. Its name must never be used again, and a start must remove
   /// it if it is still there.
   void unlink_later(std::string path);
+  /// Closes an unlinked file on the other thread.
+  void close_later(std::unique_ptr<File> file) {
+    aside_([file = std::move(file)] {});
+  }
   /// No start will find the file under its old name.
   void prepare(const std::string& name);
   /// Gives a file the name `path`; false: there is none.

@@ -166,7 +166,10 @@ void SegmentSurvey::add_part(SurveyedSegment& segment, const PartFile& part) con
   if (part.check != HeaderCheck::good || part.corrected)
     segment.lost_headers.emplace_back(part.path, header);
   SurveyedStream& stream = part.ack_log ? segment.acks : segment.records;
-  if (stream.parts.empty() && part.index > 0) stream.parts.push_back({.on_disk = false});
+  const bool is_rewritten = part.ack_log && header.start == kFileHeaderBytes;
+  if (is_rewritten) stream.parts.clear();
+  if (stream.parts.empty() && part.index > 0 && !is_rewritten)
+    stream.parts.push_back({.on_disk = false});
   stream.parts.push_back({part.index, header.start});
   stream.size = static_cast<uint32_t>(std::max(part.size, header.start));
   segment.body_files |= header.version == kFormatVersion;
@@ -224,19 +227,22 @@ SegmentSurvey::Outcome SegmentSurvey::measure_records(SurveyedSegment& segment,
   return {};
 }
 
-SegmentSurvey::Outcome SegmentSurvey::measure_acks(SurveyedSegment& segment) const {
-  constexpr uint32_t kPieceBytes = uint32_t{256} << 10;
-  if (segment.acks.size == kFileHeaderBytes) return {};
-  StreamReader stream = reader(segment, true);
-  SegmentExtent& extent = segment.extent;
+uint64_t digest_of_acks(StreamReader& log, uint32_t end) {
+  constexpr uint64_t kPieceBytes = uint64_t{256} << 10;
+  uint64_t digest = 0;
   std::vector<std::byte> bytes;
-  while (extent.acks_end < segment.acks.size) {
-    bytes.resize(std::min(kPieceBytes, segment.acks.size - extent.acks_end));
-    if (!stream.read(bytes, extent.acks_end))
-      return SurveyFailure{stream.error(), stream.failure()};
-    extent.acks_digest = extend_digest(extent.acks_digest, bytes);
-    extent.acks_end += static_cast<uint32_t>(bytes.size());
+  for (uint64_t at = kFileHeaderBytes; at < end && !log.error(); at += bytes.size()) {
+    bytes.resize(std::min(kPieceBytes, end - at));
+    if (log.read(bytes, at)) digest = extend_digest(digest, bytes);
   }
+  return digest;
+}
+
+SegmentSurvey::Outcome SegmentSurvey::measure_acks(SurveyedSegment& segment) const {
+  StreamReader stream = reader(segment, true);
+  segment.extent.acks_end = segment.acks.size;
+  segment.extent.acks_digest = digest_of_acks(stream, segment.acks.size);
+  if (stream.error()) return SurveyFailure{stream.error(), stream.failure()};
   return {};
 }
 

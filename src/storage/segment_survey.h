@@ -89,6 +89,9 @@ class SegmentSurvey {
   std::set<uint64_t> queue_directories_;
 };
 
+/// Returns the digest of an ack log up to `end`. The reader keeps any error.
+uint64_t digest_of_acks(StreamReader& log, uint32_t end);
+
 class RecordScanner;
 
 /// Returns the offset after the record or the skipped range at `at`, or 0 if none is intact there

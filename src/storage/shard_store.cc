@@ -162,7 +162,7 @@ bool ShardStore::disk_is_behind() const {
 }
 
 std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
-                                                  uint32_t ack_offset) const {
+                                                  uint64_t ack_offset) const {
   for (const HandedEvents& handed : handed_events_) {
     if (handed.files != &files || ack_offset < handed.offset) continue;
     size_t at = ack_offset - handed.offset;
@@ -170,6 +170,18 @@ std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
     return text_behind_length(ByteSpan(*handed.events).subspan(at));
   }
   return {};
+}
+
+bool ShardStore::awaits_events(const SegmentFiles& files, uint64_t ack_offset) const {
+  return std::ranges::any_of(handed_events_, [&](const HandedEvents& handed) {
+    return handed.files == &files && handed.offset < ack_offset;
+  });
+}
+
+void ShardStore::move_events(const SegmentFiles& files, uint64_t from, uint64_t to) {
+  for (HandedEvents& handed : handed_events_) {
+    if (handed.files == &files) handed.offset = handed.offset - from + to;
+  }
 }
 
 void ShardStore::send(std::unique_ptr<Submission> submission) {

@@ -50,7 +50,11 @@ class ShardStore : public TurnHook {
   void add_call(BarrierCall call, bool durable);
 
   /// Events that were handed over and are not back yet: a piece of their text.
-  std::optional<std::string> event_text(const SegmentFiles& files, uint32_t ack_offset) const;
+  std::optional<std::string> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Reports whether some of those events lie before `ack_offset`.
+  bool awaits_events(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Says that the events from the offset `from` on now begin at `to`.
+  void move_events(const SegmentFiles& files, uint64_t from, uint64_t to);
 
   Chunk* new_chunk(uint32_t bytes);
   void free_chunk_data(Chunk& chunk);
@@ -93,7 +97,7 @@ class ShardStore : public TurnHook {
   std::unordered_set<Chunk*> orphans_;
   struct HandedEvents {
     const SegmentFiles* files;
-    uint32_t offset;
+    uint64_t offset;
     std::shared_ptr<std::vector<std::byte>> events;
   };
   std::deque<HandedEvents> handed_events_;  // they come back in this order

@@ -73,14 +73,16 @@ struct Store::Impl {
   /// Writes body files, so that their syncs hold up neither reads nor confirms. A manual store uses
   /// store_thread instead.
   StoreThread body_thread;
-  /// Unlinks files and removes directories. That can take seconds, and no client waits for it. A
-  /// manual store uses store_thread instead.
+  /// Unlinks files, removes directories and rewrites ack logs. That can take seconds, and no client
+  /// waits for it. A manual store uses store_thread instead.
   StoreThread removal_thread;
   std::shared_ptr<BodyStore> bodies;
   DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are
   /// empty.
   uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = kSegmentBytesMax;
+  /// A busy ack log is compacted when it exceeds twice its needed size by this much.
+  uint64_t ack_slack_bytes = 256u << 10;
   std::shared_ptr<SegmentPool> pool;
   std::unique_ptr<Barrier> barrier;
   std::unique_ptr<ChangeLog> changes;  // only on a leader

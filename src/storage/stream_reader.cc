@@ -40,10 +40,12 @@ bool StreamReader::read(std::span<std::byte> out, uint64_t offset) {
 }
 
 bool StreamReader::read_buffered(std::span<std::byte> out, uint64_t offset, uint64_t end) {
-  constexpr uint64_t kBufferBytes = 256u << 10;
+  constexpr uint64_t kBufferBytesMin = 512, kBufferBytesMax = 256u << 10;
   if (error_ || offset + out.size() > end) return false;
   if (offset < buffer_start_ || offset + out.size() > buffer_start_ + buffer_.size()) {
-    buffer_.resize(std::min(kBufferBytes, end - offset));
+    const bool ascends = offset >= buffer_start_ && offset <= buffer_start_ + 2 * buffer_.size();
+    const uint64_t ahead = ascends ? std::min(2 * buffer_.size(), kBufferBytesMax) : 0;
+    buffer_.resize(std::min(std::max({ahead, kBufferBytesMin, out.size()}), end - offset));
     buffer_start_ = offset;
     if (!read(buffer_, offset)) return false;
   }

@@ -24,8 +24,8 @@ class StreamReader {
 
   /// Fills `out`, taking each byte from the part that rules at its offset. False after an error.
   [[nodiscard]] bool read(std::span<std::byte> out, uint64_t offset);
-  /// Reads a small piece through a buffer, which suits ascending offsets. False after an error, and
-  /// if the piece does not end by `end`.
+  /// Reads a small piece through a buffer, which grows while offsets ascend. False after an error,
+  /// and if the piece does not end by `end`.
   [[nodiscard]] bool read_buffered(std::span<std::byte> out, uint64_t offset, uint64_t end);
   /// The file that rules at `offset`; by default the last one.
   std::string path(uint64_t offset = UINT64_MAX) const;
