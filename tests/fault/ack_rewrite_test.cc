@@ -211,14 +211,16 @@ TEST_P(AckRewrites, AFollowerKeepsItsPromisesThroughout) {
 TEST_P(AckRewrites, AFollowerThatWasAwayReplacesItsLogAtOnce) {
   ClusterWorld world(GetParam());
   (void)fail_often(world.leader(), 40);
-  world.leader().pass_time(200);  // The follower has a part of the new log.
-  world.run();
-  for (int tick = 0; tick < 3; ++tick) world.leader().pass_time(200);
+  world.leader().pass_time(200);
+  world.follower(1).exchange(0);  // It has a part of the new log.
   world.follower(1).disconnect();
   const Out last = world.leader().deliver();
   world.wait_for_all_but(1);
   for (uint32_t n = 1; n <= 60; ++n) world.leader().log().note_error(last.position, "text");
-  for (int tick = 0; tick < 4; ++tick) world.leader().pass_time(200);
+  for (int tick = 0; tick < 8; ++tick) {
+    world.leader().pass_time(200);
+    world.run();
+  }
   world.expect_promises_kept_throughout(1, [&] {
     world.rejoin(1);
     world.run();
