@@ -9,7 +9,7 @@ from .checks import need
 def preload(broker: Broker, source: str) -> dict[str, str]:
     """Compiles a C file below tests/ and returns the environment that preloads it."""
     need("cc")
-    library = os.path.join(broker.dir, "shim.so")
+    library = os.path.join(broker.dir, os.path.basename(source) + ".so")
     subprocess.run(["cc", "-shared", "-fPIC", "-w", "-o", library, os.path.join(ROOT, "tests", source), "-ldl"],
                    check=True)
     return {"LD_PRELOAD": library}
