@@ -110,6 +110,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// For answers: the channel if it is still that one and open.
   Channel* open_channel(uint16_t number, uint32_t serial);
   const Channel* find_channel(uint16_t number) { return channels_.find(number); }
+  void set_next_serial_for_test(uint32_t serial) { next_serial_ = serial; }
 
   /// Returns true once the connection has begun to give up its channels.
   bool released() const { return released_; }

@@ -22,6 +22,39 @@ TEST_F(RetriesBeyond, Rule33_JitterDrawsTheDelayFromItsRange) {
   }
 }
 
+TEST_F(RetriesBeyond, TheCounterStopsAtItsLargestValue) {
+  retry_queue(100, 2);
+  settings_.retry.max_ms = 1000;
+  settings_.delivery_limit.reset();
+  declare();
+  const std::string header = [] {
+    PropertiesBuilder builder;
+    builder.delivery_mode = 2;
+    return builder.build(0);
+  }();
+  const std::string route = make_route("ex", "key");
+  on_shard([&] {
+    PublishRequest request;
+    request.route = as_bytes(route);
+    request.header = as_bytes(header);
+    request.persistent = true;
+    request.counter = UINT32_MAX - 1;
+    request.from = here();
+    queue_->publish(request);
+  });
+  for (const uint32_t counter : {UINT32_MAX - 1, UINT32_MAX, UINT32_MAX}) {
+    const auto got = get();
+    ASSERT_TRUE(got);
+    EXPECT_EQ(got->counter, counter);
+    settle(Outcome::nack_requeue, {*got});
+    advance(999);
+    EXPECT_EQ(ready(), 0u);
+    restart();
+    advance(1000);
+    wait_until([&] { return ready() == 1; });
+  }
+}
+
 TEST_F(RetriesBeyond, Rule34_ARejectionOfATooOldMessageDeadLettersAsMaxAge) {
   retry_queue(100, 1);
   settings_.retry.max_age_ms = 250;

@@ -1,3 +1,4 @@
+#include "session/connection_impl.h"
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -305,6 +306,20 @@ TEST_P(Publish, ConfirmsOfAChannelsPredecessorAreIgnored) {
   expect_nothing();
   on_shard([&] { queue().confirm(1, 1); });
   expect(1, method_id::basic_ack);
+}
+
+TEST_P(Publish, ChannelSerialsSkipZeroWhenTheyWrap) {
+  open();
+  static_cast<ConnectionImpl&>(*connection).set_next_serial_for_test(UINT32_MAX);
+  for (const uint32_t serial : {UINT32_MAX, 1u, 2u}) {
+    say(1, method::ChannelClose{200, "", 0, 0});
+    expect(1, method_id::channel_close_ok);
+    open_channel(1);
+    select();
+    publish(1, "", "q", "x");
+    expect(1, method_id::basic_ack);
+    EXPECT_EQ(queue().published.back().channel_serial, serial);
+  }
 }
 
 TEST_P(Publish, TheCounterOfAClientIsReportedToTheQueue) {

@@ -55,7 +55,9 @@ TEST(Unacked, AgreesWithAModelOverRandomOrders) {
     std::map<uint64_t, uint32_t> model;  // tag to ordinal
     std::vector<UnackedRun> taken;       // for put_back
     int64_t entries = 0;
-    uint64_t tag = 0;
+    // Some orders pass the places where 32 bits or a sign would wrap.
+    const uint64_t first_tags[] = {0, 0, INT32_MAX - 400, UINT32_MAX - 400, INT64_MAX - 400};
+    uint64_t tag = first_tags[seed % 5];
     uint32_t ordinal = 0;
     auto take = [&](const UnackedRun& run) {
       for (uint32_t i = 0; i < run.count(); ++i) {
