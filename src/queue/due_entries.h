@@ -31,11 +31,8 @@ inline uint64_t delay_start_ms(const DueEntry& entry) {
   return entry.retry_due_ms - std::min<uint64_t>(entry.retry_due_ms, entry.delay_ms);
 }
 
-/// A postponed retry has a later due time than its log says. A waiting message has no death reason,
-/// so that field carries the mark.
-inline bool is_postponed(const DueEntry& entry) { return entry.death_reason != 0; }
 inline void set_postponed(DueEntry& entry, bool postponed) {
-  entry.death_reason = postponed;
+  entry.postponed = postponed;
   entry.stored = false;
 }
 

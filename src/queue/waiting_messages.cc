@@ -168,7 +168,7 @@ void WaitingMessages::end_wait(DueEntry entry) {
   const bool refuses = refuses_when_full(queue_.settings());
   if (refuses && !admit(*lane, entry)) return postpone(*lane, entry);
   // The due time is the retry's place in the queue, which a restart has to keep.
-  if (is_postponed(entry) && !queue_.disk_refuses()) log_due_time(*lane, entry);
+  if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
   if (refuses) lane->log->note_admitted(entry.position);
   lane->returns.add(entry.retry_due_ms, {entry.position, entry.counter, entry.body_bytes});
   expiry_.watch_returned(*lane, entry.position, entry.retry_due_ms);

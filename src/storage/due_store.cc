@@ -7,13 +7,12 @@
 namespace tarry {
 namespace {
 
-constexpr int kKindBits = 3;
-constexpr uint8_t kKindMask = (1 << kKindBits) - 1;
+constexpr uint8_t kKindMask = 0x07, kPostponed = 0x08;
 
 }  // namespace
 
 DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
-  TARRY_INVARIANT((entry.kind | entry.death_reason) <= kKindMask);
+  TARRY_INVARIANT(entry.kind <= kKindMask);
   return {.due_ms = entry.due_ms,
           .retry_due_ms = entry.retry_due_ms,
           .sequence = sequence,
@@ -24,7 +23,7 @@ DueItem DueItem::pack(const DueEntry& entry, uint64_t sequence) {
           .delay_ms = entry.delay_ms,
           .body_bytes = entry.body_bytes,
           .lane = entry.lane,
-          .bits = static_cast<uint8_t>(entry.kind | entry.death_reason << kKindBits |
+          .bits = static_cast<uint8_t>(entry.kind | (entry.postponed ? kPostponed : 0) |
                                        (entry.stored ? kStored : 0))};
 }
 
@@ -37,7 +36,7 @@ DueEntry DueItem::unpack() const {
           .lane = lane,
           .kind = static_cast<uint8_t>(bits & kKindMask),
           .stored = stored(),
-          .death_reason = static_cast<uint8_t>(bits >> kKindBits & kKindMask),
+          .postponed = (bits & kPostponed) != 0,
           .retry_due_ms = retry_due_ms};
 }
 

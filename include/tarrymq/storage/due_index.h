@@ -28,7 +28,7 @@ struct DueEntry {
   uint8_t lane = 0;           ///< The message's lane.
   uint8_t kind = 0;           ///< What the owner does when the entry is due; below 8.
   bool stored = false;        ///< The owner can rebuild the entry from its log (ColdKeeper).
-  uint8_t death_reason = 0;   ///< Why the message is a dead letter; below 8.
+  bool postponed = false;     ///< The retry is due later than its log says.
   uint64_t retry_due_ms = 0;  ///< The message's retry is due, or was due, at this time.
 };
 

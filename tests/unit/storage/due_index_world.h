@@ -129,7 +129,7 @@ inline DueEntry entry(uint64_t due_ms, uint32_t id, uint32_t delay_ms = 1) {
           .body_bytes = id + 2,
           .lane = static_cast<uint8_t>(id % 256),
           .kind = static_cast<uint8_t>(id % 8),
-          .death_reason = static_cast<uint8_t>(id / 8 % 8),
+          .postponed = id / 8 % 2 == 1,
           .retry_due_ms = (uint64_t{id} << 32) + 5};
 }
 inline uint32_t id_of(const DueEntry& e) { return e.position.segment * 1000 + e.position.ordinal; }
@@ -141,7 +141,7 @@ inline void expect_whole(const DueEntry& e) {
   ASSERT_EQ(e.body_bytes, id + 2);
   ASSERT_EQ(e.lane, id % 256);
   ASSERT_EQ(e.kind, id % 8);
-  ASSERT_EQ(e.death_reason, id / 8 % 8);
+  ASSERT_EQ(e.postponed, id / 8 % 2 == 1);
   ASSERT_EQ(e.retry_due_ms, (uint64_t{id} << 32) + 5);
 }
 
