@@ -112,9 +112,10 @@ bool JournalCleaner::find_room_for(const std::vector<SegmentKey>& segments) {
 bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_reuse) {
   JournalIndex& index = journal_.index();
   if (!requested_.empty()) {
-    // Compaction frees more than this takes, so it does not wait for room.
+    // Compaction frees more than a small write takes. It asks again for one that has no room.
     const auto segment = index.summary(requested_.extract(requested_.begin()).value());
-    if (segment && segment->owner && !segment->owner->dropped())
+    if (segment && segment->owner && !segment->owner->dropped() &&
+        (!scarce_ || segment->bytes <= std::max<uint64_t>(free_bytes_ / 2, kCopyRecordBytes)))
       write_back({segment->owner}, unsynced_directories);
     return true;
   }
