@@ -148,6 +148,7 @@ class Outage:
         self.samples[name].append((self.round, value))
 
     def jump(self) -> None:
+        """Wait for a delivery before you connect again, or the handshake may time out."""
         self.slept_s += ROUND_S
         self.broker.environment["SUSPEND_SHIM_SLEPT"] = str(self.slept_s)
         self.broker.signal(signal.SIGUSR1)
@@ -196,7 +197,7 @@ class Outage:
         print(f"round {self.round}: {self.failures} failures, {self.broker.disk_mib():.0f} MiB on disk, "
               f"{self.broker.rss_mib():.0f} MiB resident, {time.process_time():.0f} s of the client's CPU", flush=True)
 
-    def drain(self, queue: str, expected: bytearray, failed_in: Callable[[int], int | None]) -> None:
+    def drain(self, queue: str, expected: bytearray, waiting: int, failed_in: Callable[[int], int | None]) -> None:
         """Acknowledges the messages whose numbers are marked, each of which must come once with its last error."""
         left = sum(expected)
 
@@ -213,8 +214,8 @@ class Outage:
             return figures["messages"] + figures["messages_delayed"] + figures["messages_dead_lettering"] == 0
 
         worker = Worker(self.broker, queue, acknowledge)
-        if queue == "full":   # Its retries have been postponed again.
-            worker.run_until(lambda: left <= BLOCKED)
+        worker.run_until(lambda: left <= waiting)
+        if waiting:
             self.jump()
         worker.run_until(lambda: left == 0)
         worker.run_until(empty)
@@ -223,10 +224,9 @@ class Outage:
     def recover(self) -> None:
         self.worker.wire.close()
         until(lambda: self.figures("work")["consumers"] == 0, "the consumer stays")
-        self.jump()
-        self.drain("dead", bytearray(n % 10 == 0 for n in range(MESSAGES)), last_round)
-        self.drain("work", bytearray(n % 10 != 0 for n in range(MESSAGES)), lambda _: ROUNDS)
-        self.drain("full", bytearray([1]) * 2 * BLOCKED, lambda number: 0 if number < BLOCKED else None)
+        self.drain("dead", bytearray(n % 10 == 0 for n in range(MESSAGES)), 0, last_round)
+        self.drain("work", bytearray(n % 10 != 0 for n in range(MESSAGES)), self.alive, lambda _: ROUNDS)
+        self.drain("full", bytearray([1]) * 2 * BLOCKED, BLOCKED, lambda number: 0 if number < BLOCKED else None)
 
     def check_level(self, name: str, slack: float) -> None:
         """What grows with the failures is twice as large in the second half of the day as in the first."""

@@ -175,7 +175,10 @@ class OldestJournalFile : public testing::Test {
                                                   JournalFileName{sequence, 1}));
   }
   void apply(JournalKind kind, uint64_t queue_id) {
-    index_.apply({.kind = kind, .segment = {.queue_id = queue_id}, .payload_bytes = 10},
+    index_.apply({.kind = kind,
+                  .segment = {.queue_id = queue_id},
+                  .offset = kFileHeaderBytes,
+                  .payload_bytes = 10},
                  {index_.files().back()->name().sequence, 0});
   }
 
