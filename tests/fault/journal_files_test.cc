@@ -124,6 +124,29 @@ TEST_F(JournalFiles, TheirNumbersBeginAgainAfterTheLargest) {
   EXPECT_LT(journal_of(world).files().front()->name().sequence, 1000U);
 }
 
+// Releases without compaction wrote such records when an ack log passed 4 GiB.
+TEST_F(JournalFiles, AStartSkipsEventsWhoseOffsetsHaveWrapped) {
+  world.journal.kept_bytes = 100'000;
+  ASSERT_TRUE(world.start());
+  publish(2);
+  world.store().impl().barrier->repair_in_journal({[](Journal& journal) {
+    const SegmentKey key = journal.index().segments_in_oldest_file().at(0);
+    const ByteSpan payload = as_bytes("the bytes of an event");
+    for (const uint32_t offset : {UINT32_MAX - 10, 10U}) {
+      journal.append({.segment = key,
+                      .incarnation = journal.index().summary(key)->incarnation,
+                      .offset = offset,
+                      .ack_log = true},
+                     {&payload, 1});
+    }
+  }});
+  publish(1);
+  const auto disk = after(FaultyFileSystem::Survives::nothing);
+  Reopened reopened(*disk, world);
+  ASSERT_TRUE(reopened.start());
+  reopened.check();
+}
+
 TEST_F(JournalFiles, ALogRefusesMessagesWhenItsSegmentNumbersRunOut) {
   world.on_opened = [](Store& store) { store.impl().segment_floor = UINT32_MAX - 2; };
   ASSERT_TRUE(world.start());
