@@ -264,7 +264,8 @@ Response list_response(const Request& request, const Listing& listing) {
 }
 
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing) {
-  std::make_shared<ListTask>(std::move(request), std::move(listing))->go_on(responder);
+  const auto task = std::make_shared<ListTask>(std::move(request), std::move(listing));
+  task->go_on(responder);
 }
 
 Response list_response(const Request& request, const std::vector<Json>& objects,

@@ -20,7 +20,8 @@ void LetterSet::add(const LoggedLetter& letter) {
   ++count_;
   const auto place = block_place(letter.lane, letter.position);
   const uint64_t bit = member_bit(letter.position);
-  const auto [first, end] = std::ranges::equal_range(blocks_, place, {}, &Block::place);
+  const auto first = std::ranges::lower_bound(blocks_, place, {}, &Block::place);
+  const auto end = std::ranges::upper_bound(blocks_, place, {}, &Block::place);
   const auto alike = std::find_if(first, end, [&](const Block& block) {
     return block.reason == letter.reason && block.delivery_count == letter.delivery_count;
   });
@@ -33,7 +34,9 @@ void LetterSet::add(const LoggedLetter& letter) {
 
 std::optional<LoggedLetter> LetterSet::take(uint8_t lane, const Position& position) {
   const auto place = block_place(lane, position);
-  for (Block& block : std::ranges::equal_range(blocks_, place, {}, &Block::place)) {
+  for (auto it = std::ranges::lower_bound(blocks_, place, {}, &Block::place);
+       it != blocks_.end() && it->place() == place; ++it) {
+    Block& block = *it;
     if ((block.members & member_bit(position)) == 0) continue;
     block.members &= ~member_bit(position);
     --count_;

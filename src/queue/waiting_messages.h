@@ -136,7 +136,7 @@ class WaitingMessages {
   LazyContainer<std::set<Place>> moving_;
   size_t returns_reported_ = 0;  // this queue's part of the shard's returns_count
   uint64_t room_since_ms_ = 0;   // when consumers last made room for returns
-  uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
+  uint64_t first_expiry_ms_ = UINT64_MAX;                  // no waiting message expires before this
   uint64_t lap_ends_ms_ = 0, lap_expiry_ms_ = UINT64_MAX;  // see end_lap()
   Admitted admitted_{};
   LazyTimer rest_timer_;

@@ -120,7 +120,7 @@ std::vector<JournalFileName> journal_files_among(const std::vector<DirectoryEntr
   const auto is_before_the_wrap = [&](const JournalFileName& name) {
     return sequence_precedes(name.sequence, names.front().sequence);
   };
-  std::ranges::rotate(names, std::ranges::find_if(names, is_before_the_wrap));
+  std::rotate(names.begin(), std::ranges::find_if(names, is_before_the_wrap), names.end());
   return names;
 }
 

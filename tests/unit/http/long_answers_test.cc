@@ -50,7 +50,7 @@ class LongAnswers : public ::testing::Test {
  protected:
   uint16_t port() {
     settings.port = 0;
-    if (!server) server = std::move(*Transport::start(settings, api));
+    if (!server) server = *Transport::start(settings, api);
     return server->port();
   }
   std::unique_ptr<http_test::TestClient> asking(const std::string& path) {
