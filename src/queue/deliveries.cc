@@ -228,7 +228,7 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
                               {}});
     if (fetched.has_error) [[unlikely]]
       consumer.batch.back().last_error = error_of(lane, fetched);
-    consumer.batch_bytes += cost_of(fetched.record);
+    consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
     bytes += fetched.record.body.size();
     redelivered += fetched.redelivered;
     ++count;
@@ -257,7 +257,7 @@ bool Deliveries::take_one(Lane& lane, Consumer& consumer) {
   consumer.batch.push_back({record, head.fetched.position, lane.number, head.counter,
                             head.redelivered, queue_.counts_deliveries(),
                             error_of(lane, head.fetched)});
-  consumer.batch_bytes += cost_of(record);
+  consumer.batch_bytes += cost_of(record) + consumer.batch.back().last_error.size();
   count_delivered(consumer, 1, record.body.size(), head.redelivered);
   return true;
 }

@@ -81,6 +81,8 @@ Fetch LogState::with_error(Segment& segment, const Fetched& found) {
   if (adopt_ack_log(segment)) return with_error(segment, found);
   if (n) {
     if (auto text = text_in({bytes, *n}, false)) {
+      // One turn may look at thousands of records. The page cache has the texts that are dropped.
+      read_errors_.clear();
       keep_read_error(segment.number, place, std::move(*text));
       return Fetch::ok;
     }
@@ -101,7 +103,6 @@ void LogState::error_read(ErrorReading& reading) {
   if (waker) waker();
 }
 
-/// Until the turn's end at least; some for longer.
 void LogState::keep_read_error(uint32_t segment, uint64_t place, std::string text) {
   read_errors_.insert_or_assign({segment, place}, std::move(text));
   shard_.list_sweep(*this);
