@@ -324,8 +324,11 @@ uint64_t LogState::memory_bytes() const {
 uint64_t LogState::disk_bytes() const {
   uint64_t bytes = bodies_ ? bodies_->disk_bytes() : 0;
   for (const auto& segment : segments) {
-    if (segment->has_files)
-      bytes += segment->published_offset - segment->hole_bytes + segment->events_offset;
+    if (!segment->has_files) continue;
+    // Holes also cover records that were settled before they had to be written.
+    const uint64_t holes = segment->hole_bytes;
+    bytes +=
+        (holes > 0 ? segment->end - holes : segment->published_offset) + segment->events_offset;
   }
   return bytes;
 }

@@ -49,6 +49,37 @@ def test_one_waiting_message_keeps_only_its_own_space(broker):
     check(waiting_errors(broker.start(), 1) == {"the last one"}, "the error text is lost")
 
 
+def test_a_transient_queue_reports_the_space_that_it_keeps(broker):
+    broker.flags += ["--tail-memory-bytes", str(4 << 20)]
+    wire = connect(broker.start())
+    wire.declare(1, "q", RETRIES, durable=False)
+    for _ in range(20000):
+        wire.publish(1, "", "q", b"x" * 1000)
+    wire.flush()
+    until(lambda: broker.api("queues/%2F/q")["disk_bytes"] > 4 << 20, "the messages stay in memory")
+    wire.consume(1, "q")
+    deliveries = receive(wire, 20000)
+    for delivery in deliveries[::2500]:
+        fail(wire, delivery, "it waits")
+    wire.ack(1, deliveries[-1].tag, multiple=True)
+    until(lambda: 0 < broker.api("queues/%2F/q")["disk_bytes"] < 256 << 10, "disk_bytes is wrong")
+
+
+def test_a_start_keeps_no_error_texts_of_due_retries_in_memory(broker):
+    wire, deliveries = deliver(broker.start(), 16000, b"x")
+    for delivery in deliveries:
+        fail(wire, delivery, "E" * 4000)
+    wire.flush()
+    waiting_errors(broker, 16000)
+    wire.close()
+    broker.api("queues/%2F/q/delayed/redeliver", {"all": True}, "POST")
+    until(lambda: broker.api("queues/%2F/q")["messages_ready"] == 16000, "the retries have not returned")
+    check(broker.stop() == 0, broker.log_end())
+    broker.start()
+    until(lambda: broker.api("queues/%2F/q")["messages_ready"] == 16000, "the retries have not returned")
+    check(broker.peak_mib() < 48, f"the start took {broker.peak_mib()} MiB for 61 MiB of error texts")
+
+
 def test_an_ack_log_beyond_4_gib_opens_in_128_mib_and_shrinks(broker):
     wire, deliveries = deliver(broker.start(), 50, b"x" * 1000)
     for delivery in deliveries:
