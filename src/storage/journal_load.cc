@@ -178,6 +178,11 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
     JournalFile& file = *index.files().back();
     if (auto failure = load_journal_file(files, file, end_at_stop, buffer, index, loaded))
       return std::move(*failure);
+    // A power cut at durability `os` can do this too, so it does not stop the start.
+    if (file.size_bytes == 0 && !file.damaged && inventory.needed().contains(text)) {
+      loaded.damage.push_back(file.path() + " is empty; its messages are lost or delivered again");
+      file.damaged = true;
+    }
     // Without an inventory a gap is only a suspicion, because errors of the disk can leave one too.
     if (before != nullptr && before->name().sequence + 1 != name.sequence && file.end > 0 &&
         !inventory.needed().contains(text)) {

@@ -86,6 +86,15 @@ TEST_F(JournalFiles, ALossIsAcceptedAndReportedOnce) {
   }
 }
 
+TEST_F(JournalFiles, AnEmptiedOneIsReported) {
+  ASSERT_TRUE(world.start());
+  publish(1);
+  const auto disk = after(FaultyFileSystem::Survives::everything);
+  const std::string path = files_ending_with(fs, ".jnl").at(0);
+  ASSERT_EQ((*disk->open(path, FileSystem::Open::write))->truncate(0), FileError{});
+  EXPECT_THAT(JournalSnapshot(*disk, "/d").damage(), testing::ElementsAre(HasSubstr(path)));
+}
+
 TEST_F(JournalFiles, TheyAreRetiredWhileTheInventoryCannotBeWritten) {
   ASSERT_TRUE(world.start());
   publish(8);
