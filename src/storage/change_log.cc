@@ -316,6 +316,7 @@ void ChangeLog::end_punch(const SegmentFiles& files, const std::vector<OrdinalRu
   if (segment == nullptr) return;
   segment->being_punched = false;
   if (gone.empty() || catalog_.damaged_segments.contains(files.key())) return;
+  segment->holes = gone;
   offer(change_of(ChangeKind::punch, files), std::as_bytes(std::span(gone)), segment->serial);
   (void)send_offered(false);
 }

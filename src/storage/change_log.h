@@ -33,6 +33,7 @@ struct ChangeCatalog {
   struct Segment {
     std::shared_ptr<SegmentFiles> files;
     SegmentExtent extent;
+    std::vector<OrdinalRun> holes = {};  // for a follower that has missed them
     uint32_t footer_bytes = 0;
     uint64_t serial = 0;   // Later segments have higher ones.
     uint32_t readers = 0;  // comparisons that are copying it

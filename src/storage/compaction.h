@@ -37,7 +37,7 @@ class Compaction {
   bool was_being_copied = false;
   std::string path;
   std::vector<std::string> sync_first;  // files that hold the events that say "gone"
-  std::vector<OrdinalRun> gone;  // ascending
+  std::vector<OrdinalRun> gone;         // ascending; punch() leaves those that hold a block
   uint32_t passed = UINT32_MAX;  // The cursor is at this ordinal, and must not meet a hole.
   uint32_t gone_count = 0;       // of the segment, also from `passed` on
 };

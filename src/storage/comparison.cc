@@ -104,7 +104,7 @@ void Comparison::end_batch() {
 Comparison::Step Comparison::step() {
   std::unique_lock lock(log_.mutex_);
   const Stage stage = stage_;
-  const bool has_bodies = !bodies_.empty();
+  const bool has_bodies = !bodies_.empty(), has_footers = !late_footers_.empty();
   if (is_throttled()) return Step::waiting;
   lock.unlock();
   switch (stage) {
@@ -123,7 +123,8 @@ Comparison::Step Comparison::step() {
     case Stage::bodies:
       return has_bodies ? copy_body() : finish_bodies();
     case Stage::live:
-      return has_bodies ? copy_body() : copy_late_footers();
+      if (has_bodies) return copy_body();
+      return has_footers ? copy_late_footers() : send_holes();
     case Stage::stopped:
       break;
   }
@@ -274,6 +275,7 @@ Comparison::Step Comparison::begin_batch() {
          ours != catalog_.segments.end() && !ours->second.being_punched;
        ++count, ++ours) {
     auto& [key, segment] = *ours;
+    if (!segment.holes.empty()) holed_.push_back(key);
     const SegmentHolding holding = holding_of(key, segment.extent.incarnation);
     if (segment.serial > last_old_serial_ || !SegmentCopy::is_needed(segment.extent, holding))
       continue;
@@ -386,6 +388,23 @@ Comparison::Step Comparison::copy_late_footers() {
     theirs.extent.sealed = false;
     batch_.emplace_back(found->second, theirs, 0);
   }
+  return Step::advanced;
+}
+
+/// They come last, because the follower needs the events that allow them, and the footer.
+Comparison::Step Comparison::send_holes() {
+  constexpr size_t kSegmentsPerStep = 64;
+  const std::lock_guard lock(log_.mutex_);
+  if (stage_ == Stage::stopped) return Step::finished;
+  for (size_t n = 0; n < kSegmentsPerStep && !holed_.empty(); ++n, holed_.pop_back()) {
+    const auto found = catalog_.segments.find(holed_.back());
+    if (found == catalog_.segments.end() || catalog_.damaged_segments.contains(found->first))
+      continue;
+    const auto& [key, segment] = *found;
+    writer_.add({ChangeKind::punch, 0, key, segment.extent.incarnation},
+                std::as_bytes(std::span(segment.holes)));
+  }
+  if (!writer_.empty()) writer_.send();
   return Step::advanced;
 }
 

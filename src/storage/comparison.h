@@ -44,7 +44,7 @@ class Comparison {
   bool is_live() const { return stage_ == Stage::live && bodies_.empty(); }
   bool has_been_live() const { return stage_ == Stage::live; }
   bool has_work() const {
-    return stage_ != Stage::stopped && !(is_live() && late_footers_.empty());
+    return stage_ != Stage::stopped && !(is_live() && late_footers_.empty() && holed_.empty());
   }
   bool answers_fetches() const { return theirs_.answers_fetches; }
   bool replaces_acks() const { return theirs_.replaces_acks; }
@@ -75,6 +75,7 @@ class Comparison {
   Step copy_body();
   Step finish_bodies();
   Step copy_late_footers();
+  Step send_holes();
 
   std::string list_differing_definitions();
   Step report(const std::string& failure);
@@ -111,7 +112,7 @@ class Comparison {
   std::set<uint64_t> live_bodies_;    // The follower has got their first bytes as live changes.
   std::deque<BodyReference> bodies_;  // to be copied
   uint64_t body_cursor_ = 0;
-  std::vector<SegmentKey> late_footers_;
+  std::vector<SegmentKey> late_footers_, holed_;
 
   // Only step() uses these.
   SegmentKey cursor_;

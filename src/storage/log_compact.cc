@@ -122,7 +122,11 @@ Result<uint64_t> Compaction::punch() {
       ByteSpan(footer).subspan(kHeadBytes, footer.size() - kHeadBytes - kTrailerBytes);
   const std::vector<DeadRange> ranges = dead_ranges(index, gone, passed);
   uint64_t bytes = 0;
-  for (const DeadRange& range : ranges) bytes += range.hole_end() - range.hole_start();
+  gone = std::vector<OrdinalRun>();
+  for (const DeadRange& range : ranges) {
+    bytes += range.hole_end() - range.hole_start();
+    gone.push_back(range.ordinals);
+  }
   if (bytes < kWorthBytes) return uint64_t{0};
   for (const DeadRange& range : ranges) {
     std::byte head[kHeadBytes];

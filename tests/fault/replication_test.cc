@@ -462,6 +462,26 @@ TEST_P(Replication, AFollowerGivesTheSpaceOfSettledMessagesBack) {
   EXPECT_THAT(world.paths(2, ".seg"), IsEmpty());
 }
 
+TEST_P(Replication, AFollowerGetsTheHolesThatWerePunchedWhileItWasAway) {
+  ClusterWorld world(GetParam(), 100'000);
+  world.leader().body_bytes = 2000;
+  world.publish(60);
+  world.commit();
+  world.follower(2).disconnect();
+  world.wait_for_all_but(2);
+  (void)world.leader().deliver();  // It keeps the first segment.
+  for (int i = 0; i < 59; ++i) world.leader().settle(world.leader().deliver());
+  for (int i = 0; i < 6; ++i) {
+    world.commit();
+    world.leader().pass_time(250);
+  }
+  ASSERT_EQ(world.files[2].bytes_punched(), 0u);
+  world.rejoin(2);
+  for (int i = 0; i < 6; ++i) world.run(500);
+  EXPECT_GT(world.files[2].bytes_punched(), 50'000u);
+  world.expect_equal_stores();
+}
+
 TEST(ReplicationLimits, AFollowerThatFallsBehindGetsTheRestFromTheFiles) {
   ClusterWorld world(kNoJournal, 16u << 20);
   world.commit();
