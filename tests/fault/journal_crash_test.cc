@@ -138,7 +138,9 @@ TEST(JournalCrash, ACutAtEveryByteOfTheTailKeepsWhatCameBefore) {
       promise.counter_durable = earlier.counter_durable;
     }
     ASSERT_TRUE(after.start());
-    EXPECT_EQ(after.store().impl().journal_damage + after.log().damaged_count(), 0U);
+    // Only an empty file can be told from a torn tail.
+    EXPECT_EQ(after.store().impl().journal_damage, cut == 0 ? 1U : 0U);
+    EXPECT_EQ(after.log().damaged_count(), 0U);
     after.check();
   }
 }
