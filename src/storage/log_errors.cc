@@ -114,7 +114,7 @@ std::string LogState::park_error(const Position& position) {
   std::string text;
   const uint64_t place = error_place(*segment, position.ordinal, text);
   if (place == 0) return text;
-  // Nobody has read the record in this turn.
+  // This is not the record that was read last.
   ErrorReading reading;
   reading.files = segment->files;
   reading.place = place;

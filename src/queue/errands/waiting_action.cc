@@ -195,20 +195,19 @@ bool WaitingAction::wanted(const DueFound& found) const {
          (!filter.count_max || entry.counter <= *filter.count_max);
 }
 
-bool WaitingAction::matches(const DueFound& found, const Fetched& fetched, Lane& lane) const {
+bool WaitingAction::matches(const DueFound& found, const Read& read) const {
   if (order_.act == WaitingAct::retime) {
-    const DueEntry retimed = parts_.waiting.retimed(found.entry, fetched.record);
+    const DueEntry retimed = parts_.waiting.retimed(found.entry, read.record);
     return retimed.due_ms != found.entry.due_ms || retimed.kind != found.entry.kind;
   }
   if (!order_.filter) return true;
   const WaitingFilter& filter = *order_.filter;
-  const RouteParts names = split_route(fetched.record.route);
+  const RouteParts names = split_route(read.record.route);
   if (filter.exchange && names.exchange != *filter.exchange) return false;
   if (filter.routing_key && names.routing_key != *filter.routing_key) return false;
-  if (!filter.header.empty() && !header_matches(fetched.record.header, filter.header, filter.value))
+  if (!filter.header.empty() && !header_matches(read.record.header, filter.header, filter.value))
     return false;
-  return !filter.error ||
-         lane.log->park_error(found.entry.position).find(*filter.error) != std::string::npos;
+  return !filter.error || read.error.find(*filter.error) != std::string::npos;
 }
 
 /// Works through the result of the scan. Returns false if it has to wait.
@@ -222,7 +221,7 @@ bool WaitingAction::match_some() {
     return false;
   const size_t first = next_;
   std::vector<DueFound> group;
-  std::vector<Fetched> fetched;
+  std::vector<Read> fetched;
   uint64_t read_bytes = 0;
   bool waits = false;
   size_t acts = 0;
@@ -230,7 +229,7 @@ bool WaitingAction::match_some() {
     const DueFound& found = found_[next_];
     if (!wanted(found)) continue;
     Lane* lane = lanes_.find(found.entry.lane);
-    Fetched one;
+    Read one;
     if (needs_record() && lane) {
       if (moving_.size() + group.size() >= kActMovingMax || moving_bytes_ >= kActMovingBytesMax) {
         waits = true;  // move_done() asks for the next step.
@@ -248,8 +247,9 @@ bool WaitingAction::match_some() {
         break;
       }
       if (fetch == Fetch::none) continue;
-      read_bytes += one.record.body.size() + one.record.header.size();
-      if (!matches(found, one, *lane)) {
+      if (one.has_error) one.error = lane->log->park_error(found.entry.position);
+      read_bytes += one.record.body.size() + one.record.header.size() + one.error.size();
+      if (!matches(found, one)) {
         if (read_bytes < kReadBytesPerTurn) continue;
         ++next_;
         again();
@@ -258,7 +258,7 @@ bool WaitingAction::match_some() {
       }
     }
     group.push_back(found);
-    fetched.push_back(one);
+    fetched.push_back(std::move(one));
     if (group.size() == kGroup) {
       acts += group.size();
       treat(group, fetched);
@@ -282,10 +282,10 @@ bool WaitingAction::match_some() {
 }
 
 /// Takes the group out of the companion and does what was ordered, within this turn.
-void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Fetched>& records) {
+void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& records) {
   if (group.empty()) return;
   std::vector<DueFound> taken;
-  std::vector<Fetched> fetched;
+  std::vector<Read> fetched;
   taken.swap(group);
   fetched.swap(records);
   companion()->erase(taken);
@@ -327,13 +327,13 @@ void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
   ++outcome_.affected;
 }
 
-void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Fetched& fetched) {
+void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& read) {
   const DueEntry& entry = found.entry;
   const Position& position = entry.position;
   lane.log->take_back(position);
-  const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
-  OutgoingLetter out = make_dead_letter(queue_, fetched.record, DeathReason::rejected,
-                                        lanes_.last_shown(lane, position, entry.counter), error);
+  OutgoingLetter out =
+      make_dead_letter(queue_, read.record, DeathReason::rejected,
+                       lanes_.last_shown(lane, position, entry.counter), read.error);
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
   const uint64_t token = parts_.errands.begin_move(shared_from_this(), entry.lane, position);
   moving_[token] = entry;

@@ -29,6 +29,10 @@ class WaitingAction final : public QueueErrand {
   }
 
  private:
+  struct Read : Fetched {
+    std::string error;
+  };
+
   enum class State : uint8_t {
     start,
     first_barrier,
@@ -50,14 +54,14 @@ class WaitingAction final : public QueueErrand {
   bool scan();
   bool match_some();
   bool wanted(const DueFound& found) const;
-  bool matches(const DueFound& found, const Fetched& fetched, Lane& lane) const;
+  bool matches(const DueFound& found, const Read& read) const;
   bool needs_record() const {
     return order_.act == WaitingAct::dead_letter || order_.act == WaitingAct::retime ||
            order_.filter;
   }
-  void treat(std::vector<DueFound>& group, std::vector<Fetched>& records);
+  void treat(std::vector<DueFound>& group, std::vector<Read>& records);
   void redeliver(Lane& lane, const DueFound& found);
-  void dead_letter(Lane& lane, const DueFound& found, const Fetched& fetched);
+  void dead_letter(Lane& lane, const DueFound& found, const Read& read);
   void finish();
 
   const QueueParts parts_;
