@@ -21,8 +21,7 @@ ChangeCatalog::Segment* ChangeCatalog::find(const SegmentKey& key, uint64_t inca
 
 bool ChangeCatalog::reserve(const SegmentFiles& files) {
   Segment* segment = find(files.key(), files.incarnation());
-  return segment != nullptr && segment->readers == 0 &&
-         !std::exchange(segment->being_punched, true);
+  return segment != nullptr && segment->readers == 0 && !std::exchange(segment->reserved, true);
 }
 
 Change change_of(ChangeKind kind, const SegmentFiles& files, uint32_t offset, uint8_t flags) {
@@ -299,7 +298,7 @@ void ChangeLog::end_rewrite(const StagedAcks& staged, bool installed, bool old_l
   const SegmentFiles& files = *staged.segment();
   ChangeCatalog::Segment* segment = catalog_.find(files.key(), files.incarnation());
   if (segment == nullptr) return;
-  segment->being_punched = false;
+  segment->reserved = false;
   if (!installed) return;
   segment->extent.acks_end = static_cast<uint32_t>(staged.end());
   segment->extent.acks_digest = staged.digest();
@@ -314,7 +313,7 @@ void ChangeLog::end_punch(const SegmentFiles& files, const std::vector<OrdinalRu
   const std::lock_guard lock(mutex_);
   ChangeCatalog::Segment* segment = catalog_.find(files.key(), files.incarnation());
   if (segment == nullptr) return;
-  segment->being_punched = false;
+  segment->reserved = false;
   if (gone.empty() || catalog_.damaged_segments.contains(files.key())) return;
   segment->holes = gone;
   offer(change_of(ChangeKind::punch, files), std::as_bytes(std::span(gone)), segment->serial);

@@ -37,7 +37,7 @@ struct ChangeCatalog {
     uint32_t footer_bytes = 0;
     uint64_t serial = 0;   // Later segments have higher ones.
     uint32_t readers = 0;  // comparisons that are copying it
-    bool being_punched = false;  // or its ack log is being rewritten
+    bool reserved = false;  // It is getting holes or a new ack log.
     bool found = false;  // It was there at the start.
   };
   std::map<SegmentKey, Segment> segments;

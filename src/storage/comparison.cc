@@ -272,7 +272,7 @@ Comparison::Step Comparison::begin_batch() {
   uint64_t bytes = 0;
   size_t count = 0;
   for (; count < kComparedEntriesPerStep && bytes < kBatchBytes &&
-         ours != catalog_.segments.end() && !ours->second.being_punched;
+         ours != catalog_.segments.end() && !ours->second.reserved;
        ++count, ++ours) {
     auto& [key, segment] = *ours;
     if (!segment.holes.empty()) holed_.push_back(key);
