@@ -214,7 +214,7 @@ void ShardDesk::route(const DeadLetter& letter) {
   request.has_delivery_count = letter.has_delivery_count;
   request.origin = has_source_record ? &letter.origin : nullptr;
   const uint64_t bytes = LetterFanOut::bytes_of(request);
-  const bool sliced = fan_out_.must_slice(bytes, pending.left);
+  const bool sliced = fan_out_.must_slice(request, targets.to_publish);
   pending.sliced_bytes = sliced ? bytes : 0;
   pending.weight = home_.begin_letter(letter.source->id, bytes, pending.left);
   request.publish_number = add_pending(std::move(pending));

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/session/vhost_port.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
 
@@ -10,6 +11,11 @@ namespace tarry {
 namespace {
 
 constexpr uint64_t kFanOutSliceBytes = uint64_t{2} << 20;
+
+bool needs_persistent_file(const PublishRequest& request,
+                           const std::vector<std::shared_ptr<QueueHandle>>& targets) {
+  return request.body.in_transient_file() && has_quorum_queue(targets);
+}
 
 }  // namespace
 
@@ -20,9 +26,12 @@ uint64_t LetterFanOut::bytes_of(const PublishRequest& request) {
   return request.route.size() + request.header.size() + request.body.bytes().size();
 }
 
-bool LetterFanOut::must_slice(uint64_t bytes, size_t copies) const {
-  return !letters_.empty() || copies > kCopiesAtOnce ||
-         (copies > 1 && (bytes * copies > kFanOutSliceBytes || home_.letters_held_up()));
+bool LetterFanOut::must_slice(const PublishRequest& request,
+                              const std::vector<std::shared_ptr<QueueHandle>>& targets) const {
+  const size_t copies = targets.size();
+  return !letters_.empty() || copies > kCopiesAtOnce || needs_persistent_file(request, targets) ||
+         (copies > 1 &&
+          (bytes_of(request) * copies > kFanOutSliceBytes || home_.letters_held_up()));
 }
 
 void LetterFanOut::add(const PublishRequest& request,
@@ -31,6 +40,7 @@ void LetterFanOut::add(const PublishRequest& request,
   letter.route = as_text(request.route);
   letter.header = as_text(request.header);
   letter.body = as_text(request.body.bytes());
+  letter.needs_file = needs_persistent_file(request, targets);
   letter.targets = std::move(targets);
   letter.request = request;
   letter.request.route = as_bytes(letter.route);
@@ -75,12 +85,45 @@ void LetterFanOut::publish_slice() {
       break;
     }
     Letter& letter = letters_.front();
+    if (letter.needs_file) {
+      copy_first_body();
+      break;
+    }
     unconfirmed_bytes_ += bytes_of(letter.request);
     letter.targets.back()->publish(letter.request);
     letter.targets.pop_back();
     if (letter.targets.empty()) letters_.pop_front();
   }
   publishing_ = false;
+}
+
+void LetterFanOut::copy_first_body() {
+  resting_ = true;
+  BodyFile& body = *letters_.front().body_file;
+  const auto copy = home_.store().store().bodies().create(body.size(), {.persistent = true});
+  body.copy_to(home_.shard(), copy, [weak = std::weak_ptr(self_), copy](const auto& failure) {
+    if (const auto self = weak.lock()) (*self)->on_body_copied(copy, failure);
+  });
+}
+
+void LetterFanOut::on_body_copied(std::shared_ptr<BodyFile> copy, const std::string& failure) {
+  Letter& letter = letters_.front();
+  if (failure.empty()) {
+    letter.needs_file = false;
+    letter.body_file = std::move(copy);
+    letter.request.body = Body(*letter.body_file);
+  } else {
+    // The source keeps a letter for which the disk has no room, and sends it again.
+    const uint64_t number = letter.request.publish_number;
+    const std::vector<ConfirmRange> refusals(letter.targets.size(),
+                                             ConfirmRange{0, 0, number, number, true, true});
+    unconfirmed_bytes_ += bytes_of(letter.request) * refusals.size();
+    DeliverySink& router = *home_.find_sink(letter.request.from.connection);
+    letters_.pop_front();
+    router.on_confirm(refusals);
+  }
+  resting_ = false;
+  publish_slice();
 }
 
 }  // namespace tarry

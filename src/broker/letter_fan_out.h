@@ -12,7 +12,8 @@
 namespace tarry {
 
 /// Publishes dead letters to their targets in slices, when all copies at once would take too much
-/// memory or time. Letters keep their order. Only its own shard may use it.
+/// memory or time, or when a quorum queue needs a persistent copy of the body's file first. Letters
+/// keep their order. Only its own shard may use it.
 class LetterFanOut {
  public:
   explicit LetterFanOut(QueueShard& home);
@@ -22,7 +23,8 @@ class LetterFanOut {
 
   static uint64_t bytes_of(const PublishRequest& request);
   /// Returns true if the letter has to go through add(), and false if it can be published at once.
-  bool must_slice(uint64_t bytes, size_t copies) const;
+  bool must_slice(const PublishRequest& request,
+                  const std::vector<std::shared_ptr<QueueHandle>>& targets) const;
   /// Copies the request. The caller reports each target's answer with confirmed().
   void add(const PublishRequest& request, std::vector<std::shared_ptr<QueueHandle>> targets);
   void confirmed(uint64_t bytes);
@@ -34,14 +36,17 @@ class LetterFanOut {
     std::shared_ptr<BodyFile> body_file;
     Origin origin;
     std::vector<std::shared_ptr<QueueHandle>> targets;  // that have no copy yet
+    bool needs_file = false;  // The body's file is transient, and a target stores the letter.
   };
   void publish_slice();
+  void copy_first_body();
+  void on_body_copied(std::shared_ptr<BodyFile> copy, const std::string& failure);
 
   QueueShard& home_;
   std::deque<Letter> letters_;
   uint64_t unconfirmed_bytes_ = 0;
   bool publishing_ = false;
-  bool resting_ = false;  // the next slice waits in the shard's line
+  bool resting_ = false;  // the next slice waits in the shard's line, or for a copy
   Timer disk_timer_;
   const std::shared_ptr<LetterFanOut*> self_ = std::make_shared<LetterFanOut*>(this);
 };

@@ -323,7 +323,7 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
         request.route = as_bytes(route);
         request.header = as_bytes(header);
         request.body = as_bytes(sent->body);
-        request.persistent = view->delivery_mode == 2;
+        request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
         request.priority = view->priority;
         request.has_delivery_count = view->has_delivery_count;
         publish_to(*core_.desks[0], request, as_bytes(sent->header), std::move(targets),

@@ -364,6 +364,10 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
     query.ignore_delay = true;
     walk_route(lookup, query, walked);
     routed.nowhere = walked.queues.empty();
+    routed.held_for_quorum = std::ranges::any_of(walked.queues, [this](QueueId id) {
+      const auto it = vhost_->by_id.find(id);
+      return it != vhost_->by_id.end() && it->second->identity.type == QueueType::quorum;
+    });
   }
   return routed;
 }

@@ -11,7 +11,8 @@
 namespace tarry {
 namespace {
 
-Result<Position> append_given(Lane& lane, const GivenMessage& message, uint64_t now_ms) {
+Result<Position> append_given(Lane& lane, const GivenMessage& message, bool persistent,
+                              uint64_t now_ms) {
   const std::string route = make_route(message.exchange, message.routing_key);
   std::string header;
   if (const auto view = PropertiesView::parse(as_bytes(message.header)))
@@ -19,7 +20,7 @@ Result<Position> append_given(Lane& lane, const GivenMessage& message, uint64_t 
   RecordParts record;
   record.published_ms = now_ms;
   record.counter = message.delivery_count;
-  record.persistent = message.persistent;
+  record.persistent = persistent;
   record.route = as_bytes(route);
   record.header = as_bytes(header);
   record.body = as_bytes(message.body);
@@ -59,8 +60,9 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
   if (outcome.error) return done(std::move(outcome));
   queue.refresh_time();
   for (const GivenMessage& message : messages) {
+    const bool persistent = message.persistent || queue.identity.type == QueueType::quorum;
     Lane* lane = parts.lanes.for_priority(message.priority);
-    const auto position = lane ? append_given(*lane, message, queue.now_ceil_ms())
+    const auto position = lane ? append_given(*lane, message, persistent, queue.now_ceil_ms())
                                : Result<Position>(make_error_code(StoreError::not_found));
     if (!lane || !position) {
       outcome.error = PeerError::soft(
@@ -68,7 +70,7 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
       break;
     }
     queue.counts.add(Figure::published);
-    parts.lanes.note_appended(message.persistent);
+    parts.lanes.note_appended(persistent);
     park_appended(parts, *lane, *position, message);
     ++outcome.affected;
   }

@@ -32,6 +32,11 @@ Intake::Intake(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answ
 
 void Intake::publish(const PublishRequest& request) {
   QueueContext& queue = queue_;
+  if (!request.persistent && queue.identity.type == QueueType::quorum) [[unlikely]] {
+    PublishRequest stored = request;
+    stored.persistent = true;
+    return publish(stored);
+  }
   queue.schedule();
   if (queue.gone()) [[unlikely]]
     return answers_.confirm(request, Answers::Verdict::refused);

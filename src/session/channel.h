@@ -110,12 +110,16 @@ class Channel {
   void publish_content();
   /// True if copies of the body for all targets would need too much memory.
   bool too_large_to_copy(uint64_t body_bytes, size_t targets) const;
-  /// Writes the body of a whole message to a file, and then publishes it.
+  /// Guesses whether a quorum queue will get the message whose header has just arrived.
+  bool is_bound_for_quorum(const PropertiesView& view);
+  /// Writes the body of a whole message to a new file, and then publishes it.
   void publish_through_file(const HeldPublishes::Publish& message, bool persistent);
 
   // spill.cc
   /// Writes to a file. If `wait` is set, the connection takes no input until all writes are done.
   void spill(BodyFile& file, std::string bytes, bool wait);
+  /// Counts a write as spill() does, and returns the function that has to get its result.
+  std::function<void(const std::string&)> begin_spill(bool wait);
   void spilled(const std::string& failure);
   void watch_for_stall();
   void refuse_unfinished(const std::string& why);
@@ -274,7 +278,8 @@ class Channel {
   /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.
   std::shared_ptr<ExchangeFigures> asked_exchange_;
   struct {
-    bool held = false, nowhere = false, deduplicates = false, suppressed = false;
+    bool held = false, nowhere = false, deduplicates = false, held_for_quorum = false;
+    bool suppressed = false;
   } routed_;                      // of the last route (Routed), none of it for one from the cache
   std::string rewritten_header_;  // scratch
 

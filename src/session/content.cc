@@ -32,12 +32,22 @@ void Channel::on_header(ByteSpan payload) {
     content_.charge.set(payload.size());
     content_.file = settings.body_files->create(
         static_cast<uint32_t>(view.body_size),
-        {.persistent = view.delivery_mode == 2, .uncommitted = tx_ != nullptr});
+        {.persistent = view.delivery_mode == 2 || is_bound_for_quorum(view),
+         .uncommitted = tx_ != nullptr});
   } else {
     // The promised body may never come, so a large buffer grows only as it arrives.
     content_.body.reserve(static_cast<size_t>(std::min<uint64_t>(view.body_size, 1 << 20)));
   }
   if (view.body_size == 0) on_body({});
+}
+
+/// A wrong guess costs a copy of the file, or a needless sync.
+bool Channel::is_bound_for_quorum(const PropertiesView& view) {
+  const RouteParts names = split_route(as_bytes(content_.route));
+  RouteTargets targets;
+  const auto routed = connection_.vhost().route(connection_.login(), names.exchange,
+                                                names.routing_key, &view, targets);
+  return routed && (routed->held_for_quorum || has_quorum_queue(targets));
 }
 
 void Channel::on_body(ByteSpan payload) {
@@ -98,6 +108,8 @@ void Channel::publish_through_file(const HeldPublishes::Publish& message, bool p
   content_.body_size = content_.received = message.body.size();
   content_.file = connection_.settings().body_files->create(
       static_cast<uint32_t>(content_.body_size), {persistent});
+  if (message.body.in_file())
+    return message.body.file().copy_to(connection_.shard(), content_.file, begin_spill(true));
   spill(*content_.file, std::string(as_text(message.body.bytes())), true);
 }
 

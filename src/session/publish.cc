@@ -200,7 +200,7 @@ const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& vi
   constexpr uint64_t kOtherQueueBytes = 4096;
   if (counts && !asked_targets_.empty() && asked_targets_.front().get() != before)
     connection_.note_copies(kOtherQueueBytes);
-  routed_ = {routed->held, routed->nowhere, routed->deduplicates};
+  routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_for_quorum};
   if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = routed->figures;
   if (routed->cacheable && !extra_keys) {
     routes_.put(route, version, asked_targets_, std::move(routed->figures));
@@ -251,15 +251,17 @@ const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
     publish_reply(route, mandatory, request.header, request.body);
     return nullptr;
   }
-  if (too_large_to_copy(request.body.bytes().size(), targets->size())) [[unlikely]] {
+  request.persistent = view.delivery_mode == 2 || routed_.held_for_quorum;
+  const auto is_stored = [&] { return request.persistent || has_quorum_queue(*targets); };
+  if (too_large_to_copy(request.body.bytes().size(), targets->size()) ||
+      (request.body.in_transient_file() && is_stored())) [[unlikely]] {
     if (targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
     asked_targets_ = *targets;
     already_routed_ = true;
-    publish_through_file({route, header, request.body, mandatory}, view.delivery_mode == 2);
+    publish_through_file({route, header, request.body, mandatory}, is_stored());
     return nullptr;
   }
   ++published_;
-  request.persistent = view.delivery_mode == 2;
   request.priority = view.priority;
   request.has_delivery_count = view.has_delivery_count;
   if (routed_.nowhere && mandatory) {

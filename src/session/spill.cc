@@ -9,13 +9,16 @@
 namespace tarry {
 
 void Channel::spill(BodyFile& file, std::string bytes, bool wait) {
+  file.write(connection_.shard(), std::move(bytes), begin_spill(wait));
+}
+
+std::function<void(const std::string&)> Channel::begin_spill(bool wait) {
   ++writes_out_;
   if (wait && !std::exchange(waits_for_writes_, true)) connection_.begin_wait();
   progressed_ = true;
   if (!stall_timer_) stall_timer_ = std::make_unique<Timer>([this] { watch_for_stall(); });
   if (!stall_timer_->scheduled()) watch_for_stall();
-  file.write(connection_.shard(), std::move(bytes),
-             while_open([this](const std::string& failure) { spilled(failure); }));
+  return while_open([this](const std::string& failure) { spilled(failure); });
 }
 
 void Channel::spilled(const std::string& failure) {

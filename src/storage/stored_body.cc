@@ -96,11 +96,14 @@ class StoredBody::Writing {
 };
 
 StoredBody::StoredBody(std::shared_ptr<BodyStore> store, BodyReference reference)
-    : BodyFile(reference.size), recovered_(true), store_(std::move(store)), reference_(reference) {}
+    : BodyFile(reference.size, reference.persistent()),
+      recovered_(true),
+      store_(std::move(store)),
+      reference_(reference) {}
 
 StoredBody::StoredBody(std::shared_ptr<BodyStore> store, BodyReference reference,
                        uint64_t free_bytes_min)
-    : BodyFile(reference.size),
+    : BodyFile(reference.size, reference.persistent()),
       recovered_(false),
       store_(std::move(store)),
       reference_(reference),

@@ -232,6 +232,22 @@ def failed_sync(broker: Broker) -> None:
     check("Input/output error" in refusal, refusal)
 
 
+def failed_copy(broker: Broker) -> None:
+    broker.environment = faulty_disk(broker, "0")
+    body, wire = body_of(MB), connect(broker.start())
+    wire.declare(1, "dead", {"x-queue-type": "quorum"})
+    wire.declare(1, "q", TO_DEAD, durable=False)
+    store(broker, "", "q", body, persistent=False)
+    wire.consume(1, "q")
+    [got] = receive(wire, 1)
+    set_fault(broker, "E")
+    wire.nack(1, got.tag, requeue=False)
+    until(lambda: "writes to it fail" in broker.log(), "the letter is not held")
+    set_fault(broker, "0")
+    expect(broker, "dead", [body])
+    wait_for_no_files(broker)
+
+
 def no_room(broker: Broker) -> None:
     with SmallDisk(broker, 100) as disk:
         wire = connect(broker.start())
@@ -359,6 +375,7 @@ CASES: dict[str, Callable[[Broker], None]] = {
     "a damaged body is never delivered": damaged_body,
     "an unreadable body costs no attempt": unreadable_body,
     "a body whose sync fails is not confirmed": failed_sync,
+    "a dead letter waits while its body cannot be copied for a quorum queue": failed_copy,
     "what the disk cannot take is refused": no_room,
     "consuming a large message makes room on a full disk": full_disk,
     "a commit needs no room for a second copy": commit_on_a_small_disk,

@@ -23,8 +23,8 @@ struct Requester {
 struct PublishRequest {
   ByteSpan route;   // The exchange and the routing key, as short strings.
   ByteSpan header;  // The payload of the content header, without BCC.
-  Body body;
-  bool persistent = false;
+  Body body;        // For a quorum queue, it must not be in a transient file.
+  bool persistent = false;  // A quorum queue takes it to be true.
   uint8_t priority = 0;
   uint8_t hops = 0;
   uint32_t counter = 0;      // Earlier deliveries, if a redrive keeps the message's count.

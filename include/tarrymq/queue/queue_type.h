@@ -10,8 +10,8 @@ namespace tarry {
 /// follows from the queue's name and its x-queue-type argument again.
 enum class QueueType : uint8_t {
   classic,
-  /// Works like a classic queue, but its redeliveries always carry x-delivery-count (retry-rules
-  /// 14).
+  /// Works like a classic queue, but it stores every message as a persistent one, and its
+  /// redeliveries always carry x-delivery-count (retry-rules 14).
   quorum,
   /// Keeps the messages of a delayed exchange until their x-delay is over, and then routes them
   /// through that exchange. The broker creates it, and nobody can consume from it.

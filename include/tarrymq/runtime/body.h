@@ -22,9 +22,11 @@ class BodyFile : public std::enable_shared_from_this<BodyFile> {
     bool damaged = false;  // another attempt would fail in the same way
   };
 
-  explicit BodyFile(uint32_t size) : size_(size) {}
+  BodyFile(uint32_t size, bool persistent) : size_(size), persistent_(persistent) {}
   virtual ~BodyFile() = default;
   uint32_t size() const { return size_; }
+  /// Only such a file outlives the process, so a persistent record must not refer to any other.
+  bool persistent() const { return persistent_; }
 
   /// Appends bytes. `done` runs later on `shard`, with "" or the reason for the failure. After a
   /// failure all further writes fail. The write that reaches size() completes the file.
@@ -32,9 +34,13 @@ class BodyFile : public std::enable_shared_from_this<BodyFile> {
                      std::function<void(const std::string&)> done) = 0;
   /// Reads a range of what was written. No write may be under way. `done` runs later on `shard`.
   virtual void read(Shard& shard, size_t offset, size_t bytes, std::function<void(Read)> done) = 0;
+  /// Fills a new file of the same size with this one's bytes. `done` is as for write().
+  void copy_to(Shard& shard, std::shared_ptr<BodyFile> copy,
+               std::function<void(const std::string&)> done, size_t offset = 0);
 
  private:
   const uint32_t size_;
+  const bool persistent_;
 };
 
 /// Port: creates body files. Storage implements it, and any thread may call it.
@@ -63,6 +69,7 @@ class Body {
 
   size_t size() const { return size_ & ~kInFile; }
   bool in_file() const { return (size_ & kInFile) != 0; }
+  bool in_transient_file() const { return in_file() && !file().persistent(); }
   /// Requires in_file().
   BodyFile& file() const { return *static_cast<BodyFile*>(const_cast<void*>(pointer_)); }
   /// The bytes in memory. There are none if the body is in a file.

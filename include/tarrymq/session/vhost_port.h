@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <concepts>
 #include <cstdint>
 #include <functional>
@@ -69,7 +70,14 @@ struct Routed {
   bool nowhere =
       false;  // held, but when the delay is over it would go nowhere: unroutable if that matters
   bool deduplicates = false;  // the exchange does: ask seen_before when it is published for good
+  bool held_for_quorum = false;  // held, and a quorum queue would get it when the delay is over
 };
+
+/// Reports whether one of these queues stores a message whatever its delivery mode.
+inline bool has_quorum_queue(const std::vector<std::shared_ptr<QueueHandle>>& queues) {
+  return std::ranges::any_of(
+      queues, [](const auto& queue) { return queue->identity.type == QueueType::quorum; });
+}
 
 template <class T>
 using Answer = std::function<void(Result<T, PeerError>)>;

@@ -10,8 +10,8 @@ namespace {
 
 class FakeBodyFiles final : public BodyFiles {
  public:
-  std::shared_ptr<BodyFile> create(uint32_t size, Purpose /*purpose*/) override {
-    return std::make_shared<FakeFile>(*this, size);
+  std::shared_ptr<BodyFile> create(uint32_t size, Purpose purpose) override {
+    return std::make_shared<FakeFile>(*this, size, purpose.persistent);
   }
   bool busy() const override { return false; }
   bool disk_alarm() const override { return alarm; }
@@ -23,7 +23,8 @@ class FakeBodyFiles final : public BodyFiles {
  private:
   class FakeFile final : public BodyFile {
    public:
-    FakeFile(FakeBodyFiles& disk, uint32_t size) : BodyFile(size), disk_(disk) {
+    FakeFile(FakeBodyFiles& disk, uint32_t size, bool persistent)
+        : BodyFile(size, persistent), disk_(disk) {
       ++disk_.files;
       ++disk_.created;
     }

@@ -17,7 +17,7 @@ export const QUEUE_ARGUMENTS = {
   'x-max-priority': 'highest message priority, up to 255',
   'x-single-active-consumer': 'if true, only one consumer receives messages at a time',
   'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
-  'x-queue-type': 'classic or quorum; TarryMQ uses the same kind of queue for both',
+  'x-queue-type': 'classic or quorum; a quorum queue stores every message, whatever its delivery mode',
 };
 const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
   limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
