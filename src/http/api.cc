@@ -6,6 +6,7 @@
 #include "http/cluster_view.h"
 #include "http/controllers/cluster.h"
 #include "http/controllers/common.h"
+#include "http/proven_answer.h"
 #include "http/secret_login.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/limit_hits.h"
@@ -96,7 +97,8 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
       lists_(settings.listings_max),
       scrapes_(settings.listings_max),
       gets_(settings.listings_max),
-      connections_max_(settings.connections_max) {
+      connections_max_(settings.connections_max),
+      lead_check_(settings.lead_check) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_overview_routes(router_, context_);
@@ -243,11 +245,14 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
   const bool large = request->body.size() > kQuickBodyBytesMax;
   Work work = route->work;
   if (work == Work::taking && !large && get_only_looks(*request)) work = Work::listing;
-  if (request->method != Method::get && work != Work::listing && !count_change(*request)) {
+  const bool is_change = request->method != Method::get && work != Work::listing;
+  if (is_change && !count_change(*request)) {
     count_limit_hit(Limit::http_connections);
     return responder.send(Response::error(
         503, "busy", "too many changes are waiting, probably for the disk; try again later"));
   }
+  if (is_change && lead_check_ != nullptr)
+    responder = prove_lead_first(*lead_check_, request, std::move(responder));
   if (work == Work::quick && !large)
     return route->handler(std::move(request), std::move(responder));
   const bool bulky = large || work == Work::bulk || work == Work::exporting;

@@ -14,6 +14,7 @@
 
 namespace tarry {
 class ClusterControl;
+class LeadCheck;
 struct HttpSettings;
 }  // namespace tarry
 
@@ -58,6 +59,7 @@ class ManagementApi final : public Api {
   std::atomic<int64_t> next_sample_ns_{0};
   Places lists_, scrapes_, gets_, exports_{1};
   const size_t connections_max_;
+  LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.

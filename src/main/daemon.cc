@@ -207,6 +207,7 @@ std::string Daemon::open() {
   } else if (std::string error = probe_ports(); !error.empty()) {
     return error;
   }
+  session_settings_.lead_check = lead_check_of(*store_);
   if (std::string error = open_clock(); !error.empty()) return error;
   std::vector<Shard*> shards;
   for (size_t i = 0; i < budget_.workers; ++i) {
@@ -290,6 +291,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.body_bytes_max = memory_.http_body_bytes;
     http.listings_max = memory_.http_listings;
     http.process = operations_.get();
+    http.lead_check = lead_check_of(*store_);
     http.plain = settings_.http_port != 0;
     http.tls = https_tls_.get();
     http.tls_port = static_cast<uint16_t>(settings_.https_port);

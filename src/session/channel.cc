@@ -60,6 +60,8 @@ void Channel::stop() {
   connection_.forget_owed(*this, owed_.count());
   owed_.drop();
   replies_.reset();
+  if (unproven_) stop_input_for_returns(false);
+  unproven_.reset();
   if (!tx_) return;
   if (std::exchange(tx_->publishing, false)) connection_.set_committer(nullptr);
   if (std::exchange(tx_->committing, false)) connection_.end_wait();
@@ -83,6 +85,7 @@ void Channel::end_turn() {
     if (!waiting_.empty()) share_credit();
     check_transaction_memory();
     continue_commit();
+    if (unproven_) release_proven();
     flush_confirms();
   }
   publish_figures();

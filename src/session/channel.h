@@ -16,6 +16,7 @@
 #include "session/route_cache.h"
 #include "session/transaction.h"
 #include "session/unacked.h"
+#include "session/unproven.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/timer_wheel.h"
@@ -143,6 +144,18 @@ class Channel {
   void settle_noted(uint64_t tag, bool multiple, bool ack);
   void return_unroutable(ByteSpan route, ByteSpan header, Body body);
 
+  /// Returns the next publish number, whose confirm waits for so many queues.
+  uint64_t expect_confirm(uint32_t queues) {
+    return unproven_ ? expect_proven_confirm(queues) : confirms_->add(queues);
+  }
+
+  // unproven.cc
+  uint64_t expect_proven_confirm(uint32_t queues);
+  /// Takes the place of return_unroutable() and expect_confirm().
+  void return_when_proven(const PublishRequest& request);
+  void release_proven();
+  void stop_input_for_returns(bool stop);
+
   // wide_publish.cc
   void post_in_slices(const RouteTargets& targets, const PublishRequest& request,
                       ByteSpan whole_header);
@@ -243,14 +256,15 @@ class Channel {
   void on(const method::QueuePurge& m);
   /// "" is the last queue declared on this channel; false (and 404) if there is none.
   bool resolve_queue(std::string_view name, std::string& out);
+  /// `lasting` says that a success promises something that outlives a change of leader.
   template <class T, class F>
-  VhostAnswer<T> answer(F then);
+  VhostAnswer<T> answer(bool lasting, F then);
   template <class Ok>
-  VhostAnswer<void> plain_answer(bool no_wait);
-  /// Behind the replies that are owed, and once what it tells of is durable.
+  VhostAnswer<void> plain_answer(bool no_wait, bool lasting = true);
+  /// Behind the replies that are owed, and once the change with this number is durable, if any.
   template <class Ok>
-  void reply(Stored stored, bool no_wait, const Ok& ok);
-  void owe_silently(Stored stored);  // owed.cc
+  void reply(uint64_t change, bool no_wait, const Ok& ok);
+  void owe_silently(uint64_t change);  // owed.cc
   /// Copies the counters to where other threads read them.
   void publish_figures();
   void count_unroutable(const RouteTargets& targets, bool returned);
@@ -284,6 +298,7 @@ class Channel {
   std::string rewritten_header_;  // scratch
 
   std::unique_ptr<Confirms> confirms_;  // confirm.select
+  std::unique_ptr<Unproven> unproven_;  // the same, only in a cluster
   std::unique_ptr<Transaction> tx_;     // tx.select
   uint64_t tx_publish_number_ = 0;
   uint64_t nacked_publishes_ = 0;

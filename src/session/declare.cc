@@ -21,16 +21,17 @@ std::string queue_name_meant(VhostPort& vhost, std::string_view name) {
 
 }  // namespace
 
-/// What becomes of an answer of the vhost: `then(channel, stored, value)`, or the error on the
+/// What becomes of an answer of the vhost: `then(channel, change, value)`, or the error on the
 /// channel. Until it comes, which is when the change has taken effect, no input is taken, so that
 /// the order on each channel holds. The answer may come after the channel or the connection is
 /// gone.
 template <class T, class F>
-VhostAnswer<T> Channel::answer(F then) {
+VhostAnswer<T> Channel::answer(bool lasting, F then) {
   connection_.queues().flush();
   connection_.begin_wait();
   return [home = &connection_.home(), id = connection_.id(), channel = number, serial_then = serial,
           method = connection_.method(),
+          stamp = lasting ? std::optional(connection_.lead_stamp()) : std::nullopt,
           then = std::move(then)](Result<T, PeerError> result, Stored stored) mutable {
     ConnectionImpl* connection = ConnectionImpl::find(*home, id);
     if (!connection) return;
@@ -38,9 +39,9 @@ VhostAnswer<T> Channel::answer(F then) {
       if (!result) {
         connection->fail(c, result.error(), method);
       } else if constexpr (std::is_void_v<T>) {
-        then(*c, stored);
+        then(*c, connection->number_change(stored, stamp));
       } else {
-        then(*c, stored, *result);
+        then(*c, connection->number_change(stored, stamp), *result);
       }
     }
     connection->note_vhost_answer(connection->open_channel(channel, serial_then));
@@ -49,16 +50,17 @@ VhostAnswer<T> Channel::answer(F then) {
 }
 
 template <class Ok>
-VhostAnswer<void> Channel::plain_answer(bool no_wait) {
-  return answer<void>([no_wait](Channel& c, Stored stored) { c.reply(stored, no_wait, Ok{}); });
+VhostAnswer<void> Channel::plain_answer(bool no_wait, bool lasting) {
+  return answer<void>(lasting,
+                      [no_wait](Channel& c, uint64_t change) { c.reply(change, no_wait, Ok{}); });
 }
 
 template <class Ok>
-void Channel::reply(Stored stored, bool no_wait, const Ok& ok) {
-  if (no_wait) return owe_silently(stored);
-  if (stored == Stored::yes && owed_.empty()) return connection_.send(number, ok);
+void Channel::reply(uint64_t change, bool no_wait, const Ok& ok) {
+  if (no_wait) return owe_silently(change);
+  if (change == 0 && owed_.empty()) return connection_.send(number, ok);
   const bool first = owed_.empty();
-  owed_.add(stored == Stored::yes ? 0 : connection_.number_change(), number, ok);
+  owed_.add(change, number, ok);
   connection_.note_owed(*this, first);
 }
 
@@ -85,8 +87,9 @@ void Channel::on(const method::ExchangeDeclare& m) {
   declare.auto_delete = m.auto_delete;
   declare.internal = m.internal;
   declare.arguments = arguments_of(m.arguments);
-  connection_.vhost().declare_exchange(connection_.actor(), std::move(declare),
-                                       plain_answer<method::ExchangeDeclareOk>(m.no_wait));
+  connection_.vhost().declare_exchange(
+      connection_.actor(), std::move(declare),
+      plain_answer<method::ExchangeDeclareOk>(m.no_wait, m.durable && !m.passive));
 }
 
 void Channel::on(const method::ExchangeDelete& m) {
@@ -117,7 +120,7 @@ void Channel::on(const method::QueueDeclare& m) {
                               PeerError::not_found("no queue '" + declare.name + "' in vhost '" +
                                                    connection_.vhost().name() + "'"));
     }
-    return reply(Stored::yes, m.no_wait, method::QueueDeclareOk{declare.name, 0, 1});
+    return reply(0, m.no_wait, method::QueueDeclareOk{declare.name, 0, 1});
   }
   declare.passive = m.passive;
   declare.durable = m.durable;
@@ -127,9 +130,10 @@ void Channel::on(const method::QueueDeclare& m) {
   connection_.vhost().declare_queue(
       connection_.actor(), std::move(declare),
       answer<QueueDeclared>(
-          [no_wait = m.no_wait](Channel& c, Stored stored, const QueueDeclared& declared) {
+          m.durable && !m.passive && !m.exclusive,
+          [no_wait = m.no_wait](Channel& c, uint64_t change, const QueueDeclared& declared) {
             c.last_queue_ = declared.name;
-            c.reply(stored, no_wait,
+            c.reply(change, no_wait,
                     method::QueueDeclareOk{declared.name, as_count(declared.message_count),
                                            as_count(declared.consumer_count)});
           }));
@@ -141,8 +145,8 @@ void Channel::on(const method::QueueDelete& m) {
   if (!m.no_wait) connection_.begin_deletion(name);
   connection_.vhost().delete_queue(
       connection_.actor(), std::move(name), m.if_unused, m.if_empty,
-      answer<uint64_t>([no_wait = m.no_wait](Channel& c, Stored stored, uint64_t count) {
-        c.reply(stored, no_wait, method::QueueDeleteOk{as_count(count)});
+      answer<uint64_t>(true, [no_wait = m.no_wait](Channel& c, uint64_t change, uint64_t count) {
+        c.reply(change, no_wait, method::QueueDeleteOk{as_count(count)});
       }));
 }
 
@@ -151,8 +155,8 @@ void Channel::on(const method::QueuePurge& m) {
   if (!resolve_queue(m.queue, name)) return;
   connection_.vhost().purge_queue(
       connection_.actor(), std::move(name),
-      answer<uint64_t>([no_wait = m.no_wait](Channel& c, Stored stored, uint64_t count) {
-        c.reply(stored, no_wait, method::QueuePurgeOk{as_count(count)});
+      answer<uint64_t>(true, [no_wait = m.no_wait](Channel& c, uint64_t change, uint64_t count) {
+        c.reply(change, no_wait, method::QueuePurgeOk{as_count(count)});
       }));
 }
 
@@ -164,8 +168,12 @@ void Channel::on(const method::QueueBind& m) {
   spec.routing_key =
       m.queue.empty() && m.routing_key.empty() ? spec.destination : std::string(m.routing_key);
   spec.arguments = arguments_of(m.arguments);
-  connection_.vhost().bind(connection_.actor(), std::move(spec),
-                           plain_answer<method::QueueBindOk>(m.no_wait));
+  const auto queue = connection_.settings().lead_check
+                         ? connection_.vhost().find_queue(spec.destination)
+                         : nullptr;
+  connection_.vhost().bind(
+      connection_.actor(), std::move(spec),
+      plain_answer<method::QueueBindOk>(m.no_wait, !queue || queue->identity.durable));
 }
 
 void Channel::on(const method::QueueUnbind& m) {

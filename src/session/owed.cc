@@ -15,10 +15,10 @@ bool is_change(uint32_t method) {
 
 }  // namespace
 
-void Channel::owe_silently(Stored stored) {
-  if (stored == Stored::yes && owed_.empty()) return;
+void Channel::owe_silently(uint64_t change) {
+  if (change == 0 && owed_.empty()) return;
   const bool first = owed_.empty();
-  owed_.add_silent(stored == Stored::yes ? 0 : connection_.number_change());
+  owed_.add_silent(change);
   connection_.note_owed(*this, first);
 }
 
@@ -31,9 +31,13 @@ bool ConnectionImpl::is_held(const DecodedFrame& frame) {
   return frame.channel == 0 || (c && c->owes());
 }
 
-uint64_t ConnectionImpl::number_change() {
+uint64_t ConnectionImpl::number_change(Stored stored, std::optional<LeadCheck::Stamp> stamp) {
+  if (stored == Stored::yes && (!stamp || led_after(*stamp))) return 0;
   flush_later();
-  return ++last_change_;
+  ++last_change_;
+  if (stored == Stored::not_yet) last_unstored_change_ = last_change_;
+  change_stamp_ = stamp.value_or(change_stamp_);
+  return last_change_;
 }
 
 void ConnectionImpl::note_owed(Channel& c, bool first) {
@@ -52,9 +56,15 @@ void ConnectionImpl::ask_for_disk() {
   if (asked_change_ == last_change_) return;
   asked_change_ = last_change_;
   release_hold();
-  vhost_->when_stored([home = &home_, id = id_, change = last_change_] {
+  const auto proven = [home = &home_, id = id_, change = last_change_] {
     if (ConnectionImpl* connection = find(*home, id)) connection->changes_stored(change);
-  });
+  };
+  const auto stored = [home = &home_, id = id_, stamp = change_stamp_, proven] {
+    if (ConnectionImpl* connection = find(*home, id)) connection->when_led_after(stamp, proven);
+  };
+  // A repeated declaration must not wait for what others write to a full disk.
+  if (last_unstored_change_ <= stored_change_) return stored();
+  vhost_->when_stored(stored);
 }
 
 void ConnectionImpl::changes_stored(uint64_t change) {

@@ -96,7 +96,7 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
       return;
     }
     if (confirms_) {
-      word.publish_number = confirms_->add(1);
+      word.publish_number = expect_confirm(1);
       word.channel = number;
       word.channel_serial = serial;
       word.from = connection_.requester();

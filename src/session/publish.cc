@@ -286,16 +286,20 @@ void Channel::publish_without_line_ends(PublishRequest request, bool mandatory,
 
 void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
                    ByteSpan whole_header) {
+  connection_.count_size(request.body.size());
   if (targets.empty() && !routed_.suppressed) {
+    count_unroutable(targets, mandatory);
+    if (mandatory && unproven_) {
+      connection_.note_published();
+      return return_when_proven(request);
+    }
     if (mandatory)
       return_unroutable(request.route, request.header, request.body);
     else
       ++unroutable_;
-    count_unroutable(targets, mandatory);
   }
-  connection_.count_size(request.body.size());
   if (confirms_) {
-    request.publish_number = confirms_->add(static_cast<uint32_t>(targets.size()));
+    request.publish_number = expect_confirm(static_cast<uint32_t>(targets.size()));
   } else if (tx_) {
     request.publish_number = ++tx_publish_number_;
     tx_->stores_left += targets.size();
@@ -371,6 +375,7 @@ void Channel::return_unroutable(ByteSpan route, ByteSpan header, Body body) {
 void Channel::on_confirm(const ConfirmRange& range) {
   if (confirms_) {
     confirms_->settle(range.first, range.last, range.refused);
+    if (unproven_) unproven_->answered = std::max(unproven_->answered, range.last);
   } else if (tx_ && tx_->committing) {
     const uint64_t count = range.last - range.first + 1;
     tx_->stores_left -= std::min(tx_->stores_left, count);

@@ -18,6 +18,7 @@ void Channel::on(const method::ConfirmSelect& m) {
         this, PeerError::precondition_failed("cannot switch from tx to confirm mode"));
   }
   if (!confirms_) confirms_ = std::make_unique<Confirms>();
+  if (!unproven_ && connection_.settings().lead_check) unproven_ = std::make_unique<Unproven>();
   figures_->confirm.store(true, std::memory_order_relaxed);
   if (!m.no_wait) connection_.send(number, method::ConfirmSelectOk{});
 }
@@ -73,6 +74,7 @@ void Channel::on(const method::TxCommit&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   tx_->committing = true;
+  tx_->stamp = connection_.lead_stamp();
   tx_->refused = 0;
   tx_->stores_left = 0;
   tx_->syncs_left = 0;
@@ -206,7 +208,8 @@ void Channel::commit_settlements() {
 }
 
 void Channel::note_synced() {
-  if (--tx_->syncs_left == 0) commit_done();
+  if (--tx_->syncs_left == 0)
+    connection_.when_led_after(tx_->stamp, while_open([this] { commit_done(); }));
 }
 
 void Channel::commit_done() {

@@ -9,6 +9,7 @@
 #include "session/held_publishes.h"
 #include "session/unacked.h"
 #include "session/unfinished_memory.h"
+#include "tarrymq/runtime/lead_check.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
 namespace tarry {
@@ -44,6 +45,7 @@ struct Transaction {
   bool syncing = false;      // the settlements were given to the queues
   uint64_t stores_left = 0;  // publishes that a queue has not answered for
   uint64_t refused = 0;
+  LeadCheck::Stamp stamp = 0;
   uint64_t syncs_left = 0;
   std::unique_ptr<Timer> read_again;
 };

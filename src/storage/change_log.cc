@@ -71,6 +71,16 @@ void ChangeLog::hurry() {
   (void)send_offered(true);
 }
 
+/// Unless a later position is on its way, a frame without changes carries one.
+void ChangeLog::when_led_after(Stamp stamp, Task task) {
+  const std::lock_guard lock(mutex_);
+  if (urgent_position_ <= stamp) {
+    ++offered_bytes_;
+    (void)send_offered(true);
+  }
+  gate_.when_passed(stamp + 1, this, std::move(task));
+}
+
 int64_t ChangeLog::disk_busy_ms() const { return parts_.barrier.round_age_ms(); }
 
 void ChangeLog::found_segment(std::shared_ptr<SegmentFiles> files, const SegmentExtent& extent,

@@ -16,6 +16,7 @@
 #include "storage/pass_gate.h"
 #include "storage/rocks_stores.h"
 #include "storage/segment_files.h"
+#include "tarrymq/runtime/lead_check.h"
 #include "tarrymq/storage/replication.h"
 
 namespace tarry {
@@ -58,7 +59,7 @@ struct ChangeCatalog {
 /// Puts all durable changes of a leader's store into one order, and gives them to the feeds of its
 /// followers (REPLICATION.md). It keeps no change after that: a follower that has missed some
 /// compares its store with the catalog. Any thread may call it, unless a function says otherwise.
-class ChangeLog final : public ChangeSource {
+class ChangeLog final : public ChangeSource, public LeadCheck {
  public:
   struct Parts {
     FileSystem& files;
@@ -79,6 +80,10 @@ class ChangeLog final : public ChangeSource {
   void hurry() override;
   int64_t stalled_ms() const override { return gate_.stalled_ms(); }
   int64_t disk_busy_ms() const override;
+
+  Stamp stamp() const override { return gate_.position(); }
+  bool led_after(Stamp stamp) const override { return gate_.passed() > stamp; }
+  void when_led_after(Stamp stamp, Task task) override;
 
   PassGate& gate() { return gate_; }
   bool is_manual() const { return parts_.manual; }

@@ -87,16 +87,6 @@ void PassGate::cancel(const void* owner) {
   std::erase_if(waiters_, [owner](const auto& waiter) { return waiter.second.owner == owner; });
 }
 
-uint64_t PassGate::position() const {
-  const std::lock_guard lock(mutex_);
-  return position_;
-}
-
-uint64_t PassGate::passed() const {
-  const std::lock_guard lock(mutex_);
-  return passed_;
-}
-
 int64_t PassGate::time_of_change_after(uint64_t position) const {
   return std::prev(std::ranges::upper_bound(samples_, position, {}, &Sample::position))->time_ms;
 }

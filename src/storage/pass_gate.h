@@ -1,5 +1,6 @@
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <mutex>
@@ -37,8 +38,8 @@ class PassGate {
   /// Destroys the owner's tasks. None of them runs after this call.
   void cancel(const void* owner);
 
-  uint64_t position() const;
-  uint64_t passed() const;
+  uint64_t position() const { return position_; }
+  uint64_t passed() const { return passed_; }
   struct Lag {
     uint64_t acknowledged = 0, bytes = 0;
     int64_t ms = 0;
@@ -64,7 +65,7 @@ class PassGate {
 
   const Clock& clock_;
   mutable std::mutex mutex_;
-  uint64_t position_ = kFound, passed_ = 0;
+  std::atomic<uint64_t> position_ = kFound, passed_ = 0;  // They change only under the mutex.
   int64_t last_pass_ms_ = 0;
   bool holds_ = true, opened_ = false;
   std::vector<std::string> awaited_;

@@ -359,6 +359,8 @@ ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
 
 bool is_replicated(Store& store) { return store.impl().changes != nullptr; }
 
+LeadCheck* lead_check_of(Store& store) { return store.impl().changes.get(); }
+
 const StoreOptions& Store::options() const { return impl_->options; }
 FileSystem& Store::files() { return impl_->files; }
 DefinitionStore& Store::definitions() { return *impl_->definitions; }

@@ -22,7 +22,9 @@ def row_01_a_paused_leader_confirms_nothing_when_it_wakes(cluster: Cluster) -> N
         old.pause()
         for _ in range(10):
             client.send(messages.queue, b"for the paused leader")
+            client.send("new", b"for a queue that only the next leader has")
         messages.add(cluster.leader(among=others))
+        Messages("new").add(cluster.leader(among=others))
         old.resume()
         client.wait_for_end_without_confirm()
     end_level(cluster, messages)

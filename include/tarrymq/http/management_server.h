@@ -13,6 +13,7 @@ namespace tarry {
 
 class Broker;
 class ClusterControl;
+class LeadCheck;
 class Management;
 class Networks;
 class ProcessOperations;
@@ -42,6 +43,7 @@ struct HttpSettings {
   uint32_t stop_patience_ms = 2'000;        // for the requests that are being answered at a stop
   bool keep_alive = true;             // If it is false, each connection ends after one request.
   ClusterControl* cluster = nullptr;  // It is null on a single node, and outlives the server.
+  LeadCheck* lead_check = nullptr;    // The same holds for this.
   // The settings of these names also apply to wrong guesses of the cluster's secret.
   uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;
 };

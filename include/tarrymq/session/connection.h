@@ -15,6 +15,7 @@ namespace tarry {
 
 class BodyFiles;
 class ConnectionList;
+class LeadCheck;
 
 /// Limits and offers of the AMQP listener; from the settings.
 struct SessionSettings {
@@ -29,6 +30,7 @@ struct SessionSettings {
   /// Takes large bodies and long transactions. It may be null while nothing limits their memory.
   BodyFiles* body_files = nullptr;
   uint64_t large_message_bytes = UINT64_MAX;  // a larger body goes to a file
+  LeadCheck* lead_check = nullptr;            // It is null on a single node.
 };
 
 /// One AMQP connection: the protocol's state machine from header to close, its channels, and the

@@ -8,6 +8,7 @@
 
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/lead_check.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/storage/store.h"
 
@@ -101,6 +102,8 @@ struct ChangeSourceOptions {
 /// before any StoreShard exists. The source ends with the store.
 ChangeSource& replicate(Store& store, const ChangeSourceOptions& options);
 bool is_replicated(Store& store);
+/// Returns null for a store that is not replicated. The check ends with the store.
+LeadCheck* lead_check_of(Store& store);
 
 /// A follower's copy of the leader's store. After it is destroyed, Store::open() opens the same
 /// directory. Its calls block on the disk, and only one thread at a time may make them.
