@@ -42,6 +42,7 @@ void Leader::step(const InSyncSet::Amendment& amend) {
     // A leader that has passed nothing has no newer data than before, and must not seem to.
     if (source().passed() != 0) member_.note_data(set_.state().version.epoch, now.floor_ms());
     tell_publishers();
+    relays_.step(links_, session_.view());
   }
   if (resigning_since_ms_) {
     if (followers_have_everything()) hang_up();
@@ -291,6 +292,7 @@ void Leader::quit(const std::string& reason, const RestartNote& note) {
 /// The source keeps waiting for the same members, so nothing more passes without them.
 void Leader::hang_up() {
   quit_ = true;
+  relays_.stop();
   links_.hang_up(successor_);
   session_.end();
   context_.wake();

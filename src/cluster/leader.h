@@ -5,6 +5,7 @@
 
 #include "cluster/in_sync_set.h"
 #include "cluster/local_replica.h"
+#include "cluster/relay_watch.h"
 
 namespace tarry::cluster {
 
@@ -70,6 +71,7 @@ class Leader {
   MemberFile& member_;
   FollowerLinks links_;
   InSyncSet set_;
+  RelayWatch relays_{context_};
   RequestPace key_pace_;
   bool replica_closed_ = false, starting_ = false, restarting_ = false, quit_ = false;
   bool blocked_ = false;

@@ -31,6 +31,7 @@ class HttpConnection : public std::enable_shared_from_this<HttpConnection> {
   /// Closes now if nothing is being answered, else behind the answer.
   void finish();
   void abort();
+  const std::string& via_node() const { return via_node_; }
 
  private:
   HttpConnection(boost::asio::ip::tcp::socket socket, std::shared_ptr<Core> core,

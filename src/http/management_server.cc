@@ -74,6 +74,10 @@ uint16_t ManagementServer::tls_port() const { return impl_->transport->tls_port(
 
 void ManagementServer::adopt(PassedClient client) { impl_->transport->adopt(std::move(client)); }
 
+void ManagementServer::abort_clients_of(const std::string& node) {
+  impl_->transport->abort_clients_of(node);
+}
+
 void ManagementServer::stop() {
   impl_->transport->stop();
   if (impl_->with_workers != nullptr) impl_->with_workers->stop_workers();

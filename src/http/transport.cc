@@ -275,6 +275,15 @@ void Transport::adopt(PassedClient client) {
                                              std::move(client))] { impl->adopt(held->client); });
 }
 
+void Transport::abort_clients_of(const std::string& node) {
+  impl_->core->post([core = impl_->core.get(), node] {
+    const std::vector<HttpConnection*> all(core->connections.begin(), core->connections.end());
+    for (HttpConnection* connection : all) {
+      if (connection->via_node() == node) connection->abort();
+    }
+  });
+}
+
 void Transport::every(uint32_t ms, std::function<void()> work) {
   impl_->core->post([impl = impl_.get(), ms, work = std::move(work)] {
     impl->next_tick = std::chrono::steady_clock::now();

@@ -20,6 +20,8 @@ class Transport {
   ~Transport();  // stops
   /// Any thread may call it. It closes the socket if it cannot serve the client.
   void adopt(PassedClient client);
+  /// Ends the connections that the named node has passed on. Any thread may call it.
+  void abort_clients_of(const std::string& node);
   uint16_t port() const;
   uint16_t tls_port() const;
   void stop();

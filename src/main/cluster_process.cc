@@ -62,6 +62,9 @@ class ClusterProcess final : public cluster::NodeHost {
     if (first) requests_->wake();
   }
   void route_clients(const std::string& address) override { ports_.route(address); }
+  void close_clients_of(const std::string& node) override {
+    request([&](NodeRequests::Open& open) { open.lost_nodes.insert(node); });
+  }
   void block_publishers(bool blocked) override {
     request([&](NodeRequests::Open& open) { open.block_publishers = blocked; });
   }
@@ -230,6 +233,10 @@ int ClusterProcess::run() {
     } else if (serving_) {
       if (std::exchange(blocked_, open.block_publishers) != open.block_publishers)
         daemon_->block_publishers(blocked_, "too few nodes of the cluster are in sync");
+      for (const std::string& node : open.lost_nodes) {
+        requests_->change([&](NodeRequests::Open& rest) { rest.lost_nodes.erase(node); });
+        daemon_->close_clients_of(node);
+      }
       daemon_->tick();
     } else if (!daemon_) {
       keep_clock_file(false);

@@ -76,6 +76,7 @@ class Daemon {
   int64_t time_ahead_ns() const;
   /// Serves a client that the cluster has accepted. Any thread may call it until close_clients().
   void adopt(PassedClient client);
+  void close_clients_of(const std::string& node);
   void block_publishers(bool blocked, const std::string& reason);
   /// Sends what is in memory to the disk and the followers. It waits only while they make progress,
   /// because stop() writes everything to the local disk in any case.

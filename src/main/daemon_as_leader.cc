@@ -40,6 +40,11 @@ void Daemon::adopt(PassedClient client) {
     ::close(client.socket);  // The other node has a port that this one does not have.
 }
 
+void Daemon::close_clients_of(const std::string& node) {
+  if (listener_) listener_->abort_clients_of(node);
+  if (management_) management_->abort_clients_of(node);
+}
+
 void Daemon::block_publishers(bool blocked, const std::string& reason) {
   broker_->connections().set_blocked(blocked, reason);
 }

@@ -4,6 +4,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "tarrymq/cluster/node.h"
@@ -23,6 +24,7 @@ class NodeRequests {
     std::optional<Restart> restart;
     std::optional<std::string> failure;
     std::optional<int64_t> time_ahead_ns;
+    std::set<std::string> lost_nodes;  // whose clients are still to be closed
     bool block_publishers = false;
   };
 

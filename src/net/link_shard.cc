@@ -104,6 +104,12 @@ void LinkShard::abort_all() {
   }
 }
 
+void LinkShard::abort_clients_of(const std::string& node) {
+  for (const auto& [address, link] : links_) {
+    if (link->via_node() == node) link->abort();
+  }
+}
+
 void LinkShard::remove(TcpLink& link) {
   if (links_.erase(&link) > 0) open_links_.fetch_sub(1, std::memory_order_relaxed);
 }

@@ -56,6 +56,8 @@ class LinkShard {
   void begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
              std::unique_ptr<TlsSession> tls);
   void abort_all();
+  /// Clients that are still in their greeting hold nothing, and are left to its timeout.
+  void abort_clients_of(const std::string& node);
   /// A step of a TLS handshake may be a signature, a millisecond of nothing else: one or two a
   /// turn, or a crowd of new clients would hold up all others. False: `greeting` is told when its
   /// turn has come.

@@ -40,6 +40,7 @@ Connection::Peer peer_of_passed(const PassedClient& client) {
   peer.port = client.peer_port;
   peer.local_host = client.local_address;
   peer.local_port = client.local_port;
+  peer.via_node = client.via_node;
   boost::system::error_code ec;
   const auto address = boost::asio::ip::make_address(client.peer_address, ec);
   peer.loopback = !ec && unmapped(address).is_loopback();
@@ -195,6 +196,11 @@ void AmqpListener::adopt(PassedClient client) {
     impl->passed.push_back(std::move(passed));
     if (impl->passed.size() == 1) impl->admit_passed();
   });
+}
+
+void AmqpListener::abort_clients_of(const std::string& node) {
+  for (auto& links : impl_->shards)
+    links->shard().post([links = links.get(), node] { links->abort_clients_of(node); });
 }
 
 void AmqpListener::stop() {

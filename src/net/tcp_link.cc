@@ -35,6 +35,7 @@ void TcpLink::start(Connection::Peer peer) {
   boost::system::error_code ignored;  // options are wishes
   socket_.set_option(tcp::no_delay(true), ignored);
   socket_.set_option(boost::asio::socket_base::keep_alive(true), ignored);
+  via_node_ = peer.via_node;
   connection_ = Connection::create(links_.home(), links_.access(), links_.settings(),
                                    std::move(peer), *this, &links_.list());
   if (!tls_) return wait_readable();

@@ -24,6 +24,7 @@ class TcpLink final : public OutboundPort,
 
   /// After construction by make_shared: makes the connection and begins to read.
   void start(Connection::Peer peer);
+  const std::string& via_node() const { return via_node_; }
 
   OutboundBuffer& outbound() override { return outbound_; }
   void request_flush() override;
@@ -71,6 +72,7 @@ class TcpLink final : public OutboundPort,
   const std::unique_ptr<TlsSession> tls_;  // asked for once a read or write, never once a message
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
+  std::string via_node_;
   std::vector<std::byte> pending_;  // received, not consumed yet
   MemoryClaim input_charge_{
       connection_memory.input};  // pending_, and what was received in this turn

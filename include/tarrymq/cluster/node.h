@@ -62,6 +62,8 @@ class NodeHost {
   virtual void set_broker_time(int64_t ahead_ns) = 0;
   /// Names the cluster port of the leader to which clients are passed, or "" if there is none.
   virtual void route_clients(const std::string& address) = 0;
+  /// Closes the clients that a node has passed on to this one, because that node is lost.
+  virtual void close_clients_of(const std::string& node) = 0;
   /// Tells publishers that too few nodes are in sync, or that this is over.
   virtual void block_publishers(bool blocked) = 0;
   /// Asks the host to close its clients, call Node::stop() and start the program anew. With

@@ -72,6 +72,8 @@ class ManagementServer {
   /// call it, and it does not block. It closes the socket if the server has stopped, or if the
   /// client needs TLS and the server has none.
   void adopt(PassedClient client);
+  /// Ends the connections that the named node has passed on. Any thread may call it.
+  void abort_clients_of(const std::string& node);
   /// No new requests; those being answered get stop_patience_ms. Blocks until the thread has ended.
   /// Idempotent. To be called while the broker still runs.
   void stop();

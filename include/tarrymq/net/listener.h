@@ -52,6 +52,8 @@ class AmqpListener {
   /// Treats a client of another node as if it had connected to the same port here. It closes the
   /// socket if there is no such port, or after stop(). Any thread may call it after start().
   void adopt(PassedClient client);
+  /// Ends the connections that the named node has passed on. Any thread may call it.
+  void abort_clients_of(const std::string& node);
   /// No new connections from here on, nor after a start() to come; those that are open stay. Any
   /// thread.
   void stop();

@@ -44,6 +44,7 @@ class Connection {
     bool loopback = false;
     std::shared_ptr<const TlsFacts> tls{};  // null: without TLS
     std::string local_host{};               // as text
+    std::string via_node{};                 // as in PassedClient
   };
 
   /// All references outlive the connection. `list`: where it is listed while open; may be null.

@@ -1,0 +1,118 @@
+"""Cases about what a leader tells its clients, and about the clients that followers pass on."""
+import concurrent.futures
+import contextlib
+import socket
+from pathlib import Path
+from typing import Any
+
+from clients import Client, Messages, publisher
+from cluster_rig import Cluster
+from harness import Http, check
+from harness.certificates import Authority
+from harness.wire import Confirm, Method, Returned, short, table
+from servers import DEADLINE_S, Node
+from steps import LONG_LEASE_S, LONG_TIMEOUT_MS, end_level
+
+# None of these changes anything.
+IDLE_METHODS = {
+    "declare": (50, 10, b"\0\0" + short("empty") + b"\2" + table(None)),
+    "bind": (50, 20, b"\0\0" + short("empty") + short("amq.fanout") + short("") + b"\0" + table(None)),
+    "unbind": (50, 50, b"\0\0" + short("empty") + short("amq.direct") + short("") + table(None)),
+    "purge": (50, 30, b"\0\0" + short("empty") + b"\0"),
+    "delete": (50, 40, b"\0\0" + short("absent") + b"\0"),
+    "delete an exchange": (40, 20, b"\0\0" + short("absent") + b"\0"),
+    "commit": (90, 20, b""),
+}
+IDLE_REQUESTS: list[tuple[str, str, Any, int]] = [
+    ("PUT", "queues/%2F/empty", {"durable": True}, 204),
+    ("DELETE", "queues/%2F/absent", None, 404),
+    ("DELETE", "policies/%2F/absent", None, 404),
+    ("POST", "queues/%2F/empty/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}, 200),
+    ("POST", "exchanges/%2F/amq.direct/publish",
+     {"routing_key": "nowhere", "properties": {}, "payload": "", "payload_encoding": "string"}, 200),
+]
+
+
+def nothing_is_promised_without_the_followers(cluster: Cluster) -> None:
+    """A leader cannot tell silent followers from ones that have elected another node."""
+    leader, *followers = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS, cluster_lease_seconds=LONG_LEASE_S)
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(len(IDLE_REQUESTS)) as threads:
+        stack.callback(lambda: [node.resume() for node in followers])
+        other = stack.enter_context(publisher(leader))
+        other.declare(1, "empty")
+        other.bind("empty", "amq.fanout")
+        other.declare(1, "transient", durable=False)
+        other.declare(1, "unique", {"x-message-deduplication": True})
+        same = {"x-deduplication-header": "same"}
+        other.send("unique", b"first", headers=same)
+        other.wait_for_confirms()
+        asking = {name: stack.enter_context(Client(leader)) for name in IDLE_METHODS}
+        asking["commit"].begin_transactions()
+        sending = {name: stack.enter_context(publisher(leader)) for name in ("nowhere", "returned", "transient", "unique")}
+        for node in followers:
+            node.pause()
+        for name, method in IDLE_METHODS.items():
+            asking[name].method(1, *method)
+        for name, client in sending.items():
+            client.publish(1, "", name, b"m", same, persistent=name != "nowhere", flush=True, mandatory=name == "returned")
+        statuses = [threads.submit(leader.try_api, *request[:3]) for request in IDLE_REQUESTS]
+
+        # These promise nothing that lasts.
+        other.declare(1, "mine", durable=False)
+        other.bind("mine", "amq.topic")
+        cluster.wait_for(lambda: other.depth(1, "transient") == 1, "the leader has taken the messages")
+        leader.get("queues")
+        for name, client in {**asking, **sending}.items():
+            check(not client.events(0.05), f"{name} was answered")
+        check(not any(status.done() for status in statuses), "an HTTP request was answered")
+
+        for node in followers:
+            node.resume()
+        for name, client in {**asking, **sending}.items():
+            kinds: list[type] = []
+            cluster.wait_for(lambda: kinds.extend(map(type, client.events(1))) or {Method, Confirm} & set(kinds), name)
+            wanted = [Method] if name in asking else [Returned, Confirm] if name == "returned" else [Confirm]
+            check(kinds == wanted, f"{name} got {kinds}")
+        got = [status.result()[0] for status in statuses]
+        check(got == [request[3] for request in IDLE_REQUESTS], f"the statuses are {got}")
+
+
+def passed_connections(leader: Node, follower: Node) -> int:
+    peer = socket.inet_aton(follower.host)[::-1].hex().upper()
+    rows = (line.split() for line in Path(f"/proc/{leader.pid}/net/tcp").read_text().splitlines()[1:])
+    return sum(row[1].endswith(f":{leader.cluster_port:04X}") and row[2].startswith(peer) and row[3] == "01" for row in rows)
+
+
+def free_the_clients_of_a_hanging_follower(cluster: Cluster, **settings: object) -> None:
+    """The follower's kernel keeps answering, so TCP alone would never end these connections."""
+    cluster.network.require()
+    leader, lost, well = cluster.form(**settings)
+    messages = Messages().add(leader, 1)
+    with Client(lost) as gone, Client(well) as staying:
+        gone.call(1, 50, 10, b"\0\0" + short("mine") + b"\4" + table(None), (50, 11))
+        gone.declare(1, "single", {"x-single-active-consumer": True})
+        gone.consume(1, "single", tag="active")
+        staying.consume(1, "single", tag="next")
+        gone.consume(1, messages.queue)
+        gone.next_delivery()
+        web = Http(lost.http, host=lost.host, timeout=DEADLINE_S, keep_alive=True)
+        web.api("overview")
+        lost.pause()
+        cluster.wait_for(lambda: len(leader.get("connections")) == 1, "only the other node's client is left")
+        cluster.wait_for(lambda: passed_connections(leader, lost) == 0, "the HTTP connection is closed", 30)
+        staying.call(1, 50, 10, b"\0\0" + short("mine") + b"\4" + table(None), (50, 11))
+        messages.verify(leader)
+        staying.publish(1, "", "single", b"m", flush=True)
+        check(staying.next_delivery().consumer == "next", "the next consumer is not active")
+        lost.resume()
+        gone.wait_for_end_without_confirm()
+    end_level(cluster, messages)
+
+
+def the_clients_of_a_lost_follower_are_closed(cluster: Cluster) -> None:
+    free_the_clients_of_a_hanging_follower(cluster)
+
+
+def the_clients_of_a_lost_follower_are_closed_with_tls(cluster: Cluster) -> None:
+    cert, key = Authority(str(cluster.dir)).sign("node", "node")
+    free_the_clients_of_a_hanging_follower(cluster, cluster_tls="true", tls_cert=cert, tls_key=key)
