@@ -7,9 +7,9 @@ from typing import Any
 
 from clients import Client, Messages, publisher
 from cluster_rig import Cluster
-from harness import Http, check
+from harness import Http, check, until
 from harness.certificates import Authority
-from harness.wire import Confirm, Method, Returned, short, table
+from harness.wire import short, table
 from servers import DEADLINE_S, Node
 from steps import LONG_LEASE_S, LONG_TIMEOUT_MS, end_level
 
@@ -23,6 +23,7 @@ IDLE_METHODS = {
     "delete an exchange": (40, 20, b"\0\0" + short("absent") + b"\0"),
     "commit": (90, 20, b""),
 }
+IDLE_KEYS = "nowhere", "returned", "transient", "unique"
 IDLE_REQUESTS: list[tuple[str, str, Any, int]] = [
     ("PUT", "queues/%2F/empty", {"durable": True}, 204),
     ("DELETE", "queues/%2F/absent", None, 404),
@@ -33,11 +34,20 @@ IDLE_REQUESTS: list[tuple[str, str, Any, int]] = [
 ]
 
 
+def kinds_up_to_the_answer(client: Client) -> list[str]:
+    def is_answered() -> bool:
+        kinds.extend(type(event).__name__ for event in client.events(1))
+        return "Method" in kinds or "Confirm" in kinds
+
+    kinds: list[str] = []
+    until(is_answered, "no answer has come", DEADLINE_S)
+    return kinds
+
+
 def nothing_is_promised_without_the_followers(cluster: Cluster) -> None:
     """A leader cannot tell silent followers from ones that have elected another node."""
     leader, *followers = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS, cluster_lease_seconds=LONG_LEASE_S)
-    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(len(IDLE_REQUESTS)) as threads:
-        stack.callback(lambda: [node.resume() for node in followers])
+    with concurrent.futures.ThreadPoolExecutor(len(IDLE_REQUESTS)) as threads, contextlib.ExitStack() as stack:
         other = stack.enter_context(publisher(leader))
         other.declare(1, "empty")
         other.bind("empty", "amq.fanout")
@@ -48,13 +58,15 @@ def nothing_is_promised_without_the_followers(cluster: Cluster) -> None:
         other.wait_for_confirms()
         asking = {name: stack.enter_context(Client(leader)) for name in IDLE_METHODS}
         asking["commit"].begin_transactions()
-        sending = {name: stack.enter_context(publisher(leader)) for name in ("nowhere", "returned", "transient", "unique")}
+        sending = {name: stack.enter_context(publisher(leader)) for name in IDLE_KEYS}
         for node in followers:
             node.pause()
+            stack.callback(node.resume)
         for name, method in IDLE_METHODS.items():
             asking[name].method(1, *method)
         for name, client in sending.items():
-            client.publish(1, "", name, b"m", same, persistent=name != "nowhere", flush=True, mandatory=name == "returned")
+            client.publish(1, "", name, b"m", same, persistent=name != "nowhere", flush=True,
+                           mandatory=name == "returned")
         statuses = [threads.submit(leader.try_api, *request[:3]) for request in IDLE_REQUESTS]
 
         # These promise nothing that lasts.
@@ -69,9 +81,8 @@ def nothing_is_promised_without_the_followers(cluster: Cluster) -> None:
         for node in followers:
             node.resume()
         for name, client in {**asking, **sending}.items():
-            kinds: list[type] = []
-            cluster.wait_for(lambda: kinds.extend(map(type, client.events(1))) or {Method, Confirm} & set(kinds), name)
-            wanted = [Method] if name in asking else [Returned, Confirm] if name == "returned" else [Confirm]
+            kinds = kinds_up_to_the_answer(client)
+            wanted = ["Method"] if name in asking else ["Returned", "Confirm"] if name == "returned" else ["Confirm"]
             check(kinds == wanted, f"{name} got {kinds}")
         got = [status.result()[0] for status in statuses]
         check(got == [request[3] for request in IDLE_REQUESTS], f"the statuses are {got}")
@@ -80,10 +91,11 @@ def nothing_is_promised_without_the_followers(cluster: Cluster) -> None:
 def passed_connections(leader: Node, follower: Node) -> int:
     peer = socket.inet_aton(follower.host)[::-1].hex().upper()
     rows = (line.split() for line in Path(f"/proc/{leader.pid}/net/tcp").read_text().splitlines()[1:])
-    return sum(row[1].endswith(f":{leader.cluster_port:04X}") and row[2].startswith(peer) and row[3] == "01" for row in rows)
+    port = f":{leader.cluster_port:04X}"
+    return sum(row[1].endswith(port) and row[2].startswith(peer) and row[3] == "01" for row in rows)
 
 
-def free_the_clients_of_a_hanging_follower(cluster: Cluster, **settings: object) -> None:
+def free_the_clients_of_a_hanging_follower(cluster: Cluster, **settings: Any) -> None:
     """The follower's kernel keeps answering, so TCP alone would never end these connections."""
     cluster.network.require()
     leader, lost, well = cluster.form(**settings)

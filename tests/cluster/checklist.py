@@ -39,7 +39,8 @@ def every_row_has_a_test(_: Cluster) -> None:
 
 # A case is a function that takes only a cluster and returns nothing.
 CASES: dict[str, Callable[[Cluster], None]] = {
-    name: function for module in (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients)
+    name: function
+    for module in (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients)
     for name, function in vars(module).items()
     if inspect.isfunction(function) and function.__annotations__ == {"cluster": Cluster, "return": None}}
 CASES[every_row_has_a_test.__name__] = every_row_has_a_test

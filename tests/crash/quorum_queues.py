@@ -54,7 +54,7 @@ def published_over_http(broker: Broker, _: Client) -> None:
         broker.api("exchanges/%2F/amq.default/publish", {"routing_key": "kept", "properties": {}, **payload(body)})
 
 
-def payload(body: bytes) -> dict[str, str]:
+def payload(body: bytes) -> dict[str, Any]:
     return {"payload": base64.b64encode(body).decode(), "payload_encoding": "base64"}
 
 
@@ -95,9 +95,10 @@ def by_the_default_of_the_vhost(broker: Broker, client: Client) -> None:
     send(client, "", "kept")
 
 
-@cases({case.__name__: case for case in (
+@cases([
     confirmed, bound_before_the_commit, published_over_http, given_as_waiting_retries, delayed_by_an_exchange,
-    dead_lettered_by_a_classic_queue, moved_by_a_redrive, dead_lettered_to_a_classic_queue, by_the_default_of_the_vhost)})
+    dead_lettered_by_a_classic_queue, moved_by_a_redrive, dead_lettered_to_a_classic_queue,
+    by_the_default_of_the_vhost])
 def test(case: Callable[[Broker, Client], None], broker: Broker) -> None:
     broker.flags += ["--large-message-bytes", "262144"]
     client = Client(broker.start().amqp)
