@@ -1,13 +1,14 @@
 #!/usr/bin/python3
 """Minutes of everything at once leave nothing behind, and the broker then ends cleanly.
 
-    tests/load/long_run.py --broker build/release/tarrymq [--seconds 300] [--broker-args ARGS]
+    tests/load/long_run.py --broker build/release/tarrymq [--seconds 300] [--broker-args ARGS] [--api]
 
 Load: confirmed publishes into a queue that retries and gives up, into one whose messages expire, through a fanout exchange
 and in transactions; consumers that ack, reject and requeue; dead letters; connections, channels and queues that come and
 go, in use, politely or cut; what operators and monitoring ask over HTTP. Memory, open files and threads of the last fifth
 are compared with those of the second: they may not grow. A SIGTERM under that load then has to end the broker with status
-0. With LeakSanitizer (build/debug/tarrymq) what is lost ends it with another.
+0. With LeakSanitizer (build/debug/tarrymq) what is lost ends it with another. --api adds the load of
+api_load.py on every kind of HTTP route.
 """
 import argparse
 import collections
@@ -19,6 +20,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+import api_load  # noqa: E402
 from harness import Broker, Http  # noqa: E402
 from harness.client import connect  # noqa: E402
 from harness.wire import Closed, Confirm, Delivery, Gone, Unconfirmed, short, table  # noqa: E402
@@ -162,6 +164,16 @@ def operator(run):
     run.ending.wait(0.3)
 
 
+def api_user(work, pause_s=0):
+    def once(run):
+        for what, n in work(run.broker).items():
+            run.add(what, n)
+        run.ending.wait(pause_s)
+
+    once.__name__ = work.__name__
+    return once
+
+
 def prepare(broker):
     w = connect(broker)
     for name, args in (("work", RETRYING), ("expiring", EXPIRING), ("dead", None), ("left", None), ("right", None)):
@@ -177,11 +189,16 @@ def main():
     a.add_argument("--seconds", type=float, default=300)
     a.add_argument("--growth-mib", type=float, default=GROWTH_MIB, help="more than that is a leak")
     a.add_argument("--broker-args", default="", help="more arguments for the daemon")
+    a.add_argument("--api", action="store_true", help="also use every kind of HTTP route, from several threads")
     o = a.parse_args()
     with Broker(None, *o.broker_args.split(), program=o.broker) as broker:
         prepare(broker)
         run = Run(broker)
         works = [publisher, publisher, consumer, consumer, mover, churn, churn, operator]
+        if o.api:
+            works = [publisher, consumer, mover, churn]   # More of these would leave the API little time.
+            works += [api_user(api_load.read_everything), api_user(api_load.change_everything)] * 3
+            works.append(api_user(api_load.back_up, 5))
         threads = [threading.Thread(target=run.play, args=(w,), daemon=True) for w in works]
         for t in threads:
             t.start()
@@ -201,7 +218,8 @@ def main():
                 run.faults.append("the broker ended with %d" % status)
         for t in threads:
             t.join(70)
-        run.faults += [line for line in broker.log().splitlines() if " error " in line][:5]
+        # The stop cancels a backup that is running.
+        run.faults += [line for line in broker.log().splitlines() if " error " in line and "failed: cancelled" not in line][:5]
         part = max(1, len(samples) // 5)
         text = []
         for k, (what, allowed) in enumerate((("MiB", o.growth_mib), ("descriptors", GROWTH_DESCRIPTORS), ("threads", 0))):
