@@ -1,5 +1,6 @@
 #include "tarrymq/queue/queue_shard.h"
 
+#include <algorithm>
 #include <atomic>
 #include <mutex>
 
@@ -145,7 +146,10 @@ void QueueShard::flush(std::function<void()> done) {
   bool complete = true;
   {
     std::lock_guard lock(impl_->actors_mutex);
-    for (QueueActor* actor : impl_->actors) complete = actor->hand_over_all() && complete;
+    // In the order of their addresses, idle queues cost a fraction of the cache misses.
+    std::vector<QueueActor*> actors(impl_->actors.begin(), impl_->actors.end());
+    std::ranges::sort(actors);
+    for (QueueActor* actor : actors) complete = actor->hand_over_all() && complete;
   }
   if (!complete) {
     impl_->paused_stop = [this, done] { flush(done); };

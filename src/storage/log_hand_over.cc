@@ -309,8 +309,11 @@ void LogState::hand_over_all() {
   if (!options.durable) return;
   sweep();
   // Delivered marks usually wait for the next sync, but none follows a stop.
-  for (auto& segment : segments) touch(*segment, true);
-  shard_.hand_over_now(*this);
+  for (auto& segment : segments) {
+    if (segment->marked < delivered_in(*segment)) touch(*segment, false);
+  }
+  shard_.owe_durability();
+  if (!dirty_segments_.empty()) shard_.hand_over_now(*this);
   shard_.send_calls();
 }
 

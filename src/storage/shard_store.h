@@ -43,6 +43,8 @@ class ShardStore : public TurnHook {
   /// The log is idle. If its files are large enough to matter, a disk alarm wakes it.
   void list_resting(LogState& log);
   void hand_over_now(LogState& log);
+  /// Makes the next ticket cover all that was handed over, even what nobody has waited for.
+  void owe_durability() { owes_ = true; }
   /// Sends the calls added so far at once.
   void send_calls();
   void forget(LogState& log);
