@@ -55,11 +55,10 @@ Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked
 
 Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
   Lane& lane = adopt(number, std::move(log));
-  // The log does not record whether any message has an expiration, so all of them are checked
-  // until the queue is empty.
-  lane.own_ttl_seen = true;
+  // If any message may have an expiration, all of them are checked until the queue is empty.
+  lane.own_ttl_seen = lane.log->has_recovered_ttl();
   lane.greatest_own_expiry = UINT64_MAX;
-  lane.ttl_search.emplace();
+  if (lane.own_ttl_seen) lane.ttl_search.emplace();
   persistent_seen_ = 1;
   return lane;
 }

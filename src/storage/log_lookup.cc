@@ -188,6 +188,10 @@ Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
   return state_->next_recovered(search, out);
 }
 
+bool MessageLog::has_recovered_ttl() const {
+  return std::ranges::any_of(state_->segments, &Segment::found_ttl);
+}
+
 Position MessageLog::end_position() const { return state_->end_position(); }
 
 bool MessageLog::cursor_has_passed(const Position& position) const {

@@ -192,6 +192,8 @@ class MessageLog {
   /// Like next_fresh(), but reads only the recovered segments in which a record may have its own
   /// time to live. Advances `search` past the record.
   Fetch next_recovered(TtlSearch& search, Fetched& out);
+  /// Reports whether there is such a segment.
+  bool has_recovered_ttl() const;
   /// Every present record lies before this position, and no later one does. Its offset is 0.
   Position end_position() const;
   bool cursor_has_passed(const Position& position) const;

@@ -161,6 +161,17 @@ TEST_F(Expiry, TheAgeGoesOnOverARestart) {
   EXPECT_EQ(dead(), (Strings{"a"}));
 }
 
+TEST_F(Expiry, AMessageExpiresBehindRecoveredOnesThatHaveNoExpiration) {
+  declare();
+  publish({"a", "b"});
+  restart();
+  publish({.body = "c", .expiration = "10"});
+  advance(10);
+  wait_until([&] { return !letters_->letters.empty(); });
+  EXPECT_EQ(dead(), (Strings{"c"}));
+  EXPECT_EQ(ready(), 2u);
+}
+
 TEST_F(Expiry, WithoutADeadLetterExchangeTheyAreGoneAndCounted) {
   settings_.dead_letter_exchange.reset();
   settings_.message_ttl_ms = 10;
