@@ -55,9 +55,20 @@ class LocalReplica::LeaderLink final : public PeerLink {
 void LocalReplica::step(const ClusterView& view) {
   if (busy_ || closed_ || member_.durable().cluster_id.empty()) return;
   if (member_.record().missed_recovery) return step_after_missed_recovery(view);
-  if (is_open()) return;
+  if (is_open() || lets_successor_start(view)) return;
   if (!unusable()) return open();
   if (member_.saved() && another_serves(view)) set_aside();
+}
+
+/// No confirm waits for a node that has handed the lead over and left the in-sync set. Opening its
+/// data would only slow down a successor that shares its cores or its disk.
+bool LocalReplica::lets_successor_start(const ClusterView& view) const {
+  const RestartNote& note = context_.options.restart;
+  if (note.setbacks > 0 || context_.since_ms(started_ms_) >= note.hold_back_ms) return false;
+  if (!view.state) return true;
+  if (view.state->has_in_sync(context_.options.node, member_.record().token)) return false;
+  const ClusterView::Registered* leader = view.find(view.state->leader);
+  return view.leader && leader != nullptr && leader->role != NodeRole::leader;
 }
 
 void LocalReplica::step_after_missed_recovery(const ClusterView& view) {
@@ -181,10 +192,14 @@ void LocalReplica::release(std::function<void()> done) {
       [this] {
         std::lock_guard lock(mutex_);
         if (replica_) replica_->leave();
+        if (replica_) remains_ = replica_->close();
         replica_.reset();
         return true;
       },
-      [done = std::move(done)](bool) { done(); });
+      [this, done = std::move(done)](bool) {
+        context_.ports.disk.post([this] { remains_.reset(); });  // while the broker starts
+        done();
+      });
 }
 
 }  // namespace tarry::cluster

@@ -44,18 +44,21 @@ class LocalReplica {
   /// The key of a leader that has died stays for a while, so this asks the process itself.
   bool answers(const ClusterView::Registered& leader);
   bool another_serves(const ClusterView& view);
+  bool lets_successor_start(const ClusterView& view) const;
   void step_after_missed_recovery(const ClusterView& view);
   void set_aside();
   void release(std::function<void()> done);
 
   NodeContext& context_;
   MemberFile& member_;
+  const int64_t started_ms_ = context_.now_ms();
   const Replica* opened_ = nullptr;
   bool busy_ = false, closed_ = false, was_set_aside_ = false;
   std::string damage_;
   std::shared_ptr<PeerLink> probe_;
   int64_t probed_ms_ = kLongAgo;
   uint64_t links_ = 0;
+  std::shared_ptr<void> remains_;  // of a closed replica; only the disk's executor uses it
 
   std::atomic<uint64_t> admitted_{0};  // the number of a link, or 0
   std::mutex mutex_;  // It guards what follows. Its holders block on the disk, so the rules never

@@ -50,12 +50,18 @@ ReplicaStore::ReplicaStore(const StoreOptions& options, FileSystem& files, const
       next_scrub_pass_(clock.steady_now().plus_ms(kScrubPassMs)) {}
 
 ReplicaStore::~ReplicaStore() {
+  if (disk_) (void)ReplicaStore::close();
+}
+
+std::shared_ptr<void> ReplicaStore::close() {
   ReplicaStore::leave();
   definitions_.reset();
   // What it cannot write was not acknowledged.
   const bool flushed = disk_->flush().empty();
   if (disk_->finish() && flushed && loaded_) write_inventory();
   disk_.reset();  // It calls back, so it ends before the other members.
+  return std::make_shared<std::map<SegmentKey, ReplicaSegments::Segment>>(
+      std::move(segments_.all()));
 }
 
 /// The next start can then tell a damaged end from a torn one. Without it, that start only knows

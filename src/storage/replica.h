@@ -18,6 +18,7 @@ class ReplicaStore final : public Replica {
                                                                const Clock& clock, bool manual);
   ~ReplicaStore() override;
 
+  std::shared_ptr<void> close() override;
   void follow(std::shared_ptr<ChangeChannel> leader) override;
   void leave() override;
   std::string receive(ByteSpan frame) override;

@@ -111,6 +111,9 @@ class Replica {
  public:
   /// Writes what it has received, and releases the data directory.
   virtual ~Replica() = default;
+  /// Does the destructor's work, after which only the destructor may be called. It returns memory
+  /// that takes long to free, so that the caller can choose the moment.
+  virtual std::shared_ptr<void> close() { return nullptr; }
 
   /// Begins to follow a leader, in place of any earlier one, and tells it what is here.
   virtual void follow(std::shared_ptr<ChangeChannel> leader) = 0;

@@ -113,6 +113,31 @@ TEST_F(ClusterNode, HandOverGoesToTheNamedNode) {
   EXPECT_THAT(hand_over("c", ""), HasSubstr("over to a"));
 }
 
+TEST_F(ClusterNode, AnOldLeaderOpensItsDataWhenItsSuccessorHasStartedOrTakesTooLong) {
+  form();
+  for (const auto& [to, start_ms] : {std::pair{"b", 1500}, {"c", 6000}}) {
+    const std::string from = sim.leader();
+    sim[to].start_ms = start_ms;
+    ASSERT_THAT(hand_over(from, to), HasSubstr("done:"));
+    sim.run(1000);
+    EXPECT_FALSE(sim[from].process->has_replica);
+    sim.run(std::min(start_ms, 3000) - 500);
+    EXPECT_TRUE(sim[from].process->has_replica);
+    ASSERT_TRUE(becomes("abc", start_ms));
+    ASSERT_TRUE(sim.confirms_within(start_ms));
+  }
+}
+
+TEST_F(ClusterNode, AnOldLeaderThatStaysInSyncOpensItsDataAtOnce) {
+  for (const char* name : {"a", "b", "c"}) sim[name].options.min_in_sync = 3;
+  form();
+  sim["b"].start_ms = 1500;
+  ASSERT_THAT(hand_over("a", "b"), HasSubstr("done:"));
+  sim.run(500);
+  EXPECT_EQ(sim["a"].restarts, 1);
+  EXPECT_TRUE(sim["a"].process->has_replica);
+}
+
 TEST_F(ClusterNode, HandOverGoesToTheNamedNodeEvenIfItReportsDamage) {
   form();
   sim["c"].disk.damaged = true;
