@@ -5,6 +5,7 @@
 #include <future>
 #include <map>
 #include <memory>
+#include <memory_resource>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -41,7 +42,9 @@ struct ChangeCatalog {
     bool reserved = false;  // It is getting holes or a new ack log.
     bool found = false;  // It was there at the start.
   };
-  std::map<SegmentKey, Segment> segments;
+  /// It keeps the entries close together, which makes a comparison's walks several times faster.
+  std::pmr::unsynchronized_pool_resource memory;
+  std::pmr::map<SegmentKey, Segment> segments{&memory};
   uint64_t last_serial = 0;
   std::map<uint64_t, uint32_t> body_sizes;  // of the complete persistent bodies, by id
   /// The start has found damage in these queues, or damage that may concern any queue.

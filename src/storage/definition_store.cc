@@ -117,10 +117,8 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
 
   std::mutex db_mutex_;          // guards what follows; it is taken before mutex_
   std::shared_ptr<RocksDb> db_;  // null before begin_writing() and after a failed write
-  /// The definitions as the start found them. They are freed once the start has read them and
-  /// writing has begun, or when they are out of date.
+  /// The definitions as the start found them, until it takes them or they are out of date.
   std::optional<DefinitionList> at_start_;
-  bool start_has_read_ = false;
 };
 
 std::string DefinitionState::begin_writing() {
@@ -137,7 +135,6 @@ std::string DefinitionState::begin_writing() {
   // A broker that has data starts on a full disk, so that its consumers can make room.
   if (!failure.empty() && (created_ || !has_format_ || !means_out_of_room(failure))) return failure;
   log_outcome(failure);
-  if (start_has_read_) at_start_.reset();
   std::lock_guard lock(mutex_);
   writable_ = true;
   ids_wanted_ |= !failure.empty();  // this write is repeated until the database opens
@@ -377,10 +374,7 @@ DefinitionList DefinitionState::read_written() {
 
 DefinitionList DefinitionState::read_all() {
   std::lock_guard lock(db_mutex_);
-  DefinitionList all = read_written();
-  start_has_read_ = true;
-  if (db_) at_start_.reset();
-  return all;
+  return at_start_ ? *std::exchange(at_start_, std::nullopt) : read_written();
 }
 
 std::optional<std::string> DefinitionState::read(std::string_view key) {

@@ -76,8 +76,7 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   const auto incarnation =
       journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
   if (!incarnation) return incarnation.error();
-  if (FileError error =
-          open_stream(number, false, found.record_parts, *incarnation, opening.records)) {
+  if (FileError error = open_stream(number, false, found, *incarnation, opening.records)) {
     return error;
   }
   if (opening.records.parts.empty()) return quarantine(number, found);
@@ -135,6 +134,7 @@ FileError LogRecovery::read_trailer(Opening& opening) {
   Stream& stream = opening.records;
   if (stream.size < kFileHeaderBytes + kHeadBytes + kTrailerBytes) return {};
   std::byte bytes[kTrailerBytes];
+  stream.keep_last_piece();
   if (!stream.read(bytes, stream.size - kTrailerBytes)) return error_of(stream);
   auto summary = decode_trailer(bytes, opening.segment->files->seed());
   if (!summary) return {};
@@ -202,6 +202,7 @@ FileError LogRecovery::scan(Opening& opening) {
 }
 
 void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) {
+  if (from == to && !opening.records.journal.empty()) return;
   const std::string path = opening.records.path();
   if (!size_at_stop(path)) {
     if (opening.records.journal.empty()) open_ends_.push_back(path);

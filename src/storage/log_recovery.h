@@ -73,9 +73,8 @@ class LogRecovery {
   void report_lost_ends();
   void finish_removal(uint32_t number, const Found& found);
   [[nodiscard]] FileError put_aside_acks(uint32_t number, const Found& found);
-  [[nodiscard]] FileError open_stream(uint32_t number, bool ack_log,
-                                      const std::vector<uint32_t>& parts, uint64_t incarnation,
-                                      Stream& out);
+  [[nodiscard]] FileError open_stream(uint32_t number, bool ack_log, const Found& found,
+                                      uint64_t incarnation, Stream& out);
   static void add_journal(Stream& stream);
   enum class Fit : uint8_t { good, made_new, no };
   Result<Fit> judge_header(PartFile& part, const FileHeader& expected);

@@ -25,7 +25,7 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   Stream& stream = opening.acks;
   Segment& segment = *opening.segment;
   if (FileError error =
-          open_stream(opening.number, true, found.ack_parts, opening.records.incarnation, stream)) {
+          open_stream(opening.number, true, found, opening.records.incarnation, stream)) {
     return error;
   }
   if (stream.parts.empty()) {

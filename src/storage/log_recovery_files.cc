@@ -93,7 +93,12 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
       found[segment.number].journal = std::move(segment);
     }
   }
-  auto entries = files_.list(log_.options.directory);
+  // Most small queues are only in the journal, and need no call to the file system.
+  const auto& directories = shard_.impl().found_directories;
+  const bool has_none = log_.options.durable && !shard_.impl().writing && directories &&
+                        !std::ranges::binary_search(*directories, log_.options.queue_id);
+  const auto entries =
+      has_none ? std::vector<DirectoryEntry>() : files_.list(log_.options.directory);
   if (!entries && not_there(entries.error())) {
     report_vanished({});
     return {};
@@ -265,15 +270,14 @@ Result<LogRecovery::Fit> LogRecovery::judge_header(PartFile& part, const FileHea
   return Fit::made_new;
 }
 
-FileError LogRecovery::open_stream(uint32_t number, bool ack_log,
-                                   const std::vector<uint32_t>& parts, uint64_t incarnation,
-                                   Stream& out) {
-  std::string base = segment_base_name(log_.options.directory, number);
-  const auto journaled = log_.options.durable ? journal_.summary(key_of(number)) : std::nullopt;
-  if (journaled && journaled->incarnation == incarnation)
+FileError LogRecovery::open_stream(uint32_t number, bool ack_log, const Found& found,
+                                   uint64_t incarnation, Stream& out) {
+  if (found.journal.incarnation == incarnation &&
+      (ack_log ? found.journal.has_acks : found.journal.has_records))
     out.journal = journal_.slice(key_of(number), ack_log);
   if (!out.journal.empty()) out.incarnation = incarnation;
-  for (uint32_t index : parts) {
+  for (uint32_t index : ack_log ? found.ack_parts : found.record_parts) {
+    const std::string base = segment_base_name(log_.options.directory, number);
     PartFile part;
     if (FileError error = open_part(LogStream::part_name(base, ack_log, index), part)) return error;
     shard_.impl().pool->forget_end(part.path);  // of an earlier opening by this process

@@ -40,6 +40,7 @@ class Repairs {
   void in_journal(JournalStep step) { journal_steps_.push_back(std::move(step)); }
   std::vector<JournalStep> take_journal_steps() { return std::exchange(journal_steps_, {}); }
 
+  bool empty() const { return steps_.empty() && seals_.empty() && journal_steps_.empty(); }
   void take_over(Repairs other);
   /// Makes the changes to files and forgets them. If seals are kept, it returns the reason, and
   /// otherwise

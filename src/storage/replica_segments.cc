@@ -12,7 +12,7 @@ namespace tarry {
 ReplicaSegments::Segment& ReplicaSegments::add(const SegmentKey& key, uint64_t incarnation,
                                                bool body_files) {
   Barrier& barrier = disk_.barrier();
-  Segment& segment = segments_[key];
+  Segment& segment = segments_.try_emplace(segments_.end(), key)->second;
   segment.extent.incarnation = incarnation;
   segment.files = std::make_shared<SegmentFiles>(
       disk_.files(), barrier.open_files(), barrier.journal().index(),

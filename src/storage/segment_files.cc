@@ -1,7 +1,5 @@
 #include "storage/segment_files.h"
 
-#include <cinttypes>
-#include <cstdio>
 #include <cstdlib>
 #include <utility>
 
@@ -21,18 +19,27 @@ FileHeader header_of(const SegmentFiles::Identity& id, bool ack_log) {
   return header;
 }
 
+/// A start names several files of every queue, which is too often for snprintf().
+template <class Number>
+void append_hex_digits(std::string& out, Number number) {
+  for (int shift = 8 * sizeof number - 4; shift >= 0; shift -= 4)
+    out += "0123456789abcdef"[number >> shift & 0xf];
+}
+
 }  // namespace
 
 std::string segment_base_name(const std::string& directory, uint32_t number) {
-  char digits[16];
-  std::snprintf(digits, sizeof digits, "/%08x", number);
-  return directory + digits;
+  std::string name;
+  name.reserve(directory.size() + 1 + 2 * sizeof number);
+  name.append(directory) += '/';
+  append_hex_digits(name, number);
+  return name;
 }
 
 std::string queue_directory_name(uint64_t queue_id) {
-  char digits[20];
-  std::snprintf(digits, sizeof digits, "%016" PRIx64, queue_id);
-  return digits;
+  std::string name;
+  append_hex_digits(name, queue_id);
+  return name;
 }
 
 std::string log_directory(const std::string& data_dir, const SegmentKey& segment) {

@@ -79,7 +79,6 @@ SegmentSurvey::Outcome SegmentSurvey::list_queue(uint64_t id,
 }
 
 SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment, Listed& listed) {
-  const std::string base = segment_base_name(segment.directory, segment.key.number);
   const auto journaled = journal_.summary(segment.key);
   segment.journaled = journaled.has_value();
   segment.retired = listed.retired;
@@ -88,6 +87,7 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment, Listed& l
     std::vector<uint32_t>& indexes = ack_log ? listed.ack_parts : listed.record_parts;
     std::ranges::sort(indexes);
     for (const uint32_t index : indexes) {
+      const std::string base = segment_base_name(segment.directory, segment.key.number);
       PartFile& part = parts.emplace_back();
       part.path = segment.paths.emplace_back(LogStream::part_name(base, ack_log, index));
       part.ack_log = ack_log;
@@ -108,8 +108,8 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment, Listed& l
   segment.extent.incarnation = *incarnations.begin();
 
   for (const PartFile& part : parts) add_part(segment, part);
-  add_journal(segment, false);
-  add_journal(segment, true);
+  if (journaled && journaled->has_records) add_journal(segment, false);
+  if (journaled && journaled->has_acks) add_journal(segment, true);
   // The journal does not say whether its records refer to body files.
   segment.body_files |= journaled && journaled->has_records;
   const bool lacks_file = journaled && journaled->has_file && !segment.records.parts.empty() &&
@@ -176,7 +176,6 @@ void SegmentSurvey::add_part(SurveyedSegment& segment, const PartFile& part) con
 }
 
 void SegmentSurvey::add_journal(SurveyedSegment& segment, bool ack_log) const {
-  if (!segment.journaled) return;
   const JournalSlice slice = journal_.slice(segment.key, ack_log);
   if (slice.empty()) return;
   SurveyedStream& stream = ack_log ? segment.acks : segment.records;
@@ -196,6 +195,7 @@ SegmentSurvey::Outcome SegmentSurvey::measure_records(SurveyedSegment& segment,
                                                       bool trusts_footer) const {
   const uint32_t size = segment.records.size, seed = checksum_seed(segment.extent.incarnation);
   StreamReader stream = reader(segment, false);
+  stream.keep_last_piece();
   std::optional<SegmentSummary> summary;
   std::array<std::byte, kTrailerBytes> trailer{};
   if (size >= kFileHeaderBytes + kHeadBytes + kTrailerBytes &&
@@ -239,8 +239,9 @@ uint64_t digest_of_acks(StreamReader& log, uint32_t end) {
 }
 
 SegmentSurvey::Outcome SegmentSurvey::measure_acks(SurveyedSegment& segment) const {
-  StreamReader stream = reader(segment, true);
   segment.extent.acks_end = segment.acks.size;
+  if (segment.acks.parts.empty()) return {};
+  StreamReader stream = reader(segment, true);
   segment.extent.acks_digest = digest_of_acks(stream, segment.acks.size);
   if (stream.error()) return SurveyFailure{stream.error(), stream.failure()};
   return {};

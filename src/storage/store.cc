@@ -136,6 +136,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
 Store::Impl::~Impl() = default;
 
 void Store::Impl::repair(Repairs wanted) {
+  if (wanted.empty()) return;
   if (writing) {
     auto steps = wanted.take_journal_steps();
     if (!wanted.apply(files).empty()) barrier->finish_repairs(std::move(wanted));
@@ -217,8 +218,8 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 
 namespace {
 
-FileError read_journal(Store::Impl& impl, std::string* why) {
-  const auto loaded = impl.barrier->load_journal(impl.inventory, impl.options.accept_journal_loss);
+FileError take_journal(Store::Impl& impl, const Result<LoadedJournal, JournalFailure>& loaded,
+                       std::string* why) {
   if (!loaded) {
     if (why) *why = loaded.error().text;
     return loaded.error().code;
@@ -288,8 +289,13 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
     return inventory.error();
   }
   impl.inventory = std::move(*inventory);
+  // With many queues, both take long. Without a free thread, one follows the other.
+  auto journal = std::async(
+      manual ? std::launch::deferred : std::launch::async | std::launch::deferred, [&impl] {
+        return impl.barrier->load_journal(impl.inventory, impl.options.accept_journal_loss);
+      });
   if (FileError error = manual ? FileError{} : read_databases(impl, why)) return error;
-  if (FileError error = read_journal(impl, why)) return error;
+  if (FileError error = take_journal(impl, journal.get(), why)) return error;
   if (impl.options.defer_writing) return store;
   std::string failure = store->begin_writing();
   if (failure.empty()) return store;
@@ -389,11 +395,16 @@ Result<std::vector<QueueId>> Store::queue_directories() {
   std::vector<QueueId> ids;
   auto entries = impl_->files.list(impl_->options.data_dir + "/queues");
   if (!entries) return entries.error();
+  std::vector<uint64_t> named;  // A link or a file of that name counts too.
   for (const DirectoryEntry& entry : *entries) {
     char* end = nullptr;
     uint64_t id = std::strtoull(entry.name.c_str(), &end, 16);
-    if (entry.directory && entry.name.size() == 16 && end && !*end) ids.push_back(QueueId{id});
+    if (entry.name.size() != 16 || *end != '\0') continue;
+    named.push_back(id);
+    if (entry.directory) ids.push_back(QueueId{id});
   }
+  std::ranges::sort(named);
+  if (!impl_->writing) impl_->found_directories = std::move(named);
   for (const SegmentKey& segment : impl_->barrier->journal().index().segments())
     ids.emplace_back(segment.queue_id);
   std::ranges::sort(ids, {}, &QueueId::value);

@@ -5,6 +5,7 @@
 #include <condition_variable>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <vector>
 
@@ -107,6 +108,8 @@ struct Store::Impl {
   std::atomic<uint32_t> origin_floor{0};
   uint64_t journal_damage = 0;  // the number of findings at the start
   Inventory inventory;  // of the last clean stop; not changed while shards run
+  /// The queues that had a directory at the start, in ascending order. It counts until `writing`.
+  std::optional<std::vector<uint64_t>> found_directories;
   std::function<std::string()> open_databases;  // RocksStores::begin_writing
   std::atomic<bool> writing{false};             // begin_writing() has succeeded
   std::mutex start_mutex;                       // guards the next two

@@ -25,7 +25,20 @@ FileError StreamReader::read_part(uint32_t index, std::span<std::byte> out, uint
   return file_->pread(out, offset).error();
 }
 
+void StreamReader::keep_last_piece() {
+  constexpr uint32_t kKeptBytesMax = 4096;
+  if (journal.empty() || journal.pieces.back().bytes > kKeptBytesMax) return;
+  std::vector<std::byte> bytes(journal.pieces.back().bytes);
+  if (read(bytes, journal.pieces.back().offset)) last_piece_ = std::move(bytes);
+}
+
 bool StreamReader::read(std::span<std::byte> out, uint64_t offset) {
+  if (!last_piece_.empty() && offset >= journal.pieces.back().offset &&
+      offset + out.size() <= journal.end()) {
+    std::copy_n(last_piece_.data() + (offset - journal.pieces.back().offset), out.size(),
+                out.begin());
+    return !error_;
+  }
   std::fill(out.begin(), out.end(), std::byte{0});
   for (size_t i = 0; i < parts.size() && !error_; ++i) {
     const uint64_t from = std::max(offset, parts[i].start);

@@ -27,6 +27,9 @@ class StreamReader {
   /// Reads a small piece through a buffer, which grows while offsets ascend. False after an error,
   /// and if the piece does not end by `end`.
   [[nodiscard]] bool read_buffered(std::span<std::byte> out, uint64_t offset, uint64_t end);
+  /// Reads the journal's last piece ahead if it is short. It mostly holds the whole footer, or all
+  /// records of a small segment, which are then read without further calls.
+  void keep_last_piece();
   /// The file that rules at `offset`; by default the last one.
   std::string path(uint64_t offset = UINT64_MAX) const;
 
@@ -46,7 +49,7 @@ class StreamReader {
   std::string open_path_, failed_path_;
   std::unique_ptr<File> file_;
   FileError error_;
-  std::vector<std::byte> buffer_;
+  std::vector<std::byte> buffer_, last_piece_;
   uint64_t buffer_start_ = 0;
 };
 
