@@ -191,13 +191,13 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   out.identity.durable = declare.durable && !declare.exclusive;
   out.identity.exclusive = declare.exclusive;
   out.identity.auto_delete = declare.auto_delete;
-  std::string whose = " for " + queue_named(declare.name, vhost) + ": ";
+  const auto whose = [&] { return " for " + queue_named(declare.name, vhost) + ": "; };
   for (const ArgumentRule& rule : kRules) {
     const FieldValue* value = declare.arguments.find(rule.name);
     if (!value) continue;
     if (auto complaint = rule.check(*value, {declare, out})) {
-      return PeerError::precondition_failed("invalid arg '" + std::string(rule.name) + "'" + whose +
-                                            *complaint);
+      return PeerError::precondition_failed("invalid arg '" + std::string(rule.name) + "'" +
+                                            whose() + *complaint);
     }
   }
   auto retry = check_retry_arguments(declare.name,
@@ -212,13 +212,13 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) {
     const ArgumentComplaint& complaint = deduplication.error();
-    return PeerError::precondition_failed("invalid arg '" + complaint.argument + "'" + whose +
+    return PeerError::precondition_failed("invalid arg '" + complaint.argument + "'" + whose() +
                                           complaint.text);
   }
   out.identity.deduplication = std::move(*deduplication);
   if (asks_for_stream(declare.arguments)) {
     return PeerError::connection(
-        540, "x-queue-type 'stream' is not implemented" + whose + "expected classic or quorum");
+        540, "x-queue-type 'stream' is not implemented" + whose() + "expected classic or quorum");
   }
   if (is_holding_name(declare.name)) {
     out.identity.type = QueueType::holding;

@@ -1,8 +1,11 @@
 #include "broker/recovery.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 #include <latch>
 #include <map>
+#include <memory>
 #include <new>
 #include <set>
 
@@ -28,6 +31,10 @@ namespace {
 
 using definition::Kind;
 
+constexpr std::string_view kQueueKeyPrefix("queue\0", 6);
+
+using RawDefinition = std::pair<std::string, std::string>;  // its key and its value
+
 struct StoredDefinition {
   std::vector<std::string> parts;
   FieldTable table;
@@ -36,17 +43,22 @@ struct StoredDefinition {
 
 /// A queue to be brought back.
 struct Returning {
-  std::shared_ptr<Vhost> vhost;
+  Vhost* vhost = nullptr;
   QueueId id;
-  CheckedQueue checked;
-  std::shared_ptr<QueueEntry> entry;
+  QueueIdentity identity;  // The queue takes it when it is opened.
+  std::shared_ptr<QueueEntry> entry;  // The vhost takes it.
 };
 
-/// glibc extends the heap of a thread with a system call for each page. Taking and returning one
-/// large block extends it in one step, and touches none of the memory.
+/// glibc extends the heap of a thread with a system call for each page, and each page then causes a
+/// fault. Taking, filling and returning one large block does both in one step.
 void grow_thread_heap() {
-  constexpr size_t kStepBytes = size_t{512} << 10;
+  constexpr size_t kStepBytes = size_t{512} << 10, kPageBytes = 4096;
   void* volatile block = ::operator new(kStepBytes, std::nothrow);
+  void* pages = block;
+  size_t bytes = kStepBytes;
+  // The call fails before Linux 5.14 and with larger pages, which only costs time.
+  if (pages != nullptr && std::align(kPageBytes, kPageBytes, pages, bytes) != nullptr)
+    (void)::madvise(pages, bytes - bytes % kPageBytes, MADV_POPULATE_WRITE);
   ::operator delete(block);
 }
 
@@ -70,10 +82,17 @@ class Recovery {
       begin_anew();
       return {};
     }
-    for (const auto& [key, value] : everything) {
-      if (auto read = sort_in(key, value); !read) return read;
+    // Queues come last, because they need their vhosts and policies.
+    std::vector<const RawDefinition*> queues;
+    for (const RawDefinition& one : everything) {
+      if (one.first.starts_with(kQueueKeyPrefix)) {
+        queues.push_back(&one);
+      } else if (auto read = sort_in(one); !read) {
+        return read;
+      }
     }
     if (auto made = make_names(); !made) return made;
+    if (auto made = make_queues(queues); !made) return made;
     find_rest_of_deleted_vhosts();
     bring_queues_back();
     if (!refusal_.empty()) return refusal_;
@@ -88,15 +107,20 @@ class Recovery {
   /// Lets the store change files from here on, or says why the start is refused.
   std::string decide();
   void begin_anew();
-  Result<void, std::string> sort_in(const std::string& key, const std::string& value);
+  Result<void, std::string> sort_in(const RawDefinition& raw);
   Result<void, std::string> make_names();
   Result<void, std::string> make_retry_rules();
-  Result<void, std::string> make_queue(const StoredDefinition& stored);
+  Result<void, std::string> make_queues(const std::vector<const RawDefinition*>& queues);
+  /// Returns "" or an error. It leaves a definition to sort_in(), and `r` empty, if that cannot be
+  /// decoded or its vhost is gone. Any thread.
+  std::string make_queue(const RawDefinition& raw, Returning& r) const;
+  void on_each_shard(const std::function<void(size_t)>& work) const;
   void find_rest_of_deleted_vhosts();
   void bring_queues_back();
   /// The three steps of it: on that shard, then once, then on that shard.
   void open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins);
   void make_queues_known(const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins);
+  void add_queues();
   void make_bindings();
   void remove_unused_exchanges();
   /// On that shard.
@@ -150,7 +174,8 @@ void Recovery::begin_anew() {
   core_.definitions.write_and_wait(std::move(batch));
 }
 
-Result<void, std::string> Recovery::sort_in(const std::string& key, const std::string& value) {
+Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
+  const auto& [key, value] = raw;
   auto decoded = definition::decode(key, value);
   if (!decoded) {
     return "refusing to start: " + core_.store.options().data_dir +
@@ -232,10 +257,6 @@ Result<void, std::string> Recovery::make_names() {
   for (const StoredDefinition& s : stored_[Kind::redrive]) {
     if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;
   }
-  returning_.reserve(stored_[Kind::queue].size());
-  for (const StoredDefinition& s : stored_[Kind::queue]) {
-    if (auto made = make_queue(s); !made) return made;
-  }
   return {};
 }
 
@@ -250,27 +271,49 @@ Result<void, std::string> Recovery::make_retry_rules() {
   return {};
 }
 
-Result<void, std::string> Recovery::make_queue(const StoredDefinition& s) {
-  Returning r;
-  r.vhost = core_.registry.find_vhost(s.parts[0]);
-  if (!r.vhost) return {};
-  definition::StoredQueue stored = definition::queue_from(s.parts[1], s.table);
-  auto checked = check_queue(s.parts[0], stored.declare);
+/// There may be very many queues, so each shard checks a share of them.
+Result<void, std::string> Recovery::make_queues(const std::vector<const RawDefinition*>& queues) {
+  constexpr size_t kEntriesPerHeapStep = 512;
+  const size_t count = core_.shards.size();
+  returning_.resize(queues.size());
+  std::vector<std::string> errors(count);
+  on_each_shard([&](size_t shard) {
+    const size_t end = queues.size() * (shard + 1) / count;
+    for (size_t i = queues.size() * shard / count; i < end && errors[shard].empty(); ++i) {
+      if ((i + 1) % kEntriesPerHeapStep == 0) grow_thread_heap();
+      errors[shard] = make_queue(*queues[i], returning_[i]);
+    }
+  });
+  for (const std::string& error : errors) {
+    if (!error.empty()) return error;
+  }
+  for (size_t i = 0; i < queues.size(); ++i) {
+    if (returning_[i].entry) continue;
+    if (auto read = sort_in(*queues[i]); !read) return read;
+  }
+  std::erase_if(returning_, [](const Returning& r) { return !r.entry; });
+  return {};
+}
+
+std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
+  const auto decoded = definition::decode(raw.first, raw.second);
+  Vhost* vhost = decoded ? core_.registry.find_vhost(decoded->key.parts[0]).get() : nullptr;
+  if (vhost == nullptr) return {};
+  const std::string& name = decoded->key.parts[1];
+  definition::StoredQueue stored = definition::queue_from(name, decoded->table);
+  auto checked = check_queue(vhost->name, stored.declare);
   if (!checked)
-    return "queue '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + checked.error().text;
-  if (auto spelt = check_spelling(s.parts[0], stored.declare, {}); !spelt)
+    return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
+  if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)
     log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
-  r.id = stored.id;
-  r.checked = std::move(*checked);
-  r.entry = std::make_shared<QueueEntry>();
+  r = {vhost, stored.id, std::move(checked->identity), std::make_shared<QueueEntry>()};
   r.entry->durable = true;
   r.entry->overflow_declared = stored.declare.arguments.find("x-overflow") != nullptr;
   r.entry->arguments = std::move(stored.declare.arguments);
-  r.entry->declared = r.checked.settings;
+  r.entry->declared = std::move(checked->settings);
   r.entry->retry_override = stored.retry_override;
-  Registry::refresh_policy(*r.vhost, r.checked.identity, *r.entry);
-  Registry::refresh_retry_rule(*r.vhost, r.checked.identity, *r.entry);
-  returning_.push_back(std::move(r));
+  Registry::refresh_policy(*vhost, r.identity, *r.entry);
+  Registry::refresh_retry_rule(*vhost, r.identity, *r.entry);
   return {};
 }
 
@@ -292,16 +335,30 @@ void Recovery::find_rest_of_deleted_vhosts() {
   }
 }
 
+void Recovery::on_each_shard(const std::function<void(size_t)>& work) const {
+  const size_t count = core_.shards.size();
+  if (core_.options.shards_share_thread) {
+    for (size_t i = 0; i < count; ++i) run_as_shard(*core_.shards[i], [&] { work(i); });
+    return;
+  }
+  // It is shared, because the last shard may still be counting down when the wait has ended.
+  const auto done = std::make_shared<std::latch>(static_cast<ptrdiff_t>(count));
+  for (size_t i = 0; i < count; ++i) {
+    core_.shards[i]->post([&work, i, done] {
+      work(i);
+      done->count_down();
+    });
+  }
+  done->wait();
+}
+
 void Recovery::bring_queues_back() {
   size_t count = core_.shards.size();
   std::vector<std::vector<std::pair<Origin, QueueId>>> origins(count);
   if (core_.options.shards_share_thread) {
-    for (size_t i = 0; i < count; ++i)
-      run_as_shard(*core_.shards[i], [&] { open_queues_of(i, origins[i]); });
+    on_each_shard([&](size_t i) { open_queues_of(i, origins[i]); });
     make_queues_known(origins);
-    for (size_t i = 0; i < count; ++i)
-      run_as_shard(*core_.shards[i], [&] { finish_moves_from(i); });
-    return;
+    return on_each_shard([&](size_t i) { finish_moves_from(i); });
   }
   std::latch recovered(static_cast<ptrdiff_t>(count)), names_known(1),
       done(static_cast<ptrdiff_t>(count));
@@ -324,16 +381,21 @@ void Recovery::bring_queues_back() {
 
 void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins) {
   constexpr size_t kQueuesPerCheck = 64;  // A check costs a system call.
-  size_t opened = 0;
+  // The store keeps everything in the order of the ids, so that order misses the cache least.
+  std::vector<std::pair<uint64_t, Returning*>> by_id;
   for (Returning& r : returning_) {
-    if (core_.shard_index_of(r.id) != shard) continue;
-    if (opened++ % kQueuesPerCheck == 0) {
+    if (core_.shard_index_of(r.id) == shard) by_id.emplace_back(r.id.value, &r);
+  }
+  std::ranges::sort(by_id);
+  for (size_t i = 0; i < by_id.size(); ++i) {
+    if (i % kQueuesPerCheck == 0) {
       if (!obstacle().empty()) return;
-      grow_thread_heap();
+      if (i > 0) grow_thread_heap();
     }
-    QueueSettings settings = core_.registry.effective(r.checked.identity, *r.entry);
-    r.entry->handle =
-        core_.queue_shards[shard]->recover(r.id, r.checked.identity, std::move(settings), origins);
+    Returning& r = *by_id[i].second;
+    QueueSettings settings = core_.registry.effective(r.identity, *r.entry);
+    r.entry->handle = core_.queue_shards[shard]->recover(r.id, std::move(r.identity),
+                                                         std::move(settings), origins);
   }
 }
 
@@ -341,8 +403,14 @@ void Recovery::make_queues_known(
     const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins) {
   refusal_ = decide();
   if (!refusal_.empty()) return;
+  for (const auto& found : origins) {
+    for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
+  }
+  if (!holders_.empty()) {
+    for (const Returning& r : returning_) handles_[r.id] = r.entry->handle;
+  }
   std::unique_lock lock(core_.registry.mutex);
-  for (Returning& r : returning_) r.vhost->add_queue(r.entry);
+  add_queues();
   make_bindings();
   if (!cleanup_.empty()) core_.definitions.write(std::move(cleanup_), [] {});
   for (auto& [name, vhost] : core_.registry.vhosts) {
@@ -350,11 +418,25 @@ void Recovery::make_queues_known(
     // make_queue() has applied the policies to the queues.
     for (auto& named : vhost->exchanges) Registry::refresh_policy(*vhost, *named.second);
   }
-  for (const auto& found : origins) {
-    for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
+}
+
+void Recovery::add_queues() {
+  std::map<Vhost*, size_t> counts;
+  for (const Returning& r : returning_) ++counts[r.vhost];
+  for (const auto& [vhost, count] : counts) {
+    vhost->queues.reserve(count);
+    vhost->by_id.reserve(count);
   }
-  if (holders_.empty()) return;
-  for (const Returning& r : returning_) handles_[r.id] = r.entry->handle;
+  for (size_t i = 0; i < returning_.size(); ++i) {
+    // Each of these three misses the cache, and has the address of the next.
+    if (i + 12 < returning_.size()) {
+      __builtin_prefetch(returning_[i + 12].entry.get());
+      __builtin_prefetch(&returning_[i + 12].entry->claim);
+      __builtin_prefetch(returning_[i + 8].entry->handle.get());
+      __builtin_prefetch(&returning_[i + 4].entry->identity().name);
+    }
+    returning_[i].vhost->add_queue(std::move(returning_[i].entry));
+  }
 }
 
 void Recovery::make_bindings() {

@@ -58,7 +58,7 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
   if (entry->identity().type == QueueType::holding) ++holding_queues;
   entry->position = queue_index.add(*entry, *entry->handle);
   const std::string& queue = entry->identity().name;
-  queues_by_name.emplace(queue, entry.get());
+  queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
   queues[queue] = std::move(entry);
   ++version;
 }
