@@ -51,7 +51,9 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
     HttpSettings settings, Management& management) {
   auto api = std::make_unique<http::ManagementApi>(management, settings);
-  api->sample();
+  // A sample visits every queue, and the first clients should not wait long for that.
+  constexpr uint64_t kQueuesSampledAtStartMax = 10'000;
+  if (management.overview_without_totals().queues <= kQueuesSampledAtStartMax) api->sample();
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
   http::ManagementApi* const whole = api.get();

@@ -39,7 +39,8 @@ MemoryWatch::MemoryWatch(const MemoryBudget& budget, Hooks hooks)
       hooks_(std::move(hooks)) {}
 
 void MemoryWatch::start() {
-  const auto first_pause = check(Time::clock::now());
+  trimmed_at_ = Time::clock::now();  // The first clients should not wait for a routine trim.
+  const auto first_pause = check(trimmed_at_);
   thread_ = std::jthread([this, first_pause](const std::stop_token& stop) {
     std::mutex mutex;
     std::condition_variable_any wake;
