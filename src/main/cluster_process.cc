@@ -28,6 +28,11 @@ namespace {
 /// If the main thread needs longer than this for a restart, it probably waits for the disk.
 constexpr int64_t kRestartPatienceMs = 2000;
 
+EtcdAccess etcd_access(const Settings& settings, const ClusterSecrets& secrets) {
+  return {settings.etcd_user, secrets.etcd_password, settings.etcd_ca_file, settings.etcd_cert_file,
+          settings.etcd_key_file};
+}
+
 /// The process around a node. It is a follower at first, and starts the daemon when the node is
 /// elected. The overrides of NodeHost run on the node's threads, and all else on the main thread.
 class ClusterProcess final : public cluster::NodeHost {
@@ -87,6 +92,7 @@ class ClusterProcess final : public cluster::NodeHost {
   void reassure_service_manager();
   void keep_clock_file(bool force);
   void reload();
+  void reload_secrets(const Settings& settings);
   /// Closes the clients, lets the broker write what it has if `flush` is set, and stops the node.
   void leave(bool flush);
   [[noreturn]] void execute_anew(const cluster::RestartNote& note);
@@ -100,6 +106,7 @@ class ClusterProcess final : public cluster::NodeHost {
   const ServiceManager manager_ = ServiceManager::from_environment();
   const SystemClock clock_;
   ClusterSettings cluster_;
+  mutable std::mutex secrets_mutex_;  // guards cluster_.secrets once the node runs
   StoreOptions replica_options_;
   std::mutex time_file_mutex_;
   BrokerTimeFile time_file_;
@@ -111,7 +118,7 @@ class ClusterProcess final : public cluster::NodeHost {
   cluster::ThreadExecutor rules_, disk_;
   RestartWatch restart_watch_{self_, rules_};
   std::unique_ptr<cluster::Node> node_;
-  std::unique_ptr<Coordinator> etcd_;
+  std::unique_ptr<Etcd> etcd_;
   std::unique_ptr<TcpNetwork> network_;
   StandbyPorts ports_;
   std::unique_ptr<Daemon> daemon_;
@@ -162,9 +169,7 @@ std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
   for (const std::string& url : cluster_.etcd_endpoints)
     etcd.endpoints += (etcd.endpoints.empty() ? "" : ",") + url;
   etcd.cluster_name = settings_.cluster_name;
-  etcd.user = settings_.etcd_user;
-  etcd.password = cluster_.etcd_password;
-  etcd.ca_file = settings_.etcd_ca_file;
+  etcd.access = etcd_access(settings_, cluster_.secrets);
   auto coordinator = open_etcd(etcd);
   if (!coordinator) return coordinator.error();
   etcd_ = std::move(*coordinator);
@@ -172,7 +177,7 @@ std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
   TcpNetworkOptions tcp;
   tcp.bind = host_and_port(cluster_.bind_host, cluster_.bind_port);
   tcp.cluster_name = settings_.cluster_name;
-  tcp.secret = cluster_.secret;
+  tcp.secrets = cluster_.secrets.cluster;
   if (settings_.cluster_tls) tcp.tls = tls_settings(settings_);
   tcp.greetings_max = budget.cluster_greetings;
   tcp.tunnels_max = budget.tunnels;
@@ -204,11 +209,15 @@ std::string ClusterProcess::where() const {
 }
 
 bool ClusterProcess::is_secret(std::string_view text) const {
-  const std::string& secret = cluster_.secret;
-  size_t difference = text.size() ^ secret.size();
-  for (size_t i = 0; i < text.size(); ++i)
-    difference |= static_cast<unsigned char>(text[i] ^ secret[i % secret.size()]);
-  return difference == 0;
+  const std::lock_guard lock(secrets_mutex_);
+  bool found = false;
+  for (const std::string& secret : cluster_.secrets.cluster) {
+    size_t difference = text.size() ^ secret.size();
+    for (size_t i = 0; i < text.size(); ++i)
+      difference |= static_cast<unsigned char>(text[i] ^ secret[i % secret.size()]);
+    found |= difference == 0;
+  }
+  return found;
 }
 
 int ClusterProcess::run() {
@@ -309,8 +318,27 @@ void ClusterProcess::reload() {
       log_for("main")->error("SIGHUP: the cluster port keeps its current certificates: {}",
                              read.error());
     }
+    reload_secrets(*settings);
   }
   (void)manager_.ready(where());
+}
+
+void ClusterProcess::reload_secrets(const Settings& settings) {
+  const Logger* log = log_for("main");
+  auto secrets = read_cluster_secrets(settings);
+  if (!secrets) {
+    return log->error("SIGHUP: this node keeps its secret and its access to etcd: {}",
+                      secrets.error().line);
+  }
+  if (const auto read = etcd_->reload(etcd_access(settings, *secrets)); !read)
+    log->error("SIGHUP: this node keeps its login and certificates for etcd: {}", read.error());
+  network_->set_secrets(secrets->cluster);
+  {
+    const std::lock_guard lock(secrets_mutex_);
+    cluster_.secrets = *secrets;
+  }
+  log->info("SIGHUP: reloaded cluster_secret_file, which has {}",
+            secrets->cluster.size() == 1 ? "one secret" : "two secrets");
 }
 
 void ClusterProcess::restart(const cluster::RestartNote& note, bool flush) {

@@ -77,30 +77,6 @@ void warn_of_expiry(const X509* certificate, const std::string& file) {
   }
 }
 
-std::string use_certificate(SSL_CTX* context, const char* cert_setting, const std::string& cert,
-                            const char* key_setting, const std::string& key) {
-  ERR_clear_error();
-  // Nobody is there to be asked for a pass phrase.
-  SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
-  if (SSL_CTX_use_certificate_chain_file(context, cert.c_str()) != 1) {
-    return failed_to(cert_setting, cert, "cannot read a PEM certificate: " + tls_error_text());
-  }
-  X509* const certificate = SSL_CTX_get0_certificate(context);
-  const bool read = SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1;
-  const bool others = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_X509;
-  if (!read && !others) {
-    return failed_to(key_setting, key, "cannot read an unencrypted PEM key: " + tls_error_text());
-  }
-  ERR_clear_error();
-  // A key of another kind is no error to OpenSSL before somebody needs it.
-  if (!read || X509_check_private_key(certificate, SSL_CTX_get0_privatekey(context)) != 1) {
-    ERR_clear_error();
-    return failed_to(key_setting, key, "the key does not match the certificate " + cert);
-  }
-  warn_of_expiry(certificate, cert);
-  return {};
-}
-
 std::string use_rules(SSL_CTX* context, const TlsSettings& settings, bool clients) {
   const bool newest = settings.min_version == "1.3";
   SSL_CTX_set_min_proto_version(context, newest ? TLS1_3_VERSION : TLS1_2_VERSION);
@@ -261,6 +237,30 @@ std::string user_in(const X509* certificate, const std::string& where) {
 }
 
 }  // namespace
+
+std::string use_certificate(SSL_CTX* context, const char* cert_setting, const std::string& cert,
+                            const char* key_setting, const std::string& key) {
+  ERR_clear_error();
+  // Nobody is there to be asked for a pass phrase.
+  SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void*) { return -1; });
+  if (SSL_CTX_use_certificate_chain_file(context, cert.c_str()) != 1) {
+    return failed_to(cert_setting, cert, "cannot read a PEM certificate: " + tls_error_text());
+  }
+  X509* const certificate = SSL_CTX_get0_certificate(context);
+  const bool read = SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1;
+  const bool others = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_X509;
+  if (!read && !others) {
+    return failed_to(key_setting, key, "cannot read an unencrypted PEM key: " + tls_error_text());
+  }
+  ERR_clear_error();
+  // A key of another kind is no error to OpenSSL before somebody needs it.
+  if (!read || X509_check_private_key(certificate, SSL_CTX_get0_privatekey(context)) != 1) {
+    ERR_clear_error();
+    return failed_to(key_setting, key, "the key does not match the certificate " + cert);
+  }
+  warn_of_expiry(certificate, cert);
+  return {};
+}
 
 std::string tls_error_text() {
   const unsigned long error = ERR_get_error();

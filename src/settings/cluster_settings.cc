@@ -138,7 +138,7 @@ Result<std::vector<EtcdUrl>, SettingError> parse_etcd_endpoints(const Settings& 
     const std::string_view part = without_outer_space(rest.substr(0, comma));
     rest.remove_prefix(std::min(comma + 1, rest.size()));
     if (part.empty()) continue;
-    const auto url = parse_etcd_url(part, s.etcd_ca_file.empty() ? "http" : "https");
+    const auto url = parse_etcd_url(part, s.etcd_ca_file.empty() && s.etcd_cert_file.empty() ? "http" : "https");
     if (!url) {
       return cluster_setting_error(
           "etcd_endpoints", list,
@@ -182,7 +182,9 @@ std::optional<SettingError> unused_cluster_setting(const Settings& s) {
       {"cluster_tls", s.cluster_tls},
       {"etcd_user", !s.etcd_user.empty()},
       {"etcd_password_file", !s.etcd_password_file.empty()},
-      {"etcd_ca_file", !s.etcd_ca_file.empty()}};
+      {"etcd_ca_file", !s.etcd_ca_file.empty()},
+      {"etcd_cert_file", !s.etcd_cert_file.empty()},
+      {"etcd_key_file", !s.etcd_key_file.empty()}};
   std::string names;
   for (const auto& [name, is_given] : given) {
     if (is_given) names += (names.empty() ? "" : ", ") + std::string(name);
@@ -203,6 +205,10 @@ std::optional<SettingError> missing_cluster_setting(const Settings& s) {
   if (s.etcd_user.empty() != s.etcd_password_file.empty()) {
     return cluster_setting_error(s.etcd_user.empty() ? "etcd_user" : "etcd_password_file", "",
                                  "etcd_user and etcd_password_file must be set together");
+  }
+  if (s.etcd_cert_file.empty() != s.etcd_key_file.empty()) {
+    return cluster_setting_error(s.etcd_cert_file.empty() ? "etcd_cert_file" : "etcd_key_file", "",
+                                 "etcd_cert_file and etcd_key_file must be set together");
   }
   if (s.cluster_tls && (s.tls_cert.empty() || s.tls_key.empty())) {
     return cluster_setting_error(s.tls_cert.empty() ? "tls_cert" : "tls_key", "",
@@ -229,9 +235,10 @@ std::optional<SettingError> wrong_cluster_setting(const Settings& s) {
                                  "its port must differ from " + std::string(name));
   }
   const auto has_tls = [](const EtcdUrl& url) { return url.scheme == "https"; };
-  if (!s.etcd_ca_file.empty() && std::ranges::none_of(addresses->etcd, has_tls)) {
-    return cluster_setting_error("etcd_ca_file", s.etcd_ca_file,
-                                 "no URL in etcd_endpoints begins with https://");
+  for (const auto& [name, file] :
+       {std::pair{"etcd_ca_file", s.etcd_ca_file}, {"etcd_cert_file", s.etcd_cert_file}}) {
+    if (!file.empty() && std::ranges::none_of(addresses->etcd, has_tls))
+      return cluster_setting_error(name, file, "no URL in etcd_endpoints begins with https://");
   }
   return missing_cluster_setting(s);
 }
@@ -266,19 +273,7 @@ Result<std::string, SettingError> resolve_bind_host(const HostAndPort& bind) {
       "cannot find the address of " + bind.host + ": " + ::gai_strerror(error));
 }
 
-Result<std::string, SettingError> read_secret_setting(const char* name, const std::string& path) {
-  auto secret = read_secret_file(path);
-  if (!secret) return cluster_setting_error(name, path, secret.error().cause);
-  return setting_value(std::move(*secret));
-}
-
 void warn_of_likely_mistakes(const ClusterSettings& read, const ClusterAddresses& addresses) {
-  if (read.secret.size() < kStrongSecretBytes) {
-    log_for("cluster")->warn(
-        "the secret in cluster_secret_file has fewer than {} characters and could be guessed; "
-        "`openssl rand -hex 32` prints a good one",
-        kStrongSecretBytes);
-  }
   const auto is_local = [](const EtcdUrl& url) { return is_loopback_host(url.address.host); };
   if (std::ranges::all_of(addresses.etcd, is_local)) return;
   if (is_loopback_host(addresses.advertise.host)) {
@@ -300,6 +295,27 @@ std::string cluster_settings_fault(const Settings& settings) {
   return wrong_cluster_setting(settings).value_or(SettingError{}).line;
 }
 
+Result<ClusterSecrets, SettingError> read_cluster_secrets(const Settings& s) {
+  auto secrets = read_secret_file(s.cluster_secret_file, SecretLines::one_or_two);
+  if (!secrets)
+    return cluster_setting_error("cluster_secret_file", s.cluster_secret_file, secrets.error().cause);
+  ClusterSecrets read{std::move(*secrets), ""};
+  if (!s.etcd_password_file.empty()) {
+    const auto password = read_secret_file(s.etcd_password_file, SecretLines::one);
+    if (!password)
+      return cluster_setting_error("etcd_password_file", s.etcd_password_file, password.error().cause);
+    read.etcd_password = password->front();
+  }
+  const auto is_weak = [](const std::string& secret) { return secret.size() < kStrongSecretBytes; };
+  if (std::ranges::any_of(read.cluster, is_weak)) {
+    log_for("cluster")->warn(
+        "the secret in cluster_secret_file has fewer than {} characters and could be guessed; "
+        "`openssl rand -hex 32` prints a good one",
+        kStrongSecretBytes);
+  }
+  return read;
+}
+
 Result<ClusterSettings, SettingError> read_cluster_settings(const Settings& settings) {
   auto addresses = parse_cluster_addresses(settings);
   if (!addresses) return addresses.error();
@@ -318,14 +334,9 @@ Result<ClusterSettings, SettingError> read_cluster_settings(const Settings& sett
   read.advertise = addresses->advertise.text();
   for (const EtcdUrl& url : addresses->etcd)
     read.etcd_endpoints.push_back(url.scheme + "://" + url.address.text());
-  const auto secret = read_secret_setting("cluster_secret_file", settings.cluster_secret_file);
-  if (!secret) return secret.error();
-  read.secret = *secret;
-  if (!settings.etcd_password_file.empty()) {
-    const auto password = read_secret_setting("etcd_password_file", settings.etcd_password_file);
-    if (!password) return password.error();
-    read.etcd_password = *password;
-  }
+  auto secrets = read_cluster_secrets(settings);
+  if (!secrets) return secrets.error();
+  read.secrets = std::move(*secrets);
   warn_of_likely_mistakes(read, *addresses);
   return read;
 }

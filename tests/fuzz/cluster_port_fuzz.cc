@@ -13,7 +13,7 @@ namespace {
 /// Returns why the greeting has failed, or "" if it wants more. The fuzzer does not have the
 /// secret.
 std::string greet_with(std::string_view bytes, bool dialing, size_t step) {
-  static const NodeCredentials credentials("tarrymq", "unknown to the fuzzer");
+  static const NodeCredentials credentials("tarrymq", {"unknown to the fuzzer"});
   const Handshake::Setup setup{&credentials, std::string(32, 'n'), "", {}};
   Handshake handshake = dialing ? Handshake::dial(setup, std::nullopt)
                                 : Handshake::answer(setup, [](bool) { return true; });

@@ -26,18 +26,24 @@ class ClusterCalls {
       : target_(session.target),
         deadline_(Steady::now() + std::chrono::seconds(target_.timeout_s)) {
     if (session.secret_file.empty()) return;
-    const auto secret = tarry::read_secret_file(session.secret_file);
+    const auto secret =
+        tarry::read_secret_file(session.secret_file, tarry::SecretLines::one_or_two);
     if (!secret) {
       throw Failure{kExitUsage,
                     "--secret-file " + session.secret_file + ": " + secret.error().cause};
     }
-    target_.cluster_secret = *secret;
+    target_.cluster_secret = secret->front();
+    if (secret->size() > 1) other_secret_ = secret->back();
   }
 
   Answer try_call(const std::string& method, const std::string& route, const Json& body) const {
-    return Client(target_).try_call(
-        method, route,
-        body.is_null() ? "" : body.dump(-1, ' ', false, Json::error_handler_t::replace));
+    const std::string text =
+        body.is_null() ? "" : body.dump(-1, ' ', false, Json::error_handler_t::replace);
+    Answer answer = Client(target_).try_call(method, route, text);
+    if (answer.status != 401 || other_secret_.empty()) return answer;
+    // While the secret is being changed, the leader may know only the second one.
+    std::swap(target_.cluster_secret, other_secret_);
+    return Client(target_).try_call(method, route, text);
   }
   /// Returns the body of a successful answer, and throws Failure for any other.
   Json body_of(const std::string& method, const std::string& route, const Answer& answer) const {
@@ -109,7 +115,8 @@ class ClusterCalls {
                          : "");
   }
 
-  Target target_;
+  mutable Target target_;
+  mutable std::string other_secret_;
   const Steady::time_point deadline_;
 };
 

@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "tarrymq/cluster/link.h"
 #include "tarrymq/runtime/passed_client.h"
@@ -20,7 +21,7 @@ struct TcpNetworkOptions {
   /// "host:port" or "[IPv6 address]:port". The host may be a name. Port 0 takes any free port.
   std::string bind;
   std::string cluster_name;
-  std::string secret;
+  std::vector<std::string> secrets;  // The node shows the first one, and accepts each.
   /// Encrypts links and passed clients. Only `cert`, `key`, `ca` and `ciphersuites` are used.
   std::optional<TlsSettings> tls;
   int64_t connect_timeout_ms = 1'500;  // for each address of a host
@@ -50,6 +51,8 @@ class TcpNetwork : public Network {
   /// Reads the certificates again, for new connections. An error changes nothing. It does nothing
   /// on a network without TLS.
   virtual Result<void, std::string> reload_tls(const TlsSettings& settings) = 0;
+  /// Replaces the secrets for new connections. There must be at least one.
+  virtual void set_secrets(std::vector<std::string> secrets) = 0;
   /// Returns what a ClientFront needs to prove that it belongs to the cluster.
   virtual std::shared_ptr<const NodeCredentials> credentials() const = 0;
 };

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <vector>
 
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/utf16.h"
@@ -17,9 +18,13 @@ struct SecretFileError {
   std::string cause;  // It never quotes the file's content.
 };
 
-/// Reads a file that holds one line of text, such as a password. The file may be UTF-8 or UTF-16.
-/// A byte order mark and the white space around the line are not part of the result.
-inline Result<std::string, SecretFileError> read_secret_file(const std::string& path) {
+/// The file of a cluster's secret has a second line while the secret is being changed.
+enum class SecretLines : uint8_t { one, one_or_two };
+
+/// Reads a file that holds a line of text, such as a password, or two. The file may be UTF-8 or
+/// UTF-16. A byte order mark, empty lines and the white space around a line are left out.
+inline Result<std::vector<std::string>, SecretFileError> read_secret_file(const std::string& path,
+                                                                          SecretLines allowed) {
   constexpr size_t kFileBytesMax = 4096;
   constexpr std::string_view kUtf8Mark = "\xef\xbb\xbf", kSpace = " \t\r\n\v\f";
   std::ifstream file(path, std::ios::binary);
@@ -32,13 +37,26 @@ inline Result<std::string, SecretFileError> read_secret_file(const std::string& 
     return SecretFileError{"the file is larger than " + std::to_string(kFileBytesMax) + " bytes"};
   text = utf8_from_utf16(text).value_or(text);
   if (text.starts_with(kUtf8Mark)) text.erase(0, kUtf8Mark.size());
-  text.erase(text.find_last_not_of(kSpace) + 1);
-  text.erase(0, text.find_first_not_of(kSpace));
-  if (text.empty()) return SecretFileError{"the file is empty"};
-  const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };
-  if (!is_utf8(text) || std::any_of(text.begin(), text.end(), is_control))
-    return SecretFileError{"the file must hold a single line of text"};
-  return Result<std::string, SecretFileError>(kAsValue, std::move(text));
+  std::vector<std::string> lines;
+  for (size_t begin = text.find_first_not_of(kSpace); begin != std::string::npos;) {
+    const size_t end = std::min(text.find('\n', begin), text.size());
+    lines.push_back(text.substr(begin, text.find_last_not_of(kSpace, end) + 1 - begin));
+    begin = text.find_first_not_of(kSpace, end);
+  }
+  if (lines.empty()) return SecretFileError{"the file is empty"};
+  const auto is_unfit = [&lines](const std::string& line) {
+    const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };
+    // A comment would become a secret that is easy to guess.
+    return !is_utf8(line) || std::any_of(line.begin(), line.end(), is_control) ||
+           (lines.size() > 1 && line.starts_with("# "));
+  };
+  const bool may_have_two = allowed == SecretLines::one_or_two;
+  if (lines.size() > (may_have_two ? 2 : 1) || std::any_of(lines.begin(), lines.end(), is_unfit)) {
+    return SecretFileError{
+        std::string("the file must hold a single line of text") +
+        (may_have_two ? ", or two while the secret is being changed, and no comment" : "")};
+  }
+  return {kAsValue, std::move(lines)};
 }
 
 }  // namespace tarry

@@ -9,16 +9,21 @@
 
 namespace tarry {
 
+/// The content of the files that a node reads at its start and on SIGHUP.
+struct ClusterSecrets {
+  std::vector<std::string> cluster;  // The node shows the first one, and accepts each.
+  std::string etcd_password;         // "" without etcd_user
+};
+
 /// The settings of a cluster's node that need parsing, a default or a file. The numbers,
-/// cluster_name, cluster_tls, etcd_user and etcd_ca_file can be used as they are in Settings.
+/// cluster_name, cluster_tls, etcd_user and etcd's PEM files can be used as they are in Settings.
 struct ClusterSettings {
   std::string node;
   std::string bind_host;  // a numeric address, without brackets
   uint16_t bind_port = 0;
   std::string advertise;  // "host:port", with an IPv6 address in brackets
-  std::string secret;
   std::vector<std::string> etcd_endpoints;  // each "http://host:port" or "https://host:port"
-  std::string etcd_password;                // "" without etcd_user
+  ClusterSecrets secrets;
 };
 
 inline bool has_cluster(const Settings& settings) { return !settings.etcd_endpoints.empty(); }
@@ -27,6 +32,7 @@ inline bool has_cluster(const Settings& settings) { return !settings.etcd_endpoi
 /// `settings` come from resolve_settings() and have a cluster. It logs a warning for each value
 /// that is allowed but probably a mistake.
 Result<ClusterSettings, SettingError> read_cluster_settings(const Settings& settings);
+Result<ClusterSecrets, SettingError> read_cluster_secrets(const Settings& settings);
 
 /// Returns the error line for the first cluster setting that is malformed or contradicts another
 /// setting, or "". It reads no file. resolve_settings() calls it.

@@ -31,7 +31,8 @@ struct Settings {
   bool default_user_loopback_only;
   // cluster_settings.h parses these and fills in their defaults.
   std::string cluster_name, cluster_node, cluster_bind, cluster_advertise, cluster_secret_file;
-  std::string etcd_endpoints, etcd_user, etcd_password_file, etcd_ca_file;
+  std::string etcd_endpoints, etcd_user, etcd_password_file;
+  std::string etcd_ca_file, etcd_cert_file, etcd_key_file;
   uint64_t cluster_min_in_sync, cluster_lease_seconds, cluster_follower_timeout_ms,
       cluster_copy_rate;
   bool cluster_tls;

@@ -9,15 +9,27 @@
 namespace tarry::transport {
 namespace {
 
-class EtcdCoordinator final : public Coordinator {
+class EtcdCoordinator final : public Etcd {
  public:
   EtcdCoordinator(std::unique_ptr<EventLoop> loop, const EtcdOptions& options,
-                  const std::vector<EtcdEndpoint>& endpoints, TlsContext::Made tls)
+                  const std::vector<EtcdEndpoint>& endpoints)
       : loop_(std::move(loop)),
         prefix_("/tarrymq/" + options.cluster_name + "/"),
-        members_(*loop_, options, endpoints, std::move(tls)) {}
+        uses_tls_(std::ranges::any_of(endpoints, &EtcdEndpoint::https)),
+        members_(*loop_, options, endpoints) {}
 
   ~EtcdCoordinator() override { loop_->stop(); }
+
+  Result<void, std::string> reload(const EtcdAccess& access) override {
+    TlsContext::Made tls;
+    if (uses_tls_) {
+      auto opened = open_etcd_tls(access);
+      if (!opened) return opened.error();
+      tls = std::move(*opened);
+    }
+    loop_->run_and_wait([&] { members_.set_access(access, std::move(tls)); });
+    return {};
+  }
 
   void read(Done<Snapshot> done) override {
     call<Snapshot>(
@@ -100,6 +112,7 @@ class EtcdCoordinator final : public Coordinator {
 
   const std::unique_ptr<EventLoop> loop_;
   const std::string prefix_;
+  const bool uses_tls_;
 
   // The rest belongs to the loop.
   EtcdMembers members_;
@@ -114,21 +127,16 @@ class EtcdCoordinator final : public Coordinator {
 
 namespace tarry {
 
-Result<std::unique_ptr<Coordinator>, std::string> open_etcd(const EtcdOptions& options) {
+Result<std::unique_ptr<Etcd>, std::string> open_etcd(const EtcdOptions& options) {
   const auto endpoints =
-      transport::parse_etcd_endpoints(options.endpoints, !options.ca_file.empty());
+      transport::parse_etcd_endpoints(options.endpoints, !options.access.ca_file.empty());
   if (!endpoints) return endpoints.error();
-  TlsContext::Made tls;
-  if (!options.ca_file.empty() || std::any_of(endpoints->begin(), endpoints->end(),
-                                              [](const auto& one) { return one.https; })) {
-    auto opened = transport::open_etcd_tls(options.ca_file);
-    if (!opened) return opened.error();
-    tls = std::move(*opened);
-  }
   auto loop = transport::EventLoop::start("tarry-etcd");
   if (!loop) return loop.error();
-  return std::unique_ptr<Coordinator>(std::make_unique<transport::EtcdCoordinator>(
-      std::move(*loop), options, *endpoints, std::move(tls)));
+  std::unique_ptr<Etcd> etcd =
+      std::make_unique<transport::EtcdCoordinator>(std::move(*loop), options, *endpoints);
+  if (const auto loaded = etcd->reload(options.access); !loaded) return loaded.error();
+  return etcd;
 }
 
 }  // namespace tarry

@@ -62,13 +62,17 @@ void EtcdCall::on_answer(Attempts::iterator attempt, Result<std::string, EtcdErr
   const EtcdError error = answer.error();
   const std::string text = members_.url(attempt->member) + ": " + error.text;
   if (error.says("lease not found")) return finish(Coordinator::Failure{Kind::lease_gone, text});
-  if (error.is_refusal()) return finish(Coordinator::Failure{Kind::refused, text});
+  if (error.is_refusal()) {
+    members_.suspect(attempt->member);  // It may belong to another etcd, with other users.
+    return finish(Coordinator::Failure{Kind::refused, text});
+  }
   if (!error.says("database space exceeded")) return give_up(attempt, error.text);
   // etcd carries out the write that fills its database, and then reports this error for it.
   finish(Coordinator::Failure{question_.repeatable ? Kind::refused : Kind::unknown, text});
 }
 
 void EtcdCall::give_up_on_silence(Attempts::iterator attempt, int64_t silent_ms) {
+  attempt->request->note_silence();
   const std::string what = attempt->request->waits_for_login() ? " to the login" : "";
   give_up(attempt, "no answer" + what + " within " + std::to_string(silent_ms) + " ms");
 }

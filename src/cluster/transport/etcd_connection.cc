@@ -15,6 +15,8 @@ namespace {
 constexpr size_t kEtcdAnswerBytesMax = size_t{8} << 20;
 constexpr int kEtcdSilenceS = 6;
 constexpr char kEtcdAnswerTooLarge[] = "the answer is too large";
+constexpr char kClientCertificateAdvice[] =
+    "; if etcd requires a client certificate, check etcd_cert_file";
 
 /// Makes the session accept only a certificate for `host`.
 bool expect_certificate_of(ssl_st* session, const std::string& host) {
@@ -25,7 +27,8 @@ bool expect_certificate_of(ssl_st* session, const std::string& host) {
 
 }  // namespace
 
-Result<TlsContext::Made, std::string> open_etcd_tls(const std::string& ca_file) {
+Result<TlsContext::Made, std::string> open_etcd_tls(const EtcdAccess& access) {
+  const std::string& ca_file = access.ca_file;
   TlsContext::Made context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
   if (!context) return "cannot initialize TLS: " + tls_error_text();
   SSL_CTX_set_min_proto_version(context.get(), TLS1_2_VERSION);
@@ -39,6 +42,10 @@ Result<TlsContext::Made, std::string> open_etcd_tls(const std::string& ca_file) 
   } else if (SSL_CTX_load_verify_file(context.get(), ca_file.c_str()) != 1) {
     return "etcd_ca_file = \"" + ca_file + "\": cannot read PEM certificates: " + tls_error_text();
   }
+  if (access.cert_file.empty()) return context;
+  const std::string error = use_certificate(context.get(), "etcd_cert_file", access.cert_file,
+                                            "etcd_key_file", access.key_file);
+  if (!error.empty()) return error;
   return context;
 }
 
@@ -47,9 +54,14 @@ Result<std::string, EtcdError> etcd_result_of(Result<EtcdConnection::Answer, std
   if (auto error = etcd_error_in(answer->body)) return std::move(*error);
   if (answer->status == 200) return std::move(answer->body);
   const std::string first_line = answer->body.substr(0, answer->body.find_first_of("\r\n"));
+  const char* advice =
+      first_line.starts_with("CommonName")
+          ? "while etcd's authentication is on, etcd_cert_file must have no common name (CN)"
+          : "the URL must be a client URL of etcd 3.4 or later, and if etcd has a configuration "
+            "file, that must say enable-grpc-gateway: true";
   return EtcdError{EtcdError::Code::no_answer,
                    "HTTP status " + std::to_string(answer->status) + " (" + printable(first_line) +
-                       "); the URL must be a client URL of etcd 3.4 or later"};
+                       "); " + advice};
 }
 
 struct EtcdConnection::Parser {
@@ -114,9 +126,11 @@ void EtcdConnection::go_on_with_tls() {
     case Status::want_write:
       return watch_->when(SocketWatch::Event::writable, [this] { go_on_with_tls(); });
     case Status::failed:
-      return finish(step.failure.text + (step.failure.cause == LinkEnd::Cause::rejected
-                                             ? "; check etcd_ca_file and etcd's certificate"
-                                             : "; if etcd does not use TLS, write http://"));
+      if (step.failure.cause != LinkEnd::Cause::rejected)
+        return finish(step.failure.text + "; if etcd does not use TLS, write http://");
+      return finish(step.failure.text + (SSL_get_verify_result(stream_.tls()) == X509_V_OK
+                                             ? kClientCertificateAdvice
+                                             : "; check etcd_ca_file and etcd's certificate"));
     case Status::peer_has_no_tls:
       return finish(std::string("the server does not use TLS; write http://"));
   }
@@ -139,9 +153,10 @@ void EtcdConnection::read_answer() {
   if (got.end) {
     boost::system::error_code ec;
     if (http.is_header_done() && http.need_eof()) http.put_eof(ec);
-    const bool may_want_tls = !endpoint_.https && !ever_heard_;
-    if (ec || !http.is_done())
-      return finish(got.end->text + (may_want_tls ? "; if etcd uses TLS, write https://" : ""));
+    // With TLS 1.3, a server refuses a client's certificate only after the handshake.
+    const char* advice =
+        endpoint_.https ? kClientCertificateAdvice : "; if etcd uses TLS, write https://";
+    if (ec || !http.is_done()) return finish(got.end->text + (ever_heard_ ? "" : advice));
   }
   ever_heard_ = ever_heard_ || got.bytes > 0;
   received_ += as_text({room.data(), got.bytes});

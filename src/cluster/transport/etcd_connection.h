@@ -9,12 +9,12 @@
 #include "cluster/transport/etcd_endpoint.h"
 #include "cluster/transport/etcd_json.h"
 #include "cluster/transport/socket_stream.h"
+#include "tarrymq/cluster/etcd.h"
 #include "tarrymq/runtime/tls.h"
 
 namespace tarry::transport {
 
-/// Returns the TLS context for etcd. Without `ca_file` it trusts the system's authorities.
-Result<TlsContext::Made, std::string> open_etcd_tls(const std::string& ca_file);
+Result<TlsContext::Made, std::string> open_etcd_tls(const EtcdAccess& access);
 
 /// An HTTP/1.1 connection to a member of etcd, for one request at a time. It connects when the
 /// first request is made. Its owner limits the time, and destroys it after a failure.

@@ -72,6 +72,15 @@ EtcdJson etcd_key_range(const std::string& prefix) {
   return {{"key", etcd_base64(prefix)}, {"range_end", etcd_base64(end)}};
 }
 
+/// Returns an id in hexadecimal, as etcdctl shows it, or "".
+std::string etcd_id(const EtcdJson& object, const char* name) {
+  const std::string digits = etcd_string(object, name);
+  uint64_t id = 0;
+  std::from_chars(digits.data(), digits.data() + digits.size(), id);
+  char hex[16];
+  return {hex, id == 0 ? hex : std::to_chars(hex, hex + sizeof hex, id, 16).ptr};
+}
+
 std::optional<Coordinator::Snapshot> etcd_snapshot_of(const EtcdJson& answer, const EtcdJson& range,
                                                       const std::string& prefix) {
   Coordinator::Snapshot snapshot;
@@ -96,7 +105,13 @@ bool EtcdError::needs_login() const {
          says("revision in header is old");
 }
 
+// From etcd 3.6 on, these have the code of a refusal.
+bool EtcdError::needs_other_member() const {
+  return says("not supported for learner") || says("not capable");
+}
+
 bool EtcdError::is_refusal() const {
+  if (needs_other_member()) return false;
   return code == Code::invalid_argument || code == Code::permission_denied ||
          code == Code::failed_precondition || needs_login() || says("permission denied") ||
          says("lease TTL");
@@ -111,6 +126,12 @@ std::optional<EtcdError> etcd_error_in(std::string_view answer) {
   const std::string message = etcd_string(error, "message");
   return EtcdError{static_cast<EtcdError::Code>(code),
                    printable(message.empty() ? etcd_string(error, "error") : message)};
+}
+
+std::string etcd_cluster_id_in(std::string_view answer) {
+  const EtcdJson whole = parse_etcd_json(answer);
+  const EtcdJson& result = whole.contains("result") ? whole.at("result") : whole;
+  return etcd_id(etcd_field(result, "header"), "cluster_id");
 }
 
 std::string etcd_login_request(const std::string& user, const std::string& password) {

@@ -29,12 +29,16 @@ struct EtcdError {
   }
   /// The request was not carried out, and a new token may help.
   bool needs_login() const;
+  /// The request was not carried out, because this member cannot, as is the case with a learner.
+  bool needs_other_member() const;
   /// The request was not carried out, and another member would give the same answer.
   bool is_refusal() const;
 };
 
 /// Returns the error in an answer or in a line of a stream, if it has one.
 std::optional<EtcdError> etcd_error_in(std::string_view answer);
+/// Returns the id of the etcd that has sent an answer or a line of a stream, or "".
+std::string etcd_cluster_id_in(std::string_view answer);
 
 std::string etcd_login_request(const std::string& user, const std::string& password);
 std::optional<std::string> etcd_token_in(std::string_view answer);

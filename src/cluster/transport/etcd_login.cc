@@ -8,7 +8,8 @@ namespace tarry::transport {
 namespace {
 
 constexpr int64_t kEtcdLoginTimeoutMs = 30'000;
-constexpr int64_t kRefusedLoginPatiences = 5;
+/// The time between two logins that will probably not help.
+constexpr int64_t kLoginPausePatiences = 5;
 
 }  // namespace
 
@@ -17,6 +18,16 @@ EtcdLogin::EtcdLogin(EtcdMembers& members, size_t member)
 
 void EtcdLogin::forget(const std::string& rejected) {
   if (token_ == rejected) token_.reset();
+}
+
+void EtcdLogin::doubt(const std::string& unanswered) {
+  const int64_t pause_ms = kLoginPausePatiences * members_.options().patience_ms;
+  if (!unanswered.empty() && monotonic_ms() - token_ms_ >= pause_ms) forget(unanswered);
+}
+
+void EtcdLogin::start_over() {
+  token_.reset();
+  refused_until_ms_ = 0;
 }
 
 EtcdLogin::Wait EtcdLogin::await(Done done) {
@@ -42,7 +53,7 @@ void EtcdLogin::send(std::unique_ptr<EtcdConnection> idle) {
   connection_ = reused ? std::move(idle) : members_.new_connection(member_);
   EtcdConnection::Post post;
   post.path = "/v3/auth/authenticate";
-  post.body = etcd_login_request(members_.options().user, members_.options().password);
+  post.body = etcd_login_request(members_.options().access.user, members_.options().access.password);
   post.done = [this, reused](Result<EtcdConnection::Answer, std::string> answer) {
     if (!answer && reused) return send(nullptr);  // The server may have just closed it.
     on_answer(etcd_result_of(std::move(answer)));
@@ -55,12 +66,13 @@ void EtcdLogin::on_answer(Result<std::string, EtcdError> answer) {
     if (!answer.error().says("authentication failed")) return finish(answer.error());
     refusal_ = answer.error();
     refusal_.text += "; check etcd_user and its password";
-    refused_until_ms_ = monotonic_ms() + kRefusedLoginPatiences * members_.options().patience_ms;
+    refused_until_ms_ = monotonic_ms() + kLoginPausePatiences * members_.options().patience_ms;
     return finish(refusal_);
   }
   token_ = answer ? etcd_token_in(*answer) : std::string();
   if (!token_)
     return finish(EtcdError{EtcdError::Code::no_answer, "the answer to a login has no token"});
+  token_ms_ = monotonic_ms();
   members_.keep(member_, std::move(connection_));
   finish(std::nullopt);
 }

@@ -28,6 +28,11 @@ class EtcdLogin {
   const std::optional<std::string>& token() const { return token_; }
   /// Drops a token that etcd has rejected, unless a newer one has replaced it.
   void forget(const std::string& rejected);
+  /// Drops a token that got no answer, unless it is new. etcd judges a token only after it has
+  /// applied as many changes as when it made the token, which an etcd that has lost data never does.
+  void doubt(const std::string& unanswered);
+  /// Makes the next request log in, even if the last login was refused.
+  void start_over();
   /// Begins a login unless one is under way. `done` never runs before this returns.
   [[nodiscard]] Wait await(Done done);
 
@@ -39,6 +44,7 @@ class EtcdLogin {
   EtcdMembers& members_;
   const size_t member_;
   std::optional<std::string> token_;
+  int64_t token_ms_ = 0;  // when it arrived
   std::vector<std::weak_ptr<Done>> waiting_;
   bool under_way_ = false;
   std::unique_ptr<EtcdConnection> connection_;

@@ -1,14 +1,47 @@
 #include "cluster/transport/etcd_members.h"
 
+#include <algorithm>
+
 namespace tarry::transport {
 
 EtcdMembers::EtcdMembers(EventLoop& loop, EtcdOptions options,
-                         const std::vector<EtcdEndpoint>& endpoints, TlsContext::Made tls)
-    : loop_(loop), options_(std::move(options)), tls_(std::move(tls)), members_(endpoints.size()) {
+                         const std::vector<EtcdEndpoint>& endpoints)
+    : loop_(loop), options_(std::move(options)), members_(endpoints.size()) {
   for (size_t i = 0; i < endpoints.size(); ++i) {
     members_[i].endpoint = endpoints[i];
     members_[i].login = std::make_unique<EtcdLogin>(*this, i);
   }
+}
+
+void EtcdMembers::set_access(const EtcdAccess& access, TlsContext::Made tls) {
+  options_.access = access;
+  tls_ = std::move(tls);
+  for (Member& member : members_) {
+    member.idle.clear();
+    member.login->start_over();
+  }
+}
+
+void EtcdMembers::note_answer(size_t member, std::string_view answer) {
+  constexpr int64_t kSilentEtcdPatiences = 10;
+  const std::string id = etcd_cluster_id_in(answer);
+  if (id.empty()) return;
+  Member& sender = members_[member];
+  sender.cluster_id = id;
+  const auto urls = static_cast<size_t>(std::ranges::count(members_, id, &Member::cluster_id));
+  const bool silent = monotonic_ms() - heard_ms_ > kSilentEtcdPatiences * options_.patience_ms;
+  if (cluster_id_.empty() || 2 * urls > count() || (sender.was_ours && silent)) cluster_id_ = id;
+  if (id != cluster_id_) return;
+  sender.was_ours = true;
+  heard_ms_ = monotonic_ms();
+}
+
+std::optional<EtcdError> EtcdMembers::foreign(size_t member) const {
+  const std::string& id = members_[member].cluster_id;
+  if (id.empty() || id == cluster_id_) return std::nullopt;
+  return EtcdError{EtcdError::Code::no_answer, "it belongs to another etcd, with the cluster id " +
+                                                   id + " instead of " + cluster_id_ +
+                                                   "; check etcd_endpoints"};
 }
 
 void EtcdMembers::suspect(size_t member) {

@@ -9,13 +9,15 @@ constexpr int64_t kEtcdIdleMs = 30'000;
 
 EtcdRequest::EtcdRequest(EtcdMembers& members, size_t member, const EtcdQuestion& question,
                          Done done)
-    : members_(members), member_(member), question_(question), done_(std::move(done)) {
+    : members_(members), member_(member), question_(question), done_(std::move(done)), alarm_(members.loop()) {
   begin();
 }
 
 void EtcdRequest::begin() {
+  if (auto error = members_.foreign(member_); error && !question_.repeatable)
+    return alarm_.set(0, [this, error] { finish(*error); });
   EtcdLogin& login = members_.login(member_);
-  if (!members_.options().user.empty() && !login.token()) {
+  if (!members_.options().access.user.empty() && !login.token()) {
     login_ = login.await([this](const std::optional<EtcdError>& error) {
       login_.reset();
       error ? finish(*error) : begin();
@@ -40,9 +42,15 @@ void EtcdRequest::send(std::unique_ptr<EtcdConnection> idle) {
 void EtcdRequest::on_answer(Result<EtcdConnection::Answer, std::string> answer) {
   if (!answer && reused_ && (question_.repeatable || !may_have_arrived())) return send(nullptr);
   auto result = etcd_result_of(std::move(answer));
-  if (result || !result.error().needs_login()) return finish(std::move(result));
-  asking_ = false;
-  if (members_.options().user.empty()) {
+  if (result) members_.note_answer(member_, *result);
+  const bool needs_login = !result && result.error().needs_login();
+  asking_ = result || !(needs_login || result.error().needs_other_member());
+  if (!needs_login) {
+    const bool answered = result || result.error().code != EtcdError::Code::no_answer;
+    const auto foreign = members_.foreign(member_);
+    return foreign && answered ? finish(*foreign) : finish(std::move(result));
+  }
+  if (members_.options().access.user.empty()) {
     return finish(EtcdError{EtcdError::Code::unauthenticated,
                             "etcd requires a login; set etcd_user and etcd_password_file"});
   }

@@ -32,6 +32,10 @@ class EtcdRequest {
   bool waits_for_login() const { return login_ != nullptr; }
   /// Makes the next request log in again, if the token that this one has sent is still in use.
   void forget_token() { members_.login(member_).forget(token_); }
+  /// The owner calls this when it gives up for lack of an answer.
+  void note_silence() {
+    if (may_have_arrived()) members_.login(member_).doubt(token_);
+  }
 
  private:
   void begin();
@@ -45,6 +49,7 @@ class EtcdRequest {
   const EtcdQuestion& question_;
   Done done_;
   EtcdLogin::Wait login_;
+  Alarm alarm_;
   std::string token_;
   std::unique_ptr<EtcdConnection> connection_;
   bool reused_ = false;  // The connection has been idle, so the server may have just closed it.

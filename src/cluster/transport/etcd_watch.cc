@@ -37,6 +37,8 @@ bool EtcdWatch::on_line(std::string_view line) {
     if (!etcd_error_in(line)) request_->forget_token();
     return false;
   }
+  members_.note_answer(member_, line);
+  if (members_.foreign(member_)) return false;
   failures_ = 0;
   alarm_.set(kQuietWatchPatiences * members_.options().patience_ms, [this] { reopen_later(); });
   changed_();

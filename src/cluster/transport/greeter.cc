@@ -31,7 +31,13 @@ Greeter::Greeter(EventLoop& loop, const NodeCredentials& credentials, int64_t ti
 void Greeter::dial(const HostPort& where, int64_t connect_timeout_ms,
                    std::optional<PassedClient> client) {
   client_ = std::move(client);
-  connector_.emplace(loop_, where, connect_timeout_ms, [this](Result<Descriptor, LinkEnd> socket) {
+  where_ = where;
+  connect_timeout_ms_ = connect_timeout_ms;
+  connect();
+}
+
+void Greeter::connect() {
+  connector_.emplace(loop_, where_, connect_timeout_ms_, [this](Result<Descriptor, LinkEnd> socket) {
     if (!socket) return finish(socket.error());
     take(std::move(*socket));
     credentials_.has_tls() ? begin_tls() : begin_handshake();
@@ -94,7 +100,7 @@ void Greeter::begin_handshake() {
   if (setup.nonce.empty() || (stream_.tls() != nullptr && setup.session.empty()))
     return finish(LinkEnd{LinkEnd::Cause::closed_here, "OpenSSL failed: " + tls_error_text()});
   if (connector_) {
-    handshake_ = Handshake::dial(std::move(setup), client_);
+    handshake_ = Handshake::dial(std::move(setup), client_, first_secret_refused_);
   } else {
     handshake_ = Handshake::answer(std::move(setup), ready_);
   }
@@ -124,6 +130,11 @@ void Greeter::exchange() {
 void Greeter::finish(std::optional<LinkEnd> failure) {
   deadline_.cancel();
   watch_.reset();
+  if (handshake_ && handshake_->may_try_other_secret() &&
+      !std::exchange(first_secret_refused_, true)) {
+    stream_ = {};
+    return connect();
+  }
   const Done done = std::exchange(done_, nullptr);
   if (!failure) return done(Greeted{std::move(stream_), handshake_->client()});
   if (stream_.socket() >= 0) stream_.discard_input();

@@ -24,11 +24,13 @@ class Greeter {
   using Done = std::function<void(Result<Greeted, LinkEnd>)>;
   Greeter(EventLoop& loop, const NodeCredentials& credentials, int64_t timeout_ms, Done done);
 
-  /// Connects to another node, for a link or to pass `client` on.
+  /// Connects to another node, for a link or to pass `client` on. If that node refuses the first of
+  /// two secrets, it connects once more with the second.
   void dial(const HostPort& where, int64_t connect_timeout_ms, std::optional<PassedClient> client);
   void answer(Descriptor socket, Handshake::Readiness ready);
 
  private:
+  void connect();
   void take(Descriptor socket);
   void look_for_tls();
   void begin_tls();
@@ -42,6 +44,9 @@ class Greeter {
   const int64_t timeout_ms_;
   Done done_;
   std::optional<Connector> connector_;  // only on the side that dials
+  HostPort where_;
+  int64_t connect_timeout_ms_ = 0;
+  bool first_secret_refused_ = false;
   std::optional<PassedClient> client_;
   Handshake::Readiness ready_;
   SocketStream stream_;

@@ -57,8 +57,11 @@ std::string Handshake::fresh_nonce() {
   return made ? nonce : std::string();
 }
 
-Handshake Handshake::dial(Setup setup, const std::optional<PassedClient>& client) {
+Handshake Handshake::dial(Setup setup, const std::optional<PassedClient>& client,
+                          bool first_secret_refused) {
   Handshake handshake(std::move(setup), true);
+  const std::vector<std::string> secrets = handshake.setup_.credentials->secrets();
+  handshake.secret_ = first_secret_refused ? secrets.back() : secrets.front();
   if (client) handshake.origin_ = encode_origin(*client);
   handshake.hello_ = handshake.introduction();
   handshake.send(Type::hello, handshake.hello_);
@@ -109,7 +112,7 @@ std::string Handshake::sign(char signer, std::string_view statement) const {
        {std::string_view(setup_.credentials->cluster_name()), std::string_view(hello_),
         std::string_view(challenge_), std::string_view(setup_.session), statement})
     text.append(u16_bytes(part.size())).append(part);
-  return setup_.credentials->sign(text);
+  return NodeCredentials::sign(secret_, text);
 }
 
 bool Handshake::is_signed(char signer, std::string_view body) const {
@@ -150,7 +153,12 @@ void Handshake::on_introduction(std::string_view body) {
 }
 
 void Handshake::on_proof(std::string_view body) {
-  if (!is_signed(kByDialer, body)) return refuse(Refusal::wrong_secret, kSecretsDiffer);
+  const auto has_signed = [&](const std::string& secret) {
+    secret_ = secret;
+    return is_signed(kByDialer, body);
+  };
+  if (std::ranges::none_of(setup_.credentials->secrets(), has_signed))
+    return refuse(Refusal::wrong_secret, kSecretsDiffer);
   if (const std::string_view origin = body.substr(NodeCredentials::kProofBytes); !origin.empty()) {
     client_ = decode_origin(origin);
     if (!client_) return fail(kMalformedGreeting);
@@ -175,6 +183,7 @@ void Handshake::on_verdict(std::string_view body) {
 void Handshake::on_refusal(std::string_view body) {
   switch (body.empty() ? Refusal{} : static_cast<Refusal>(body.front())) {
     case Refusal::wrong_secret:
+      may_try_other_secret_ = secret_ != setup_.credentials->secrets().back();
       return fail(kSecretsDiffer);
     case Refusal::tls_required:
       return fail("the peer requires TLS, but cluster_tls is not set on this node");

@@ -31,8 +31,10 @@ class Handshake {
   };
   /// Returns "" if the system has no random numbers.
   static std::string fresh_nonce();
-  /// Begins as the side that has connected, for a link or to pass `client` on.
-  static Handshake dial(Setup setup, const std::optional<PassedClient>& client);
+  /// Begins as the side that has connected, for a link or to pass `client` on. It shows the
+  /// first secret, or the last one if the peer has refused the first.
+  static Handshake dial(Setup setup, const std::optional<PassedClient>& client,
+                        bool first_secret_refused = false);
   static Handshake answer(Setup setup, Readiness ready);
 
   /// Returns the most bytes that receive() may get next, or 0 when the greeting is over.
@@ -43,6 +45,8 @@ class Handshake {
 
   bool succeeded() const { return expected_ == Type::none && !failure_; }
   const std::optional<LinkEnd>& failure() const { return failure_; }
+  /// Reports whether the peer has refused the secret, and this node has another one to show.
+  bool may_try_other_secret() const { return may_try_other_secret_; }
   /// On the answering side, this is the client that the peer passes on.
   const std::optional<PassedClient>& client() const { return client_; }
 
@@ -66,7 +70,8 @@ class Handshake {
   void fail(std::string text, LinkEnd::Cause cause = LinkEnd::Cause::rejected);
 
   Setup setup_;
-  bool dialing_ = false;
+  bool dialing_ = false, may_try_other_secret_ = false;
+  std::string secret_;  // Both sides sign with the one that the dialer has chosen.
   Readiness ready_;
   Type expected_ = Type::none;
   std::string input_, output_;

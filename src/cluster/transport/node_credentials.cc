@@ -6,9 +6,19 @@
 
 namespace tarry {
 
-std::string NodeCredentials::sign(std::string_view text) const {
+std::vector<std::string> NodeCredentials::secrets() const {
+  const std::lock_guard lock(mutex_);
+  return secrets_;
+}
+
+void NodeCredentials::set_secrets(std::vector<std::string> secrets) {
+  const std::lock_guard lock(mutex_);
+  secrets_ = std::move(secrets);
+}
+
+std::string NodeCredentials::sign(std::string_view secret, std::string_view text) {
   std::string proof(kProofBytes, '\0');
-  const bool made = HMAC(EVP_sha256(), secret_.data(), static_cast<int>(secret_.size()),
+  const bool made = HMAC(EVP_sha256(), secret.data(), static_cast<int>(secret.size()),
                          reinterpret_cast<const unsigned char*>(text.data()), text.size(),
                          reinterpret_cast<unsigned char*>(proof.data()), nullptr) != nullptr;
   return made ? proof : std::string();

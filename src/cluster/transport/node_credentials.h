@@ -4,6 +4,7 @@
 #include <mutex>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "cluster/transport/socket_stream.h"
 #include "tarrymq/runtime/tls.h"
@@ -15,12 +16,15 @@ class NodeCredentials {
  public:
   static constexpr size_t kProofBytes = 32;
 
-  NodeCredentials(std::string cluster_name, std::string secret)
-      : cluster_name_(std::move(cluster_name)), secret_(std::move(secret)) {}
+  NodeCredentials(std::string cluster_name, std::vector<std::string> secrets)
+      : cluster_name_(std::move(cluster_name)), secrets_(std::move(secrets)) {}
 
   const std::string& cluster_name() const { return cluster_name_; }
+  /// There is at least one.
+  std::vector<std::string> secrets() const;
+  void set_secrets(std::vector<std::string> secrets);
   /// Returns the HMAC-SHA256 of `text` under the secret, or "" if OpenSSL fails.
-  std::string sign(std::string_view text) const;
+  static std::string sign(std::string_view secret, std::string_view text);
 
   /// Turns TLS on, or replaces the certificates. An error changes nothing.
   Result<void, std::string> load_tls(const TlsSettings& settings);
@@ -29,8 +33,9 @@ class NodeCredentials {
   transport::TlsHandle new_tls_session(bool dialing) const;
 
  private:
-  const std::string cluster_name_, secret_;
+  const std::string cluster_name_;
   mutable std::mutex mutex_;
+  std::vector<std::string> secrets_;
   TlsContext::Made tls_;
 };
 

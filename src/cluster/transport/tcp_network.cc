@@ -57,6 +57,10 @@ class SocketNetwork final : public TcpNetwork {
     return credentials_->load_tls(settings);
   }
 
+  void set_secrets(std::vector<std::string> secrets) override {
+    credentials_->set_secrets(std::move(secrets));
+  }
+
   std::shared_ptr<const NodeCredentials> credentials() const override { return credentials_; }
 
  private:
@@ -225,13 +229,13 @@ namespace tarry {
 
 Result<std::unique_ptr<TcpNetwork>, std::string> TcpNetwork::open(
     const TcpNetworkOptions& options) {
-  if (options.secret.empty()) return std::string("the secret in cluster_secret_file is empty");
+  if (options.secrets.empty()) return std::string("the secret in cluster_secret_file is empty");
   const auto where = transport::HostPort::parse(options.bind);
   if (!where) {
     return "cluster_bind = \"" + transport::printable(options.bind) +
            "\": expected host:port, such as 10.0.0.1:25672 or [::1]:25672";
   }
-  auto credentials = std::make_shared<NodeCredentials>(options.cluster_name, options.secret);
+  auto credentials = std::make_shared<NodeCredentials>(options.cluster_name, options.secrets);
   if (options.tls) {
     if (const auto loaded = credentials->load_tls(*options.tls); !loaded) return loaded.error();
   }

@@ -26,7 +26,9 @@ std::string receive_http(TestSocket& socket) {
 /// One member of etcd, with a plain and a TLS port. Its files go with the certificate's folder.
 class EtcdProcess {
  public:
-  EtcdProcess() { start(); }
+  /// With `asks_clients`, the TLS port takes only clients that show etcd's own certificate.
+  explicit EtcdProcess(bool asks_clients = false)
+      : clients_ca_(asks_clients ? files.settings.cert : "") { start(); }
   ~EtcdProcess() { kill(); }
 
   void start() {
@@ -41,7 +43,8 @@ class EtcdProcess {
                                              "--initial-cluster=default=" + peer_url,
                                              "--cert-file=" + files.settings.cert,
                                              "--key-file=" + files.settings.key,
-                                             "--heartbeat-interval=20",
+                                             "--trusted-ca-file=" + clients_ca_,
+"--heartbeat-interval=20",
                                              "--election-timeout=100",
                                              "--bcrypt-cost=4"};
     std::vector<char*> argv;
@@ -85,6 +88,7 @@ class EtcdProcess {
   ReservedPort plain, tls;
 
  private:
+  const std::string clients_ca_;
   ReservedPort peer_;
   pid_t pid_ = 0;
 };
@@ -141,6 +145,10 @@ class EtcdClient : public ::testing::Test {
     return socket;
   }
 
+  static std::string no_keys_of(int etcd_id) {
+    return R"({"header":{"revision":"7","cluster_id":")" + std::to_string(etcd_id) + R"("}})";
+  }
+
   const std::string no_keys = R"({"header":{"revision":"7"}})";
   const std::string timed_out = R"({"error":"etcdserver: request timed out","code":14})";
   EtcdOptions options;
@@ -149,7 +157,7 @@ class EtcdClient : public ::testing::Test {
   Inbox<Answer<Coordinator::Lease>> leases;
   Inbox<Answer<void>> revocations;
   Inbox<bool> changes;
-  std::unique_ptr<Coordinator> etcd;
+  std::unique_ptr<Etcd> etcd;
 };
 
 TEST_F(EtcdClient, TransactionsAndLeasesWorkOnARealEtcd) {
@@ -212,12 +220,12 @@ TEST_F(EtcdClient, TlsAndLoginsWorkOnARealEtcd) {
   expect_failure(read(), FailureKind::unknown, "https://");
   open("https://" + server.plain.address());
   expect_failure(read(), FailureKind::unknown, "write http://");
-  options.ca_file = server.files.settings.cert;
+  options.access.ca_file = server.files.settings.cert;
   open(server.tls.address());
   expect_failure(read(), FailureKind::unknown, "mismatch");
 
-  options.user = "tarry";
-  options.password = "pass \"word\"";
+  options.access.user = "tarry";
+  options.access.password = "pass \"word\"";
   open(by_name);
   must(put("before authentication is on"));
   server.administer("/v3/auth/user/add", R"({"name":"root","password":"root"})");
@@ -238,17 +246,76 @@ TEST_F(EtcdClient, TlsAndLoginsWorkOnARealEtcd) {
   options.cluster_name = "forbidden";
   open(by_name);
   expect_failure(put("a"), FailureKind::refused, "permission denied");
-  options.password = "wrong";
+  options.access.password = "wrong";
   open(by_name);
   expect_failure(put("a"), FailureKind::refused, "check etcd_user");
-  options.user = "";
+  options.access.user = "";
   open(by_name);
   expect_failure(read(), FailureKind::refused, "set etcd_user");
 }
 
+TEST_F(EtcdClient, AClientCertificateIsShownAndCanBeReplaced) {
+  EtcdProcess server(true);
+  const NodeCertificate stranger;
+  EtcdAccess& access = options.access;
+  access.ca_file = server.files.settings.cert;
+  open("localhost:" + std::to_string(server.tls.number()));
+  expect_failure(read(), FailureKind::unknown, "etcd_cert_file");
+  access.cert_file = server.files.settings.cert;
+  access.key_file = server.files.settings.key;
+  ASSERT_TRUE(etcd->reload(access));
+  must(put("a"));
+  access.cert_file = stranger.settings.cert;
+  EXPECT_THAT(etcd->reload(access).error(), HasSubstr("etcd_key_file"));
+  must(read());
+  access.key_file = stranger.settings.key;
+  ASSERT_TRUE(etcd->reload(access));
+  expect_failure(read(), FailureKind::unknown, "etcd_cert_file");
+}
+
+TEST_F(EtcdClient, TheGatewaysOwnRefusalsNameTheirCure) {
+  TestPort member;
+  for (const auto& [body, cure] : {std::pair{"404 page not found\n", "enable-grpc-gateway: true"},
+                                   {"CommonName of client sending a request", "no common name"}}) {
+    open(member.address());
+    etcd->read(snapshots.sink());
+    serve(member, 404, body);
+    expect_failure(snapshots.take(), FailureKind::unknown, cure);
+  }
+}
+
+TEST_F(EtcdClient, ALearnerPassesEvenATransactionOnToTheNextMember) {
+  TestPort learner, voter;
+  open(learner.address() + "," + voter.address());
+  etcd->transact({}, outcomes.sink());
+  serve(learner, 400, R"({"message":"etcdserver: rpc not supported for learner","code":9})");
+  serve(voter, 200,
+        R"({"header":{"revision":"7"},"succeeded":true,"responses":[{"response_range":{}}]})");
+  EXPECT_TRUE(must(outcomes.take()).succeeded);
+}
+
+TEST_F(EtcdClient, AnotherEtcdCountsOnlyWhenMostUrlsLeadToIt) {
+  TestPort first, second;
+  open(first.address() + "," + second.address());
+  etcd->read(snapshots.sink());
+  serve(first, 200, no_keys_of(10));
+  must(snapshots.take());
+  etcd->read(snapshots.sink());
+  serve(first, 503, timed_out);
+  serve(second, 200, no_keys_of(11));
+  expect_failure(snapshots.take(), FailureKind::unknown, "the cluster id b instead of a");
+  etcd->transact({}, outcomes.sink());
+  serve(first, 400, R"({"message":"etcdserver: not capable","code":9})");
+  expect_failure(outcomes.take(), FailureKind::unknown, "another etcd");
+  EXPECT_FALSE(second.has_caller());
+  etcd->read(snapshots.sink());
+  serve(first, 200, no_keys_of(11));
+  must(snapshots.take());
+}
+
 TEST_F(EtcdClient, AnExpiredTokenIsRenewed) {
   TestPort member;
-  options.user = "tarry";
+  options.access.user = "tarry";
   open(member.address());
   etcd->transact({}, outcomes.sink());
   TestSocket socket = serve(member, 200, R"({"token":"first"})");
@@ -264,7 +331,7 @@ TEST_F(EtcdClient, AnExpiredTokenIsRenewed) {
 
 TEST_F(EtcdClient, ASlowLoginOutlastsItsRequestsAndIsNotRepeated) {
   TestPort member;
-  options.user = "tarry";
+  options.access.user = "tarry";
   options.patience_ms = 20;
   open(member.address());
   etcd->watch([] {});
@@ -285,7 +352,7 @@ TEST_F(EtcdClient, ASlowLoginOutlastsItsRequestsAndIsNotRepeated) {
 TEST_F(EtcdClient, RequestsWhoseTokenHasExpiredShareOneLogin) {
   const std::string expired = R"({"message":"etcdserver: invalid auth token","code":16})";
   TestPort member;
-  options.user = "tarry";
+  options.access.user = "tarry";
   open(member.address());
   for (int n = 0; n < 2; ++n) etcd->read(snapshots.sink());
   TestSocket first = serve(member, 200, R"({"token":"old"})"), second = member.accept();
@@ -301,7 +368,7 @@ TEST_F(EtcdClient, RequestsWhoseTokenHasExpiredShareOneLogin) {
 
 TEST_F(EtcdClient, AWrongPasswordIsNotTriedForEachRequest) {
   TestPort member;
-  options.user = "tarry";
+  options.access.user = "tarry";
   open(member.address());
   etcd->read(snapshots.sink());
   serve(member, 400, R"({"message":"etcdserver: authentication failed","code":3})");
@@ -421,7 +488,7 @@ TEST_F(EtcdClient, EndpointsAreReadAsPeopleWriteThem) {
   for (const char* bad : {"a:", "a:0", "a:65536", "a:1x", "http://", "[::1", "a;b", "http:a:1"})
     EXPECT_THAT(urls(bad), HasSubstr("is not a URL")) << bad;
   options.endpoints = "a";
-  options.ca_file = "/nonexistent/ca.pem";
+  options.access.ca_file = "/nonexistent/ca.pem";
   EXPECT_THAT(open_etcd(options).error(), HasSubstr("etcd_ca_file"));
 }
 

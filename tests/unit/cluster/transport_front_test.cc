@@ -153,7 +153,7 @@ TEST_F(Front, OverdueAmqpIsClosedAndOverdueHttpGoesToTheCallback) {
 
 TEST_F(Front, ANodeWithoutTheSecretCannotPassClientsOn) {
   TcpNetworkOptions stranger = network_options;
-  stranger.secret = "another";
+  stranger.secrets = {"another"};
   options.credentials = value_of(TcpNetwork::open(stranger))->credentials();
   options.hold_ms = 200;
   open_with_leader();

@@ -236,8 +236,22 @@ TEST_F(TcpLinks, AFrameAboveTheLimitEndsTheLink) {
 }
 
 TEST_F(TcpLinks, AWrongSecretIsNamedAndLoggedOnce) {
-  dialer_options.secret = "another";
+  dialer_options.secrets = {"another"};
   for (int n = 0; n < 3; ++n) expect_rejection("another secret", "another secret");
+}
+
+TEST_F(TcpLinks, OneSecretInCommonIsEnough) {
+  using Secrets = std::vector<std::string>;
+  open();
+  for (const auto& [shown, accepted] : {std::pair<Secrets, Secrets>{{"new"}, {"old", "new"}},
+                                        {{"new", "old"}, {"old"}},
+                                        {{"old", "new"}, {"newer", "new"}}}) {
+    dialer->set_secrets(shown);
+    answerer->set_secrets(accepted);
+    connect();
+  }
+  answerer->set_secrets({"third", "fourth"});
+  EXPECT_THAT(fail_to_dial().text, HasSubstr("another secret"));
 }
 
 TEST_F(TcpLinks, AnotherClusterIsNamed) {
@@ -369,7 +383,7 @@ class NodeHandshakes : public ::testing::Test {
     }
     return sent;
   }
-  const NodeCredentials credentials{"orders", "secret"};
+  const NodeCredentials credentials{"orders", {"secret"}};
 };
 
 TEST_F(NodeHandshakes, ARecordedGreetingIsWorthless) {

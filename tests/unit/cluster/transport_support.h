@@ -160,7 +160,7 @@ inline TcpNetworkOptions test_network_options() {
   TcpNetworkOptions options;
   options.bind = "127.0.0.1:0";
   options.cluster_name = "orders";
-  options.secret = "a secret of the test";
+  options.secrets = {"a secret of the test"};
   options.connect_timeout_ms = options.greeting_timeout_ms = 2 * kEventDeadlineMs;
   return options;
 }

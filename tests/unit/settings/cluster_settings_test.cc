@@ -143,6 +143,9 @@ TEST_F(ClusterSettingsTest, IncompleteSettingsNameWhatIsMissing) {
   EXPECT_THAT(error({{"etcd_user", "u"}}), StartsWith("bad setting etcd_password_file"));
   EXPECT_THAT(error({{"etcd_password_file", "p"}}), StartsWith("bad setting etcd_user"));
   EXPECT_THAT(error({{"etcd_ca_file", "ca.pem"}}), HasSubstr("begins with https://"));
+  EXPECT_THAT(error({{"etcd_cert_file", "c"}}), HasSubstr("begins with https://"));
+  EXPECT_THAT(error({{"etcd_endpoints", "a"}, {"etcd_cert_file", "c"}}),
+              StartsWith("bad setting etcd_key_file"));
   EXPECT_THAT(error({{"cluster_tls", "true"}, {"tls_cert", "c"}}),
               StartsWith("bad setting tls_key"));
   EXPECT_EQ(error({{"cluster_tls", "true"}, {"tls_cert", "c"}, {"tls_key", "k"}}), "no error");
@@ -156,9 +159,17 @@ TEST_F(ClusterSettingsTest, ASecretIsTheSameHoweverItWasSaved) {
     const std::string path = file("saved", saved);
     const ClusterSettings settings =
         good({{"cluster_secret_file", path}, {"etcd_user", "u"}, {"etcd_password_file", path}});
-    EXPECT_EQ(settings.secret, "a b");
-    EXPECT_EQ(settings.etcd_password, "a b");
+    EXPECT_EQ(settings.secrets.cluster, std::vector<std::string>{"a b"});
+    EXPECT_EQ(settings.secrets.etcd_password, "a b");
   }
+}
+
+TEST_F(ClusterSettingsTest, OnlyTheClustersSecretMayHaveASecondLine) {
+  const std::string path = file("two", "old \r\n\r\n new");
+  EXPECT_THAT(good({{"cluster_secret_file", path}}).secrets.cluster,
+              ::testing::ElementsAre("old", "new"));
+  EXPECT_THAT(error({{"etcd_user", "u"}, {"etcd_password_file", path}}),
+              HasSubstr("a single line of text"));
 }
 
 TEST_F(ClusterSettingsTest, AFileWithoutASecretIsRefusedWithTheCause) {
@@ -166,7 +177,8 @@ TEST_F(ClusterSettingsTest, AFileWithoutASecretIsRefusedWithTheCause) {
                                           {folder, "Is a directory"},
                                           {file("empty", ""), "the file is empty"},
                                           {file("blank", "\xef\xbb\xbf \r\n"), "the file is empty"},
-                                          {file("lines", "a\nb\n"), "a single line of text"},
+                                          {file("lines", "a\nb\nc\n"), "a single line of text"},
+ {file("comment", "# secret\nb\n"), "no comment"},
                                           {file("binary", "a\x80\x81"), "a single line of text"},
                                           {"/dev/zero", "larger than 4096 bytes"}}) {
     const std::string line = error({{"cluster_secret_file", path}});
