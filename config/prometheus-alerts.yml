@@ -200,6 +200,35 @@ groups:
         annotations:
           summary: "The node at {{ $labels.instance }} cannot reach etcd, which every failover needs."
 
+      - alert: TarryMQClusterEtcdAlarm
+        expr: max by (job) (tarrymq_cluster_etcd_alarms) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd has an alarm and refuses writes, so the next failure or restart of a node stops the cluster."
+
+      - alert: TarryMQClusterEtcdMemberDown
+        expr: min by (job, member, url) (tarrymq_cluster_etcd_member_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The etcd member {{ $labels.member }} at {{ $labels.url }} is down."
+
+      - alert: TarryMQClusterEtcdHasTwoMembers
+        expr: max by (job) (tarrymq_cluster_etcd_members) == 2
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd has two members, so the loss of either one stops it."
+
+      # etcd's default quota is 2 GiB.
+      - alert: TarryMQClusterEtcdFilling
+        expr: max by (job) (tarrymq_cluster_etcd_size_bytes) > 1.5 * 1024 * 1024 * 1024
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd's database has reached {{ $value | humanize1024 }}B and will soon be full."
+
       # A rolling upgrade of three nodes takes up to three elections.
       - alert: TarryMQClusterLeaderUnstable
         expr: max by (job) (tarrymq_cluster_epoch) - max by (job) (tarrymq_cluster_epoch offset 30m) > 3

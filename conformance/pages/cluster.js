@@ -55,6 +55,17 @@ check('the cluster page shows each member and asks before a hand-over', async (w
   none(troubles);
 });
 
+check('the cluster page shows the members and alarms of etcd', async (world) => {
+  const etcd = (name, more) => ({ id: name, name, url: `http://${name}.example.org:2379`, version: '3.5.30', voting: true, leader: false, up: true,
+    size_bytes: 2 ** 31, trouble: '', ...more });
+  const { page, troubles } = await cluster_page(world, 'watcher', { ...STATUS, etcd_alarms: ['NOSPACE'], etcd_problem: 'The etcd member e2 is down.',
+    etcd_members: [etcd('e1', { leader: true }), etcd('e2', { up: false, size_bytes: 0, trouble: 'no answer' }), etcd('e3', { up: null, size_bytes: 0 })] });
+  equal((await page.locator('tbody .badge').allTextContents()).slice(-3), ['up', 'down', 'unknown'], 'states');
+  for (const text of ['The etcd member e2 is down.', 'NOSPACE', '2.0 GiB']) await page.getByText(text).waitFor();
+  none([...await too_wide(page), ...await violations(page)]);
+  none(troubles);
+});
+
 check('every page says when the cluster cannot confirm', async (world) => {
   const stuck = { ...STATUS, confirming: false, waiting_for: 'Confirms wait for mq4.', coordinator_reachable: false, coordinator_error: 'connection refused' };
   const { page, troubles } = await cluster_page(world, 'watcher', stuck, { size: 'narrow', scheme: 'dark' });

@@ -4,6 +4,7 @@ namespace tarry::cluster {
 namespace {
 
 constexpr int64_t kReadIntervalMs = 500, kAnswerPatienceMs = 4000, kRevokePatienceMs = 500;
+constexpr int64_t kInspectIntervalMs = 1000;
 constexpr int kOpenRequestsMax = 4;
 
 }  // namespace
@@ -19,6 +20,7 @@ void CoordinatorSession::step() {
   const bool due = context_.since_ms(read_ms_) >= kReadIntervalMs;
   if ((stale_ && reads_ == 0) || (due && reads_ < kOpenRequestsMax)) read();
   keep_lease();
+  if (inspected_ms_ && context_.since_ms(*inspected_ms_) >= kInspectIntervalMs) inspect();
 
   const bool undecided = read_error_.empty() && context_.since_ms(started_ms_) < kAnswerPatienceMs;
   if (reachable() == was_reachable_ || (!view_.known && undecided)) return;
@@ -55,6 +57,18 @@ void CoordinatorSession::read() {
         else if (before == snapshots_)  // Otherwise a later request has been answered.
           read_error_ = got.error().text.empty() ? "the request failed" : got.error().text;
       }));
+}
+
+void CoordinatorSession::inspect() {
+  inspected_ms_.reset();
+  context_.ports.coordinator.inspect(context_.on_rules([this](EtcdHealth health) {
+    inspected_ms_ = context_.now_ms();
+    health_ = std::move(health);
+    // Otherwise step() logs the cause, which may be this node's password.
+    if (!reachable() || std::exchange(logged_problem_, health_.problem) == health_.problem) return;
+    health_.problem.empty() ? context_.log->info("etcd is in good health again")
+                            : context_.log->warn("{}", health_.problem);
+  }));
 }
 
 void CoordinatorSession::take(const Coordinator::Snapshot& snapshot, uint64_t snapshots_before) {

@@ -30,6 +30,7 @@ class CoordinatorSession {
   bool reachable() const;
   /// Says why the coordinator is not reachable or refuses writes, or is "".
   std::string error() const;
+  const EtcdHealth& health() const { return health_; }
   /// Returns 0 while the node has no lease.
   int64_t lease() const { return lease_; }
   /// The lease lasts at least until this instant, if the coordinator keeps its word.
@@ -42,6 +43,7 @@ class CoordinatorSession {
 
  private:
   void read();
+  void inspect();
   void keep_lease();
   void take(const Coordinator::Snapshot& snapshot, uint64_t snapshots_before);
   void lose_lease(int64_t lease);
@@ -53,7 +55,9 @@ class CoordinatorSession {
   bool stale_ = true, was_reachable_ = true;
   int reads_ = 0, renewals_ = 0;  // that have no answer yet
   int64_t started_ms_ = 0, read_ms_ = kLongAgo, answered_ms_ = kLongAgo;
-  std::string read_error_, write_error_;
+  std::string read_error_, write_error_, logged_problem_;
+  EtcdHealth health_;
+  std::optional<int64_t> inspected_ms_ = kLongAgo;  // It is empty during an inspection.
   RequestPace grant_pace_;
   int64_t lease_ = 0, lease_ms_ = 0, renewed_ms_ = kLongAgo, renewal_sent_ms_ = kLongAgo;
   std::optional<int64_t> ending_since_ms_;

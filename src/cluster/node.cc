@@ -309,6 +309,7 @@ void RunningNode::publish_status(const std::string& waiting_for) {
   status.waiting_for = waiting_for;
   status.coordinator_reachable = session_.reachable();
   status.coordinator_error = session_.error();
+  status.etcd = session_.health();
   status.lease_age_ms = session_.lease_age_ms();
   status.leader_changes = leader_changes_;
   status.members = describe_members(context_, session_.view(), state_ ? &*state_ : nullptr,

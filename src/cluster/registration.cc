@@ -11,7 +11,11 @@ void Registration::step(const NodeRecord& record) {
   const ClusterView::Registered* entry = session_.view().find(name);
   if (entry != nullptr && entry->instance == context_.instance) {
     if (!std::exchange(claimed_, true)) context_.wake();
-    if (entry->lease == session_.lease() && record == *entry) return;
+    // Each write makes etcd's database grow, and only a recovery needs the time of the data.
+    NodeRecord stored = *entry;
+    if (record.role != NodeRole::waiting && session_.view().leader)
+      stored.data_time_ms = record.data_time_ms;
+    if (entry->lease == session_.lease() && record == stored) return;
   } else if (entry != nullptr && !has_ended(*entry)) {
     return;
   }

@@ -65,6 +65,11 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
       member.connected = true;
     else
       add_leaders_knowledge(*leader, member);
+    // A follower does not keep the time in its key up to date.
+    if (member.connected && member.in_sync) {
+      const uint64_t lag_ms = std::min(static_cast<uint64_t>(member.lag_ms), own.data_time_ms);
+      member.data_time_ms = std::max(member.data_time_ms, own.data_time_ms - lag_ms);
+    }
   }
   return members;
 }

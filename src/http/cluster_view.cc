@@ -24,6 +24,33 @@ Json cluster_member_json(const ClusterMember& member) {
               {"trouble", member.trouble}};
 }
 
+Json etcd_member_json(const EtcdMember& member) {
+  return Json{{"id", member.id},
+              {"name", member.name},
+              {"url", member.url},
+              {"version", member.version},
+              {"voting", member.voting},
+              {"leader", member.leader},
+              {"up", member.up ? Json(*member.up) : Json()},
+              {"size_bytes", member.size_bytes},
+              {"trouble", member.trouble}};
+}
+
+void put_etcd_metrics(MetricsText& out, const EtcdHealth& etcd) {
+  out.gauge("tarrymq_cluster_etcd_members", "Members of etcd that vote",
+            static_cast<double>(std::ranges::count_if(etcd.members, &EtcdMember::voting)));
+  for (const EtcdMember& member : etcd.members) {
+    if (!member.up.has_value()) continue;
+    out.gauge("tarrymq_cluster_etcd_member_up", "1 if the member of etcd works for this node",
+              *member.up ? 1 : 0,
+              {{"member", member.name}, {"id", member.id}, {"url", member.url}});
+  }
+  out.gauge("tarrymq_cluster_etcd_alarms", "Alarms of etcd, such as that of a full database",
+            static_cast<double>(etcd.alarms.size()));
+  out.gauge("tarrymq_cluster_etcd_size_bytes", "Size of the largest database of etcd's members",
+            static_cast<double>(etcd.size_bytes));
+}
+
 /// A follower that is not connected has no samples of its lag, because nobody knows it.
 void put_follower_metrics(MetricsText& out, const ClusterMember& member) {
   const MetricsText::Labels labels{{"node", member.name}};
@@ -79,6 +106,9 @@ std::string why_not_confirming(const ClusterStatus& status) {
 Json cluster_json(const ClusterStatus& status) {
   Json members = Json::array();
   for (const ClusterMember& member : status.members) members.push_back(cluster_member_json(member));
+  Json etcd_members = Json::array();
+  for (const EtcdMember& member : status.etcd.members)
+    etcd_members.push_back(etcd_member_json(member));
   return Json{{"clustered", true},
               {"cluster", status.cluster},
               {"node", status.node},
@@ -91,6 +121,10 @@ Json cluster_json(const ClusterStatus& status) {
               {"waiting_for", status.waiting_for},
               {"coordinator_reachable", status.coordinator_reachable},
               {"coordinator_error", status.coordinator_error},
+              {"etcd_members", std::move(etcd_members)},
+              {"etcd_alarms", status.etcd.alarms},
+              {"etcd_size_bytes", status.etcd.size_bytes},
+              {"etcd_problem", status.etcd.problem},
               {"lease_age_ms", status.lease_age_ms ? Json(*status.lease_age_ms) : Json()},
               {"leader_changes", status.leader_changes},
               {"members", std::move(members)}};
@@ -118,6 +152,7 @@ void put_cluster_metrics(MetricsText& out, const ClusterStatus& status) {
               static_cast<double>(status.leader_changes));
   out.gauge("tarrymq_cluster_etcd_reachable", "1 if this node can reach etcd",
             status.coordinator_reachable ? 1 : 0);
+  put_etcd_metrics(out, status.etcd);
   if (status.lease_age_ms) {
     out.gauge("tarrymq_cluster_lease_age_seconds", "Time since this node last renewed its lease",
               static_cast<double>(*status.lease_age_ms) / 1000);

@@ -138,7 +138,8 @@ Result<std::vector<EtcdUrl>, SettingError> parse_etcd_endpoints(const Settings& 
     const std::string_view part = without_outer_space(rest.substr(0, comma));
     rest.remove_prefix(std::min(comma + 1, rest.size()));
     if (part.empty()) continue;
-    const auto url = parse_etcd_url(part, s.etcd_ca_file.empty() && s.etcd_cert_file.empty() ? "http" : "https");
+    const auto url =
+        parse_etcd_url(part, s.etcd_ca_file.empty() && s.etcd_cert_file.empty() ? "http" : "https");
     if (!url) {
       return cluster_setting_error(
           "etcd_endpoints", list,
@@ -298,12 +299,14 @@ std::string cluster_settings_fault(const Settings& settings) {
 Result<ClusterSecrets, SettingError> read_cluster_secrets(const Settings& s) {
   auto secrets = read_secret_file(s.cluster_secret_file, SecretLines::one_or_two);
   if (!secrets)
-    return cluster_setting_error("cluster_secret_file", s.cluster_secret_file, secrets.error().cause);
+    return cluster_setting_error("cluster_secret_file", s.cluster_secret_file,
+                                 secrets.error().cause);
   ClusterSecrets read{std::move(*secrets), ""};
   if (!s.etcd_password_file.empty()) {
     const auto password = read_secret_file(s.etcd_password_file, SecretLines::one);
     if (!password)
-      return cluster_setting_error("etcd_password_file", s.etcd_password_file, password.error().cause);
+      return cluster_setting_error("etcd_password_file", s.etcd_password_file,
+                                   password.error().cause);
     read.etcd_password = password->front();
   }
   const auto is_weak = [](const std::string& secret) { return secret.size() < kStrongSecretBytes; };

@@ -295,6 +295,46 @@ tests:
         expr: sum without (job, instance, node, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQClusterEtcdUnreachable", alertstate="firing"}', value: 1}]
 
+  - name: TarryMQClusterEtcdAlarm
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_etcd_alarms{job="tarrymq", instance="a"}', values: 0x30 1x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 33m
+        expr: sum without (job, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterEtcdAlarm", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterEtcdMemberDown
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_etcd_member_up{job="tarrymq", instance="a", member="mq3"}', values: 1x30 0x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 37m
+        expr: sum without (job, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterEtcdMemberDown", alertstate="firing", member="mq3"}', value: 1}]
+
+  - name: TarryMQClusterEtcdHasTwoMembers
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_etcd_members{job="tarrymq", instance="a"}', values: 3x30 2x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 62m
+        expr: sum without (job, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterEtcdHasTwoMembers", alertstate="firing"}', value: 1}]
+
+  - name: TarryMQClusterEtcdFilling
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_cluster_etcd_size_bytes{job="tarrymq", instance="a"}', values: 1000000000x30 1700000000x40}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 42m
+        expr: sum without (job, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQClusterEtcdFilling", alertstate="firing"}', value: 1}]
+
   # Three elections are tolerated.
   - name: TarryMQClusterLeaderUnstable
     interval: 1m

@@ -1,9 +1,11 @@
 """Cases in which etcd is away, slow or wrong."""
 import shutil
+import signal
 
 from clients import Messages, publisher
 from cluster_rig import Cluster, in_sync
 from harness import check
+from servers import Node
 from steps import LONG_TIMEOUT_MS, check_that_it_waits, confirm_beyond_the_lease, end_level, recover
 
 
@@ -105,16 +107,42 @@ def row_41_a_slow_etcd_costs_no_leader_and_shows_in_a_metric(cluster: Cluster) -
     end_level(cluster, messages)
 
 
-def nodes_log_in_to_etcd(cluster: Cluster) -> None:
-    nodes = cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
-    etcd = cluster.etcd.members[0]
-    for path, body in [("user/add", {"name": "root", "password": "made up"}), ("role/add", {"name": "root"}),
+def require_login(cluster: Cluster, password: str) -> None:
+    for path, body in [("user/add", {"name": "root", "password": password}), ("role/add", {"name": "root"}),
                        ("user/grant", {"user": "root", "role": "root"}), ("enable", {})]:
-        check(etcd.call("auth/" + path, body), f"etcd refused {path}")
+        check(cluster.etcd.members[0].call("auth/" + path, body), f"etcd refused {path}")
+
+
+def form_with_login(cluster: Cluster) -> list[Node]:
     (cluster.dir / "password").write_text("made up\n")
-    for node in nodes:
-        node.cluster_settings.update(etcd_user="root", etcd_password_file=cluster.dir / "password")
-    old, follower = cluster.start()
+    cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS, etcd_user="root",
+                    etcd_password_file=cluster.dir / "password")
+    for _ in range(100):   # A token names the number of changes so far, which a new etcd must not reach.
+        cluster.etcd.members[0].call("kv/put", {"key": "AA=="})
+    require_login(cluster, "made up")
+    return cluster.start()
+
+
+def nodes_log_in_to_etcd(cluster: Cluster) -> None:
+    old, follower = form_with_login(cluster)
     messages = Messages().add(follower)
     old.kill()
     messages.add(follower).verify(follower)
+
+
+def nodes_log_in_to_a_new_etcd_and_read_its_password_on_sighup(cluster: Cluster) -> None:
+    leader, follower = form_with_login(cluster)
+    messages = Messages().add(follower)
+    cluster.etcd.kill()
+    cluster.etcd.members[0].empty_disk()
+    cluster.etcd.start()
+    cluster.wait_for_status(lambda status: "etcd has lost" in status["waiting_for"], "the leader reads the new etcd")
+    require_login(cluster, "another")
+    cluster.wait_for_status(lambda status: "password" in status["coordinator_error"], "the old password fails")
+    (cluster.dir / "password").write_text("another\n")
+    for node in leader, follower:
+        node.signal(signal.SIGHUP)
+    cluster.wait_for(lambda: all(node.metrics()["etcd_reachable"] for node in cluster.nodes), "the nodes log in")
+    cluster.wait_for(lambda: "still leads" in cluster.ctl(leader, "cluster", "recover").stdout, "the leader is known")
+    cluster.ctl_ok(leader, "cluster", "recover", "--accept-loss")
+    end_level(cluster, messages)

@@ -41,6 +41,29 @@ Json member_row(const Json& status, const Json& member) {
   return row;
 }
 
+Json etcd_member_row(const Json& member) {
+  const Json up = at_path(member, "up");
+  const std::string trouble = member.value("trouble", ""), state = up.is_null() ? "unknown"
+                                                                   : up == true ? "up"
+                                                                                : "down";
+  const auto text = [&member](const char* field) {
+    const std::string value = member.value(field, "");
+    return value.empty() ? "-" : value;
+  };
+  const uint64_t size_bytes = number_at(member, "size_bytes");
+  const char* role = member.value("leader", false)   ? "leader"
+                     : member.value("voting", false) ? "voter"
+                     : text("id") != "-"             ? "learner"
+                                                     : "-";
+  return Json{{"etcd_member", text("name")},
+              {"id", text("id")},
+              {"role", role},
+              {"url", text("url")},
+              {"version", text("version")},
+              {"size", size_bytes == 0 ? "-" : in_units(size_bytes)},
+              {"state", state + (trouble.empty() ? "" : " (" + trouble + ")")}};
+}
+
 void print_cluster_summary(const Json& status) {
   const auto line = [](const std::string& name, const std::string& value) {
     std::cout << name << std::string(13 - name.size(), ' ') << printable(value) << "\n";
@@ -60,6 +83,12 @@ void print_cluster_summary(const Json& status) {
                       cell(at_path(status, "min_in_sync")) + " needed");
   line("etcd", (status.value("coordinator_reachable", false) ? "reachable" : "not reachable") +
                    (etcd_error.empty() ? "" : ": " + etcd_error));
+  const std::string etcd_problem = status.value("etcd_problem", "");
+  if (!etcd_problem.empty()) line("etcd problem", etcd_problem);
+  std::string alarms;
+  for (const Json& alarm : at_path(status, "etcd_alarms"))
+    alarms += (alarms.empty() ? "" : ", ") + cell(alarm);
+  if (!alarms.empty()) line("etcd alarms", alarms);
   const bool all_newer =
       !members.empty() && std::all_of(members.begin(), members.end(), [&](const Json& one) {
         return number_at(one, "format_max") > number_at(status, "format");
@@ -98,6 +127,13 @@ void print_cluster_status(const Session& session, const Json& status) {
   else
     columns.insert(columns.end(), {"data_epoch", "data_at", "state"});
   print_rows(rows, columns, Format::table, !session.quiet);
+  rows = Json::array();
+  for (const Json& member : at_path(status, "etcd_members"))
+    rows.push_back(etcd_member_row(member));
+  if (rows.empty()) return;
+  std::cout << std::endl;
+  print_rows(rows, {"etcd_member", "id", "role", "url", "version", "size", "state"}, Format::table,
+             !session.quiet);
 }
 
 }  // namespace ctl

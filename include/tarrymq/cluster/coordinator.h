@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -67,6 +68,8 @@ class Coordinator {
   virtual void renew(int64_t lease, Done<Lease> done) = 0;
   /// Ends a lease and erases its keys.
   virtual void revoke(int64_t lease, Done<void> done) = 0;
+  /// Asks each member how it is. Do not call it again before `done` has run.
+  virtual void inspect(std::function<void(EtcdHealth)> done) = 0;
   /// `changed` runs on any thread when a key may have changed. It is only a hint to read again.
   virtual void watch(std::function<void()> changed) = 0;
 };

@@ -39,6 +39,24 @@ struct ClusterMember {
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
 };
 
+/// A member of etcd, or a URL of etcd_endpoints that leads to none.
+struct EtcdMember {
+  std::string id, name;  // as etcdctl shows them; "" if they are not known
+  std::string url, version;
+  bool voting = false, leader = false;
+  std::optional<bool> up;  // It is empty if the node has no URL at which to ask.
+  uint64_t size_bytes = 0;
+  std::string trouble;  // why it is not up
+};
+
+struct EtcdHealth {
+  std::vector<EtcdMember> members;
+  std::vector<std::string> alarms;  // such as "NOSPACE"
+  uint64_t size_bytes = 0;          // of the largest database
+  std::string problem;              // says in sentences what an operator has to repair, or is ""
+  bool critical = false;            // With this problem, the next fault can stop the cluster.
+};
+
 struct ClusterStatus {
   std::string cluster, node;
   NodeRole role = NodeRole::waiting;  // of this node
@@ -50,6 +68,7 @@ struct ClusterStatus {
   std::string waiting_for;  // says in a sentence why there is no leader or no confirm, or is ""
   bool coordinator_reachable = false;
   std::string coordinator_error;
+  EtcdHealth etcd;
   std::optional<int64_t> lease_age_ms;  // since the last renewal of this node's lease
   uint64_t leader_changes = 0;          // that this process has seen
   std::vector<ClusterMember> members;   // by name, this node included

@@ -21,7 +21,7 @@ struct ClusterSettings {
   std::string node;
   std::string bind_host;  // a numeric address, without brackets
   uint16_t bind_port = 0;
-  std::string advertise;  // "host:port", with an IPv6 address in brackets
+  std::string advertise;                    // "host:port", with an IPv6 address in brackets
   std::vector<std::string> etcd_endpoints;  // each "http://host:port" or "https://host:port"
   ClusterSecrets secrets;
 };

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "cluster/transport/etcd_call.h"
+#include "cluster/transport/etcd_inspector.h"
 #include "cluster/transport/etcd_watch.h"
 
 namespace tarry::transport {
@@ -72,6 +73,10 @@ class EtcdCoordinator final : public Etcd {
                 });
   }
 
+  void inspect(std::function<void(EtcdHealth)> done) override {
+    loop_->post([this, done = std::move(done)] { inspector_.inspect(done); });
+  }
+
   void watch(std::function<void()> changed) override {
     loop_->post([this, changed = std::move(changed)] {
       watchers_.push_back(changed);
@@ -116,6 +121,7 @@ class EtcdCoordinator final : public Etcd {
 
   // The rest belongs to the loop.
   EtcdMembers members_;
+  EtcdInspector inspector_{members_};
   uint64_t next_id_ = 0;
   std::map<uint64_t, EtcdCall> calls_;
   std::vector<std::function<void()>> watchers_;

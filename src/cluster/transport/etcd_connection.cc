@@ -59,9 +59,8 @@ Result<std::string, EtcdError> etcd_result_of(Result<EtcdConnection::Answer, std
           ? "while etcd's authentication is on, etcd_cert_file must have no common name (CN)"
           : "the URL must be a client URL of etcd 3.4 or later, and if etcd has a configuration "
             "file, that must say enable-grpc-gateway: true";
-  return EtcdError{EtcdError::Code::no_answer,
-                   "HTTP status " + std::to_string(answer->status) + " (" + printable(first_line) +
-                       "); " + advice};
+  return EtcdError{EtcdError::Code::no_answer, "HTTP status " + std::to_string(answer->status) +
+                                                   " (" + printable(first_line) + "); " + advice};
 }
 
 struct EtcdConnection::Parser {

@@ -52,6 +52,14 @@ std::string etcd_string(const EtcdJson& object, const char* name) {
   return value.is_string() ? value.get<std::string>() : std::string();
 }
 
+std::vector<std::string> etcd_strings(const EtcdJson& object, const char* name) {
+  std::vector<std::string> texts;
+  for (const EtcdJson& value : etcd_field(object, name)) {
+    if (value.is_string()) texts.push_back(printable(value.get<std::string>()));
+  }
+  return texts;
+}
+
 int64_t etcd_number(const EtcdJson& object, const char* name) {
   if (const EtcdJson& value = etcd_field(object, name); value.is_number_integer())
     return value.get<int64_t>();
@@ -202,6 +210,36 @@ std::optional<Coordinator::Lease> etcd_lease_in(std::string_view answer) {
   if (!etcd_field(lease, "header").is_object()) return std::nullopt;
   return Coordinator::Lease{etcd_number(lease, "ID"),
                             std::max<int64_t>(etcd_number(lease, "TTL"), 0)};
+}
+
+std::optional<EtcdMemberStatus> etcd_status_in(std::string_view answer) {
+  const EtcdJson whole = parse_etcd_json(answer);
+  EtcdMemberStatus status;
+  status.id = etcd_id(etcd_field(whole, "header"), "member_id");
+  if (status.id.empty()) return std::nullopt;
+  status.version = printable(etcd_string(whole, "version"));
+  status.leader = etcd_id(whole, "leader") == status.id;
+  status.learner = etcd_flag(whole, "isLearner");
+  status.size_bytes = static_cast<uint64_t>(std::max<int64_t>(etcd_number(whole, "dbSize"), 0));
+  // An alarm reads "memberID:123 alarm:NOSPACE ".
+  constexpr std::string_view kBeforeAlarm = "alarm:";
+  for (const std::string& error : etcd_strings(whole, "errors")) {
+    if (const size_t at = error.find(kBeforeAlarm); at != std::string::npos) {
+      const std::string rest = error.substr(at + kBeforeAlarm.size());
+      status.alarms.push_back(rest.substr(0, rest.find(' ')));
+    }
+  }
+  return status;
+}
+
+std::vector<EtcdListedMember> etcd_members_in(std::string_view answer) {
+  const EtcdJson whole = parse_etcd_json(answer);
+  std::vector<EtcdListedMember> members;
+  for (const EtcdJson& member : etcd_field(whole, "members")) {
+    members.push_back({etcd_id(member, "ID"), printable(etcd_string(member, "name")),
+                       etcd_strings(member, "clientURLs"), etcd_flag(member, "isLearner")});
+  }
+  return members;
 }
 
 std::string etcd_watch_request(const std::string& prefix) {

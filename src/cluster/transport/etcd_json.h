@@ -3,6 +3,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "tarrymq/cluster/coordinator.h"
 
@@ -56,6 +57,21 @@ std::string etcd_grant_request(int64_t seconds);
 std::string etcd_lease_request(int64_t lease);
 /// Reads the answer to a grant, a renewal or a revocation. A lease that has ended has 0 seconds.
 std::optional<Coordinator::Lease> etcd_lease_in(std::string_view answer);
+
+struct EtcdMemberStatus {
+  std::string id, version;
+  bool leader = false, learner = false;
+  uint64_t size_bytes = 0;
+  std::vector<std::string> alarms;  // of all members
+};
+std::optional<EtcdMemberStatus> etcd_status_in(std::string_view answer);
+
+struct EtcdListedMember {
+  std::string id, name;  // A member that has never started has no name and no URLs.
+  std::vector<std::string> client_urls;
+  bool learner = false;
+};
+std::vector<EtcdListedMember> etcd_members_in(std::string_view answer);
 
 std::string etcd_watch_request(const std::string& prefix);
 /// Reports whether the watch goes on after this line of its stream.

@@ -53,7 +53,8 @@ void EtcdLogin::send(std::unique_ptr<EtcdConnection> idle) {
   connection_ = reused ? std::move(idle) : members_.new_connection(member_);
   EtcdConnection::Post post;
   post.path = "/v3/auth/authenticate";
-  post.body = etcd_login_request(members_.options().access.user, members_.options().access.password);
+  post.body =
+      etcd_login_request(members_.options().access.user, members_.options().access.password);
   post.done = [this, reused](Result<EtcdConnection::Answer, std::string> answer) {
     if (!answer && reused) return send(nullptr);  // The server may have just closed it.
     on_answer(etcd_result_of(std::move(answer)));

@@ -29,7 +29,8 @@ class EtcdLogin {
   /// Drops a token that etcd has rejected, unless a newer one has replaced it.
   void forget(const std::string& rejected);
   /// Drops a token that got no answer, unless it is new. etcd judges a token only after it has
-  /// applied as many changes as when it made the token, which an etcd that has lost data never does.
+  /// applied as many changes as when it made the token, which an etcd that has lost data never
+  /// does.
   void doubt(const std::string& unanswered);
   /// Makes the next request log in, even if the last login was refused.
   void start_over();

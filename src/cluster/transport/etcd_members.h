@@ -37,7 +37,8 @@ class EtcdMembers {
   /// Another takes its place if most URLs lead to that one, or if the first has fallen silent and
   /// one of its URLs now leads to the other.
   void note_answer(size_t member, std::string_view answer);
-  /// Returns an error if the member's last answer came from another etcd than the one that is meant.
+  /// Returns an error if the member's last answer came from another etcd than the one that is
+  /// meant.
   std::optional<EtcdError> foreign(size_t member) const;
 
   std::unique_ptr<EtcdConnection> new_connection(size_t member);

@@ -9,7 +9,11 @@ constexpr int64_t kEtcdIdleMs = 30'000;
 
 EtcdRequest::EtcdRequest(EtcdMembers& members, size_t member, const EtcdQuestion& question,
                          Done done)
-    : members_(members), member_(member), question_(question), done_(std::move(done)), alarm_(members.loop()) {
+    : members_(members),
+      member_(member),
+      question_(question),
+      done_(std::move(done)),
+      alarm_(members.loop()) {
   begin();
 }
 

@@ -37,11 +37,12 @@ void Greeter::dial(const HostPort& where, int64_t connect_timeout_ms,
 }
 
 void Greeter::connect() {
-  connector_.emplace(loop_, where_, connect_timeout_ms_, [this](Result<Descriptor, LinkEnd> socket) {
-    if (!socket) return finish(socket.error());
-    take(std::move(*socket));
-    credentials_.has_tls() ? begin_tls() : begin_handshake();
-  });
+  connector_.emplace(loop_, where_, connect_timeout_ms_,
+                     [this](Result<Descriptor, LinkEnd> socket) {
+                       if (!socket) return finish(socket.error());
+                       take(std::move(*socket));
+                       credentials_.has_tls() ? begin_tls() : begin_handshake();
+                     });
 }
 
 void Greeter::answer(Descriptor socket, Handshake::Readiness ready) {

@@ -20,25 +20,33 @@ bool names_no_member(const ClusterStatus& status, const Request& request, const 
   return node != status.node && node != request.via_node && find_member(status, node) == nullptr;
 }
 
-/// Fails if fewer than `needed` running nodes would be in sync without the checked one. Like
-/// RabbitMQ's check, it passes for the only member, which could otherwise never be stopped.
-Response node_is_critical(const ClusterStatus& status, const Request& request, uint32_t needed) {
-  const std::string node = checked_node(status, request);
-  if (names_no_member(status, request, node)) return Response::not_found();
+/// Says why the cluster could not go on without the node or its machine, or returns "".
+std::string why_critical(const ClusterStatus& status, const std::string& node, uint32_t needed) {
   const ClusterMember* member = find_member(status, node);
-  if (member == nullptr || !member->in_sync || status.members.size() == 1) return healthy();
+  // Even a node that is not in sync may share its machine with a member of etcd.
+  std::string etcd_problem = status.etcd.critical ? status.etcd.problem : "";
+  if (member == nullptr || !member->in_sync) return etcd_problem;
   const auto others = std::ranges::count_if(status.members, [&](const ClusterMember& other) {
     return other.name != node && other.in_sync && other.running &&
            (other.connected || other.name == status.node);
   });
-  // Without its state in etcd, the cluster can neither elect a leader nor leave a node out.
-  const std::string why =
-      others < needed
-          ? "without node " + node + ", the number of running nodes in sync would be " +
-                std::to_string(others) + ", but must be at least " + std::to_string(needed)
-      : status.coordinator_reachable
-          ? status.waiting_for
-          : "the cluster cannot go on without node " + node + " while etcd is not reachable";
+  if (others < needed) {
+    return "without node " + node + ", the number of running nodes in sync would be " +
+           std::to_string(others) + ", but must be at least " + std::to_string(needed);
+  }
+  // Unless it can change its state in etcd, the cluster cannot elect a leader or leave a node out.
+  if (!status.coordinator_reachable)
+    return "the cluster cannot go on without node " + node + " while etcd is not reachable";
+  return etcd_problem.empty() ? status.waiting_for : etcd_problem;
+}
+
+/// Fails if fewer than `needed` running nodes would be in sync without the checked one, or if etcd
+/// would not see the cluster through. Like RabbitMQ's check, it passes for the only member, which
+/// could otherwise never be stopped.
+Response node_is_critical(const ClusterStatus& status, const Request& request, uint32_t needed) {
+  const std::string node = checked_node(status, request);
+  if (names_no_member(status, request, node)) return Response::not_found();
+  const std::string why = status.members.size() == 1 ? "" : why_critical(status, node, needed);
   if (why.empty()) return healthy();
   // RabbitMQ's tools expect a list of queues. All queues have the same replicas here.
   const Json all_queues{{"name", "(all queues)"},

@@ -22,6 +22,22 @@ TEST_F(ClusterNode, EmptyNodesThatStartTogetherFormOneClusterWithinASecond) {
   EXPECT_EQ(status.waiting_for, "");
 }
 
+TEST_F(ClusterNode, TheTimeOfTheDataReachesEtcdOnlyWhenARecoveryMayNeedIt) {
+  form();
+  sim.run(1000);
+  const int64_t revision = sim.etcd.data.keys.revision;
+  sim.run(60'000);
+  EXPECT_EQ(sim.etcd.data.keys.revision, revision);
+  const ClusterStatus status = sim.status("a");
+  EXPECT_GT(status.members[1].data_time_ms + 1000, status.members[0].data_time_ms);
+  sim.stop("c");
+  sim["b"].disk.sync_ms = 60'000;  // It cannot be elected.
+  sim.kill("a");
+  sim.run(1000);
+  EXPECT_GT(decode_node(sim.etcd.value("nodes/b"))->data_time_ms + 1000,
+            status.members[0].data_time_ms);
+}
+
 TEST_F(ClusterNode, ANodeWithDataFoundsTheClusterBeforeEmptyOnes) {
   sim["c"].disk.written = sim["c"].disk.synced = {7};
   sim.start("a");

@@ -121,6 +121,7 @@ class SimEtcd {
         return Result<void, Failure>();
       });
     }
+    void inspect(std::function<void(EtcdHealth)>) override {}
     void watch(std::function<void()> changed) override {
       etcd_.watchers_.push_back({node_, life_, std::move(changed)});
     }

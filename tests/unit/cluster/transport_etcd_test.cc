@@ -28,7 +28,9 @@ class EtcdProcess {
  public:
   /// With `asks_clients`, the TLS port takes only clients that show etcd's own certificate.
   explicit EtcdProcess(bool asks_clients = false)
-      : clients_ca_(asks_clients ? files.settings.cert : "") { start(); }
+      : clients_ca_(asks_clients ? files.settings.cert : "") {
+    start();
+  }
   ~EtcdProcess() { kill(); }
 
   void start() {
@@ -44,7 +46,7 @@ class EtcdProcess {
                                              "--cert-file=" + files.settings.cert,
                                              "--key-file=" + files.settings.key,
                                              "--trusted-ca-file=" + clients_ca_,
-"--heartbeat-interval=20",
+                                             "--heartbeat-interval=20",
                                              "--election-timeout=100",
                                              "--bcrypt-cost=4"};
     std::vector<char*> argv;

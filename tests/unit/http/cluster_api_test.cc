@@ -337,6 +337,16 @@ TEST_F(ClusterHttp, EveryNodeInSyncIsCriticalWhileEtcdIsAwayOrHasLostTheState) {
   EXPECT_THAT(call("GET", "/metrics").body, HasSubstr("\ntarrymq_cluster_waiting 1\n"));
 }
 
+TEST_F(ClusterHttp, EvenANodeOutOfSyncIsCriticalWhileEtcdCannotSpareAMember) {
+  cluster.change([](ClusterStatus& status) { status.etcd.problem = "A member is down."; });
+  EXPECT_EQ(check("node-is-quorum-critical", "a"), 200);
+  cluster.change([](ClusterStatus& status) { status.etcd.critical = true; });
+  EXPECT_EQ(check("node-is-quorum-critical", "a"), 503);
+  cluster.lose(2);
+  EXPECT_EQ(check("node-is-quorum-critical", "c"), 503);
+  EXPECT_EQ(check("ready-to-serve-clients", "a"), 200);
+}
+
 TEST_F(ClusterHttp, LocalAlarmsAreThoseOfTheNodeThatTheClientChose) {
   broker.overview_info.memory_alarm = true;
   cluster.change([](ClusterStatus& status) { status.members[2].trouble = "its disk is full"; });

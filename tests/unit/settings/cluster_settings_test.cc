@@ -178,7 +178,7 @@ TEST_F(ClusterSettingsTest, AFileWithoutASecretIsRefusedWithTheCause) {
                                           {file("empty", ""), "the file is empty"},
                                           {file("blank", "\xef\xbb\xbf \r\n"), "the file is empty"},
                                           {file("lines", "a\nb\nc\n"), "a single line of text"},
- {file("comment", "# secret\nb\n"), "no comment"},
+                                          {file("comment", "# secret\nb\n"), "no comment"},
                                           {file("binary", "a\x80\x81"), "a single line of text"},
                                           {"/dev/zero", "larger than 4096 bytes"}}) {
     const std::string line = error({{"cluster_secret_file", path}});

@@ -44,6 +44,20 @@ function Members({ status, again }) {
   return html`<${Panel} title="Members"><${Rows} label="members" columns=${columns} rows=${status.members} row_key=${(m) => m.name} /><//>`;
 }
 
+function EtcdMembers({ members }) {
+  const badge = (m) => (m.up === null ? html`<${Badge} kind="warn">unknown<//>` : html`<${Badge} kind=${m.up ? 'good' : 'bad'}>${m.up ? 'up' : 'down'}<//>`);
+  const role = (m) => (m.leader && 'leader') || (m.voting && 'voter') || (m.id ? 'learner' : DASH);
+  const columns = [
+    { key: 'name', label: 'Member', cell: (m) => html`<${Name}>${m.name || m.id || DASH}<//>` },
+    { key: 'role', label: 'Role', cell: role },
+    { key: 'state', label: 'State', cell: (m) => html`<span>${badge(m)}${m.trouble && html` <span class="name">${m.trouble}</span>`}</span>` },
+    { key: 'size_bytes', label: 'Database', num: true, cell: (m) => (m.size_bytes ? bytes(m.size_bytes) : DASH) },
+    { key: 'url', label: 'URL', cell: (m) => m.url || DASH },
+    { key: 'version', label: 'Version', cell: (m) => m.version || DASH },
+  ];
+  return html`<${Panel} title="Members of etcd"><${Rows} label="members of etcd" columns=${columns} rows=${members} row_key=${(m) => m.id + m.url} /><//>`;
+}
+
 function Status({ status, again }) {
   const in_sync = status.members.filter((m) => m.in_sync).length;
   const all_newer = status.members.every((m) => m.format_max > status.format);
@@ -51,6 +65,7 @@ function Status({ status, again }) {
     ${!status.confirming && html`<p class="problem" role="alert">The cluster cannot confirm messages, so publishers wait. ${status.waiting_for}</p>`}
     ${status.confirming && status.waiting_for && html`<p class="problem" role="alert">${status.waiting_for}</p>`}
     ${!status.coordinator_reachable && html`<p class="problem" role="alert">The leader cannot reach etcd. Until it can, a node that fails can be neither replaced nor left out.</p>`}
+    ${status.etcd_problem && html`<p class="problem" role="alert">${status.etcd_problem}</p>`}
     <${Figures}>
       <${Figure} label="Leader" value=${status.leader || DASH} note=${`epoch ${count(status.epoch)}`} />
       <${Figure} label="In sync" value=${`${in_sync} of ${status.members.length}`} note=${`${status.min_in_sync} needed`}
@@ -59,9 +74,11 @@ function Status({ status, again }) {
       <${Figure} label="etcd reachable" value=${status.coordinator_reachable ? 'yes' : 'no'} kind=${status.coordinator_reachable ? '' : 'bad'} />
     <//>
     <${Members} status=${status} again=${again} />
+    ${status.etcd_members?.length > 0 && html`<${EtcdMembers} members=${status.etcd_members} />`}
     <${Panel} title="Details">
       <${Facts} of=${[
         ['Lease renewed', status.lease_age_ms === null ? DASH : `${duration(status.lease_age_ms)} ago`],
+        ['Alarms of etcd', status.etcd_alarms?.join(', ') || undefined],
         ['Error from etcd', status.coordinator_error || undefined],
         ['Data format', html`${status.format}${all_newer && html` <span class="quiet">All nodes know a newer one, which <code>tarrymqctl cluster finish-upgrade</code> switches to.</span>`}`],
       ]} />
