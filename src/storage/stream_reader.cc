@@ -26,8 +26,8 @@ FileError StreamReader::read_part(uint32_t index, std::span<std::byte> out, uint
 }
 
 void StreamReader::keep_last_piece() {
-  constexpr uint32_t kKeptBytesMax = 4096;
-  if (journal.empty() || journal.pieces.back().bytes > kKeptBytesMax) return;
+  constexpr uint32_t kLastPieceBytesMax = 4096;
+  if (journal.empty() || journal.pieces.back().bytes > kLastPieceBytesMax) return;
   std::vector<std::byte> bytes(journal.pieces.back().bytes);
   if (read(bytes, journal.pieces.back().offset)) last_piece_ = std::move(bytes);
 }
