@@ -8,6 +8,7 @@ namespace {
 /// An empty node waits this long for one that starts at the same time and brings data.
 constexpr int64_t kFoundingPauseMs = 200;
 constexpr int64_t kSuccessorHeadStartMs = 3000, kUnfitDelayMs = 2000, kDiskProofMs = 3000;
+constexpr int64_t kWitnessPatienceMs = 5000;
 
 }  // namespace
 
@@ -33,6 +34,11 @@ std::string Candidate::found() {
 std::string Candidate::campaign() {
   const ClusterView& view = session_.view();
   const ClusterState& state = *view.state;
+  lacks_witness_ = false;
+  if (std::exchange(lease_, session_.lease()) != session_.lease())
+    lease_since_ms_ = context_.now_ms();
+  if (lease_ != 0 && follower_.heard_ms() > lease_since_ms_ && replica_.status().live)
+    lease_when_live_ = lease_;
   if (!lead_is_vacant()) {
     vacant_since_ms_.reset();
     return "";
@@ -65,7 +71,11 @@ std::string Candidate::campaign() {
   if (!note.start_error.empty() && context_.since_ms(started_ms_) < note.hold_back_ms)
     return "This node lets the others lead, because its broker did not start: " + note.start_error +
            ".";
-  if (!lets_rivals_go_first() && disk_works()) {
+  const Standing mine = standing();
+  const Testimony testimony = hear_witnesses(view, state, me, mine, state.version.epoch);
+  lacks_witness_ = !testimony.may_lead;
+  if (lacks_witness_) return testimony.waiting_for();
+  if (!lets_rivals_go_first(!mine.warm && !testimony.ahead.empty()) && disk_works()) {
     ClusterState next = state;
     // Confirms would wait for the old leader, unless it is back already. If this node would be left
     // alone, the old leader stays until the broker has started, because that may fail.
@@ -78,6 +88,14 @@ std::string Candidate::campaign() {
     claim_lead(std::move(next));
   }
   return "The cluster is electing a leader.";
+}
+
+/// A process that comes back with a snapshot of its machine's memory has lost its lease.
+Standing Candidate::standing() const {
+  const Replica::Status status = replica_.status();
+  const bool is_enough = session_.view().state->min_in_sync(context_.options.min_in_sync) == 1 &&
+                         context_.since_ms(started_ms_) >= kWitnessPatienceMs;
+  return {status.stamp, status.damaged, lease_when_live_ == session_.lease(), is_enough};
 }
 
 bool Candidate::lead_is_vacant() const {
@@ -101,16 +119,18 @@ std::set<std::string> Candidate::rivals() const {
   return names;
 }
 
-bool Candidate::lets_rivals_go_first() const {
+bool Candidate::lets_rivals_go_first(bool is_behind) const {
   const std::string& successor = follower_.successor();
   std::set<std::string> others = rivals();
+  std::erase_if(others,
+                [this](const auto& one) { return session_.view().find(one)->lacks_witness; });
   // It is no use to wait for the node that has just failed to lead.
   const std::string& last = session_.view().state->leader;
   if (others.contains(last) && !session_.view().find(last)->trouble.empty()) others.erase(last);
   if (successor == context_.options.node || others.empty()) return false;
   if (context_.since_ms(started_ms_) < context_.options.restart.hold_back_ms) return true;
   const int64_t delay_ms = (successor.empty() ? 0 : kSuccessorHeadStartMs) +
-                           (is_less_fit_than(others) ? kUnfitDelayMs : 0);
+                           (is_behind || is_less_fit_than(others) ? kUnfitDelayMs : 0);
   return context_.since_ms(*vacant_since_ms_) < delay_ms;
 }
 

@@ -6,6 +6,7 @@
 #include "cluster/coordinator_session.h"
 #include "cluster/follower.h"
 #include "cluster/in_sync_set.h"
+#include "cluster/witnesses.h"
 
 namespace tarry::cluster {
 
@@ -27,6 +28,9 @@ class Candidate {
   /// Call it while the view has a state without a fault. Returns such a sentence if the cluster has
   /// no leader, and "" otherwise.
   std::string campaign();
+  /// Requires that the view has a state.
+  Standing standing() const;
+  bool lacks_witness() const { return lacks_witness_; }
   /// Returns the leader before `epoch`, if this node has campaigned for that epoch.
   Predecessor predecessor(uint64_t epoch) const {
     return epoch == claimed_epoch_ ? predecessor_ : Predecessor{};
@@ -36,7 +40,7 @@ class Candidate {
   bool lead_is_vacant() const;
   /// Returns the other running nodes that could be elected.
   std::set<std::string> rivals() const;
-  bool lets_rivals_go_first() const;
+  bool lets_rivals_go_first(bool is_behind) const;
   /// Reports whether one of these rivals would probably make a better leader.
   bool is_less_fit_than(const std::set<std::string>& others) const;
   /// Reports whether the disk has just taken a write, and otherwise causes one.
@@ -53,6 +57,9 @@ class Candidate {
   std::optional<int64_t> vacant_since_ms_;
   uint64_t vacant_epoch_ = 0, claimed_epoch_ = 0;
   Predecessor predecessor_;
+  int64_t lease_ = 0, lease_since_ms_ = 0;
+  std::optional<int64_t> lease_when_live_;
+  bool lacks_witness_ = false;
 };
 
 }  // namespace tarry::cluster

@@ -77,6 +77,7 @@ void Follower::dial() {
   hello.cluster_id = durable.cluster_id;
   hello.epoch = target_->epoch;
   hello.data_epoch = told_data_epoch_ = member_.durable_data_epoch();
+  hello.stamp = replica_.status().stamp;
   link_ = replica_.admit(hello);
   context_.ports.network.dial(target_->address, link_);
 }

@@ -31,6 +31,7 @@ class Follower {
   bool leader_gone() const { return target_ && (fate_.gone || (fate_.reset && fate_.refused)); }
   /// Reports whether nothing speaks for a living leader.
   bool leader_silent() const;
+  int64_t heard_ms() const { return fate_.heard_ms; }
   /// Names the node that the leader wants to be succeeded by, or is "".
   const std::string& successor() const { return fate_.successor; }
   /// Says why the leader cannot reach this node at its advertised address, or is "".

@@ -57,6 +57,7 @@ void FollowerLinks::step(const std::optional<NodeHost::Started>& started) {
       ControlMessage welcome = introduction(context_, ControlMessage::Type::welcome);
       welcome.epoch = epoch_;
       welcome.time_ns = time_ns;
+      welcome.stamp = lacked_;
       peer.served = true;
       ++histories_[peer.id].links;
       peer.link->serve(*started->source, peer.id, welcome);

@@ -47,7 +47,9 @@ class FollowerLinks {
     uint64_t links = 0;              // that were served
   };
 
-  FollowerLinks(NodeContext& context, uint64_t epoch) : context_(context), epoch_(epoch) {}
+  /// `lacked` is the stamp for `welcome`.
+  FollowerLinks(NodeContext& context, uint64_t epoch, const Stamp& lacked)
+      : context_(context), epoch_(epoch), lacked_(lacked) {}
 
   void add(std::shared_ptr<FeedLink> link, const ControlMessage& hello);
   /// Without `started`, followers only get pings.
@@ -69,6 +71,7 @@ class FollowerLinks {
 
   NodeContext& context_;
   const uint64_t epoch_;
+  const Stamp lacked_;
   std::list<Peer> peers_;  // the oldest first
   std::map<std::string, History> histories_;
 };

@@ -5,6 +5,9 @@ namespace {
 
 /// A leader that achieves nothing for this long lets another node try. Each setback doubles it.
 constexpr int64_t kInVainMs = 10'000;
+/// A node that says in etcd that it waits for this leader is alive, so less patience is needed.
+constexpr int64_t kLookingMs = 3000;
+constexpr int64_t kSlowSyncMs = 500;
 constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
 constexpr int64_t kSetbacksForgivenMs = 60'000;
 constexpr int64_t kReadmitPatienceMs = 2000;
@@ -14,11 +17,14 @@ constexpr uint64_t kFruitlessLinksMin = 3;
 }  // namespace
 
 Leader::Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-               LocalReplica& replica, Predecessor predecessor)
+               LocalReplica& replica, Predecessor predecessor, const Standing& standing)
     : context_(context),
       session_(session),
       member_(member),
-      links_(context, session.view().state->version.epoch),
+      standing_(standing),
+      elected_ms_(context.now_ms()),
+      links_(context, session.view().state->version.epoch,
+             standing.warm ? Stamp{} : Stamp{standing.stamp.epoch, standing.stamp.position + 1}),
       set_(context, session, links_, std::move(predecessor)),
       setbacks_(context.options.restart.setbacks),
       backed_until_ms_(context.now_ms() + context.options.lease_seconds * 1000),
@@ -107,6 +113,12 @@ void Leader::start_broker() {
     if (!member_.error().empty()) broker_failed(member_.error());
     return;
   }
+  if (const Testimony heard = testimony(); !heard.may_lead) {
+    if (!heard.ahead.empty() || context_.since_ms(elected_ms_) >= kInVainMs)
+      setback_ =
+          Setback{"no second node has shown that its data is complete", "", context_.now_ms()};
+    return;
+  }
   starting_ = true;
   member_.release_store_lock();
   context_.ports.host.start_broker(
@@ -116,6 +128,11 @@ void Leader::start_broker() {
         started_ = *started;
         confirming_ms_ = context_.now_ms();
       }));
+}
+
+Testimony Leader::testimony() const {
+  return hear_witnesses(session_.view(), set_.state(), context_.options.node, standing_,
+                        set_.state().version.epoch);
 }
 
 void Leader::broker_failed(const std::string& error) {
@@ -159,21 +176,27 @@ std::string Leader::why_in_vain() {
     const bool registered = session_.reachable() && entry != nullptr && entry->token == token;
     another_runs = another_runs || connected || registered;
     const uint64_t links = links_.history(id).links;
-    Contact& contact = contacts_.try_emplace(node, Contact{context_.now_ms(), links}).first->second;
+    Contact& contact =
+        contacts_.try_emplace(node, Contact{context_.now_ms(), context_.now_ms(), links})
+            .first->second;
     if (connected || !registered || !started_) contact.apart_since_ms = context_.now_ms();
-    if (context_.since_ms(contact.apart_since_ms) >= patience_ms) apart = node;
+    if (connected || !registered || !started_ || entry->role != NodeRole::waiting ||
+        entry->opening || entry->seen.epoch != set_.state().version.epoch ||
+        !entry->trouble.empty())
+      contact.looking_since_ms = context_.now_ms();
+    if (context_.since_ms(contact.apart_since_ms) >= patience_ms ||
+        (setbacks_ == 0 && context_.since_ms(contact.looking_since_ms) >= kLookingMs))
+      apart = node;
     if (!started_) continue;
     const int64_t lag_ms = source().progress(id).lag_ms;
     if (!registered || lag_ms < kBlockAfterMs) contact.links_when_level = links;
     if (lag_ms >= patience_ms && links - contact.links_when_level >= kFruitlessLinksMin)
       fruitless = node;
   }
+  std::string bad_disk = why_disk_is_bad(patience_ms);
   // Without the coordinator's state no other node can be elected.
   if (!another_runs || !fault_.empty()) return "";
-  const int64_t disk_ms = std::max(member_.busy_ms(), started_ ? source().disk_busy_ms() : 0);
-  if (disk_ms >= patience_ms) return fmt::format("its disk has not answered for {} ms", disk_ms);
-  // The member file is written only every few seconds, so the disk has failed for longer than this.
-  if (member_.broken_ms() >= patience_ms / 2) return "its disk fails: " + member_.error();
+  if (!bad_disk.empty()) return bad_disk;
   if (set_.stuck_ms() >= patience_ms)
     return fmt::format("it could not change the nodes in sync in etcd for {} ms", set_.stuck_ms());
   // Publishers are blocked by then, so this does not depend on something waiting in the store.
@@ -181,8 +204,27 @@ std::string Leader::why_in_vain() {
   if (!fruitless.empty() && source().stalled_ms() >= patience_ms)
     return "it cannot confirm anything, and its links to " + fruitless + " keep breaking";
   if (apart.empty()) return "";
-  return fmt::format("it cannot confirm anything, and {} runs but has not connected for {} ms",
-                     apart, patience_ms);
+  return "it cannot confirm anything, and " + apart + " runs but does not connect";
+}
+
+std::string Leader::why_disk_is_bad(int64_t patience_ms) {
+  const int64_t now = context_.now_ms(), busy_ms = started_ ? source().disk_busy_ms() : 0;
+  const int64_t step_ms = std::min(now - std::exchange(disk_watched_ms_, now), kSlowSyncMs);
+  if (!started_ || !source().cannot_read()) readable_ms_ = now;
+  const bool another_is_quick = std::ranges::any_of(set_.possible_members(), [&](const auto& id) {
+    if (!started_) return false;
+    const FollowerProgress progress = source().progress(id);
+    return progress.live && progress.lag_ms < kSlowSyncMs;
+  });
+  slow_disk_ms_ += busy_ms >= kSlowSyncMs ? step_ms : -step_ms / 4;
+  if (slow_disk_ms_ < 0 || !another_is_quick) slow_disk_ms_ = 0;
+
+  if (const int64_t disk_ms = std::max(member_.busy_ms(), busy_ms); disk_ms >= patience_ms)
+    return fmt::format("its disk has not answered for {} ms", disk_ms);
+  // The member file is written only every few seconds, so the disk has failed for longer than this.
+  if (member_.broken_ms() >= patience_ms / 2) return "its disk fails: " + member_.error();
+  if (now - readable_ms_ >= patience_ms / 2) return "it cannot read its disk";
+  return slow_disk_ms_ >= patience_ms ? "its disk is much slower than another node's" : "";
 }
 
 void Leader::tell_publishers() {
@@ -205,7 +247,10 @@ void Leader::tell_publishers() {
 std::string Leader::waiting_for() const {
   if (quit_) return "This node has given up the lead.";
   if (setback_) return "This node is giving up the lead because " + setback_->reason + ".";
-  if (!started_) return "This node was elected and is starting its broker.";
+  if (!started_) {
+    return starting_ || testimony().may_lead ? "This node was elected and is starting its broker."
+                                             : "This node was elected and compares its data.";
+  }
   std::vector<std::string> reasons;
   size_t working = 1;
   for (const auto& [node, token] : set_.state().in_sync) {
@@ -244,6 +289,10 @@ void Leader::greet(std::shared_ptr<FeedLink> link, const ControlMessage& hello) 
   } else if (hello.epoch != state.version.epoch) {
     reason = fmt::format("it leads epoch {}, not epoch {}", state.version.epoch, hello.epoch);
     if (hello.epoch > state.version.epoch) quit(fmt::format("epoch {} has begun", hello.epoch), {});
+  } else if (serves() && hello.stamp > Stamp{hello.epoch, source().position()}) {
+    reason = "it has gone back in time";
+    quit(hello.node + " has later changes of this epoch, so this machine has gone back in time",
+         {});
   } else if (quit_) {
     reason = "it has given up the lead";
   }

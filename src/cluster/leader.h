@@ -6,6 +6,7 @@
 #include "cluster/in_sync_set.h"
 #include "cluster/local_replica.h"
 #include "cluster/relay_watch.h"
+#include "cluster/witnesses.h"
 
 namespace tarry::cluster {
 
@@ -15,7 +16,7 @@ class Leader {
  public:
   /// The session's view must have the state that this process has won.
   Leader(NodeContext& context, CoordinatorSession& session, MemberFile& member,
-         LocalReplica& replica, Predecessor predecessor);
+         LocalReplica& replica, Predecessor predecessor, const Standing& standing);
 
   void step(const InSyncSet::Amendment& amend);
   /// Takes a link that another node has begun with `hello`.
@@ -46,7 +47,7 @@ class Leader {
   };
   /// How the links to a node in sync have fared.
   struct Contact {
-    int64_t apart_since_ms = 0;
+    int64_t apart_since_ms = 0, looking_since_ms = 0;
     uint64_t links_when_level = 0;  // how many it had had when it last kept up
   };
 
@@ -61,6 +62,8 @@ class Leader {
   bool has_connected_successor() const;
   /// Says why another node would be a better leader, or returns "".
   std::string why_in_vain();
+  std::string why_disk_is_bad(int64_t patience_ms);
+  Testimony testimony() const;
   void tell_publishers();
   bool followers_have_everything();
   void quit(const std::string& reason, const RestartNote& note);
@@ -69,6 +72,8 @@ class Leader {
   NodeContext& context_;
   CoordinatorSession& session_;
   MemberFile& member_;
+  const Standing standing_;
+  const int64_t elected_ms_;
   FollowerLinks links_;
   InSyncSet set_;
   RelayWatch relays_{context_};
@@ -79,6 +84,8 @@ class Leader {
   std::string successor_, fault_;
   uint32_t setbacks_ = 0;
   int64_t backed_until_ms_ = 0, confirming_ms_ = 0, troubled_ms_ = 0;
+  int64_t readable_ms_ = 0, disk_watched_ms_ = 0;
+  int64_t slow_disk_ms_ = 0;  // It grows while only the local disk is slow, and fades otherwise.
   std::optional<int64_t> resigning_since_ms_;
   std::optional<Setback> setback_;
   std::map<std::string, Contact> contacts_;

@@ -32,7 +32,10 @@ class LocalReplica::LeaderLink final : public PeerLink {
     if (message.epoch != epoch_ || !admitted()) return close("it leads another epoch");
     following_ = true;
     owner_.followed_ = number_;
-    owner_.replica_->follow(link());
+    // Two bad disks can outvote a good one, whose surplus may then have been confirmed.
+    const Stamp mine = owner_.replica_->status().stamp;
+    const bool has_more = message.stamp != Stamp{} && message.stamp <= mine && mine.epoch < epoch_;
+    owner_.replica_->follow(link(), epoch_, has_more);
   }
 
   std::string on_changes(ByteSpan frame) override {

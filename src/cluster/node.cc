@@ -91,6 +91,7 @@ class RunningNode final : public Node {
   }
   void step();
   std::string step_without_lead();
+  bool holds_name() const;
   bool accept_state(const ClusterState& state);
   void step_stop();
   void greet_guests();
@@ -148,19 +149,19 @@ void RunningNode::step() {
 /// Returns a sentence that says what the node waits for, or "".
 std::string RunningNode::step_without_lead() {
   const ClusterView& view = session_.view();
-  if (!registration_.claimed()) {
+  const std::string fault = view.fault_for(member_.record());
+  if (!holds_name()) {
     follower_.hang_up();
     replica_.step({});
     return registration_.waiting_for();
   }
-  const std::string fault = view.fault_for(member_.record());
   if (fault.empty() && !view.state) return candidate_.found();
   if (fault.empty()) {
     if (!accept_state(*view.state)) return "This node cannot join the cluster.";
     if (view.state->version.instance == context_.instance) {
       follower_.hang_up();
       leader_.emplace(context_, session_, member_, replica_,
-                      candidate_.predecessor(view.state->version.epoch));
+                      candidate_.predecessor(view.state->version.epoch), candidate_.standing());
       context_.wake();
       return leader_->waiting_for();
     }
@@ -177,6 +178,12 @@ std::string RunningNode::step_without_lead() {
   if (!vacancy.empty()) return vacancy;
   if (!member_.error().empty()) return "This node cannot follow: " + member_.error() + ".";
   return replica_.is_open() ? follower_.waiting_for() : replica_.waiting_for();
+}
+
+/// A coordinator that was restored from a backup gives the name to a process of the past.
+bool RunningNode::holds_name() const {
+  return registration_.claimed() ||
+         (state_ && !session_.view().fault_for(member_.record()).empty());
 }
 
 /// Requires that the state covers all that this node has seen. A node that hears late of its own
@@ -233,7 +240,7 @@ void RunningNode::greet_guests() {
 
 void RunningNode::route_clients() {
   std::string route;
-  if (!leader_ && state_ && registration_.claimed()) {
+  if (!leader_ && state_ && holds_name()) {
     // A node that cannot follow yet still knows from the coordinator who serves.
     const ClusterView::Registered* leader = session_.view().find(state_->leader);
     const bool announced = leader != nullptr && leader->role == NodeRole::leader &&
@@ -276,6 +283,11 @@ NodeRecord RunningNode::own_record() const {
   }
   const Replica::Status replica = replica_.status();
   record.disk_alarm = replica.disk_alarm;
+  if (record.role == NodeRole::waiting) {
+    if (!replica.damaged) record.stamp = replica.stamp;
+    record.opening = !replica_.is_open();
+    record.lacks_witness = !leader_ && candidate_.lacks_witness();
+  }
   record.trouble = replica.trouble.empty() ? member_.error() : replica.trouble;
   if (record.trouble.empty() && replica.damaged) record.trouble = "some of its data is damaged";
   if (record.trouble.empty() && !leader_) record.trouble = follower_.address_problem();

@@ -91,6 +91,11 @@ void each_field(RecordOf<StateVersion> auto& version, auto& field) {
   field("leader_instance", version.instance);
 }
 
+void each_field(RecordOf<Stamp> auto& stamp, auto& field) {
+  field("stamp_epoch", stamp.epoch);
+  field("stamp_position", stamp.position);
+}
+
 void each_field(RecordOf<ClusterState> auto& state, auto& field) {
   field("cluster_id", state.cluster_id);
   each_field(state.version, field);
@@ -128,6 +133,9 @@ void each_field(RecordOf<NodeRecord> auto& record, auto& field) {
   field("data_time_ms", record.data_time_ms);
   field("standalone_data", record.standalone_data);
   field("disk_alarm", record.disk_alarm);
+  each_field(record.stamp, field);
+  field("opening", record.opening);
+  field("lacks_witness", record.lacks_witness);
   field("trouble", record.trouble);
 }
 
@@ -162,6 +170,7 @@ void each_field(RecordOf<ControlMessage> auto& message, auto& field) {
   field("format_max", message.format_max);
   field("stamp_ms", message.stamp_ms);
   field("time_ns", message.time_ns);
+  each_field(message.stamp, field);
 }
 
 /// Copying and printing JSON recurse, so values that are nested deeply are left out.

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "tarrymq/runtime/cluster_control.h"
+#include "tarrymq/storage/replication.h"
 
 // Everything that the rules write as JSON: the keys in the coordinator, the member file and the
 // messages between nodes. Readers ignore fields that they do not know.
@@ -91,6 +92,11 @@ struct NodeRecord {
   uint64_t data_epoch = 0, data_time_ms = 0;
   bool standalone_data = false;  // It brings the data of a broker that ran alone.
   bool disk_alarm = false;       // as in Replica::Status
+  /// A node that waits says how far its data goes, unless it is still `opening` it. Damaged data
+  /// and older programs have no stamp.
+  Stamp stamp;
+  bool opening = false;
+  bool lacks_witness = false;  // It is in sync, but may not lead without another node's word.
   std::string trouble;
 
   bool operator==(const NodeRecord&) const = default;
@@ -137,6 +143,9 @@ struct ControlMessage {
   uint64_t epoch = 0, data_epoch = 0;
   uint32_t protocol_min = 0, protocol_max = 0, format_min = 0, format_max = 0;
   int64_t stamp_ms = 0, time_ns = 0;
+  /// In `hello` it is the follower's. A leader that had restarted before its election gives in
+  /// `welcome` the lowest stamp that it lacked then.
+  Stamp stamp = {};
 };
 
 std::string encode(const ClusterState& state);

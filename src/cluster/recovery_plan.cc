@@ -113,13 +113,14 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
     // The recorded time is only roughly right. A node that was in sync has all that was confirmed,
     // and a node that leads has all of its epoch's data, whatever their times say.
     return std::tuple(was_in_sync(name, node), node.data_epoch, node.role == NodeRole::leader,
-                      node.data_time_ms, node.trouble.empty());
+                      node.stamp, node.data_time_ms, node.trouble.empty());
   };
   StateVersion newest = same_cluster ? view.state->version : StateVersion{};
   uint32_t format = same_cluster ? view.state->format : 0;
   for (const auto& [name, node] : view.nodes) {
     if (cluster_id.empty() || node.cluster_id != cluster_id) continue;
-    if (sound && view.state->has_in_sync(name, node.token) && node.trouble.empty())
+    if (sound && view.state->has_in_sync(name, node.token) && node.trouble.empty() &&
+        !node.lacks_witness)
       return "The cluster needs no recovery. Node " + name + " is in sync and can be elected.";
     newest.epoch = std::max(newest.epoch, node.seen.epoch);
     newest.serial = std::max(newest.serial, node.seen.serial);

@@ -202,8 +202,9 @@ std::string Daemon::open() {
   session_settings_.body_files = &store_->bodies();
   store_->due().set_memory_budget(memory_.due_entries);
   if (lead_) {
+    const ClusterStatus status = lead_->control->status();
     changes_ = &replicate(*store_, {lead_->steady_clock, settings_.cluster_copy_rate,
-                                    another_node_could_lead(lead_->control->status())});
+                                    another_node_could_lead(status), status.epoch});
   } else if (std::string error = probe_ports(); !error.empty()) {
     return error;
   }

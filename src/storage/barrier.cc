@@ -410,7 +410,6 @@ void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry
   for (BarrierLink* link : links) {
     if (!journal_link_.failing && (may_retry || !link->failing)) write_link(*link, links);
   }
-  if (!journal_link_.failing) check_journal(journal_.write());
 }
 
 /// Returns the links for which everything that was written is durable now.
@@ -479,9 +478,12 @@ bool Barrier::run_round(bool lazily_too) {
   drop_given_up(links);
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
   write_links(links, may_retry);
+  bool everything = cleaning_due() || rewrite_due() || flush_wanted();
+  if (journal_.keeps_manifest()) everything = stamp_if_syncing(links, everything, lazily_too);
+  if (!journal_link_.failing) check_journal(journal_.write());
   const bool cleans = cleaning_due(), installs = rewrite_due();
   const std::vector<BarrierLink*> synced =
-      sync_links(links, cleans || installs || flush_wanted(), lazily_too);
+      sync_links(links, everything || cleans || installs, lazily_too);
   update_failures(links, may_retry);
   for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
   if ((cleans || installs) && synced.size() == links.size()) {

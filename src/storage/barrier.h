@@ -186,6 +186,10 @@ class Barrier {
   /// Makes this the barrier of a leader, or with null that of a follower. Call it before any link
   /// is attached.
   void replicate(ChangeLog* changes);
+  /// Does what Journal::begin_manifest() does.
+  void begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends);
+  /// Gives the next stamp the sequence number up to which the definitions are durable.
+  void set_definitions_sequence(uint64_t sequence) { definitions_sequence_ = sequence; }
   /// Runs `task` on the barrier's thread once all that was submitted before can be read back.
   void when_readable(Task task);
   /// Returns true while a removed segment's mark may still be on the disk. It is for a barrier
@@ -207,7 +211,9 @@ class Barrier {
   /// Requires that everything is synced. After an error the old log stays.
   [[nodiscard]] FileError install_acks(StagedAcks& staged, uint64_t copied_from);
   /// Writes nothing more for a queue whose directory is about to be removed. Call it from a task.
-  void give_up(QueueId id) { given_up_.insert(id.value); }
+  void give_up(QueueId id);
+  /// Says that a follower has submitted everything up to this stamp.
+  void reach(const Stamp& stamp) { reached_ = stamp; }
 
  private:
   static constexpr uint64_t kBytesPerSpaceCheck = uint64_t{1} << 20;
@@ -244,10 +250,11 @@ class Barrier {
   /// Returns false if the stream has to be written to its file.
   bool write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
                         LogStream& stream);
-  void note_file_write(const SegmentFiles& files, bool ack_log, LogStream::Range range);
+  void note_file_write(SegmentFiles& files, bool ack_log, LogStream::Range range);
   void check_journal(const FileError& error);
   void make_room_for_journal();
   void write_links(const std::vector<BarrierLink*>& links, bool may_retry);
+  bool stamp_if_syncing(const std::vector<BarrierLink*>& links, bool everything, bool lazily_too);
   std::vector<BarrierLink*> sync_links(const std::vector<BarrierLink*>& links, bool everything,
                                        bool lazily_too);
   void update_failures(const std::vector<BarrierLink*>& links, bool was_attempt);
@@ -281,6 +288,8 @@ class Barrier {
 
   ChangeLog* changes_ = nullptr;  // only on a leader
   bool footers_wait_ = false;
+  Stamp reached_;
+  std::atomic<uint64_t> definitions_sequence_{0};
   std::array<std::vector<Task>, 2> flushes_;  // by the number of rounds that they have seen
   std::atomic<std::chrono::steady_clock::time_point> round_began_{};
 

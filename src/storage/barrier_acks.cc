@@ -26,12 +26,14 @@ FileError Barrier::install_acks(StagedAcks& staged, uint64_t copied_from) {
     check_journal(journal_.commit());
     if (journal_link_.failing) return not_now;
     const bool written = cleaner_.write_back({files}, journal_link_.directories);
+    journal_.note_end({files->key(), true}, 0);
     check_journal(journal_.commit_and_sync());
     if (!written || journal_link_.failing) return not_now;
   } else if (journal_.index().summary(files->key())) {
     return not_now;
   }
   if (FileError error = staged.install(copied_from)) return error;
+  journal_.note_end({files->key(), true}, files->acks().end());
   replaced_ = files;
   sync_replacement();
   return {};

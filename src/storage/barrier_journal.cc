@@ -56,8 +56,11 @@ bool Barrier::write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentF
   return true;
 }
 
-void Barrier::note_file_write(const SegmentFiles& files, bool ack_log, LogStream::Range range) {
+void Barrier::note_file_write(SegmentFiles& files, bool ack_log, LogStream::Range range) {
   if (!journal_.enabled() || !files.durable) return;
+  if (journal_.keeps_manifest())
+    return journal_.note_end({files.key(), ack_log},
+                             ack_log ? files.acks().end() : files.records_end);
   std::array<std::byte, sizeof(uint32_t)> count{};
   store_le<uint32_t>(count.data(), range.end - range.offset);
   const ByteSpan payload(count);

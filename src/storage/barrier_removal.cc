@@ -17,6 +17,11 @@ JournalRecord removal_of(const SegmentFiles& files) {
           .incarnation = files.incarnation()};
 }
 
+/// Such a segment keeps its mark until the record of its removal is committed.
+bool is_known_to(const Journal& journal, const SegmentFiles& files) {
+  return files.journaled || (files.durable && journal.keeps_manifest());
+}
+
 }  // namespace
 
 /// The ack log gets another name, so that a start knows that the segment did not vanish by itself.
@@ -38,7 +43,7 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   }
   if (!files->durable && unlinks_in_round_ >= kUnlinksPerRound)
     return files->records().unlink_later(*options_.pool);  // A transient segment has no ack log.
-  const bool has_acks = files->acks().on_disk() || files->journaled;
+  const bool has_acks = files->acks().on_disk() || is_known_to(journal_, *files);
   FileError error = has_acks ? files->acks().retire() : FileError{};
   const bool marked = has_acks && !error;
   // A rename can need a new block. Without it, a crash at this point only causes a false report.
@@ -69,6 +74,15 @@ FileError Barrier::unlink(LogStream& stream) {
   return stream.unlink_all(is_slow ? options_.pool.get() : nullptr);
 }
 
+void Barrier::give_up(QueueId id) {
+  given_up_.insert(id.value);
+  if (!journal_.keeps_manifest() || journal_link_.failing) return;
+  // A start must not miss the queue's files.
+  const auto streams = journal_.manifest().streams_of(id.value);
+  for (const Manifest::Stream& stream : streams) journal_.note_end(stream, 0);
+  if (!streams.empty()) check_journal(journal_.commit());
+}
+
 void Barrier::drop_given_up(const std::vector<BarrierLink*>& links) {
   if (given_up_.empty()) return;
   for (BarrierLink* link : links) {
@@ -90,7 +104,7 @@ void Barrier::finish_removals(BarrierLink& link) {
     // gone.
     if (files->journaled || (files->durable && journal_.enabled()))
       journal_.append(removal_of(*files));
-    if (!files->journaled) {
+    if (!is_known_to(journal_, *files)) {
       unlink_ack_log(*files);
       continue;
     }

@@ -15,6 +15,28 @@ void Barrier::replicate(ChangeLog* changes) {
   footers_wait_ = true;
 }
 
+void Barrier::begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends) {
+  std::unique_lock lock(mutex_);
+  round_over_.wait(lock, [this] { return !in_round_; });
+  reached_ = progress.stamp;
+  definitions_sequence_ = progress.definitions;
+  journal_.begin_manifest(progress, std::move(ends));
+}
+
+/// A stamp stands for the changes of all links, so a round that syncs one of them syncs them all.
+/// Returns whether this round does.
+bool Barrier::stamp_if_syncing(const std::vector<BarrierLink*>& links, bool everything,
+                               bool lazily_too) {
+  const bool syncs = everything || std::ranges::any_of(links, [&](const BarrierLink* link) {
+                       return sync_due(*link, lazily_too);
+                     });
+  if (changes_ != nullptr) reached_.position = changes_->position();
+  if ((syncs || options_.durability != Durability::fsync) &&
+      std::ranges::none_of(links, &BarrierLink::failing))
+    journal_.stamp({reached_, definitions_sequence_});
+  return syncs;
+}
+
 int64_t Barrier::round_age_ms() const {
   using std::chrono::steady_clock;
   const steady_clock::time_point began = round_began_.load(std::memory_order_relaxed);

@@ -10,6 +10,7 @@
 #include "storage/definition_changes.h"
 #include "storage/follower_feed.h"
 #include "storage/loss_mark.h"
+#include "storage/read_alarm.h"
 
 namespace tarry {
 
@@ -83,12 +84,28 @@ void ChangeLog::when_led_after(Stamp stamp, Task task) {
 
 int64_t ChangeLog::disk_busy_ms() const { return parts_.barrier.round_age_ms(); }
 
+bool ChangeLog::cannot_read() const {
+  return options_.clock->steady_now() < copy_fails_until_.load() || parts_.read_alarm.blames_disk();
+}
+
 void ChangeLog::found_segment(std::shared_ptr<SegmentFiles> files, const SegmentExtent& extent,
                               uint32_t footer_bytes) {
   const SegmentKey key = files->key();
+  files->records_end = extent.records_end;
   const std::lock_guard lock(mutex_);
   catalog_.segments[key] = {
       .files = std::move(files), .extent = extent, .footer_bytes = footer_bytes, .found = true};
+}
+
+void ChangeLog::begin_manifest(uint64_t definitions) {
+  Manifest::Ends ends;
+  std::unique_lock lock(mutex_);
+  for (const auto& [key, segment] : catalog_.segments) {
+    if (segment.files->records().on_disk()) ends[{key, false}] = segment.extent.records_end;
+    if (segment.files->acks().on_disk()) ends[{key, true}] = segment.extent.acks_end;
+  }
+  lock.unlock();
+  parts_.barrier.begin_manifest({{options_.epoch, PassGate::kFound}, definitions}, std::move(ends));
 }
 
 void ChangeLog::found_body(BodyReference body) {
@@ -191,7 +208,7 @@ void ChangeLog::catalog_and_offer(const RoundChange& one) {
     extent.acks_end = change.offset + bytes;
     extent.acks_digest = extend_digest(extent.acks_digest, one.payload);
   } else if (change.has(Change::kEndsRecord)) {
-    extent.records_end = change.offset + bytes;
+    segment.files->records_end = extent.records_end = change.offset + bytes;
   }
   offer(change, one.payload, segment.serial);
 }

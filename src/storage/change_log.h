@@ -1,5 +1,6 @@
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <functional>
 #include <future>
@@ -24,6 +25,7 @@ namespace tarry {
 
 class Barrier;
 class FollowerFeed;
+class ReadAlarm;
 class StagedAcks;
 
 /// A follower's answer to a fetch. It is empty if the follower lacks the bytes, and nothing if the
@@ -68,6 +70,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
     FileSystem& files;
     std::string data_dir;
     Barrier& barrier;
+    const ReadAlarm& read_alarm;
     DefinitionSnapshot definitions;  // null if the store has none
     bool manual = false;             // Feeds have no threads, and a test runs their steps.
   };
@@ -83,6 +86,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   void hurry() override;
   int64_t stalled_ms() const override { return gate_.stalled_ms(); }
   int64_t disk_busy_ms() const override;
+  bool cannot_read() const override;
 
   Stamp stamp() const override { return gate_.position(); }
   bool led_after(Stamp stamp) const override { return gate_.passed() > stamp; }
@@ -100,6 +104,8 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   void found_damage_anywhere();
   /// Returns "", or why this node should let another one lead.
   std::string yield_if_damaged();
+  /// `definitions` is the sequence number of their database.
+  void begin_manifest(uint64_t definitions);
 
   // -- Damage that a log finds
 
@@ -168,6 +174,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   const Parts parts_;
   const ChangeSourceOptions options_;
   PassGate gate_;
+  std::atomic<SteadyTime> copy_fails_until_{};
 
   std::vector<RoundChange> round_;
   std::deque<std::vector<std::byte>> round_bytes_;

@@ -163,6 +163,7 @@ Comparison::Step Comparison::report(const std::string& failure) {
   constexpr int64_t kWarningPauseMs = 10'000, kQuietAttemptsMs = 500;
   // A file may have been removed just now, which the next step notices.
   const SteadyTime now = log_.options_.clock->steady_now();
+  log_.copy_fails_until_ = now.plus_ms(2 * kQuietAttemptsMs);
   if (next_warning_ == SteadyTime{} || now > next_warning_.plus_ms(kWarningPauseMs)) {
     next_warning_ = now.plus_ms(kQuietAttemptsMs);
   } else if (now >= next_warning_) {

@@ -60,6 +60,7 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
     }
   }
   if (!it->status().ok()) return definitions_read_failure(directory, it->status());
+  stored.sequence = open.db->GetLatestSequenceNumber();
   stored.fingerprint = std::to_string(count) + "-" + std::to_string(sum);
   return stored;
 }

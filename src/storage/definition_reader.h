@@ -27,6 +27,7 @@ struct StoredDefinitions {
   bool has_format = false, has_current_format = false;
   bool ever_written = false;
   uint64_t next_queue_id = 1;
+  uint64_t sequence = 0;  // RocksDB counts all changes with it.
   std::string fingerprint;
 };
 

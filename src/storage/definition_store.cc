@@ -222,7 +222,7 @@ bool DefinitionState::write_group() {
     at_start_.reset();
     if (raises_format) options_.on_current_format();
     has_current_format_ |= raises_format;
-    options_.on_written(batch.Data());
+    options_.on_written(batch.Data(), db_->db->GetLatestSequenceNumber());
   }
   std::deque<PendingWrite> written;
   {
@@ -470,8 +470,9 @@ class RocksDefinitionStore final : public DefinitionStore {
 Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options) {
   auto stored = read_definitions(options);
   if (!stored) return stored.error();
-  auto state = std::make_shared<DefinitionState>(options, std::move(*stored));
   RocksStores stores;
+  stores.found_sequence = stored->sequence;
+  auto state = std::make_shared<DefinitionState>(options, std::move(*stored));
   stores.begin_writing = [state] { return state->begin_writing(); };
   stores.fingerprint = [state] { return state->fingerprint(); };
   stores.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };

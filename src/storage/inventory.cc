@@ -77,10 +77,11 @@ FileError Inventory::write_held(FileSystem& files, const std::string& data_dir,
 }
 
 FileError Inventory::write_running(FileSystem& files, const std::string& data_dir,
-                                   const std::set<std::string>& journal) {
+                                   const Sizes& journal) {
   if (journal.empty()) return remove(files, data_dir);
   std::string lines = "definitions ?\n";
-  for (const std::string& name : journal) lines.append("0 ").append(kNeededPrefix) += name + "\n";
+  for (const auto& [name, end] : journal)
+    lines += fmt::format("{} {}{}\n", end, kNeededPrefix, name);
   return write_inventory(files, data_dir, std::move(lines), {});
 }
 
@@ -129,7 +130,8 @@ Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir
     const size_t slash = word.rfind('/');
     const std::string directory = word.substr(0, slash), name = word.substr(slash + 1);
     const bool running = word.starts_with(kNeededPrefix);
-    if (running || (directory == kJournalDirectory && size > 0)) inventory.needed_.insert(name);
+    if (running || (directory == kJournalDirectory && size > 0))
+      inventory.needed_[name] = running ? size : 0;
     if (!running) inventory.sizes_[data_dir + directory][name] = size;
   }
   return inventory;

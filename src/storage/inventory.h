@@ -2,7 +2,6 @@
 
 #include <cstdint>
 #include <map>
-#include <set>
 #include <string>
 
 #include "storage/journal_codec.h"
@@ -31,24 +30,25 @@ class Inventory {
   [[nodiscard]] static FileError write_held(FileSystem& files, const std::string& data_dir,
                                             const std::map<SegmentKey, uint32_t>& held,
                                             const Sizes& journal);
-  /// Writes that of a running store. `journal` has the files whose names are durable.
+  /// Writes that of a running store. `journal` has the files whose names are durable, each with
+  /// the least end of its records.
   [[nodiscard]] static FileError write_running(FileSystem& files, const std::string& data_dir,
-                                               const std::set<std::string>& journal);
+                                               const Sizes& journal);
 
   /// The files in `directory` (a lane's or the journal's) at the last stop. Null: nothing is known
   /// about it.
   const Sizes* of(const std::string& directory) const;
   const std::map<std::string, Sizes>& by_directory() const { return sizes_; }
   const std::map<SegmentKey, uint32_t>& held() const { return held_; }
-  /// The names of the journal files that must exist, however the last run ended.
-  const std::set<std::string>& needed() const { return needed_; }
+  /// The journal files that must exist however the last run ended, with their least ends.
+  const Sizes& needed() const { return needed_; }
   /// The fingerprint of the definitions at the last stop; "" if it is not known.
   const std::string& definitions() const { return definitions_; }
 
  private:
   std::map<std::string, Sizes> sizes_;
   std::map<SegmentKey, uint32_t> held_;
-  std::set<std::string> needed_;
+  Sizes needed_;
   std::string definitions_;
 };
 

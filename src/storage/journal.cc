@@ -26,7 +26,8 @@ Journal::Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::
       index_(sizes.write_bytes / 4 * 3) {}
 
 Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory, bool accept_loss) {
-  auto loaded = load_journal(files_, open_files_, data_dir_, inventory, accept_loss, index_);
+  auto loaded =
+      load_journal(files_, open_files_, data_dir_, inventory, accept_loss, index_, manifest_);
   if (!loaded) return loaded;
   spare_paths_ = loaded->spare_paths;
   has_reserve_ = loaded->has_reserve;
@@ -145,6 +146,14 @@ FileError Journal::commit() {
 void Journal::show_pending() {
   if (!pending_.empty()) {
     const bool begins_file = index_.files().back()->end == 0;
+    const JournalFile& file = *index_.files().back();
+    for (size_t at = 0; keeps_manifest_ && at < pending_.size();) {
+      const JournalRecord record = decode_journal_head(pending_.data() + at);
+      manifest_.apply(record,
+                      ByteSpan(pending_).subspan(at + kJournalHeadBytes, record.payload_bytes),
+                      {file.name().sequence, static_cast<uint32_t>(file.end + at)});
+      at += record.bytes();
+    }
     index_.commit(pending_);
     inventory_lacks_files_ |= begins_file;
     if (begins_file) update_inventory();  // before anything in the file is confirmed
@@ -220,10 +229,12 @@ Inventory::Sizes Journal::written_ends() const {
 FileError Journal::write_inventory(size_t skipped) {
   inventory_lacks_files_ = true;
   if (FileError error = sync_names()) return error;
-  std::set<std::string> names;
+  Inventory::Sizes names;
   for (size_t i = skipped; i < index_.files().size(); ++i) {
     // A file without committed records may still be abandoned and removed.
-    if (index_.files()[i]->end > 0) names.insert(index_.files()[i]->name().text());
+    const JournalFile& file = *index_.files()[i];
+    // The last stamp cannot show that an earlier file has lost its end.
+    if (file.end > 0) names[file.name().text()] = keeps_manifest_ ? file.end.load() : 0;
   }
   const FileError error = Inventory::write_running(files_, data_dir_, names);
   inventory_lacks_files_ = error.failed();
@@ -233,6 +244,43 @@ FileError Journal::write_inventory(size_t skipped) {
 void Journal::update_inventory() {
   // No confirm waits for a second attempt. An inventory that lacks a file is merely less strict.
   if (inventory_lacks_files_) (void)write_inventory(0);
+  if (keeps_manifest_ && !manifest_.has_file() && !bytes_unsynced_ && !index_.files().empty())
+    (void)replace_manifest(index_.end());
+}
+
+FileError Journal::begin_inventory() {
+  // The manifest of a node that has left its cluster would soon be out of date.
+  if (keeps_manifest_ || manifest_.has_file()) {
+    if (FileError error = replace_manifest({next_sequence_, 0})) return error;
+  }
+  return replace_inventory(0);
+}
+
+void Journal::begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends) {
+  keeps_manifest_ = sizes_.write_bytes > 0;
+  if (keeps_manifest_) manifest_.reset(stamped_ = progress, std::move(ends));
+}
+
+/// A node without a manifest has no stamp, and so is never preferred to another.
+FileError Journal::replace_manifest(JournalPosition place) {
+  if (keeps_manifest_ && !manifest_.write(files_, data_dir_, place)) return {};
+  const FileError error = manifest_.remove(files_, data_dir_);
+  return error ? failed("remove", data_dir_ + "/" + kManifestName, error) : error;
+}
+
+void Journal::note_end(const Manifest::Stream& stream, uint64_t end, bool is_durable) {
+  if (!keeps_manifest()) return;
+  append({.kind = JournalKind::in_file,
+          .segment = stream.segment,
+          .offset = static_cast<uint32_t>(std::min<uint64_t>(end, UINT32_MAX)),
+          .ack_log = stream.ack_log,
+          .has_file = is_durable});
+}
+
+void Journal::stamp(const Manifest::Progress& progress) {
+  if (!keeps_manifest() || std::exchange(stamped_, progress) == progress) return;
+  const ByteSpan payload = std::as_bytes(std::span(&progress, 1));
+  append({.kind = JournalKind::in_file}, {&payload, 1});
 }
 
 FileError Journal::replace_inventory(size_t skipped) {

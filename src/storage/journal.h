@@ -27,8 +27,9 @@ class Journal {
   Result<LoadedJournal, JournalFailure> load(const Inventory& inventory, bool accept_loss);
   /// Replaces the last run's inventory with one that names the journal's files. The thread that
   /// opens the store calls it before any log changes.
-  [[nodiscard]] FileError begin_inventory() { return replace_inventory(0); }
-  /// Writes the inventory if a file has its first records, or if an earlier attempt has failed.
+  [[nodiscard]] FileError begin_inventory();
+  /// Writes the inventory if a file has its first records, or if an earlier attempt has failed. The
+  /// latter goes for the manifest too.
   void update_inventory();
   /// Allows new writes. Before that, releases without a journal can still open the data directory.
   void enable() { enabled_ = sizes_.write_bytes > 0; }
@@ -61,6 +62,18 @@ class Journal {
   /// The action and the path of the last call that failed.
   const char* failed_action() const { return failed_action_; }
   const std::string& failed_path() const { return failed_path_; }
+
+  // -- The manifest of a cluster's node
+
+  const Manifest& manifest() const { return manifest_; }
+  /// Keeps a manifest from now on, which begins with what the start has found. Call it before
+  /// begin_inventory().
+  void begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends);
+  bool keeps_manifest() const { return keeps_manifest_ && enabled_; }
+  /// Says where a stream ends. Unless `is_durable` is set, more bytes count from the next stamp on.
+  void note_end(const Manifest::Stream& stream, uint64_t end, bool is_durable = false);
+  /// Appends a stamp unless it repeats the last one. All files have to be synced with it.
+  void stamp(const Manifest::Progress& progress);
 
   // -- Files
 
@@ -97,6 +110,7 @@ class Journal {
   /// inventory at all.
   [[nodiscard]] FileError write_inventory(size_t skipped);
   [[nodiscard]] FileError replace_inventory(size_t skipped);
+  [[nodiscard]] FileError replace_manifest(JournalPosition place);
   void extend_to(uint64_t end);
   [[nodiscard]] static FileError write_zeros(File& file, uint64_t from, uint64_t to);
   /// Returns true if it removed a file.
@@ -115,7 +129,9 @@ class Journal {
   const Durability durability_;
   const JournalSizes sizes_;
   JournalIndex index_;
-  bool enabled_ = false;
+  Manifest manifest_;
+  Manifest::Progress stamped_;
+  bool enabled_ = false, keeps_manifest_ = false;
 
   std::shared_ptr<File> active_;  // the index's last file, or null if the next write begins one
   uint32_t synced_end_ = 0;       // of that file

@@ -257,6 +257,8 @@ bool JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>
     complete.clear();
   }
   for (SegmentFiles* segment : complete) {
+    journal_.note_end({segment->key(), false}, segment->records_end, true);
+    journal_.note_end({segment->key(), true}, segment->acks().end(), true);
     segment->records().written_back();
     segment->acks().written_back();
     journal_.append({.kind = JournalKind::applied,

@@ -17,8 +17,8 @@ namespace {
 class JournalFileScan {
  public:
   JournalFileScan(JournalFile& file, std::span<std::byte> bytes, JournalIndex& index,
-                  LoadedJournal& loaded)
-      : file_(file), bytes_(bytes), index_(index), loaded_(loaded) {}
+                  Manifest& manifest, LoadedJournal& loaded)
+      : file_(file), bytes_(bytes), index_(index), manifest_(manifest), loaded_(loaded) {}
 
   /// `complete` says that the bytes end with the last record. Returns "" or the reason to refuse
   /// the start.
@@ -42,7 +42,7 @@ class JournalFileScan {
       if (!whole) break;
       if (head_intact && intact) {
         accept_doubtful(at);
-        index_.apply(record, {file_.name().sequence, offset});
+        apply(record, offset, true);
         end_ = at + record.bytes();
       } else {
         doubtful_.push_back({record, offset, intact});
@@ -53,7 +53,7 @@ class JournalFileScan {
     // Only its checksum may have been wrong, and a record that is whole is never a torn one.
     for (const Doubtful& one : doubtful_) {
       if (!one.intact) break;
-      index_.apply(one.record, {file_.name().sequence, one.offset});
+      apply(one.record, one.offset, true);
       end_ = one.offset + one.record.bytes();
     }
     index_.set_end(static_cast<uint32_t>(end_));
@@ -68,12 +68,18 @@ class JournalFileScan {
   };
   uint32_t seed() const { return file_.name().seed; }
 
+  void apply(const JournalRecord& record, uint32_t offset, bool intact) {
+    const JournalPosition place{file_.name().sequence, offset};
+    index_.apply(record, place, intact);
+    const ByteSpan payload = bytes_.subspan(offset + kJournalHeadBytes, record.payload_bytes);
+    if (intact) manifest_.apply(record, payload, place);
+  }
+
   /// Treats everything between the last intact record and `to` as damage. Records with a damaged
   /// payload still count, because each message in them has a checksum of its own.
   void accept_doubtful(size_t to) {
     if (end_ == to) return;
-    for (const Doubtful& one : doubtful_)
-      index_.apply(one.record, {file_.name().sequence, one.offset}, one.intact);
+    for (const Doubtful& one : doubtful_) apply(one.record, one.offset, one.intact);
     doubtful_.clear();
     loaded_.damage.push_back(file_.path() + " is damaged between bytes " + std::to_string(end_) +
                              " and " + std::to_string(to) +
@@ -85,6 +91,7 @@ class JournalFileScan {
   JournalFile& file_;
   const std::span<std::byte> bytes_;
   JournalIndex& index_;
+  Manifest& manifest_;
   LoadedJournal& loaded_;
   size_t end_ = 0;       // of the last record that was applied
   size_t expected_ = 0;  // where the next record begins if nothing is damaged
@@ -94,7 +101,7 @@ class JournalFileScan {
 std::optional<JournalFailure> load_journal_file(FileSystem& files, JournalFile& file,
                                                 std::optional<uint64_t> end_at_stop,
                                                 std::vector<std::byte>& buffer, JournalIndex& index,
-                                                LoadedJournal& loaded) {
+                                                Manifest& manifest, LoadedJournal& loaded) {
   const auto cannot_read = [&](const FileError& error) {
     return JournalFailure{error, read_failure_text(file.path(), error)};
   };
@@ -106,7 +113,8 @@ std::optional<JournalFailure> load_journal_file(FileSystem& files, JournalFile& 
   // The missing end of a truncated file reads as zeros, and so is reported like other damage.
   buffer.assign(std::min<uint64_t>(end_at_stop.value_or(*size), UINT32_MAX), std::byte{0});
   if (const auto read = (*opened)->pread(buffer, 0); !read) return cannot_read(read.error());
-  std::string refusal = JournalFileScan(file, buffer, index, loaded).run(end_at_stop.has_value());
+  std::string refusal =
+      JournalFileScan(file, buffer, index, manifest, loaded).run(end_at_stop.has_value());
   if (refusal.empty()) return {};
   return JournalFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
 }
@@ -124,9 +132,9 @@ std::vector<JournalFileName> journal_files_among(const std::vector<DirectoryEntr
   return names;
 }
 
-std::string missing_files_text(const std::string& directory, const std::set<std::string>& names) {
+std::string missing_files_text(const std::string& directory, const Inventory::Sizes& names) {
   std::string text;
-  for (const std::string& name : names)
+  for (const auto& [name, end] : names)
     text.append(text.empty() ? "" : ", ").append(directory).append("/").append(name);
   return text + (names.size() == 1 ? " is missing" : " are missing");
 }
@@ -137,14 +145,16 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                                    const std::shared_ptr<OpenFiles>& open_files,
                                                    const std::string& data_dir,
                                                    const Inventory& inventory, bool accept_loss,
-                                                   JournalIndex& index) {
+                                                   JournalIndex& index, Manifest& manifest) {
+  if (const FileError error = manifest.read(files, data_dir))
+    return JournalFailure{error, read_failure_text(data_dir + "/" + kManifestName, error)};
   const std::string directory = data_dir + kJournalDirectory;
   auto entries = files.list(directory);
   if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
   if (!entries)
     return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
   LoadedJournal loaded;
-  std::set<std::string> missing = inventory.needed();
+  Inventory::Sizes missing = inventory.needed();
   for (const DirectoryEntry& entry : *entries) {
     if (entry.name.ends_with(".spare")) loaded.spare_paths.push_back(directory + "/" + entry.name);
     loaded.has_reserve |= entry.name == kJournalReserveName;
@@ -159,7 +169,6 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                 "--accept-journal-loss to go on without the messages in it"};
     }
     loaded.damage.push_back(text + "; messages there are lost or delivered again");
-    loaded.lacks_files = true;
   }
   const Inventory::Sizes* at_stop = inventory.of(directory);
   std::vector<std::byte> buffer;
@@ -176,11 +185,15 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
     if (at_stop != nullptr && at_stop->contains(text)) end_at_stop = at_stop->at(text);
     index.add_file(std::make_shared<JournalFile>(files, open_files, directory, name));
     JournalFile& file = *index.files().back();
-    if (auto failure = load_journal_file(files, file, end_at_stop, buffer, index, loaded))
+    if (auto failure = load_journal_file(files, file, end_at_stop, buffer, index, manifest, loaded))
       return std::move(*failure);
     // A power cut at durability `os` can do this too, so it does not stop the start.
-    if (file.size_bytes == 0 && !file.damaged && inventory.needed().contains(text)) {
-      loaded.damage.push_back(file.path() + " is empty; its messages are lost or delivered again");
+    const auto needed = inventory.needed().find(text);
+    if (!file.damaged && needed != inventory.needed().end() &&
+        (file.size_bytes == 0 || file.end < needed->second)) {
+      loaded.damage.push_back(file.path() +
+                              (file.size_bytes == 0 ? " is empty" : " has lost its end") +
+                              "; its messages are lost or delivered again");
       file.damaged = true;
     }
     // Without an inventory a gap is only a suspicion, because errors of the disk can leave one too.

@@ -6,13 +6,13 @@
 
 #include "storage/inventory.h"
 #include "storage/journal_index.h"
+#include "storage/manifest.h"
 
 namespace tarry {
 
 /// What a start found in the journal's directory, apart from the records.
 struct LoadedJournal {
   std::vector<std::string> damage;  // one line for each finding
-  bool lacks_files = false;         // some of them are about files that the inventory names
   std::vector<std::string> spare_paths;
   bool has_reserve = false;
 };
@@ -22,13 +22,13 @@ struct JournalFailure {
   std::string text;  // names the file and the cause
 };
 
-/// Reads all journal files of a data directory into the empty `index`, and changes none of them.
-/// A file that the inventory needs and that is missing is a failure, or with `accept_loss` damage.
-/// It blocks.
+/// Reads all journal files of a data directory into the empty `index` and `manifest`, and changes
+/// none of them. A file that the inventory needs and that is missing is a failure, or with
+/// `accept_loss` damage. It blocks.
 Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
                                                    const std::shared_ptr<OpenFiles>& open_files,
                                                    const std::string& data_dir,
                                                    const Inventory& inventory, bool accept_loss,
-                                                   JournalIndex& index);
+                                                   JournalIndex& index, Manifest& manifest);
 
 }  // namespace tarry

@@ -16,8 +16,13 @@ FileError Journal::retire_oldest_file(bool may_reuse) {
   // This also makes the last retirement durable. A file that outlived a later one would bring back
   // what that one removed.
   if (FileError error = pending_.empty() ? sync() : sync_names()) return error;
-  if (FileError error = replace_inventory(1)) return error;
   const JournalFile& file = *index_.files().front();
+  if (keeps_manifest_ && manifest_.needs(file.name().sequence)) {
+    const bool is_last = index_.end().file == file.name().sequence;
+    const JournalPosition next{file.name().sequence + 1, 0};
+    if (FileError error = replace_manifest(is_last ? next : index_.end())) return error;
+  }
+  if (FileError error = replace_inventory(1)) return error;
   const std::string spare_path = file.path() + ".spare";
   const bool reuse = may_reuse && !file.damaged && spare_paths_.size() < kSpareJournalFilesMax &&
                      file.size_bytes >= sizes_.file_bytes / 2 &&

@@ -28,6 +28,13 @@ void ReadAlarm::clear(const void* reader) {
     log_for("storage")->warn("read alarm is over");
 }
 
+bool ReadAlarm::blames_disk() const {
+  std::lock_guard lock(mutex_);
+  return std::ranges::any_of(failures_, [](const auto& failure) {
+    return failure.second.find("cannot read ") != std::string::npos;
+  });
+}
+
 std::string ReadAlarm::text() const {
   std::lock_guard lock(mutex_);
   if (failures_.empty()) return {};

@@ -86,7 +86,7 @@ Result<void, ReplicaFailure> ReplicaStore::check_definitions(const Inventory& in
                               .fingerprint = inventory.definitions()};
   const auto stored = read_definitions(database);
   if (!stored) return ReplicaFailure{stored.error().code, stored.error().text};
-  definitions_.emplace(database, stored->has_format);
+  definitions_.emplace(database, *stored);
   return {};
 }
 
@@ -111,7 +111,9 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   if (!found) return ReplicaFailure{found.error().code, found.error().text};
   if (std::string failure = bodies_.load(); !failure.empty()) return failed(std::move(failure));
 
-  const auto has_loss = mark_losses(files, data_dir, *inventory, *found, journal->lacks_files);
+  // This start tidies up, so the next one would not find the damage again.
+  const bool lost = renew_manifest(*found) || !journal->damage.empty();
+  const auto has_loss = mark_losses(files, data_dir, *inventory, *found, lost);
   if (!has_loss) return failed(has_loss.error());
 
   remove_leftovers(files, data_dir);
@@ -119,8 +121,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
     return failed(std::move(failure));
   // If this fails, each comparison tries again, and tells the leader why it cannot take changes.
   if (definitions_) (void)definitions_->open();
-  bool damaged = *has_loss || !journal->damage.empty() ||
-                 std::ranges::any_of(*found, &SurveyedSegment::damaged);
+  bool damaged = *has_loss || std::ranges::any_of(*found, &SurveyedSegment::damaged);
   if (std::string failure = segments_.load(std::move(*found), survey.queue_directories());
       !failure.empty())
     return failed(std::move(failure));
@@ -134,6 +135,27 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
   return {};
 }
 
+bool ReplicaStore::renew_manifest(const std::vector<SurveyedSegment>& found) {
+  Manifest::Ends ends;
+  for (const SurveyedSegment& one : found) {
+    if (one.paths.empty() && !one.retired) continue;
+    ends[{one.key, false}] = one.retired ? UINT32_MAX : one.extent.records_end;
+    ends[{one.key, true}] = one.retired ? UINT32_MAX : one.extent.acks_end;
+  }
+  Journal& journal = disk_->barrier().journal();
+  const uint64_t definitions = definitions_ ? definitions_->sequence() : 0;
+  const Manifest::Verdict verdict =
+      journal.manifest().check(disk_->options().data_dir, journal.index(), ends, definitions);
+  for (const std::string& loss : verdict.losses)
+    log_for("storage")->error("{}; this node will repair that from the leader", loss);
+  std::erase_if(ends, [](const auto& one) {
+    return one.second == UINT32_MAX || one.second <= kFileHeaderBytes;
+  });
+  status_.stamp = verdict.stamp;
+  disk_->barrier().begin_manifest({verdict.stamp, definitions}, std::move(ends));
+  return !verdict.losses.empty();
+}
+
 Replica::Status ReplicaStore::status() const {
   const std::lock_guard lock(status_mutex_);
   Status status = status_;
@@ -141,8 +163,11 @@ Replica::Status ReplicaStore::status() const {
   return status;
 }
 
-void ReplicaStore::follow(std::shared_ptr<ChangeChannel> leader) {
+void ReplicaStore::follow(std::shared_ptr<ChangeChannel> leader, uint64_t epoch,
+                          bool keeps_originals) {
   leave();
+  epoch_ = epoch;
+  keeps_originals_ = keeps_originals;
   leader_ = std::move(leader);
   writer_.emplace(*leader_);
   begin_comparison();
@@ -218,6 +243,9 @@ std::string ReplicaStore::receive(ByteSpan frame) {
   if (!reader.malformed() && is_known && head.comparison != comparison_) return {};
   Change change;
   for (ByteSpan payload; is_known && reader.next(change, payload);) {
+    if (keeps_originals_ && !change.has(Change::kAckLog) && change.kind != ChangeKind::replace_acks)
+      change.flags |= Change::kKeepOriginal;
+    has_unstamped_ = true;
     Applied problem = apply(change, payload, held);
     // A follower in trouble goes on with the other removals, and tries this one again later.
     if (!problem || (!problem->malformed && !status_.trouble.empty())) continue;
@@ -237,6 +265,9 @@ std::string ReplicaStore::receive(ByteSpan frame) {
   } else if (status_.live && head.position != 0) {
     received_position_ = head.position;
     urgent_ |= head.urgent;
+    if (!std::exchange(has_unstamped_, false)) return {};  // A stamp would cost a sync.
+    const std::lock_guard lock(status_mutex_);
+    status_.stamp = {epoch_, head.position};
   }
   return {};
 }
@@ -283,9 +314,13 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
       return disk_problem(disk_->flush());
     case ChangeKind::compared: {
       segments_.end_comparison();
-      if (status_.damaged) clear_loss_mark(disk_->files(), disk_->options().data_dir);
+      if (status_.damaged) {
+        if (Applied problem = disk_problem(disk_->flush())) return problem;
+        clear_loss_mark(disk_->files(), disk_->options().data_dir);
+      }
+      keeps_originals_ = false;
       const std::lock_guard lock(status_mutex_);
-      status_ = {.live = true, .damaged = false, .trouble = {}};
+      status_ = {.live = true, .damaged = false, .trouble = {}, .stamp = status_.stamp};
       return {};
     }
     default:
@@ -323,6 +358,8 @@ bool ReplicaStore::write(SteadyTime now) {
   if (received_position_ > marked_position_) {
     marked_position_ = received_position_;
     marks_.push_back({disk_->mark(), marked_position_});
+    disk_->barrier().reach(status_.stamp);
+    if (definitions_) disk_->barrier().set_definitions_sequence(definitions_->sequence());
   }
   if (now < next_attempt_) return false;
   const bool sync = std::exchange(urgent_, false) ||

@@ -19,7 +19,7 @@ class ReplicaStore final : public Replica {
   ~ReplicaStore() override;
 
   std::shared_ptr<void> close() override;
-  void follow(std::shared_ptr<ChangeChannel> leader) override;
+  void follow(std::shared_ptr<ChangeChannel> leader, uint64_t epoch, bool keeps_originals) override;
   void leave() override;
   std::string receive(ByteSpan frame) override;
   int64_t work() override;
@@ -34,6 +34,8 @@ class ReplicaStore final : public Replica {
                std::unique_ptr<FileLock> lock, bool manual);
   Result<void, ReplicaFailure> load(bool with_definitions);
   Result<void, ReplicaFailure> check_definitions(const Inventory& inventory);
+  /// Compares the survey with the last manifest, and begins the next. Returns true after a loss.
+  bool renew_manifest(const std::vector<SurveyedSegment>& found);
   void write_inventory();
 
   /// With `failure`, the follower is in trouble whatever its disk says now.
@@ -60,9 +62,9 @@ class ReplicaStore final : public Replica {
   uint32_t comparison_ = 0;
   std::vector<std::byte> continued_;     // the payload of a change that has more to come
   std::vector<HeldFrame> large_frames_;  // Their memory is used again.
-  uint64_t received_position_ = 0, marked_position_ = 0;
+  uint64_t epoch_ = 0, received_position_ = 0, marked_position_ = 0;
   std::deque<Mark> marks_;
-  bool urgent_ = false, loaded_ = false;
+  bool keeps_originals_ = false, has_unstamped_ = false, urgent_ = false, loaded_ = false;
 
   std::optional<SteadyTime> unsynced_since_, refusing_since_;
   SteadyTime next_second_, next_attempt_, next_comparison_, next_scrub_, next_scrub_pass_;

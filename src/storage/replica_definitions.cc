@@ -8,9 +8,10 @@
 
 namespace tarry {
 
-ReplicaDefinitions::ReplicaDefinitions(RocksOptions options, bool exists)
+ReplicaDefinitions::ReplicaDefinitions(RocksOptions options, const StoredDefinitions& found)
     : options_(std::move(options)),
-      exists_(exists),
+      exists_(found.has_format),
+      sequence_(found.sequence),
       batch_(std::make_unique<rocksdb::WriteBatch>()) {}
 
 ReplicaDefinitions::~ReplicaDefinitions() {
@@ -39,7 +40,10 @@ std::string ReplicaDefinitions::commit() {
   how.sync = true;  // at every durability level, because the batch may reserve queue ids
   const rocksdb::Status status = db_->db->Write(how, batch_.get());
   begin_batch();
-  if (status.ok()) return {};
+  if (status.ok()) {
+    sequence_ = db_->db->GetLatestSequenceNumber();
+    return {};
+  }
   db_.reset();  // RocksDB can leave a log that has failed only by opening anew.
   return "cannot write to " + options_.directory + ": " + status.ToString();
 }

@@ -14,12 +14,13 @@ class WriteBatch;
 namespace tarry {
 
 struct RocksDb;
+struct StoredDefinitions;
 
 /// The definitions of a follower. Functions that return a string return "" or an error line.
 class ReplicaDefinitions {
  public:
   /// `options` must describe a database that a start has checked, or one that does not exist yet.
-  ReplicaDefinitions(RocksOptions options, bool exists);
+  ReplicaDefinitions(RocksOptions options, const StoredDefinitions& found);
   ~ReplicaDefinitions();
 
   /// Opens the database unless it is open. It is closed after each failure.
@@ -30,6 +31,8 @@ class ReplicaDefinitions {
   Applied apply(const Change& change, ByteSpan payload);
   /// Makes the changes durable, all at once.
   std::string write();
+  /// Returns the database's last sequence number that is durable.
+  uint64_t sequence() const { return sequence_; }
 
  private:
   std::string commit();
@@ -37,6 +40,7 @@ class ReplicaDefinitions {
 
   const RocksOptions options_;
   bool exists_;
+  uint64_t sequence_;
   std::shared_ptr<RocksDb> db_;
   const std::unique_ptr<rocksdb::WriteBatch> batch_;
   bool comparing_ = false;

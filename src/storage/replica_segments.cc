@@ -46,8 +46,7 @@ void ReplicaSegments::begin_comparison(ChangeFrameWriter& holdings) {
 
 Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const HeldFrame& frame) {
   if (change.kind == ChangeKind::remove_queue) {
-    remove_queue(change.segment.queue_id);
-    return {};
+    return remove_queue(change);
   }
   Segment* segment = find(change);
   if (change.kind == ChangeKind::remove_segment)
@@ -140,6 +139,7 @@ Applied ReplicaSegments::write(Segment& segment, const Change& change, ByteSpan 
   } else if (change.has(Change::kEndsRecord)) {
     extent.records_end = std::max(extent.records_end, end);
     if (extent.records_end == end) segment.ends_with_record = !change.has(Change::kDoubtful);
+    if (segment.ends_with_record) segment.files->records_end = extent.records_end;
   }
   return {};
 }
@@ -212,6 +212,17 @@ Applied ReplicaSegments::footer(Segment& segment, const Change& change, ByteSpan
   return {};
 }
 
+/// A start after a crash must not take a cut for a loss.
+std::string ReplicaSegments::expect_less(Segment& segment, bool ack_log, uint32_t end) {
+  SegmentFiles& files = *segment.files;
+  if (!ack_log) files.records_end = std::min(files.records_end, end);
+  Journal& journal = disk_.barrier().journal();
+  if (journal.manifest().end_of({files.key(), ack_log}) <= end) return {};
+  journal.note_end({files.key(), ack_log}, end, true);
+  disk_.journal_changed();
+  return disk_.flush();
+}
+
 Applied ReplicaSegments::cut(Segment& segment, const Change& change) {
   const bool ack_log = change.has(Change::kAckLog);
   SegmentExtent& extent = segment.extent;
@@ -221,6 +232,7 @@ Applied ReplicaSegments::cut(Segment& segment, const Change& change) {
   if (stream.size <= change.offset) return {};
   if (Applied problem = disk_problem(keep_original(segment, change))) return problem;
   if (Applied problem = disk_problem(flush_for(stream))) return problem;
+  if (Applied problem = disk_problem(expect_less(segment, ack_log, change.offset))) return problem;
   if (ack_log) {
     extent.acks_end = change.offset;
     if (change.offset == kFileHeaderBytes) extent.acks_digest = 0;
@@ -277,12 +289,15 @@ Applied ReplicaSegments::remove(Segment& segment, const Change& change) {
   return {};
 }
 
-void ReplicaSegments::remove_queue(uint64_t id) {
+Applied ReplicaSegments::remove_queue(const Change& change) {
+  const uint64_t id = change.segment.queue_id;
   for (auto first = segments_.lower_bound({id, 0, 0});
-       first != segments_.end() && first->first.queue_id == id;)
-    (void)remove((first++)->second, {});
+       first != segments_.end() && first->first.queue_id == id;) {
+    if (Applied problem = remove((first++)->second, change)) return problem;
+  }
   const auto gone = vanishing_queues_[id] = std::make_shared<std::atomic<bool>>(false);
   removed_queues_.push_back({disk_.mark(), id, gone});
+  return {};
 }
 
 }  // namespace tarry

@@ -92,7 +92,8 @@ class ReplicaSegments {
   Applied stage_acks(Segment& segment, const Change& change, ByteSpan bytes);
   Applied replace_acks(Segment& segment, const Change& change);
   Applied remove(Segment& segment, const Change& change);
-  void remove_queue(uint64_t id);
+  Applied remove_queue(const Change& change);
+  std::string expect_less(Segment& segment, bool ack_log, uint32_t end);
   std::string overwrite(Segment& segment, const Change& change, ByteSpan bytes);
   std::string read(Segment& segment, bool ack_log, uint32_t offset, std::vector<std::byte>& out);
   std::string keep_original(Segment& segment, const Change& change);

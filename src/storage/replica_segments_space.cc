@@ -84,6 +84,7 @@ std::string ReplicaSegments::take_over(SurveyedSegment& found) {
   if (!found.acks.parts.empty())
     own.acks().restore(std::move(found.acks.parts), found.acks.size, false);
   own.journaled = found.journaled;
+  own.records_end = found.extent.records_end;
   if (found.journaled) disk_.barrier().journal().index().adopt(segment.files);
   if (found.damaged) {
     segment.known_damage_at = found.extent.records_end;

@@ -37,8 +37,8 @@ struct RocksOptions {
   /// Is called once the stored format version keeps older releases from opening the directory.
   std::function<void()> on_current_format = [] {};
   /// Gets each group of changes as RocksDB encodes it, after it was written and before any of its
-  /// waiters run.
-  std::function<void(std::string)> on_written = [](const std::string&) {};
+  /// waiters run. The number is the database's last sequence number.
+  std::function<void(std::string, uint64_t)> on_written = [](const std::string&, uint64_t) {};
   /// Gets a task that runs the waiters of a group. A leader runs it on the store thread once the
   /// groups so far have passed.
   std::function<void(Task)> when_passed = [](Task waiters) { waiters(); };
@@ -75,6 +75,7 @@ struct RocksStores {
   DefinitionSnapshot snapshot;
   /// Gives no queue id below this one. Call it before begin_writing().
   std::function<void(uint64_t)> skip_queue_ids;
+  uint64_t found_sequence = 0;  // the database's last sequence number at the start
 };
 
 /// Reads and checks all definitions without changing a file. The due index starts empty.

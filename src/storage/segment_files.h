@@ -59,6 +59,7 @@ class SegmentFiles {
   bool durable = true;                 // false: nobody waits for its syncs
   std::optional<std::string> in_pool;  // the name of its file there, until that is prepared
   bool journaled = false;              // the journal's index knows it
+  uint32_t records_end = 0;            // of the last whole record, on a cluster's node
   bool listed_unwritten = false, listed_unsynced = false;
 
  private:

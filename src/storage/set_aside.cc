@@ -70,8 +70,8 @@ std::string directory_for_original(FileSystem& files, const std::string& data_di
 /// an interrupted move leaves a directory that still has data.
 Result<std::vector<std::string>> data_names_in(FileSystem& files, const std::string& directory) {
   std::vector<std::string> names;
-  for (const char* name :
-       {"inventory", kLossMarkName, "queues", "journal", "bodies", "clock", kRocksDirectoryName}) {
+  for (const char* name : {"inventory", kManifestName, kLossMarkName, "queues", "journal", "bodies",
+                           "clock", kRocksDirectoryName}) {
     const std::string path = directory + "/" + name;
     const auto status = files.status(path);
     if (!status && is_absent(status.error())) continue;

@@ -251,7 +251,8 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
       .on_current_format = std::bind_front(&Barrier::enable_journal, impl.barrier.get()),
       .on_written =
-          [&impl](std::string batch) {
+          [&impl](std::string batch, uint64_t sequence) {
+            impl.barrier->set_definitions_sequence(sequence);
             if (impl.changes) impl.changes->definitions_written(batch);
             impl.barrier->note_definitions(std::move(batch));
           },
@@ -271,6 +272,7 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
   impl.checkpoint = std::move(rocks->checkpoint);
   impl.snapshot_definitions = std::move(rocks->snapshot);
   impl.skip_queue_ids = std::move(rocks->skip_queue_ids);
+  impl.found_definitions_sequence = rocks->found_sequence;
   return {};
 }
 
@@ -312,6 +314,7 @@ std::string Store::begin_writing() {
   remove_leftovers(impl.files, data_dir);  // The rest may need their space.
   if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
     return failure;
+  if (impl.changes) impl.changes->begin_manifest(impl.found_definitions_sequence);
   if (std::string failure = impl.barrier->begin_inventory(); !failure.empty()) return failure;
   impl.writing = true;
   impl.repair(std::exchange(impl.repairs, {}));
@@ -348,10 +351,10 @@ Store::~Store() {
 
 ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
   Store::Impl& impl = store.impl();
-  impl.changes =
-      std::make_unique<ChangeLog>(ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier,
-                                                   impl.snapshot_definitions, impl.manual},
-                                  options);
+  impl.changes = std::make_unique<ChangeLog>(
+      ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier, impl.read_alarm,
+                       impl.snapshot_definitions, impl.manual},
+      options);
   if (impl.journal_damage > 0 || has_loss_mark(impl.files, impl.options.data_dir))
     impl.changes->found_damage_anywhere();
   impl.barrier->replicate(impl.changes.get());

@@ -93,6 +93,7 @@ struct Store::Impl {
   std::function<std::string(const std::string&)> checkpoint;  // RocksStores::checkpoint
   DefinitionSnapshot snapshot_definitions;
   std::function<void(uint64_t)> skip_queue_ids;  // as in RocksStores
+  uint64_t found_definitions_sequence = 0;
   /// While a backup's names exist no bytes of a file are given back (log_compact.cc). Set and
   /// cleared by backup.cc.
   std::atomic<bool> backup_running{false};

@@ -3,6 +3,7 @@ import contextlib
 import os
 import random
 import shutil
+import tarfile
 import time
 from pathlib import Path
 from typing import Any
@@ -86,6 +87,29 @@ def row_22_a_leader_whose_disk_hangs_is_replaced(cluster: Cluster) -> None:
         client.wait_for_end_without_confirm()
     set_fault(old, "0")
     end_level(cluster, messages)
+
+
+def row_49_a_leader_that_cannot_read_its_disk_hands_over(cluster: Cluster) -> None:
+    first, old, _ = form_on_faulty_disks(cluster)
+    messages = Messages("backlog", 100_000).add(first, 30)
+    cluster.hand_over(old)   # It has nothing of the messages in memory.
+    cluster.wait_until_in_sync()
+    set_fault(old, "R")
+    messages.verify(first)
+    check(old.wait() == 2, "the node follows although it cannot read its data")
+    check("it cannot read its disk" in old.log(), "the log does not say why the leader has changed")
+    set_fault(old, "0")
+    end_level(cluster, messages)
+
+
+def row_49_a_leader_whose_syncs_take_seconds_hands_over(cluster: Cluster) -> None:
+    old, *_ = form_on_faulty_disks(cluster)
+    messages = Messages()
+    set_fault(old, "S")
+    cluster.wait_for(lambda: messages.add(old, 1) and "its disk is much slower" in old.log(), "the leader gives way")
+    set_fault(old, "0")
+    cluster.start()
+    check(messages.confirmed <= set(messages.read(old)), "confirmed messages are lost")
 
 
 def row_22_a_leader_whose_log_blocks_closes_its_clients(cluster: Cluster) -> None:
@@ -221,6 +245,20 @@ def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
         cluster.nodes.remove(twin)
     check(cluster.epoch() == epoch, "there was an election")
     end_level(cluster, messages)
+
+
+def a_killed_node_of_format_5_has_its_stamp_and_its_messages(cluster: Cluster) -> None:
+    """The fixture is the directory of a node1 that was killed after these messages. Never make it anew."""
+    node, = cluster.prepare(size=1)
+    with tarfile.open(Path(__file__).with_name("format_5.tar.xz")) as fixture:
+        fixture.extractall(node.dir)
+    node.start()
+    record = cluster.wait_for(lambda: (found := cluster.etcd.read("nodes/node1") or {}).get("stamp_epoch") and found,
+                              "the node has a stamp")
+    check((record["stamp_epoch"], record["stamp_position"], record["trouble"]) == (1, 1007074, ""), record)
+    recover(cluster, node)
+    check(Messages("bulk", 100_000).read(node) == list(range(10)) and Messages().read(node) == list(range(20)),
+          "messages are lost")
 
 
 def files_with(node: Node, content: bytes) -> list[Path]:

@@ -113,7 +113,7 @@ def row_07_a_node_that_is_out_of_sync_waits_and_says_for_whom(cluster: Cluster) 
     cluster.wait_for(lambda: names_all(check_that_it_waits(cluster, behind)), "it says for whom it waits")
     status, answer = behind.try_api("GET", "overview")
     check(status == 503 and others[0].name in str(answer), f"its API answers {status} {answer}")
-    check(cluster.start(others[0])[0] is others[0], "the node that was out of sync leads")
+    check(cluster.start(*others)[0] in others, "the node that was out of sync leads")
     early.verify(behind)
     end_level(cluster, late)
 

@@ -16,6 +16,8 @@ from harness import PROGRAM, check, free_port, parameter
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
+OLDEST_FORMAT = 4
+
 
 def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
     epoch = cluster.epoch()
@@ -26,6 +28,10 @@ def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
 def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
     for node in cluster.prepare(cluster_follower_timeout_ms=LONG_TIMEOUT_MS):
         node.program = os.path.abspath(parameter("older_broker", PROGRAM))
+    older = cluster.start()[0].program
+    if older == PROGRAM:   # The cluster is taken back to the format that an older program would have founded.
+        cluster.kill_nodes()
+        cluster.etcd.write("state", cluster.etcd.read("state") | {"format": OLDEST_FORMAT})
     leader, first, second = cluster.start()
 
     def upgrade(node: Node) -> None:
@@ -47,9 +53,18 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
         upgrade(second)
         upgrade(leader)
         cluster.ctl_ok(leader, "cluster", "await-in-sync", "--nodes", "3")
+        before = cluster.wait_for_status(bool, "a node leads")["format"]
         cluster.ctl_ok(leader, "cluster", "finish-upgrade")
         status = cluster.wait_for_status(bool, "a node leads")
         check(all(member["format_max"] == status["format"] for member in status["members"]), status)
+        check(older != PROGRAM or before < status["format"], "the format has not risen")
+        if older != PROGRAM and before < status["format"]:
+            first.stop()
+            first.program = older
+            code, output = first.run_to_end()
+            check(code == 2 and "upgrade this node" in output, f"the older program ended with {code}: {output}")
+            first.program = PROGRAM
+            first.start()
 
 
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:

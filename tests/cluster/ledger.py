@@ -8,8 +8,10 @@ lists the checks and the parameters. The seed fixes the order of the faults, but
 """
 import collections
 import random
+import re
 import statistics
 import time
+from pathlib import Path
 
 import pytest
 
@@ -42,6 +44,17 @@ class Run:
         self.cluster.check_alive()
         raise_faults(self.load.book)
 
+    def watch_outage(self) -> None:
+        """If only one node of the in-sync set is left and it has restarted, it rightly waits for another."""
+        self.watch()
+        if time.monotonic() - self.faults.began < 5 or all(node.is_up for node in self.cluster.nodes):
+            return
+        in_set = [self.cluster.named(name) for name in (self.cluster.etcd.read("state") or {}).get("in_sync", [])]
+        left = [node for node in in_set if node.is_up]
+        if len(left) == 1 and (self.cluster.etcd.read(f"nodes/{left[0]}") or {}).get("lacks_witness"):
+            self.load.book.counts["starts of a witness"] += 1
+            next(node for node in in_set if not node.is_up).launch()
+
     def strike(self, fault: Fault) -> None:
         confirmed = self.load.confirmed()
         self.cluster.wait_for(lambda: self.load.book.faults or self.load.confirmed() > confirmed + 20,
@@ -50,7 +63,7 @@ class Run:
         self.faults.linger(0.3)
         self.note(f"{fault.__name__} while {leader} leads")
         for survivors in fault(self.faults, leader):
-            self.outages[fault.__name__].append(next_confirm(survivors, self.watch) - self.faults.began)
+            self.outages[fault.__name__].append(next_confirm(survivors, self.watch_outage) - self.faults.began)
         self.note(f"a confirm came after {self.outages[fault.__name__][-1]:.2f} s")
         self.cluster.etcd.start()
         for node in self.cluster.nodes:
@@ -81,7 +94,8 @@ class Run:
         final_audit(self.load, self.chance.choice(self.cluster.nodes))
         self.cluster.compare_stores()
         for node in self.cluster.nodes:
-            damage = [line for line in node.log().splitlines() if "is damaged" in line]
+            reports = re.finditer(rb"^.*is damaged.*$", Path(node.log_path).read_bytes(), re.M)
+            damage = [line[0] for line in reports if not any(line.start() in part for part in self.faults.excused[node])]
             check(not damage, f"{node} has reported damage: {damage[:3]}")
 
     def report(self) -> None:

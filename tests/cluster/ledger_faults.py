@@ -1,4 +1,5 @@
 """The ledger's faults. Each is a generator that yields the nodes which must go on confirming while it lasts."""
+import collections
 import random
 import time
 from typing import Callable, Iterator
@@ -6,6 +7,7 @@ from typing import Callable, Iterator
 from cluster_rig import Cluster, hosts, in_sync
 from network import is_isolated
 from servers import Node
+from spoil import DAMAGES, SNAPSHOT, launch_spoiled, spoil, take_snapshot, wait_until_repaired
 
 Survivors = Iterator[list[Node]]
 
@@ -15,6 +17,7 @@ class Faults:
         self.cluster, self.network, self.chance, self.lease_s = cluster, cluster.network, chance, lease_s
         self.began = 0.0   # when the fault that the cluster has to get over happened
         self.lost_writes = 0
+        self.excused: dict[Node, list[range]] = collections.defaultdict(list)   # where its log may report damage
 
     def begin(self) -> None:
         self.began = time.monotonic()
@@ -121,6 +124,35 @@ class Faults:
             self.linger(0.3)
         yield self.cluster.running()
 
+    def damage(self, crashing: list[Node]) -> Survivors:
+        """The first of the nodes comes back first, with a damaged file or from a snapshot."""
+        victim, (kind, way) = crashing[0], self.chance.choice(DAMAGES + [SNAPSHOT] * 10)
+        wait_until_repaired(self.cluster)
+        take_snapshot(victim)
+        self.linger(0.5)
+        log_start = victim.log_bytes()
+        for node in self.chance.sample(crashing, len(crashing)):
+            node.pause()
+        for node in crashing:
+            node.kill()
+            self.lost_writes += node.reboot(self.chance)
+        print(f"{victim}: {kind} {way}: {spoil(victim, kind, way, self.chance) or 'no file'}", flush=True)
+        launch_spoiled(victim, kind)
+        self.begin()
+        for node in crashing[1:]:
+            self.linger(1)
+            node.launch()
+            self.begin()
+        yield self.cluster.running()
+        wait_until_repaired(self.cluster)
+        self.excused[victim].append(range(log_start, victim.log_bytes()))
+
+    def damage_one_node(self, leader: Node) -> Survivors:
+        return self.damage([self.chance.choice(self.cluster.nodes)])
+
+    def damage_in_power_cut_of_all(self, leader: Node) -> Survivors:
+        return self.damage(self.chance.sample(self.cluster.nodes, len(self.cluster.nodes)))
+
     def lose_machine_of_leader(self, leader: Node) -> Survivors:
         with self.network.unplug(leader.host):
             self.begin()
@@ -160,7 +192,8 @@ Fault = Callable[[Faults, Node], Survivors]
 PROCESS_FAULTS: dict[Fault, int] = {
     Faults.kill_leader: 16, Faults.power_cut_of_all: 11, Faults.kill_follower: 8, Faults.kill_during_promotion: 8,
     Faults.hand_over: 10, Faults.pause_leader: 4, Faults.two_kills: 8, Faults.kill_during_catch_up: 6,
-    Faults.empty_disk: 4, Faults.restart_leader_at_once: 6, Faults.pause_follower: 3, Faults.kill_etcd_member: 2}
+    Faults.empty_disk: 4, Faults.restart_leader_at_once: 6, Faults.pause_follower: 3, Faults.kill_etcd_member: 2,
+    Faults.damage_in_power_cut_of_all: 16, Faults.damage_one_node: 4}
 LINK_FAULTS: dict[Fault, int] = {
     Faults.cut_off_leader: 3, Faults.cut_leader_from_follower: 3, Faults.lose_machine_of_leader: 3,
     Faults.cut_leader_from_etcd: 2, Faults.cut_off_follower: 2, Faults.cut_leader_from_both_followers: 1}

@@ -143,6 +143,11 @@ class Etcd:
     def leader(self) -> EtcdMember:
         return until(lambda: [each for each in self.members if each.leads()], "etcd has no leader", DEADLINE_S)[0]
 
+    def write(self, key: str, value: object) -> None:
+        texts = {"key": f"/tarrymq/tarrymq/{key}", "value": json.dumps(value)}
+        request = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
+        until(lambda: self.members[0].call("kv/put", request), "etcd does not take a write", DEADLINE_S)
+
     def read(self, key: str) -> Any:
         """Returns the value of one of the cluster's keys, {} if it does not exist, and None without an answer."""
         for member in self.members:

@@ -102,14 +102,17 @@ class ClusterWorld {
   void rejoin(size_t node) {
     TestFollower& follower = *followers_[node];
     ASSERT_TRUE(follower.replica || follower.open(journal_));
-    follower.connect(*source_);
+    follower.connect(*source_, epoch_);
   }
   /// Requires that the last leader has lost power. The followers have to rejoin.
   void lead(size_t node) {
     followers_[node]->close();
     leader_index_ = node;
+    ++epoch_;
     leader_ = make_world(files[node]);
-    leader_->on_opened = [this](Store& store) { source_ = &replicate(store, {.clock = &clock}); };
+    leader_->on_opened = [this](Store& store) {
+      source_ = &replicate(store, {.clock = &clock, .epoch = epoch_});
+    };
     leader_->after_commit_round = [this] { run(0); };
     leader_->before_stop = [this] {
       for (auto& follower : followers_) follower->disconnect();
@@ -220,6 +223,7 @@ class ClusterWorld {
   std::array<std::unique_ptr<TestFollower>, kNodes> followers_;
   std::unique_ptr<StorageWorld> leader_;
   size_t leader_index_ = 0;
+  uint64_t epoch_ = 0;
   ChangeSource* source_ = nullptr;
   std::map<uint32_t, Promise> promises_;  // as of the last failover
   size_t body_bytes_ = 40;

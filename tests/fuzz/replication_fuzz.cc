@@ -36,7 +36,7 @@ void feed_follower(ByteSpan input) {
   FaultyFileSystem files;
   TestFollower follower(files, "follower");
   FUZZ_CHECK(follower.open(kTinyJournal));
-  follower.replica->follow(std::make_shared<MemoryChannel>());
+  follower.replica->follow(std::make_shared<MemoryChannel>(), 1, false);
   const auto adjust = [](Change& change, std::vector<std::byte>& bytes) {
     change.segment.number &= UINT16_MAX;
     change.segment.queue_id &= 3;

@@ -63,7 +63,9 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
     EXPECT_EQ(directories(disk), 0u);
     const auto copy = disk.files->clone();
     JournalIndex journal(0);
-    ASSERT_TRUE(load_journal(*copy, std::make_shared<OpenFiles>(1), "/d", {}, false, journal));
+    Manifest none;
+    ASSERT_TRUE(
+        load_journal(*copy, std::make_shared<OpenFiles>(1), "/d", {}, false, journal, none));
     EXPECT_TRUE(journal.segments().empty());
     for (const auto& [key, value] : disk.definitions.values)
       EXPECT_FALSE(key.starts_with("tombstone"));

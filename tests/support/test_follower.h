@@ -55,11 +55,11 @@ class TestFollower {
     disconnect();
     replica.reset();
   }
-  void connect(ChangeSource& source) {
+  void connect(ChangeSource& source, uint64_t epoch = 1, bool keeps_originals = false) {
     down_ = std::make_shared<MemoryChannel>();
     up_ = std::make_shared<MemoryChannel>();
     feed_ = source.open_feed(name_, down_);
-    replica->follow(up_);
+    replica->follow(up_, epoch, keeps_originals);
   }
   /// The frames that are on their way are lost.
   void disconnect() {

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <compare>
 #include <cstdint>
 #include <memory>
 #include <span>
@@ -12,13 +13,19 @@
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/storage/store.h"
 
-// Copies a store to other machines (storage/REPLICATION.md). This module knows nothing about epochs
-// or elections. The caller decides whose frames it accepts, and for whom a confirm waits.
+// Copies a store to other machines (storage/REPLICATION.md). This module knows nothing about
+// elections. The caller decides whose frames it accepts, and for whom a confirm waits.
 
 namespace tarry {
 
 /// No frame of this protocol is larger.
 inline constexpr size_t kChangeFrameBytesMax = size_t{2} << 20;
+
+/// Says how far a node's data goes in the order of all leaders' changes.
+struct Stamp {
+  uint64_t epoch = 0, position = 0;
+  friend std::strong_ordering operator<=>(const Stamp&, const Stamp&) = default;
+};
 
 /// Carries frames to one other node, in order, until it breaks. Any thread may call it.
 class ChangeChannel {
@@ -87,6 +94,8 @@ class ChangeSource {
   virtual int64_t stalled_ms() const = 0;
   /// Returns for how long the present write or sync of the local disk has been running, or 0.
   virtual int64_t disk_busy_ms() const = 0;
+  /// Reports whether a queue or a copy waits because the local disk fails to read.
+  virtual bool cannot_read() const = 0;
 };
 
 struct ChangeSourceOptions {
@@ -96,6 +105,7 @@ struct ChangeSourceOptions {
   /// Another node could lead, and repair this one. Store::begin_writing() then refuses if the start
   /// has found damage, unless the node has refused for that reason before.
   bool yields_if_damaged = false;
+  uint64_t epoch = 0;  // for the stamps
 };
 
 /// Makes the store a leader's. Call it once, on a store that was opened with `defer_writing`,
@@ -115,8 +125,10 @@ class Replica {
   /// that takes long to free, so that the caller can choose the moment.
   virtual std::shared_ptr<void> close() { return nullptr; }
 
-  /// Begins to follow a leader, in place of any earlier one, and tells it what is here.
-  virtual void follow(std::shared_ptr<ChangeChannel> leader) = 0;
+  /// Begins to follow a leader, in place of any earlier one, and tells it what is here. With
+  /// `keeps_originals`, it copies the messages that the comparison takes away to `set-aside`.
+  virtual void follow(std::shared_ptr<ChangeChannel> leader, uint64_t epoch,
+                      bool keeps_originals) = 0;
   /// Sends no acknowledgement from now on.
   virtual void leave() = 0;
   /// Takes a frame from the leader. Returns "" or the reason to close the connection.
@@ -131,6 +143,8 @@ class Replica {
     std::string trouble;   // as in FollowerProgress
     /// A broker on this disk would block its publishers. The replica may still have room.
     bool disk_alarm = false;
+    /// It covers all changes that the replica has acknowledged, unless the disk has lost them.
+    Stamp stamp = {};
   };
   /// Any thread may call this one.
   virtual Status status() const = 0;

@@ -43,7 +43,8 @@ Result<LoadedJournal, JournalFailure> JournalSnapshot::load() {
   }
   for (int attempt = 1;; ++attempt) {
     auto index = std::make_unique<JournalIndex>(0);
-    auto loaded = load_journal(files_, open_files_, data_dir_, *inventory, true, *index);
+    Manifest unused;
+    auto loaded = load_journal(files_, open_files_, data_dir_, *inventory, true, *index, unused);
     if (loaded) index_ = std::move(index);
     // A running broker may retire a file after it was listed.
     if (loaded || loaded.error().code != boost::system::errc::no_such_file_or_directory ||

@@ -45,8 +45,11 @@ TEST_F(ClusterChecklist, Row05_ANodeThatIsNotInSyncCannotWin) {
   sim.run(12'000);
   EXPECT_EQ(sim.state().version.epoch, 1u);
   sim["b"].process->life->resume();
+  sim.run(3000);  // It may have come back from a snapshot of its memory, and c is no witness.
+  EXPECT_EQ(sim.state().version.epoch, 1u);
+  sim.start("a");
   EXPECT_TRUE(sim.confirms_within(3000));
-  EXPECT_EQ(sim.leader(), "b");
+  EXPECT_NE(sim.leader(), "c");
 }
 
 TEST_F(ClusterChecklist, Row06_OfADropAndAnElectionOnlyOneSucceeds) {
@@ -81,7 +84,7 @@ TEST_F(ClusterChecklist, Row07_ANodeThatIsNotInSyncSaysForWhomItWaits) {
   sim.start("c");
   sim.run(8000);
   EXPECT_THAT(sim.status("c").waiting_for, HasSubstr("waits for a or b to lead"));
-  sim.start("b");
+  for (const char* name : {"a", "b"}) sim.start(name);
   EXPECT_TRUE(sim.confirms_within(3000));
 }
 
@@ -380,8 +383,7 @@ TEST_F(ClusterChecklist, Row32_AllConfirmsSurviveACommonPowerCut) {
     sim.run(30);
   }
   sim.start("c");
-  EXPECT_TRUE(sim.run_until(7000, [&] { return sim.leader() == "c"; }));
-  EXPECT_FALSE(sim.confirms_within(2000));
+  EXPECT_FALSE(sim.confirms_within(9000));
   sim.start("a");
   EXPECT_TRUE(sim.confirms_within(2000));
 }

@@ -65,7 +65,7 @@ class RandomFaults {
     const std::string name = time.chance(30) && !sim_.leader().empty() ? sim_.leader() : any_name();
     SimMachine& machine = sim_[name];
     if (!machine.process) return start(name);
-    switch (time.between(0, 17)) {
+    switch (time.between(0, 19)) {
       case 0:
         return sim_.kill(name);
       case 1:
@@ -108,17 +108,30 @@ class RandomFaults {
         return;
       case 16:
         return void((time.chance(50) ? sim_.wires.refusing : sim_.wires.garbling).insert(name));
+      case 17:
+        return void(snapshots_.insert_or_assign(name, machine.disk));
+      case 18:
+        return restore_snapshot();
       default:
         return replace_disk(name);
     }
   }
 
   /// No rule helps if the last copy is lost, so this happens once, and never with a minimum of one.
-  void replace_disk(const std::string& name) {
+  bool may_lose_disk(const std::string& name) {
     const ClusterState state = sim_.state();
-    if (state.min_in_sync(sim_[name].options.min_in_sync) < 2 || std::exchange(replaced_, true))
-      return;
-    sim_.replace_disk(name);
+    return state.min_in_sync(sim_[name].options.min_in_sync) >= 2 &&
+           !std::exchange(replaced_, true);
+  }
+  void replace_disk(const std::string& name) {
+    if (may_lose_disk(name)) sim_.replace_disk(name);
+  }
+  void restore_snapshot() {
+    if (snapshots_.empty() || !may_lose_disk(snapshots_.begin()->first)) return;
+    const auto& [name, disk] = *snapshots_.begin();
+    for (const char one : sim_.time.chance(50) ? names_ : name) sim_.cut_power({one});
+    sim_.spoil_disk(name, disk);
+    sim_.start(name);
   }
 
   void start(const std::string& name) {
@@ -149,6 +162,7 @@ class RandomFaults {
   SimCluster sim_;
   const std::string names_;
   const bool has_slow_node_;
+  std::map<std::string, SimDisk> snapshots_;
   bool replaced_ = false;
 };
 

@@ -96,6 +96,7 @@ TEST_F(ClusterRecovery, AnOutdatedNodeThatWasElectedByAnOldBackupIsNoticedAndNot
   cut_all_power();
   sim.accepts_loss = true;  // The backup lists a as in sync.
   sim.etcd.data = backup;
+  sim["a"].options.min_in_sync = 1;  // It would otherwise wait for a witness.
   for (const uint64_t epoch : {2U, 3U}) {
     sim.kill("a");
     sim.start("a");

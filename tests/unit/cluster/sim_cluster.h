@@ -28,6 +28,7 @@ struct SimMachine {
     options.version = "1.0";
     options.data_dir = "/data";
     options.boot_id = "boot";
+    options.format_max = options.format_min;
   }
   /// Returns what the member file says.
   MemberRecord member() const {
@@ -53,6 +54,7 @@ struct SimMachine {
   std::string start_error;  // The broker refuses to start with this line.
   std::string port_error;   // The broker starts, and then fails to open its ports with this line.
   bool speaks_first_protocol = false;
+  bool spoiled = false;
   uint64_t joined_epoch = 0;  // the highest in which the node has followed or led
   int64_t start_ms = 20;    // that the broker's start takes
   std::string exit_line;
@@ -187,6 +189,14 @@ class SimCluster {
     if (const auto token = tokens_.extract(name)) lost_tokens_.insert(token.mapped());
   }
 
+  /// Gives a stopped node an earlier or a damaged disk. It lacks confirmed records until it is
+  /// repaired, although it stays in sync.
+  void spoil_disk(const std::string& name, const SimDisk& disk) {
+    (*this)[name].disk = disk;
+    (*this)[name].disk.written = disk.synced;
+    (*this)[name].spoiled = true;
+  }
+
   void run(int64_t ms) {
     while (ms-- > 0) time.advance();
   }
@@ -280,7 +290,7 @@ class SimCluster {
     for (const auto& [name, token] : tokens_) {
       const SimMachine& machine = machines.at(name);
       if (state_.has_in_sync(machine.options.node, token) && !machine.disk.unreadable &&
-          !std::ranges::includes(machine.disk.synced, records))
+          !machine.spoiled && !std::ranges::includes(machine.disk.synced, records))
         violate(name + " is in sync, but lacks a record that was confirmed");
     }
   }
@@ -326,7 +336,7 @@ inline void SimProcess::start_broker(std::function<void(Result<Started, std::str
     if (!time_ahead_ns)
       time_ahead_ns = machine_.clock.system_now().ns - machine_.clock.steady_now().ns;
     has_clients = machine_.port_error.empty();
-    source.emplace(cluster_.time, life, machine_.disk,
+    source.emplace(cluster_.time, life, machine_.disk, epoch,
                    [this](const Records& records) { cluster_.confirm(machine_, records); });
     done(Started{&*source, *time_ahead_ns});
     if (!has_clients) node->report_closed_ports(machine_.port_error);

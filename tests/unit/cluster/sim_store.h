@@ -20,6 +20,9 @@ struct SimDisk {
   bool hangs = false, full = false;
   bool nearly_full = false;  // A broker would raise its disk alarm.
   bool damaged = false, unreadable = false;
+  bool reads_fail = false;
+  Stamp stamp;        // of what is synced
+  Records originals;  // that a comparison has taken away
 };
 
 /// A frame is a word, a position and records.
@@ -52,8 +55,11 @@ class SimReplica final : public Replica {
   }
   ~SimReplica() override { is_open_ = false; }
 
-  void follow(std::shared_ptr<ChangeChannel> leader) override {
+  void follow(std::shared_ptr<ChangeChannel> leader, uint64_t epoch,
+              bool keeps_originals) override {
     leave();
+    epoch_ = epoch;
+    keeps_originals_ = keeps_originals;
     leader_ = std::move(leader);
     SimFrame{"have"}.send(*leader_);
   }
@@ -74,7 +80,9 @@ class SimReplica final : public Replica {
     while (!disk_.full && !pending_.empty() && pending_.front().first <= time_.now_ms()) {
       const SimFrame& frame = pending_.front().second;
       if (frame.word == "all") {  // This cuts what the leader lacks.
-        disk_.written.clear();
+        for (const uint64_t record : std::exchange(disk_.written, {})) {
+          if (keeps_originals_ && !frame.records.contains(record)) disk_.originals.insert(record);
+        }
         disk_.damaged = false;
         live_ = true;
       }
@@ -84,12 +92,14 @@ class SimReplica final : public Replica {
     }
     if (position != 0) {
       disk_.synced = disk_.written;
+      disk_.stamp = {epoch_, position};
       SimFrame{"ack", position}.send(*leader_);
     }
     return pending_.empty() || disk_.full ? 100 : pending_.front().first - time_.now_ms();
   }
   Status status() const override {
-    return {live_, disk_.damaged, disk_.full ? "its disk is full" : "", disk_.nearly_full};
+    return {live_, disk_.damaged, disk_.full ? "its disk is full" : "", disk_.nearly_full,
+            disk_.stamp};
   }
 
  private:
@@ -98,15 +108,20 @@ class SimReplica final : public Replica {
   bool& is_open_;
   std::shared_ptr<ChangeChannel> leader_;
   std::vector<std::pair<int64_t, SimFrame>> pending_;  // each with the end of its sync
-  bool live_ = false, said_full_ = false;
+  uint64_t epoch_ = 0;
+  bool live_ = false, said_full_ = false, keeps_originals_ = false;
 };
 
 class SimSource final : public ChangeSource {
  public:
   /// `confirm` gets each record that has passed, including those that were found on the disk.
-  SimSource(Timeline& time, std::shared_ptr<Life> life, SimDisk& disk,
+  SimSource(Timeline& time, std::shared_ptr<Life> life, SimDisk& disk, uint64_t epoch,
             std::function<void(const Records&)> confirm)
-      : time_(time), life_(std::move(life)), disk_(disk), confirm_(std::move(confirm)) {
+      : time_(time),
+        life_(std::move(life)),
+        disk_(disk),
+        epoch_(epoch),
+        confirm_(std::move(confirm)) {
     append(disk_.written);
   }
 
@@ -151,7 +166,8 @@ class SimSource final : public ChangeSource {
   }
   void hurry() override {}
   int64_t stalled_ms() const override { return age_ms_after(passed_); }
-  int64_t disk_busy_ms() const override { return disk_.hangs ? age_ms_after(synced_) : 0; }
+  int64_t disk_busy_ms() const override { return disk_.full ? 0 : age_ms_after(synced_); }
+  bool cannot_read() const override { return disk_.reads_fail; }
 
  private:
   struct Copy {
@@ -196,6 +212,7 @@ class SimSource final : public ChangeSource {
       if (disk_.hangs || disk_.full) return sync_after(100, up_to);
       for (; synced_ < up_to; ++synced_)
         disk_.synced.insert(changes_[synced_].second.begin(), changes_[synced_].second.end());
+      disk_.stamp = {epoch_, synced_};
       pass();
     });
   }
@@ -209,6 +226,7 @@ class SimSource final : public ChangeSource {
   Timeline& time_;
   const std::shared_ptr<Life> life_;
   SimDisk& disk_;
+  const uint64_t epoch_;
   const std::function<void(const Records&)> confirm_;
   std::vector<std::pair<int64_t, Records>> changes_;  // by position, each with its time
   std::map<std::string, Copy> followers_;

@@ -152,8 +152,8 @@ TEST_F(MassChanges, ABacklogOfDefinitionsIsWrittenInOrderAndInSmallGroups) {
   auto stores = *open_rocks_stores({
       .directory = dir_ + "/definitions",
       .run = std::bind_front(&StoreThread::run, &thread),
-      .on_written =
-          [&](const std::string& group) { largest_group = std::max(largest_group, group.size()); },
+      .on_written = [&](const std::string& group,
+                        uint64_t) { largest_group = std::max(largest_group, group.size()); },
   });
   ASSERT_EQ(stores.begin_writing(), "");
   for (size_t i = 0; i < kBatches; ++i) {

@@ -69,7 +69,7 @@ class ReplicatedDefinitions : public testing::Test {
     down_ = std::make_shared<LockedChannel>();
     up_ = std::make_shared<LockedChannel>();
     feed_ = source_->open_feed("follower", down_);
-    replica_->follow(up_);
+    replica_->follow(up_, 1, false);
   }
   void stop() {
     feed_.reset();

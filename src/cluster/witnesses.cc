@@ -1,0 +1,39 @@
+#include "cluster/witnesses.h"
+
+#include "cluster/context.h"
+
+namespace tarry::cluster {
+
+Testimony hear_witnesses(const ClusterView& view, const ClusterState& state, const std::string& me,
+                         const Standing& mine, uint64_t epoch) {
+  Testimony testimony;
+  bool agreed = false;
+  for (const auto& [name, token] : state.in_sync) {
+    if (name == me) continue;
+    const ClusterView::Registered* node = view.find(name);
+    if (node != nullptr && node->token != token) {
+      agreed = true;  // It has lost its data, so this node's is all that is left of the two.
+    } else if (node == nullptr || node->role != NodeRole::waiting || node->opening ||
+               node->seen.epoch < epoch || node->instance == state.version.instance) {
+      testimony.silent.insert(name);
+    } else if (node->stamp <= mine.stamp && !mine.damaged) {
+      agreed = true;
+    } else if (node->trouble.empty()) {
+      testimony.ahead.insert(name);
+    }
+  }
+  // If all have spoken and no better node can lead, waiting would not help.
+  const bool is_best = testimony.ahead.empty() && (testimony.silent.empty() || mine.is_enough);
+  testimony.may_lead = mine.warm || (agreed && !mine.damaged) || is_best;
+  return testimony;
+}
+
+std::string Testimony::waiting_for() const {
+  if (!ahead.empty())
+    return "This node lets " + list_names(ahead, " or ") + " lead, whose copy is more complete.";
+  return "This node has restarted, so it waits for " + list_names(silent, " or ") +
+         " to show that it lacks no confirmed data. If that data is lost for good, run tarrymqctl "
+         "cluster recover.";
+}
+
+}  // namespace tarry::cluster

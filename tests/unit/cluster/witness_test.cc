@@ -1,0 +1,138 @@
+// A node whose disk has lost confirmed records must not lead, and a leader with a bad disk or
+// without followers must give way in time.
+
+#include <gmock/gmock.h>
+
+#include "unit/cluster/sim_fixture.h"
+
+namespace tarry::cluster::sim {
+namespace {
+
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+
+class ClusterWitness : public SimFixture {
+ protected:
+  /// Ends all nodes. Those that are named go back to what they had a second earlier.
+  static void crash_and_restore(SimCluster& cluster, const std::string& names) {
+    std::map<std::string, SimDisk> snapshots;
+    for (const char name : names) snapshots[{name}] = cluster[{name}].disk;
+    cluster.run(1000);
+    for (const char* name : {"a", "b", "c"}) cluster.cut_power(name);
+    for (const auto& [name, disk] : snapshots) cluster.spoil_disk(name, disk);
+    cluster.run(6000);
+  }
+};
+
+TEST_F(ClusterWitness, Row48_ABadDiskLosesNothingInAnyOrderOfStarts) {
+  std::string order = "abc";
+  do {
+    for (const std::string bad : {"a", "b"}) {
+      for (const bool knows_it : {false, true}) {
+        SCOPED_TRACE(order + ", bad disk " + bad);
+        SimCluster cluster;
+        form(cluster);
+        crash_and_restore(cluster, bad);
+        cluster[bad].disk.damaged = knows_it;
+        if (knows_it) cluster[bad].disk.stamp.position = UINT32_MAX;
+        for (const char name : order) {
+          cluster.start({name});
+          cluster.run(4000);
+          EXPECT_EQ(cluster.leader().empty(), name == order[0]);
+        }
+        EXPECT_TRUE(cluster.confirms_within(500));
+        EXPECT_TRUE(std::ranges::includes(cluster[bad].disk.synced, cluster.confirmed));
+        EXPECT_EQ(cluster.violation, "");
+      }
+    }
+  } while (std::ranges::next_permutation(order).found);
+}
+
+TEST_F(ClusterWitness, ANodeWithoutAWitnessSaysSoAndCanBeRecovered) {
+  form();
+  crash_and_restore(sim, "");
+  sim.start("b");
+  sim.run(30'000);
+  EXPECT_EQ(sim.state().version.epoch, 1u);
+  EXPECT_THAT(sim.status("b").waiting_for, HasSubstr("waits for a or c to show"));
+  EXPECT_THAT(recover("b", true), HasSubstr("done: Node b"));
+  EXPECT_TRUE(sim.confirms_within(1000));
+}
+
+TEST_F(ClusterWitness, AWitnessCountsOnlyWhenItHasSeenTheElection) {
+  form();
+  crash_and_restore(sim, "");
+  sim["b"].disk.stamp.position += 1;
+  sim.start("c");
+  sim.run(1000);
+  sim["c"].process->life->pause();
+  sim.start("b");
+  sim.run(3000);
+  EXPECT_EQ(sim.state().leader, "b");
+  EXPECT_EQ(sim.leader(), "");
+  sim["c"].process->life->resume();
+  EXPECT_TRUE(sim.confirms_within(1000));
+}
+
+TEST_F(ClusterWitness, ANodeThatTwoBadDisksOutvoteKeepsItsRecords) {
+  form();
+  crash_and_restore(sim, "ab");
+  const Records confirmed = sim.confirmed;
+  sim.accepts_loss = true;
+  for (const char* name : {"a", "b"}) sim.start(name);
+  ASSERT_TRUE(sim.confirms_within(5000));
+  sim.start("c");
+  ASSERT_TRUE(becomes("abc", 3000));
+  Records left = sim["c"].disk.originals;
+  left.merge(Records(sim["c"].disk.synced));
+  EXPECT_TRUE(std::ranges::includes(left, confirmed));
+}
+
+TEST_F(ClusterWitness, AnOrdinaryFailoverSetsNothingAside) {
+  form();
+  sim.wires.cut("a", "b");
+  sim.wires.cut("a", "c");
+  const int64_t began_ms = sim.time.now_ms();
+  sim.run(100);
+  ASSERT_TRUE(sim.confirms_within(20'000));
+  EXPECT_LT(sim.time.now_ms() - began_ms, 8000);
+  sim.wires.cuts = {};
+  ASSERT_TRUE(becomes("abc", 5000));
+  EXPECT_THAT(sim["a"].disk.originals, IsEmpty());
+}
+
+TEST_F(ClusterWitness, Row49_ALeaderThatCannotReadItsDiskHandsOver) {
+  form();
+  sim["a"].disk.reads_fail = true;
+  EXPECT_TRUE(sim.run_until(6000, [&] { return sim.state().leader != "a"; }));
+  EXPECT_TRUE(sim.confirms_within(1000));
+}
+
+TEST_F(ClusterWitness, Row49_ASlowLeaderHandsOverOnlyIfAnotherNodeIsQuick) {
+  form();
+  for (const char* name : {"a", "b", "c"}) sim[name].disk.sync_ms = 2000;
+  sim.run(40'000);
+  EXPECT_EQ(sim.state().version.epoch, 1u);
+  for (const char* name : {"b", "c"}) sim[name].disk.sync_ms = 2;
+  EXPECT_TRUE(sim.run_until(15'000, [&] { return sim.state().leader != "a"; }));
+}
+
+TEST_F(ClusterWitness, Row13_AFollowerStaysWhenEtcdGivesItsNameToAnEarlierProcess) {
+  form();
+  const SimEtcd::Data backup = sim.etcd.data;
+  sim.stop("b");
+  sim.run(300);
+  sim.start("b");
+  ASSERT_TRUE(becomes("abc", 2000));
+  sim.run(1000);
+  sim.longest_pause_ms = 0;
+  sim.etcd.data = backup;
+  sim.run(30'000);
+  EXPECT_TRUE(sim.confirms_within(100));
+  EXPECT_LT(sim.longest_pause_ms, 100);
+  EXPECT_THAT(recover("a", true), HasSubstr("done: Node a"));
+  EXPECT_TRUE(becomes("abc", 3000));
+}
+
+}  // namespace
+}  // namespace tarry::cluster::sim
