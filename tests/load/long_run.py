@@ -222,7 +222,8 @@ def main():
         run.faults += [line for line in broker.log().splitlines() if " error " in line and "failed: cancelled" not in line][:5]
         part = max(1, len(samples) // 5)
         text = []
-        for k, (what, allowed) in enumerate((("MiB", o.growth_mib), ("descriptors", GROWTH_DESCRIPTORS), ("threads", 0))):
+        threads_allowed = 1 if o.api else 0   # A backup has one of its own.
+        for k, (what, allowed) in enumerate((("MiB", o.growth_mib), ("descriptors", GROWTH_DESCRIPTORS), ("threads", threads_allowed))):
             early, late = (statistics.median(s[k] for s in some) for some in (samples[part:2 * part] or samples, samples[-part:]))
             text.append("%s %.0f -> %.0f" % (what, early, late))
             if late > early + allowed:
