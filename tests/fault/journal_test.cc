@@ -149,6 +149,31 @@ TEST_F(JournalUse, SpaceIsReclaimedInASegmentWhoseFooterIsInTheJournal) {
   world.check();
 }
 
+TEST_F(JournalUse, AStartNeedsOneReadAndNoListingForASmallQueue) {
+  ASSERT_TRUE(world.start());
+  for (uint32_t i = 0; i < StorageWorld::kLogs; ++i) ASSERT_TRUE(world.append(i + 1, i));
+  ASSERT_TRUE(world.commit());
+  std::map<std::string, size_t> reads;
+  world.on_opened = [&](Store& store) {
+    ASSERT_TRUE(store.queue_directories());
+    fs.set_read_fault([&](const std::string& kind, const std::string& path) {
+      if (path.starts_with("/d/queues/") || path.ends_with(".jnl")) ++reads[kind];
+      return FileError{};
+    });
+  };
+  for (const char* segments : {"open", "sealed"}) {
+    world.stop();
+    reads.clear();
+    ASSERT_TRUE(world.start());
+    fs.set_read_fault({});
+    EXPECT_EQ(reads["read"], StorageWorld::kLogs) << segments;
+    EXPECT_EQ(reads["list"], 0U) << segments;
+    world.pass_time(1);
+  }
+  for (uint32_t i = 0; i < StorageWorld::kLogs; ++i)
+    EXPECT_EQ(world.look(i).fresh, std::vector{i + 1});
+}
+
 TEST_F(JournalUse, ADeletedQueueIsForgottenBeforeItsTombstoneMayGo) {
   ASSERT_TRUE(world.start() && world.append(1) && world.append(2, 1) && world.commit());
   world.stop();
