@@ -23,7 +23,7 @@
 namespace tarry::sim {
 namespace {
 
-constexpr uint64_t kSeedsATest = 25;
+constexpr uint64_t kSeedsATest = 50;
 
 std::string report(uint64_t seed, const Outcome& outcome) {
   std::string text =
@@ -48,10 +48,10 @@ TEST_P(Simulation, NothingIsLostDoubledEarlyOrForgotten) {
     recycled += outcome.recycled;
   }
   // It does what it is for.
-  EXPECT_GT(retries, 100u);
-  EXPECT_GT(deaths, 50u);
-  EXPECT_GT(crashes, 5u);
-  EXPECT_GT(recycled, 5u);
+  EXPECT_GT(retries, 200u);
+  EXPECT_GT(deaths, 100u);
+  EXPECT_GT(crashes, 10u);
+  EXPECT_GT(recycled, 10u);
 }
 INSTANTIATE_TEST_SUITE_P(Seeds, Simulation, testing::Range<uint64_t>(1, 201, kSeedsATest));
 
