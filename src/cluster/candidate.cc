@@ -102,7 +102,11 @@ bool Candidate::lead_is_vacant() const {
   const ClusterView& view = session_.view();
   const ClusterView::Registered* leader = view.find(view.state->leader);
   if (follower_.leader_gone()) return true;
-  if (view.leader_revision != 0) return false;
+  // Each election within etcd renews all leases, so the key can outlive a lost machine by far.
+  if (view.leader_revision != 0) {
+    const auto follows = [](const auto& one) { return one.second.role == NodeRole::follower; };
+    return follower_.leader_lost() && std::ranges::none_of(view.nodes, follows);
+  }
   if (follower_.follows()) return follower_.leader_silent();
   return follower_.leader_silent() || !replica_.is_open() ||
          (leader != nullptr && leader->instance != view.state->version.instance);

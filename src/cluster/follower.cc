@@ -190,6 +190,12 @@ bool Follower::leader_silent() const {
   return fate_.heard_ms != kLongAgo && context_.since_ms(fate_.heard_ms) >= kLeaderSilenceMs;
 }
 
+bool Follower::leader_lost() const {
+  // One broken link is not enough, because this node itself may have been paused.
+  return fate_.served && !answered_ && fate_.failures >= 2 &&
+         context_.since_ms(fate_.heard_ms) >= context_.options.lease_seconds * 1000;
+}
+
 std::string Follower::waiting_for() const {
   if (answered_) return fmt::format("Node {} was elected and is starting.", target_->node);
   if (fate_.problem.empty())

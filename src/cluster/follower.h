@@ -32,6 +32,8 @@ class Follower {
   /// Reports whether nothing speaks for a living leader.
   bool leader_silent() const;
   int64_t heard_ms() const { return fate_.heard_ms; }
+  /// Reports whether a leader that has served this node has been out of reach for a lease's time.
+  bool leader_lost() const;
   /// Names the node that the leader wants to be succeeded by, or is "".
   const std::string& successor() const { return fate_.successor; }
   /// Says why the leader cannot reach this node at its advertised address, or is "".

@@ -213,6 +213,25 @@ TEST_F(ClusterChecklist, Row14_ALostMachineIsReplacedInTimeThoughEtcdLosesItsLea
   EXPECT_TRUE(sim.confirms_within(8000));
 }
 
+TEST_F(ClusterChecklist, Row14_FurtherElectionsWithinEtcdDoNotKeepALostLeaderInOffice) {
+  form();
+  sim.cut_power("a");
+  for (int elections = 0; elections < 3; ++elections) {
+    sim.run(1500);
+    sim.etcd.extend_leases();
+  }
+  EXPECT_EQ(sim.state().version.epoch, 1u);
+  EXPECT_TRUE(sim.confirms_within(1500));
+}
+
+TEST_F(ClusterChecklist, Row14_ALeaderWithALeaseStaysWhileOneNodeFollowsIt) {
+  for (const char* name : {"a", "b", "c"}) sim[name].options.min_in_sync = 3;
+  form();
+  sim.wires.cut("a", "b");
+  sim.run(5500);
+  EXPECT_EQ(sim.state().version.epoch, 1u);
+}
+
 TEST_F(ClusterChecklist, Row15_AnAdditionWithoutAnAnswerIsWaitedFor) {
   form(sim, "ab");
   sim.etcd.delays_state_of = {"a"};
