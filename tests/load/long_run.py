@@ -145,7 +145,7 @@ def churn(run):
         w.call(3, 20, 40, SHUT, (20, 41))
     for name in names:
         w.method(1, 50, 40, b"\0\0" + short(name) + b"\0", flush=False)
-    w.depth(1, "work")   # behind them all
+    w.qos(1, 1)   # Its answer comes behind them all, and cannot be mistaken for a late declare-ok.
     if n % 3:
         w.call(0, 10, 50, SHUT, (10, 51))
     w.close()
