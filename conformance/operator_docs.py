@@ -44,7 +44,7 @@ PAGES_WITH_EXAMPLES = ("configuration", "security", "command-line", "monitoring"
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
-    "delivery_count_max", "delivery_count_min", "due_after", "user_id",
+    "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
 }
