@@ -130,7 +130,7 @@ class Machine:
                 self.control(action[1] or "restart", action[2] or "tarrymq")
             elif variable := re.match(r"export (\w+)=(.*)", line):
                 environment[variable[1]] = variable[2]
-            elif re.match("etcdctl member|.* cluster recover", line):   # The pages say to repeat these.
+            elif re.match("etcdctl member|.* cluster recover|.* check quorum$", line):   # The pages say to repeat them.
                 until(functools.partial(succeeds, line), failure, 2 * DEADLINE_S, pause_s=0.5)
             elif not succeeds(line):
                 raise Fail(failure())
