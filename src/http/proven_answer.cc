@@ -22,7 +22,7 @@ class ProvenSink final : public Responder::Sink {
     const bool promises =
         response.status < 300 || (response.status == 404 && request_->method == Method::del);
     if (!promises) return responder_.send(std::move(response));
-    check_.when_led_after(stamp_, [to = responder_, answer = std::move(response)]() mutable {
+    check_.when_led_after(mark_, [to = responder_, answer = std::move(response)]() mutable {
       to.send(std::move(answer));
     });
   }
@@ -32,7 +32,7 @@ class ProvenSink final : public Responder::Sink {
 
  private:
   LeadCheck& check_;
-  const LeadCheck::Stamp stamp_ = check_.stamp();
+  const LeadCheck::Mark mark_ = check_.mark();
   const std::shared_ptr<Request> request_;
   const Responder responder_;
 };

@@ -144,8 +144,8 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // -- Replies that wait for the disk (owed.cc, owed_replies.h)
 
   /// Returns the number of a change that has taken effect, or 0 if its reply need not wait. It has
-  /// a stamp if the reply needs the LeadCheck.
-  uint64_t number_change(Stored stored, std::optional<LeadCheck::Stamp> stamp);
+  /// a mark if the reply needs the LeadCheck.
+  uint64_t number_change(Stored stored, std::optional<LeadCheck::Mark> mark);
   /// The channel owes one more reply; `first`: it owed none.
   void note_owed(Channel& channel, bool first);
   /// The channel ends, and owed so many.
@@ -153,10 +153,10 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // -- The LeadCheck, which a single node always passes (unproven.cc)
 
-  LeadCheck::Stamp lead_stamp() const;
-  bool led_after(LeadCheck::Stamp stamp) const;
+  LeadCheck::Mark lead_mark() const;
+  bool led_after(LeadCheck::Mark mark) const;
   /// Runs `then` on this shard, perhaps at once, and perhaps after the connection has ended.
-  void when_led_after(LeadCheck::Stamp stamp, std::function<void()> then);
+  void when_led_after(LeadCheck::Mark mark, std::function<void()> then);
 
   // -- The order of queue.delete-ok and basic.cancel (cancel_order.cc)
 
@@ -381,7 +381,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // Changes of the topology, by number: given out, those whose durability was asked for, durable.
   uint64_t last_change_ = 0, asked_change_ = 0, stored_change_ = 0;
   uint64_t last_unstored_change_ = 0;   // The later ones wait only for the LeadCheck.
-  LeadCheck::Stamp change_stamp_ = 0;   // the newest of all changes
+  LeadCheck::Mark change_mark_ = 0;     // the newest of all changes
   size_t owed_count_ = 0;               // replies, of all channels
   std::vector<Channel*> owing_;         // channels that owe some
   std::vector<LaterFailure> failures_;  // no input is taken while there are any

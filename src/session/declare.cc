@@ -31,7 +31,7 @@ VhostAnswer<T> Channel::answer(bool lasting, F then) {
   connection_.begin_wait();
   return [home = &connection_.home(), id = connection_.id(), channel = number, serial_then = serial,
           method = connection_.method(),
-          stamp = lasting ? std::optional(connection_.lead_stamp()) : std::nullopt,
+          mark = lasting ? std::optional(connection_.lead_mark()) : std::nullopt,
           then = std::move(then)](Result<T, PeerError> result, Stored stored) mutable {
     ConnectionImpl* connection = ConnectionImpl::find(*home, id);
     if (!connection) return;
@@ -39,9 +39,9 @@ VhostAnswer<T> Channel::answer(bool lasting, F then) {
       if (!result) {
         connection->fail(c, result.error(), method);
       } else if constexpr (std::is_void_v<T>) {
-        then(*c, connection->number_change(stored, stamp));
+        then(*c, connection->number_change(stored, mark));
       } else {
-        then(*c, connection->number_change(stored, stamp), *result);
+        then(*c, connection->number_change(stored, mark), *result);
       }
     }
     connection->note_vhost_answer(connection->open_channel(channel, serial_then));

@@ -31,12 +31,12 @@ bool ConnectionImpl::is_held(const DecodedFrame& frame) {
   return frame.channel == 0 || (c && c->owes());
 }
 
-uint64_t ConnectionImpl::number_change(Stored stored, std::optional<LeadCheck::Stamp> stamp) {
-  if (stored == Stored::yes && (!stamp || led_after(*stamp))) return 0;
+uint64_t ConnectionImpl::number_change(Stored stored, std::optional<LeadCheck::Mark> mark) {
+  if (stored == Stored::yes && (!mark || led_after(*mark))) return 0;
   flush_later();
   ++last_change_;
   if (stored == Stored::not_yet) last_unstored_change_ = last_change_;
-  change_stamp_ = stamp.value_or(change_stamp_);
+  change_mark_ = mark.value_or(change_mark_);
   return last_change_;
 }
 
@@ -59,8 +59,8 @@ void ConnectionImpl::ask_for_disk() {
   const auto proven = [home = &home_, id = id_, change = last_change_] {
     if (ConnectionImpl* connection = find(*home, id)) connection->changes_stored(change);
   };
-  const auto stored = [home = &home_, id = id_, stamp = change_stamp_, proven] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->when_led_after(stamp, proven);
+  const auto stored = [home = &home_, id = id_, mark = change_mark_, proven] {
+    if (ConnectionImpl* connection = find(*home, id)) connection->when_led_after(mark, proven);
   };
   // A repeated declaration must not wait for what others write to a full disk.
   if (last_unstored_change_ <= stored_change_) return stored();

@@ -74,7 +74,7 @@ void Channel::on(const method::TxCommit&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   tx_->committing = true;
-  tx_->stamp = connection_.lead_stamp();
+  tx_->mark = connection_.lead_mark();
   tx_->refused = 0;
   tx_->stores_left = 0;
   tx_->syncs_left = 0;
@@ -209,7 +209,7 @@ void Channel::commit_settlements() {
 
 void Channel::note_synced() {
   if (--tx_->syncs_left == 0)
-    connection_.when_led_after(tx_->stamp, while_open([this] { commit_done(); }));
+    connection_.when_led_after(tx_->mark, while_open([this] { commit_done(); }));
 }
 
 void Channel::commit_done() {

@@ -45,7 +45,7 @@ struct Transaction {
   bool syncing = false;      // the settlements were given to the queues
   uint64_t stores_left = 0;  // publishes that a queue has not answered for
   uint64_t refused = 0;
-  LeadCheck::Stamp stamp = 0;
+  LeadCheck::Mark mark = 0;
   uint64_t syncs_left = 0;
   std::unique_ptr<Timer> read_again;
 };

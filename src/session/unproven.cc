@@ -8,13 +8,13 @@ namespace tarry {
 
 uint64_t Channel::expect_proven_confirm(uint32_t queues) {
   const uint64_t publish_number = confirms_->add(queues + 1);
-  const LeadCheck::Stamp stamp = connection_.settings().lead_check->stamp();
+  const LeadCheck::Mark mark = connection_.settings().lead_check->mark();
   auto& waiting = unproven_->waiting;
   if (!waiting.empty() && waiting.back().last + 1 == publish_number &&
-      waiting.back().stamp == stamp && unproven_->last_returned != publish_number) {
+      waiting.back().mark == mark && unproven_->last_returned != publish_number) {
     ++waiting.back().last;
   } else {
-    waiting.push_back({publish_number, publish_number, stamp});
+    waiting.push_back({publish_number, publish_number, mark});
   }
   if (queues == 0) unproven_->answered = publish_number;
   return publish_number;
@@ -37,7 +37,7 @@ void Channel::return_when_proven(const PublishRequest& request) {
 void Channel::release_proven() {
   LeadCheck& check = *connection_.settings().lead_check;
   auto& waiting = unproven_->waiting;
-  for (; !waiting.empty() && check.led_after(waiting.front().stamp); waiting.pop_front()) {
+  for (; !waiting.empty() && check.led_after(waiting.front().mark); waiting.pop_front()) {
     if (const auto& one = waiting.front().returned) {
       return_unroutable(as_bytes(one->route), as_bytes(one->header),
                         one->file ? Body(*one->file) : Body(as_bytes(one->body)));
@@ -48,7 +48,7 @@ void Channel::release_proven() {
   stop_input_for_returns(!waiting.empty() && waiting.front().first <= unproven_->last_returned);
   if (waiting.empty() || waiting.front().first > unproven_->answered) return;
   if (std::exchange(unproven_->asking, true)) return;
-  connection_.when_led_after(waiting.front().stamp, while_open([this] {
+  connection_.when_led_after(waiting.front().mark, while_open([this] {
                                unproven_->asking = false;
                                connection_.touch(*this);
                              }));
@@ -59,18 +59,18 @@ void Channel::stop_input_for_returns(bool stop) {
   stop ? connection_.begin_wait() : connection_.end_wait();
 }
 
-LeadCheck::Stamp ConnectionImpl::lead_stamp() const {
-  return settings_.lead_check != nullptr ? settings_.lead_check->stamp() : 0;
+LeadCheck::Mark ConnectionImpl::lead_mark() const {
+  return settings_.lead_check != nullptr ? settings_.lead_check->mark() : 0;
 }
 
-bool ConnectionImpl::led_after(LeadCheck::Stamp stamp) const {
-  return settings_.lead_check == nullptr || settings_.lead_check->led_after(stamp);
+bool ConnectionImpl::led_after(LeadCheck::Mark mark) const {
+  return settings_.lead_check == nullptr || settings_.lead_check->led_after(mark);
 }
 
-void ConnectionImpl::when_led_after(LeadCheck::Stamp stamp, std::function<void()> then) {
-  if (led_after(stamp)) return then();
+void ConnectionImpl::when_led_after(LeadCheck::Mark mark, std::function<void()> then) {
+  if (led_after(mark)) return then();
   settings_.lead_check->when_led_after(
-      stamp, [&home = shard(), then = std::move(then)]() mutable { home.post(std::move(then)); });
+      mark, [&home = shard(), then = std::move(then)]() mutable { home.post(std::move(then)); });
 }
 
 }  // namespace tarry

@@ -22,7 +22,7 @@ struct Unproven {
   };
   struct Publishes {
     uint64_t first, last;
-    LeadCheck::Stamp stamp;
+    LeadCheck::Mark mark;
     std::unique_ptr<Return> returned = nullptr;  // of `first`
   };
 

@@ -11,6 +11,7 @@
 #include "storage/follower_feed.h"
 #include "storage/loss_mark.h"
 #include "storage/read_alarm.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
@@ -73,13 +74,13 @@ void ChangeLog::hurry() {
 }
 
 /// Unless a later position is on its way, a frame without changes carries one.
-void ChangeLog::when_led_after(Stamp stamp, Task task) {
+void ChangeLog::when_led_after(Mark mark, Task task) {
   const std::lock_guard lock(mutex_);
-  if (urgent_position_ <= stamp) {
+  if (urgent_position_ <= mark) {
     ++offered_bytes_;
     (void)send_offered(true);
   }
-  gate_.when_passed(stamp + 1, this, std::move(task));
+  gate_.when_passed(mark + 1, this, std::move(task));
 }
 
 int64_t ChangeLog::disk_busy_ms() const { return parts_.barrier.round_age_ms(); }
@@ -92,12 +93,21 @@ void ChangeLog::found_segment(std::shared_ptr<SegmentFiles> files, const Segment
                               uint32_t footer_bytes) {
   const SegmentKey key = files->key();
   files->records_end = extent.records_end;
+  // Only a leader's start verifies the events. A follower's looks at the size of their log.
+  const Journal& journal = parts_.barrier.journal();
+  const uint32_t acks_end = is_starting_ ? journal.manifest().end_of({key, true}) : 0;
+  if (extent.acks_end < acks_end) {
+    log_for("storage")->error("{} has lost its events from byte {} to {}", files->acks().path(),
+                              extent.acks_end, acks_end);
+    found_damage(key.queue_id);
+  }
   const std::lock_guard lock(mutex_);
   catalog_.segments[key] = {
       .files = std::move(files), .extent = extent, .footer_bytes = footer_bytes, .found = true};
 }
 
 void ChangeLog::begin_manifest(uint64_t definitions) {
+  is_starting_ = false;
   Manifest::Ends ends;
   std::unique_lock lock(mutex_);
   for (const auto& [key, segment] : catalog_.segments) {

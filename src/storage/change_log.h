@@ -88,9 +88,9 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   int64_t disk_busy_ms() const override;
   bool cannot_read() const override;
 
-  Stamp stamp() const override { return gate_.position(); }
-  bool led_after(Stamp stamp) const override { return gate_.passed() > stamp; }
-  void when_led_after(Stamp stamp, Task task) override;
+  Mark mark() const override { return gate_.position(); }
+  bool led_after(Mark mark) const override { return gate_.passed() > mark; }
+  void when_led_after(Mark mark, Task task) override;
 
   PassGate& gate() { return gate_; }
   bool is_manual() const { return parts_.manual; }
@@ -174,6 +174,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   const Parts parts_;
   const ChangeSourceOptions options_;
   PassGate gate_;
+  std::atomic<bool> is_starting_{true};  // The manifest is still that of the last run.
   std::atomic<SteadyTime> copy_fails_until_{};
 
   std::vector<RoundChange> round_;

@@ -10,7 +10,7 @@ import random
 
 import pytest
 
-from clients import Messages, with_client
+from clients import Client, Messages, read_all, with_client
 from cluster_rig import Cluster, run_apart
 from harness import check, parameter
 from ledger_load import LARGE_MESSAGE_BYTES
@@ -24,12 +24,21 @@ USUAL = [(SNAPSHOT, ("crash", 0)), (("journal", "cut_end"), ("crash", 0)), (("se
          (("definitions", "half"), ("crash", 0))]
 
 
-def fill(leader: Node, number: int) -> list[Messages]:
-    """Leaves a segment whose ack log has a file, large bodies, and messages that only the journal has."""
-    settled = Messages(f"settled{number}", 30_000).add(leader, 10)
-    with_client(leader, lambda client: client.purge(settled.queue))
-    settled.confirmed.clear()
-    return [settled.add(leader, 10), Messages(f"bulk{number}", 30_000).add(leader, 40),
+def settle_half(client: Client, messages: Messages) -> None:
+    """So many events at once go to a file, and not to the journal."""
+    client.begin_transactions()
+    for delivery in list(read_all(client, messages.queue))[::2]:
+        client.ack(1, delivery.tag, flush=False)
+    client.commit()
+    messages.confirmed = set(range(1, messages.sent, 2))
+
+
+def fill(leader: Node, number: int, kind: str) -> list[Messages]:
+    """Leaves segments with files, large bodies, and messages that only the journal has."""
+    settled = Messages(f"settled{number}", 20).add(leader, 20_000 if kind == "ack_log" else 20)
+    with Client(leader) as client:
+        settle_half(client, settled)
+    return [settled, Messages(f"bulk{number}", 30_000).add(leader, 40),
             Messages(f"large{number}", 2 * LARGE_MESSAGE_BYTES).add(leader, 2), Messages(f"small{number}").add(leader, 200)]
 
 
@@ -49,7 +58,7 @@ def try_damage(cluster: Cluster, number: int, damage: tuple[str, str], moment: t
     leader, *followers = cluster.start()
     victim = chance.choice(followers if moment == RUNNING else cluster.nodes)
     take_snapshot(victim)
-    queues = fill(leader, number)
+    queues = fill(leader, number, kind)
     cluster.wait_until_in_sync()
     if ending == "crash":
         cluster.kill_nodes()
@@ -66,7 +75,7 @@ def try_damage(cluster: Cluster, number: int, damage: tuple[str, str], moment: t
     wait_until_repaired(cluster)
     for messages in queues:
         found = messages.read(victim)
-        check(found == sorted(messages.confirmed), f"{messages.queue} has {found} instead of {messages.confirmed}")
+        check(found == sorted(messages.confirmed), f"{messages.queue} has {len(found)} messages instead of {len(messages.confirmed)}")
     cluster.compare_stores()
     for messages in queues:
         with_client(victim, lambda client: client.delete(messages.queue))   # noqa: B023

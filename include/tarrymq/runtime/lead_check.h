@@ -13,15 +13,15 @@ namespace tarry {
 class LeadCheck {
  public:
   /// Stands for an instant. Later ones are not smaller.
-  using Stamp = uint64_t;
+  using Mark = uint64_t;
 
   virtual ~LeadCheck() = default;
   /// Call it before the request takes effect, so that its own changes serve as the proof.
-  virtual Stamp stamp() const = 0;
-  virtual bool led_after(Stamp stamp) const = 0;
+  virtual Mark mark() const = 0;
+  virtual bool led_after(Mark mark) const = 0;
   /// Runs `task` once led_after() holds, which on a replaced leader is never. It runs on any thread
   /// and under a lock, so it may only post work elsewhere.
-  virtual void when_led_after(Stamp stamp, Task task) = 0;
+  virtual void when_led_after(Mark mark, Task task) = 0;
 };
 
 }  // namespace tarry

@@ -6,16 +6,16 @@ namespace tarry::testing {
 namespace {
 
 struct FakeLeadCheck final : LeadCheck {
-  Stamp stamp() const override { return position; }
-  bool led_after(Stamp then) const override { return passed > then; }
-  void when_led_after(Stamp, Task task) override { waiters.push_back(std::move(task)); }
+  Mark mark() const override { return position; }
+  bool led_after(Mark then) const override { return passed > then; }
+  void when_led_after(Mark, Task task) override { waiters.push_back(std::move(task)); }
   /// The followers acknowledge a new position.
   void pass() {
     passed = ++position;
     for (Task& task : std::exchange(waiters, {})) task();
   }
 
-  Stamp position = 1, passed = 1;
+  Mark position = 1, passed = 1;
   std::vector<Task> waiters;
 };
 
