@@ -76,11 +76,8 @@ FileError Barrier::unlink(LogStream& stream) {
 
 void Barrier::give_up(QueueId id) {
   given_up_.insert(id.value);
-  if (!journal_.keeps_manifest() || journal_link_.failing) return;
-  // A start must not miss the queue's files.
-  const auto streams = journal_.manifest().streams_of(id.value);
-  for (const Manifest::Stream& stream : streams) journal_.note_end(stream, 0);
-  if (!streams.empty()) check_journal(journal_.commit());
+  if (journal_.forget_files_of(id.value) && !journal_link_.failing)
+    check_journal(journal_.commit());
 }
 
 void Barrier::drop_given_up(const std::vector<BarrierLink*>& links) {

@@ -277,6 +277,12 @@ void Journal::note_end(const Manifest::Stream& stream, uint64_t end, bool is_dur
           .has_file = is_durable});
 }
 
+bool Journal::forget_files_of(uint64_t queue_id) {
+  if (!keeps_manifest()) return false;
+  append({.kind = JournalKind::in_file, .segment = {.queue_id = queue_id}, .seals = true});
+  return manifest_.has_files_of(queue_id);
+}
+
 void Journal::stamp(const Manifest::Progress& progress) {
   if (!keeps_manifest() || std::exchange(stamped_, progress) == progress) return;
   const ByteSpan payload = std::as_bytes(std::span(&progress, 1));

@@ -72,6 +72,9 @@ class Journal {
   bool keeps_manifest() const { return keeps_manifest_ && enabled_; }
   /// Says where a stream ends. Unless `is_durable` is set, more bytes count from the next stamp on.
   void note_end(const Manifest::Stream& stream, uint64_t end, bool is_durable = false);
+  /// Says that a queue's directory is about to be removed. Returns true if the record has to be
+  /// committed before that.
+  [[nodiscard]] bool forget_files_of(uint64_t queue_id);
   /// Appends a stamp unless it repeats the last one. All files have to be synced with it.
   void stamp(const Manifest::Progress& progress);
 

@@ -1,6 +1,7 @@
 #include "storage/manifest.h"
 
 #include <algorithm>
+#include <array>
 #include <cstring>
 #include <utility>
 
@@ -97,14 +98,14 @@ void Manifest::apply(const JournalRecord& record, ByteSpan payload, JournalPosit
     return;
   const SegmentKey& key = record.segment;
   if (record.kind == JournalKind::remove_segment) forget(key, key);
-  if (record.kind == JournalKind::remove_queue)
-    forget({key.queue_id, 0, 0}, {key.queue_id, UINT8_MAX, UINT32_MAX});
   if (record.kind != JournalKind::in_file) return;
   if (key.queue_id == 0 && payload.size() == sizeof progress_) {
     stamp_before_ = progress_.stamp;
     std::memcpy(static_cast<void*>(&progress_), payload.data(), sizeof progress_);
     move_ends(last_round_, settled_);
     last_round_.swap(unstamped_);
+  } else if (payload.empty() && record.seals) {
+    forget({key.queue_id, 0, 0}, {key.queue_id, UINT8_MAX, UINT32_MAX});
   } else if (payload.empty()) {
     const Stream stream{key, record.ack_log};
     const bool is_empty = record.offset <= kFileHeaderBytes;
@@ -125,14 +126,11 @@ uint32_t Manifest::end_of(const Stream& stream) const {
   return end;
 }
 
-std::vector<Manifest::Stream> Manifest::streams_of(uint64_t queue_id) const {
-  std::vector<Stream> streams;
-  for (const Ends* ends : {&settled_, &last_round_, &unstamped_}) {
-    for (auto one = ends->lower_bound({{queue_id, 0, 0}, false});
-         one != ends->end() && one->first.segment.queue_id == queue_id; ++one)
-      streams.push_back(one->first);
-  }
-  return streams;
+bool Manifest::has_files_of(uint64_t queue_id) const {
+  return std::ranges::any_of(std::array{&settled_, &last_round_, &unstamped_}, [&](auto* ends) {
+    const auto first = ends->lower_bound({{queue_id, 0, 0}, false});
+    return first != ends->end() && first->first.segment.queue_id == queue_id;
+  });
 }
 
 Manifest::Verdict Manifest::check(const std::string& data_dir, const JournalIndex& journal,

@@ -58,7 +58,7 @@ class Manifest {
   }
   /// Returns the end that a start would expect, or 0.
   uint32_t end_of(const Stream& stream) const;
-  std::vector<Stream> streams_of(uint64_t queue_id) const;
+  bool has_files_of(uint64_t queue_id) const;
 
  private:
   void forget(const SegmentKey& first, const SegmentKey& last);

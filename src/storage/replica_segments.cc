@@ -295,6 +295,7 @@ Applied ReplicaSegments::remove_queue(const Change& change) {
        first != segments_.end() && first->first.queue_id == id;) {
     if (Applied problem = remove((first++)->second, change)) return problem;
   }
+  if (disk_.barrier().journal().forget_files_of(id)) disk_.journal_changed();
   const auto gone = vanishing_queues_[id] = std::make_shared<std::atomic<bool>>(false);
   removed_queues_.push_back({disk_.mark(), id, gone});
   return {};

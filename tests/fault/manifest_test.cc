@@ -35,6 +35,14 @@ TEST(Manifest, ACrashIsNoLossAndKeepsTheStampOfWhatHasPassed) {
     world.files[node].clone_before_each_call(
         [&](auto disk) { disks.emplace_back(std::move(disk), world.source().passed()); });
     keep_busy(world);
+    world.publish(40);
+    world.commit();
+    EXPECT_THAT(world.paths(node, ".seg"), testing::Not(testing::IsEmpty()));
+    world.leader().log().destroy();
+    world.leader().store().remove_queue_directory(QueueId{1}, [] {});
+    world.run();
+    world.run();
+    EXPECT_THAT(world.paths(node, ".seg"), testing::IsEmpty());
     world.files[node].clone_before_each_call({});
     for (size_t call = 0; call < disks.size() && !HasFailure(); ++call) {
       // The leader may have a position acknowledged before its own sync, but confirms only then.
