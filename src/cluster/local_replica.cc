@@ -56,6 +56,7 @@ class LocalReplica::LeaderLink final : public PeerLink {
 };
 
 void LocalReplica::step(const ClusterView& view) {
+  lacks_time_ = lacks_time_ && member_.record().data_epoch != 0 && !status().live;
   if (busy_ || closed_ || member_.durable().cluster_id.empty()) return;
   if (member_.record().missed_recovery) return step_after_missed_recovery(view);
   if (is_open() || lets_successor_start(view)) return;
@@ -165,8 +166,10 @@ void LocalReplica::set_aside() {
 }
 
 Replica::Status LocalReplica::status() const {
-  if (opened_ != nullptr) return opened_->status();
-  return {.live = false, .damaged = unusable(), .trouble = damage_};
+  if (opened_ == nullptr) return {.live = false, .damaged = unusable(), .trouble = damage_};
+  Replica::Status status = opened_->status();
+  status.damaged |= lacks_time_ && !status.live;  // As a leader, it could end delays early.
+  return status;
 }
 
 std::string LocalReplica::waiting_for() const {

@@ -54,6 +54,7 @@ class LocalReplica {
   const int64_t started_ms_ = context_.now_ms();
   const Replica* opened_ = nullptr;
   bool busy_ = false, closed_ = false, was_set_aside_ = false;
+  bool lacks_time_ = !context_.options.knows_time;
   std::string damage_;
   std::shared_ptr<PeerLink> probe_;
   int64_t probed_ms_ = kLongAgo;

@@ -198,6 +198,8 @@ cluster::NodeOptions ClusterProcess::node_options() const {
   options.lease_seconds = static_cast<int64_t>(settings_.cluster_lease_seconds);
   options.follower_timeout_ms = static_cast<int64_t>(settings_.cluster_follower_timeout_ms);
   options.syncs = replica_options_.durability == Durability::fsync;
+  const auto time = time_file_.read();
+  options.knows_time = time && *time;
   options.boot_id = boot_time_now().id;
   options.restart = self_.note();
   return options;

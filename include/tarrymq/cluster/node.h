@@ -35,6 +35,7 @@ struct NodeOptions {
   int64_t lease_seconds = 5, follower_timeout_ms = 3000;
   /// False if the node acknowledges data that a power cut can still take (durability "os").
   bool syncs = true;
+  bool knows_time = true;  // The data directory has the broker time of the last run.
   std::string boot_id;  // changes when the machine restarts
   RestartNote restart;
 };

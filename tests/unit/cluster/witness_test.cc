@@ -59,6 +59,19 @@ TEST_F(ClusterWitness, ANodeWithoutAWitnessSaysSoAndCanBeRecovered) {
   EXPECT_TRUE(sim.confirms_within(1000));
 }
 
+TEST_F(ClusterWitness, ANodeThatHasLostTheBrokerTimeLetsAnotherLead) {
+  form();
+  crash_and_restore(sim, "");
+  sim["b"].disk.stamp.position += 1;
+  sim["b"].options.knows_time = false;
+  for (const char* name : {"b", "c"}) sim.start(name);
+  ASSERT_TRUE(sim.confirms_within(3000));
+  EXPECT_EQ(sim.leader(), "c");
+  sim.run(1000);
+  sim.kill("c");
+  EXPECT_TRUE(sim.run_until(1000, [&] { return sim.leader() == "b"; }));
+}
+
 TEST_F(ClusterWitness, AWitnessCountsOnlyWhenItHasSeenTheElection) {
   form();
   crash_and_restore(sim, "");
