@@ -78,6 +78,25 @@ def row_13_nobody_leads_after_etcd_has_come_back_from_an_old_backup(cluster: Clu
     recover_with_the_newest_data(cluster, lose_state=False)
 
 
+def row_13_followers_stay_with_their_leader_when_etcd_comes_back_from_an_old_backup(cluster: Cluster) -> None:
+    leader, restarted, _ = cluster.form(cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    messages, etcd = Messages(), cluster.etcd.members[0]
+    etcd.pause()
+    shutil.copytree(etcd.data, etcd.path("backup"))
+    etcd.resume()
+    restarted.stop()
+    cluster.start()
+    with publisher(restarted) as client:
+        etcd.kill()
+        etcd.empty_disk()
+        etcd.path("backup").rename(etcd.data)
+        cluster.etcd.start()
+        cluster.wait_for(lambda: "restored from a backup" in restarted.log(restarted.log_start), "the follower notices")
+        messages.add_on(client, 20)
+    cluster.ctl_ok(leader, "cluster", "recover", "--accept-loss")
+    end_level(cluster, messages)
+
+
 def row_14_the_leaders_of_etcd_and_of_the_brokers_are_lost_together(cluster: Cluster) -> None:
     cluster.network.require()
     old, follower, _ = cluster.form(etcd_size=3)

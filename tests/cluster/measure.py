@@ -83,6 +83,12 @@ def lost_machine_with_the_leader_of_etcd(cluster: Cluster, leader: Node) -> Iter
 
 
 @contextlib.contextmanager
+def leader_cut_off_from_its_followers(cluster: Cluster, leader: Node) -> Iterator[float]:
+    with cluster.network.black_hole(leader.host, [node.host for node in cluster.others(leader)]):
+        yield time.monotonic()
+
+
+@contextlib.contextmanager
 def hand_over(cluster: Cluster, leader: Node) -> Iterator[float]:
     with publisher(leader) as client:
         began = time.monotonic()
@@ -112,7 +118,8 @@ def time_outages(cluster: Cluster, outage: Outage, rounds: int, remark: str = ""
 def failover(network: Network, options: argparse.Namespace) -> None:
     with temporary_cluster(network) as cluster:
         Messages().add(cluster.form(etcd_size=3)[0], 1000)
-        for outage in killed_leader, hand_over, lost_machine, lost_machine_with_the_leader_of_etcd:
+        for outage in (killed_leader, hand_over, lost_machine, lost_machine_with_the_leader_of_etcd,
+                       leader_cut_off_from_its_followers):
             time_outages(cluster, outage, options.rounds)
 
 
