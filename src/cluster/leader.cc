@@ -5,8 +5,6 @@ namespace {
 
 /// A leader that achieves nothing for this long lets another node try. Each setback doubles it.
 constexpr int64_t kInVainMs = 10'000;
-/// A node that says in etcd that it waits for this leader is alive, so less patience is needed.
-constexpr int64_t kLookingMs = 3000;
 constexpr int64_t kSlowSyncMs = 500;
 constexpr int64_t kHoldBackMs = 3000, kResignPatienceMs = 500, kBlockAfterMs = 500;
 constexpr int64_t kSetbacksForgivenMs = 60'000;
@@ -176,17 +174,9 @@ std::string Leader::why_in_vain() {
     const bool registered = session_.reachable() && entry != nullptr && entry->token == token;
     another_runs = another_runs || connected || registered;
     const uint64_t links = links_.history(id).links;
-    Contact& contact =
-        contacts_.try_emplace(node, Contact{context_.now_ms(), context_.now_ms(), links})
-            .first->second;
+    Contact& contact = contacts_.try_emplace(node, Contact{context_.now_ms(), links}).first->second;
     if (connected || !registered || !started_) contact.apart_since_ms = context_.now_ms();
-    if (connected || !registered || !started_ || entry->role != NodeRole::waiting ||
-        entry->opening || entry->seen.epoch != set_.state().version.epoch ||
-        !entry->trouble.empty())
-      contact.looking_since_ms = context_.now_ms();
-    if (context_.since_ms(contact.apart_since_ms) >= patience_ms ||
-        (setbacks_ == 0 && context_.since_ms(contact.looking_since_ms) >= kLookingMs))
-      apart = node;
+    if (context_.since_ms(contact.apart_since_ms) >= patience_ms) apart = node;
     if (!started_) continue;
     const int64_t lag_ms = source().progress(id).lag_ms;
     if (!registered || lag_ms < kBlockAfterMs) contact.links_when_level = links;
@@ -204,7 +194,8 @@ std::string Leader::why_in_vain() {
   if (!fruitless.empty() && source().stalled_ms() >= patience_ms)
     return "it cannot confirm anything, and its links to " + fruitless + " keep breaking";
   if (apart.empty()) return "";
-  return "it cannot confirm anything, and " + apart + " runs but does not connect";
+  return fmt::format("it cannot confirm anything, and {} runs but has not connected for {} ms",
+                     apart, patience_ms);
 }
 
 std::string Leader::why_disk_is_bad(int64_t patience_ms) {

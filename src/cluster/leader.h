@@ -47,7 +47,7 @@ class Leader {
   };
   /// How the links to a node in sync have fared.
   struct Contact {
-    int64_t apart_since_ms = 0, looking_since_ms = 0;
+    int64_t apart_since_ms = 0;
     uint64_t links_when_level = 0;  // how many it had had when it last kept up
   };
 

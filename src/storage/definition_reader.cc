@@ -1,5 +1,7 @@
 #include "storage/definition_reader.h"
 
+#include <rocksdb/utilities/checkpoint.h>
+
 #include "storage/definition_changes.h"
 #include "storage/record_codec.h"
 #include "storage/rocks_stores_db.h"
@@ -26,6 +28,15 @@ RocksFailure definitions_of_another_version(const std::string& directory, const 
               "'; they were written by another version of TarryMQ, and this one reads format "
               "version " +
               std::string(kFirstDefinitionsFormat) + " or " + std::string(kDefinitionsFormat)};
+}
+
+std::string checkpoint_definitions(RocksDb& open, const std::string& directory) {
+  rocksdb::Checkpoint* made = nullptr;
+  auto status = rocksdb::Checkpoint::Create(open.db.get(), &made);
+  const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
+  // The log goes along as it is: no flush, for which everybody would wait.
+  if (status.ok()) status = checkpoint->CreateCheckpoint(directory, UINT64_MAX);
+  return status.ok() ? "" : "cannot copy the definitions: " + status.ToString();
 }
 
 Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all) {

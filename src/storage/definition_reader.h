@@ -44,6 +44,9 @@ Result<void, RocksFailure> visit_replicated_definitions(
     RocksDb& open, const std::function<void(std::string_view key, std::string_view value)>& visit,
     const std::function<void()>& on_begun = [] {});
 
+/// Copies the database to a directory that must not exist yet. Returns "" or an error line.
+std::string checkpoint_definitions(RocksDb& open, const std::string& directory);
+
 /// Words the refusal of something that this version does not know. `bytes` is its stored name.
 RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
                                             std::string_view bytes);

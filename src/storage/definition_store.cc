@@ -1,6 +1,5 @@
 #include "storage/definition_store.h"
 
-#include <rocksdb/utilities/checkpoint.h>
 #include <rocksdb/write_batch.h>
 
 #include <algorithm>
@@ -312,14 +311,9 @@ std::string DefinitionState::checkpoint(const std::string& directory) {
   if (std::lock_guard lock(mutex_); !writable_ || !writing_.empty())
     return "the definitions cannot be written at the moment";
   if (std::string failure = open_if_closed(); !failure.empty()) return failure;
-  rocksdb::Checkpoint* made = nullptr;
-  auto status = rocksdb::Checkpoint::Create(db_->db.get(), &made);
-  const std::unique_ptr<rocksdb::Checkpoint> checkpoint(made);
-  // The log goes along as it is: no flush, for which everybody would wait.
-  if (status.ok()) status = checkpoint->CreateCheckpoint(directory, UINT64_MAX);
-  if (status.ok()) return {};
-  db_.reset();  // the failed call may have been one on the log
-  return "cannot copy the definitions: " + status.ToString();
+  std::string failure = checkpoint_definitions(*db_, directory);
+  if (!failure.empty()) db_.reset();  // the failed call may have been one on the log
+  return failure;
 }
 
 Result<DefinitionList, std::string> DefinitionState::snapshot() {

@@ -302,8 +302,14 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
       return bodies_.write(change, payload);
     case ChangeKind::remove_body:
       return bodies_.remove(change);
-    case ChangeKind::definitions:
     case ChangeKind::replace_buckets:
+      if (definitions_ && keeps_originals_) {
+        if (Applied problem =
+                disk_problem(definitions_->set_aside(disk_->files(), disk_->options().data_dir)))
+          return problem;
+      }
+      [[fallthrough]];
+    case ChangeKind::definitions:
       return definitions_ ? definitions_->apply(change, payload) : Applied{};
     case ChangeKind::definitions_compared:
       return disk_problem(definitions_ ? definitions_->end_comparison() : "");

@@ -5,6 +5,7 @@
 #include "storage/definition_reader.h"
 #include "storage/rocks_check.h"
 #include "storage/rocks_stores_db.h"
+#include "storage/set_aside.h"
 
 namespace tarry {
 
@@ -88,6 +89,12 @@ Applied ReplicaDefinitions::apply(const Change& change, ByteSpan payload) {
   }
   if (has_definition) (void)batch_->Put(definition_keys::kWritten, "");
   return {};
+}
+
+std::string ReplicaDefinitions::set_aside(FileSystem& files, const std::string& data_dir) {
+  if (!db_) return "the definitions are not open";
+  return set_definitions_aside(files, data_dir,
+                               std::bind_front(checkpoint_definitions, std::ref(*db_)));
 }
 
 std::string ReplicaDefinitions::write() {

@@ -31,6 +31,8 @@ class ReplicaDefinitions {
   Applied apply(const Change& change, ByteSpan payload);
   /// Makes the changes durable, all at once.
   std::string write();
+  /// Copies what is durable to `set-aside/originals`.
+  std::string set_aside(FileSystem& files, const std::string& data_dir);
   /// Returns the database's last sequence number that is durable.
   uint64_t sequence() const { return sequence_; }
 

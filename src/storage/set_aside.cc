@@ -149,6 +149,21 @@ std::string set_body_aside(FileSystem& files, const std::string& data_dir, BodyR
   return "could not move " + data_dir + body.name() + " to " + root + ": " + error.message();
 }
 
+std::string set_definitions_aside(FileSystem& files, const std::string& data_dir,
+                                  const std::function<std::string(const std::string&)>& copy) {
+  const std::string root = originals_directory(data_dir), usual = root + "/" + kRocksDirectoryName;
+  std::string path = usual;
+  for (int n = 2; files.status(path); ++n) path = usual + "-" + std::to_string(n);
+  std::set<std::string> changed{root};
+  FileError error = make_directories(files, data_dir, root, changed);
+  if (std::string failure = error ? "" : copy(path); !failure.empty()) return failure;
+  if (!error) error = sync_directories(files, changed);
+  if (error) return "could not copy the definitions to " + root + ": " + error.message();
+  log_for("storage")->warn("this node's definitions differ from the leader's; a copy is in {}",
+                           path);
+  return {};
+}
+
 Result<bool> holds_broker_data(FileSystem& files, const std::string& data_dir) {
   const auto queues = files.list(data_dir + "/queues");
   if (!queues && !is_absent(queues.error())) return {kAsError, queues.error()};

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <functional>
 #include <string>
 
 #include "storage/segment_files.h"
@@ -16,5 +17,9 @@ std::string set_segment_aside(FileSystem& files, const std::string& data_dir, Se
                               uint32_t records_bytes, uint32_t acks_bytes);
 /// Moves a body file there. Returns "" or an error line.
 std::string set_body_aside(FileSystem& files, const std::string& data_dir, BodyReference body);
+/// Has `copy` make a copy of the definitions there, in a directory that does not exist yet. Both
+/// return "" or an error line.
+std::string set_definitions_aside(FileSystem& files, const std::string& data_dir,
+                                  const std::function<std::string(const std::string&)>& copy);
 
 }  // namespace tarry

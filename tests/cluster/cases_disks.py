@@ -14,6 +14,7 @@ from harness import check
 from harness.shims import set_fault
 from ledger_load import LARGE_MESSAGE_BYTES
 from servers import Node
+from spoil import SNAPSHOT, spoil, take_snapshot
 from steps import LONG_TIMEOUT_MS, check_that_it_waits, end_level, recover, under_load
 
 MIB = 1 << 20
@@ -245,6 +246,21 @@ def row_35_a_second_node_on_a_copied_disk_exits(cluster: Cluster) -> None:
         cluster.nodes.remove(twin)
     check(cluster.epoch() == epoch, "there was an election")
     end_level(cluster, messages)
+
+
+def row_48_a_node_that_two_old_snapshots_outvote_keeps_its_messages(cluster: Cluster) -> None:
+    good, *bad = cluster.form(cluster_lease_seconds=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
+    for node in bad:
+        take_snapshot(node)
+    messages = Messages().add(good)
+    cluster.kill_nodes()
+    for node in bad:
+        spoil(node, *SNAPSHOT, random.Random())
+    cluster.start(*bad)
+    cluster.start()
+    reader = cluster.add_node()
+    shutil.copytree(Path(good.data, "set-aside/originals"), reader.data)
+    messages.verify(reader.start(alone=True))
 
 
 def a_killed_node_of_format_5_has_its_stamp_and_its_messages(cluster: Cluster) -> None:

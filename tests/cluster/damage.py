@@ -39,7 +39,8 @@ def fill(leader: Node, number: int, kind: str) -> list[Messages]:
     with Client(leader) as client:
         settle_half(client, settled)
     return [settled, Messages(f"bulk{number}", 30_000).add(leader, 40),
-            Messages(f"large{number}", 2 * LARGE_MESSAGE_BYTES).add(leader, 2), Messages(f"small{number}").add(leader, 200)]
+            Messages(f"large{number}", 2 * LARGE_MESSAGE_BYTES).add(leader, 2),
+            Messages(f"small{number}").add(leader, 200)]
 
 
 def restart_all(cluster: Cluster, victim: Node, kind: str, place: int, chance: random.Random) -> None:
@@ -67,7 +68,7 @@ def try_damage(cluster: Cluster, number: int, damage: tuple[str, str], moment: t
         for node in [*followers, leader]:
             node.stop()
         cluster.etcd.start()
-    print(f"{ending}, {victim} in place {place}: {kind} {way}: {spoil(victim, kind, way, chance) or 'no file'}", flush=True)
+    print(f"{ending}, {victim} in place {place}: {kind} {way}: {spoil(victim, kind, way, chance)}", flush=True)
     if moment == RUNNING:
         leader.try_api("POST", "cluster/hand-over", {"node": victim.name})
     else:
@@ -75,7 +76,8 @@ def try_damage(cluster: Cluster, number: int, damage: tuple[str, str], moment: t
     wait_until_repaired(cluster)
     for messages in queues:
         found = messages.read(victim)
-        check(found == sorted(messages.confirmed), f"{messages.queue} has {len(found)} messages instead of {len(messages.confirmed)}")
+        check(found == sorted(messages.confirmed),
+              f"{messages.queue} has {len(found)} messages instead of {len(messages.confirmed)}")
     cluster.compare_stores()
     for messages in queues:
         with_client(victim, lambda client: client.delete(messages.queue))   # noqa: B023

@@ -95,7 +95,8 @@ class Run:
         self.cluster.compare_stores()
         for node in self.cluster.nodes:
             reports = re.finditer(rb"^.*is damaged.*$", Path(node.log_path).read_bytes(), re.M)
-            damage = [line[0] for line in reports if not any(line.start() in part for part in self.faults.excused[node])]
+            excused = self.faults.excused[node]
+            damage = [line[0] for line in reports if not any(line.start() in part for part in excused)]
             check(not damage, f"{node} has reported damage: {damage[:3]}")
 
     def report(self) -> None:

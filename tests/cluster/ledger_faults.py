@@ -136,7 +136,7 @@ class Faults:
         for node in crashing:
             node.kill()
             self.lost_writes += node.reboot(self.chance)
-        print(f"{victim}: {kind} {way}: {spoil(victim, kind, way, self.chance) or 'no file'}", flush=True)
+        print(f"{victim}: {kind} {way}: {spoil(victim, kind, way, self.chance)}", flush=True)
         launch_spoiled(victim, kind)
         self.begin()
         for node in crashing[1:]:

@@ -10,8 +10,8 @@ from servers import Node
 
 FILES = {"journal": "journal/*.jnl", "segment": "queues/*/*/*.seg", "ack_log": "queues/*/*/*.ack", "body": "bodies/*",
          "definitions": "definitions-and-index/*.log", "table": "definitions-and-index/*.sst",
-         "tables": "definitions-and-index/MANIFEST-*", "manifest": "manifest", "inventory": "inventory", "clock": "clock",
-         "member": "member"}
+         "tables": "definitions-and-index/MANIFEST-*", "manifest": "manifest", "inventory": "inventory",
+         "clock": "clock", "member": "member"}
 WAYS = ("flip", "block", "zero_end", "cut_end", "half", "gone")
 SNAPSHOT = ("snapshot", "old")
 DAMAGES = [SNAPSHOT, *itertools.product(FILES, WAYS)]
@@ -25,7 +25,7 @@ def take_snapshot(node: Node) -> None:
 
 
 def spoil(node: Node, kind: str, way: str, chance: random.Random) -> str:
-    """Returns the name of what it has changed, or "" if the node has no such file."""
+    """Says what it has changed."""
     if (kind, way) == SNAPSHOT:
         node.empty_disk()
         node.path("snapshot").rename(node.data)
@@ -33,7 +33,7 @@ def spoil(node: Node, kind: str, way: str, chance: random.Random) -> str:
     used = {path: len(path.read_bytes().rstrip(b"\0")) for path in sorted(Path(node.data).glob(FILES[kind]))}
     paths = [path for path in used if used[path] > 1]
     if not paths:
-        return ""
+        return "there is no such file"
     path = chance.choice([chance.choice(paths), max(paths, key=lambda each: each.stat().st_mtime_ns)])
     end = used[path]
     at = chance.randrange(max(0, end - 50_000), end) if way.endswith("end") else chance.randrange(end)
