@@ -113,6 +113,10 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
 
   // This start tidies up, so the next one would not find the damage again.
   const bool lost = renew_manifest(*found) || !journal->damage.empty();
+  // A hole that the manifest does not miss lies behind the stamp, where a power cut can leave one.
+  if (!lost && status_.stamp != Stamp{}) {
+    for (SurveyedSegment& one : *found) one.damaged = false;
+  }
   const auto has_loss = mark_losses(files, data_dir, *inventory, *found, lost);
   if (!has_loss) return failed(has_loss.error());
 
@@ -138,7 +142,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
 bool ReplicaStore::renew_manifest(const std::vector<SurveyedSegment>& found) {
   Manifest::Ends ends;
   for (const SurveyedSegment& one : found) {
-    if (one.paths.empty() && !one.retired) continue;
+    if (one.paths.size() == one.void_paths.size() && !one.retired) continue;  // It has no file.
     ends[{one.key, false}] = one.retired ? UINT32_MAX : one.extent.records_end;
     ends[{one.key, true}] = one.retired ? UINT32_MAX : one.extent.acks_end;
   }

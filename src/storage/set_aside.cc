@@ -134,7 +134,7 @@ std::string set_segment_aside(FileSystem& files, const std::string& data_dir, Se
   if (!error) error = sync_directories(files, changed);
   if (error) return "could not copy a segment to " + directory + ": " + error.message();
   log_for("storage")->warn(
-      "the leader has found damage in its own data, so this node keeps its copy of a segment as {}",
+      "the leader may have lost a part of a segment, so this node keeps its copy as {}",
       LogStream::part_name(base, false, 0));
   return {};
 }

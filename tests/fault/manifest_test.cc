@@ -47,12 +47,15 @@ TEST(Manifest, ACrashIsNoLossAndKeepsTheStampOfWhatHasPassed) {
     for (size_t call = 0; call < disks.size() && !HasFailure(); ++call) {
       // The leader may have a position acknowledged before its own sync, but confirms only then.
       const uint64_t confirmed = node == 0 ? 1 : disks[call].second;
-      for (const Survives how : {Survives::nothing, Survives::everything}) {
+      for (const Survives how :
+           {Survives::everything, Survives::nothing, Survives::first_writes, Survives::old_names}) {
         const auto disk = disks[call].first->clone();
         disk->reboot(how, 1);
-        const Replica::Status status = status_after_start(*disk);
-        EXPECT_FALSE(status.damaged) << "node " << node << ", call " << call;
-        EXPECT_GE(status.stamp, (Stamp{1, confirmed})) << "node " << node << ", call " << call;
+        for (int start = 0; start < 2; ++start) {  // The first one tidies up.
+          const Replica::Status status = status_after_start(*disk);
+          EXPECT_FALSE(status.damaged) << "node " << node << ", call " << call;
+          EXPECT_GE(status.stamp, (Stamp{1, confirmed})) << "node " << node << ", call " << call;
+        }
       }
     }
   }
