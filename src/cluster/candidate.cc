@@ -54,7 +54,7 @@ std::string Candidate::campaign() {
     std::set<std::string> awaited;
     for (const auto& [name, token] : state.in_sync) {
       const ClusterView::Registered* node = view.find(name);
-      if (node == nullptr || node->token == token) awaited.insert(name);
+      if (node == nullptr || (node->token == token && !node->lacks_witness)) awaited.insert(name);
     }
     if (awaited.empty()) {
       return "No node is known to hold all confirmed data. Start all nodes that are left and run "
@@ -117,7 +117,7 @@ std::set<std::string> Candidate::rivals() const {
   std::set<std::string> names;
   for (const auto& [name, node] : view.nodes) {
     if (name != context_.options.node && view.state->has_in_sync(name, node.token) &&
-        node.instance != view.state->version.instance && !node.has_led())
+        node.instance != view.state->version.instance && !node.has_led() && !node.lacks_witness)
       names.insert(name);
   }
   return names;
@@ -126,8 +126,6 @@ std::set<std::string> Candidate::rivals() const {
 bool Candidate::lets_rivals_go_first(bool is_behind) const {
   const std::string& successor = follower_.successor();
   std::set<std::string> others = rivals();
-  std::erase_if(others,
-                [this](const auto& one) { return session_.view().find(one)->lacks_witness; });
   // It is no use to wait for the node that has just failed to lead.
   const std::string& last = session_.view().state->leader;
   if (others.contains(last) && !session_.view().find(last)->trouble.empty()) others.erase(last);

@@ -35,6 +35,11 @@ class LocalReplica::LeaderLink final : public PeerLink {
     // Two bad disks can outvote a good one, whose surplus may then have been confirmed.
     const Stamp mine = owner_.replica_->status().stamp;
     const bool has_more = message.stamp != Stamp{} && message.stamp <= mine && mine.epoch < epoch_;
+    if (message.stamp.epoch != 0 && mine < Stamp{message.stamp.epoch, message.stamp.position - 1}) {
+      owner_.context_.log->warn(
+          "this node's data ends earlier than the leader's, which now supplies the rest; if the "
+          "node was in sync and the cluster was idle, its disk has lost data");
+    }
     owner_.replica_->follow(link(), epoch_, has_more);
   }
 

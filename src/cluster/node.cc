@@ -198,7 +198,8 @@ bool RunningNode::accept_state(const ClusterState& state) {
     context_.fail(fmt::format(
         "the data directory {} holds the data of a broker that ran alone, and joining the cluster "
         "{} would replace it; run tarrymq --set-data-aside to give this data up and join, or "
-        "choose another cluster_name to found a new cluster with this data",
+        "choose another cluster_name to found a new cluster with this data; a member that has lost "
+        "its file named member must set its data aside",
         options.data_dir, options.cluster));
     return false;
   }

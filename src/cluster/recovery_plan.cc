@@ -67,7 +67,11 @@ std::string describe_loss(const NodeRecord& node) {
                                ? "It still leads, so nothing that it has confirmed is lost."
                                : describe_data(node.data_epoch, node.data_time_ms) +
                                      " Whatever was confirmed later is lost.";
-  return loss +
+  const std::string warning =
+      node.trouble.empty() || node.role == NodeRole::leader
+          ? ""
+          : " It reports that " + node.trouble + ", so older messages may be lost too.";
+  return loss + warning +
          " The other nodes replace their data with its copy, and then are members again. A node "
          "that is not running now first sets its data aside, because it may have later messages.";
 }
@@ -132,7 +136,7 @@ Result<RecoveryPlan, std::string> plan_recovery(const NodeContext& context, cons
   }
   if (best == nullptr) {
     return std::string(
-        "No running node has a complete copy of any age. Start a node that still has its data, or "
+        "No running node has usable data. Start a node that still has its data, or "
         "found a new cluster with a backup.");
   }
 

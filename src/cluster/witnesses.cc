@@ -31,9 +31,11 @@ Testimony hear_witnesses(const ClusterView& view, const ClusterState& state, con
 std::string Testimony::waiting_for() const {
   if (!ahead.empty())
     return "This node lets " + list_names(ahead, " or ") + " lead, whose copy is more complete.";
-  return "This node has restarted, so it waits for " + list_names(silent, " or ") +
-         " to show that it lacks no confirmed data. If that data is lost for good, run tarrymqctl "
-         "cluster recover.";
+  return "This node has restarted, and must compare its data with a second node that was in sync. "
+         "Start " +
+         list_names(silent, " or ") +
+         ". If no such node will come back, run tarrymqctl "
+         "cluster recover with --secret-file.";
 }
 
 }  // namespace tarry::cluster

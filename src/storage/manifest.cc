@@ -153,7 +153,7 @@ Manifest::Verdict Manifest::check(const std::string& data_dir, const JournalInde
       }
       const SegmentKey& key = stream.segment;
       verdict.losses.push_back(
-          fmt::format("{}.{} is damaged or missing, because it went up to byte {}",
+          fmt::format("{}.{} is damaged or missing; it should have {} bytes",
                       segment_base_name(log_directory(data_dir, key), key.number),
                       stream.ack_log ? "ack" : "seg", end));
     }

@@ -104,7 +104,11 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
     if (auto checked = check_definitions(*inventory); !checked) return checked;
   }
   const auto journal = barrier.load_journal(*inventory, disk_->options().accept_journal_loss);
-  if (!journal) return ReplicaFailure{journal.error().code, journal.error().text};
+  if (!journal) {
+    // The advice for a single broker does not apply, because a follower copies everything again.
+    const std::string& text = journal.error().text;
+    return ReplicaFailure{journal.error().code, text.substr(0, text.find("; restore "))};
+  }
   for (const std::string& finding : journal->damage) log_for("storage")->error("{}", finding);
   SegmentSurvey survey(files, data_dir, barrier.journal().index(), !journal->damage.empty());
   auto found = survey.run();
@@ -151,7 +155,7 @@ bool ReplicaStore::renew_manifest(const std::vector<SurveyedSegment>& found) {
   const Manifest::Verdict verdict =
       journal.manifest().check(disk_->options().data_dir, journal.index(), ends, definitions);
   for (const std::string& loss : verdict.losses)
-    log_for("storage")->error("{}; this node will repair that from the leader", loss);
+    log_for("storage")->error("{}, so this node will repair that from the leader", loss);
   std::erase_if(ends, [](const auto& one) {
     return one.second == UINT32_MAX || one.second <= kFileHeaderBytes;
   });
@@ -327,6 +331,7 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
       if (status_.damaged) {
         if (Applied problem = disk_problem(disk_->flush())) return problem;
         clear_loss_mark(disk_->files(), disk_->options().data_dir);
+        log_for("storage")->info("the leader has repaired this node's data");
       }
       keeps_originals_ = false;
       const std::lock_guard lock(status_mutex_);

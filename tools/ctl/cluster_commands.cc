@@ -39,11 +39,7 @@ class ClusterCalls {
   Answer try_call(const std::string& method, const std::string& route, const Json& body) const {
     const std::string text =
         body.is_null() ? "" : body.dump(-1, ' ', false, Json::error_handler_t::replace);
-    Answer answer = Client(target_).try_call(method, route, text);
-    if (answer.status != 401 || other_secret_.empty()) return answer;
-    // While the secret is being changed, the leader may know only the second one.
-    std::swap(target_.cluster_secret, other_secret_);
-    return Client(target_).try_call(method, route, text);
+    return send(target_, method, route, text);
   }
   /// Returns the body of a successful answer, and throws Failure for any other.
   Json body_of(const std::string& method, const std::string& route, const Answer& answer) const {
@@ -76,7 +72,7 @@ class ClusterCalls {
       Target target = target_;
       target.timeout_s = static_cast<int>(std::clamp<int64_t>(left_s, 1, kLookMaxS));
       try {
-        const Answer answer = Client(target).try_call("GET", kClusterPath);
+        const Answer answer = send(target, "GET", kClusterPath, "");
         if (answer.status == 503) {
           last = why_unavailable(answer);
         } else {
@@ -103,6 +99,16 @@ class ClusterCalls {
 
  private:
   using Steady = std::chrono::steady_clock;
+
+  Answer send(Target target, const std::string& method, const std::string& route,
+              const std::string& text) const {
+    Answer answer = Client(target).try_call(method, route, text);
+    if (answer.status != 401 || other_secret_.empty()) return answer;
+    // While the secret is being changed, the leader may know only the second one.
+    std::swap(target_.cluster_secret, other_secret_);
+    target.cluster_secret = target_.cluster_secret;
+    return Client(target).try_call(method, route, text);
+  }
 
   std::string why_unavailable(const Answer& answer) const {
     const Json body = Json::parse(answer.body, nullptr, false);

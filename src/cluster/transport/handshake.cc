@@ -19,7 +19,8 @@ constexpr size_t kNonceBytes = 32, kNameAt = 4 + kNonceBytes, kNameBytesMax = 25
 constexpr char kByDialer = 'D', kByAnswerer = 'A';
 constexpr char kMalformedGreeting[] = "the peer sent a malformed greeting";
 constexpr char kSecretsDiffer[] =
-    "the peer has another secret; cluster_secret_file must have the same content on all nodes";
+    "the peer has another secret; the files that cluster_secret_file names must have a secret in "
+    "common";
 
 std::string u16_bytes(size_t value) {
   return {static_cast<char>(value), static_cast<char>(value >> 8)};

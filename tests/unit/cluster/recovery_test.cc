@@ -84,7 +84,7 @@ TEST_F(ClusterRecovery, ANodeWithoutDataIsNeverPicked) {
   form(sim, "ab");
   sim.cut_power("a");
   sim.replace_disk("b");
-  EXPECT_THAT(choice_among("b"), HasSubstr("No running node has a complete copy"));
+  EXPECT_THAT(choice_among("b"), HasSubstr("No running node has usable data"));
 }
 
 TEST_F(ClusterRecovery, AnOutdatedNodeThatWasElectedByAnOldBackupIsNoticedAndNotPicked) {

@@ -54,9 +54,21 @@ TEST_F(ClusterWitness, ANodeWithoutAWitnessSaysSoAndCanBeRecovered) {
   sim.start("b");
   sim.run(30'000);
   EXPECT_EQ(sim.state().version.epoch, 1u);
-  EXPECT_THAT(sim.status("b").waiting_for, HasSubstr("waits for a or c to show"));
+  EXPECT_THAT(sim.status("b").waiting_for, HasSubstr("Start a or c."));
+  sim.start("d");
+  sim.run(3000);
+  EXPECT_THAT(sim.status("d").waiting_for, HasSubstr("waits for a or c to lead"));
   EXPECT_THAT(recover("b", true), HasSubstr("done: Node b"));
   EXPECT_TRUE(sim.confirms_within(1000));
+}
+
+TEST_F(ClusterWitness, ARecoveryWarnsOfDamage) {
+  form();
+  crash_and_restore(sim, "");
+  sim["b"].disk.damaged = true;
+  sim.start("b");
+  sim.run(1000);
+  EXPECT_THAT(recover("b", false), HasSubstr("damaged, so older messages may be lost too"));
 }
 
 TEST_F(ClusterWitness, ANodeThatHasLostTheBrokerTimeLetsAnotherLead) {
