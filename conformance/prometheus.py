@@ -174,7 +174,7 @@ def families_are_right(scraper: Scraper) -> None:
         "channel_exchange_metrics": {'channel_messages_published_total{vhost="/"}': 29},
         "channel_queue_metrics": {"channel_" + name: value for name, value in DELIVERIES.items()},
         "connection_metrics": {'connection_channels{vhost="/", user="guest"}': 3},
-        "queue_metrics": {'queue_messages_persistent_bytes{queue="other"}': 0,
+        "queue_metrics": {'queue_messages_persistent_bytes{queue="other"}': 1001,
                           'queue_consumer_capacity{queue="other"}': 0,
                           'queue_info{queue="other", queue_type="rabbit_quorum_queue"}': 1,
                           'queue_info{queue="q", queue_type="rabbit_classic_queue"}': 1},
