@@ -12,10 +12,10 @@ void Registration::step(const NodeRecord& record) {
   if (entry != nullptr && entry->instance == context_.instance) {
     if (!std::exchange(claimed_, true)) context_.wake();
     // Each write makes etcd's database grow, and only a recovery needs the time of the data.
-    NodeRecord stored = *entry;
+    NodeRecord wanted = record;
     if (record.role != NodeRole::waiting && session_.view().leader)
-      stored.data_time_ms = record.data_time_ms;
-    if (entry->lease == session_.lease() && record == stored) return;
+      wanted.data_time_ms = entry->data_time_ms;
+    if (entry->lease == session_.lease() && wanted == *entry) return;
   } else if (entry != nullptr && !has_ended(*entry)) {
     return;
   }
