@@ -22,14 +22,16 @@ bool Consumer::would_take() const {
 
 Consumer& Consumers::add(ConsumeRequest request) {
   TARRY_INVARIANT(!by_id_.contains(request.consumer));
-  const bool active = !single_active_ || (all_.empty() && fading_.outstanding == 0);
+  const bool active = !single_active_ || (all_.empty() && unsettled_of_leaver_ == 0);
   Consumer& consumer = all_.emplace_back();
   consumer.request = std::move(request);
   consumer.active = active;
   if (!active) standby_.insert(consumer);
+  if (active && single_active_) chosen_ = consumer.id();
   if (consumer.request.channel_limited) ++channel_limited_count_;
   by_id_[consumer.id()] = std::prev(all_.end());
   refresh(consumer);
+  review_active();
   return consumer;
 }
 
@@ -44,16 +46,13 @@ void Consumers::remove(ConsumerId id) {
   const auto consumer = it->second;
   unlist(*consumer);
   if (consumer->request.channel_limited) --channel_limited_count_;
-  const bool was_active = consumer->active;
   const uint32_t outstanding = consumer->outstanding;
   by_id_.erase(it);
   all_.erase(consumer);
-  if (!single_active_ || !was_active) return;
-  if (outstanding > 0) {
-    fading_ = {id, outstanding};
-  } else {
-    choose_active();
-  }
+  if (!single_active_) return;
+  if (id != chosen_) return review_active();
+  unsettled_of_leaver_ = outstanding;
+  if (outstanding == 0) choose_active();
 }
 
 std::list<Consumer> Consumers::take_all() {
@@ -68,9 +67,9 @@ std::list<Consumer> Consumers::take_all() {
 }
 
 void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
-  if (fading_.outstanding == 0 || fading_.id != id) return;
-  fading_.outstanding -= std::min(fading_.outstanding, count);
-  if (fading_.outstanding == 0) choose_active();
+  if (unsettled_of_leaver_ == 0 || chosen_ != id) return;
+  unsettled_of_leaver_ -= std::min(unsettled_of_leaver_, count);
+  if (unsettled_of_leaver_ == 0) choose_active();
 }
 
 void Consumers::choose_active() {
@@ -78,7 +77,16 @@ void Consumers::choose_active() {
   Consumer& best = *standby_.begin();
   best.on_standby.unlink();
   best.active = true;
+  chosen_ = best.id();
   refresh(best);
+}
+
+/// An outranked consumer gets nothing more, and hands over when it has settled what it holds.
+void Consumers::review_active() {
+  Consumer* current = single_active_ && preemptive_ ? find(chosen_) : nullptr;
+  if (!current) return;
+  current->active = standby_.empty() || !HigherPriority()(*standby_.begin(), *current);
+  refresh(*current);
 }
 
 void Consumers::rotate(Consumer& consumer) {
@@ -93,6 +101,10 @@ void Consumers::refresh(Consumer& consumer) {
     unlist(consumer);
   }
   if (consumer.request.channel_limited) sort_by_credit(consumer);
+  if (consumer.active || consumer.outstanding > 0 || consumer.id() != chosen_) return;
+  standby_.insert_before(standby_.lower_bound(consumer),
+                         consumer);  // It is the oldest of its rank.
+  choose_active();
 }
 
 void Consumers::sort_by_credit(Consumer& consumer) {
@@ -127,9 +139,11 @@ std::vector<ConsumerInfo> Consumers::infos() const {
   infos.reserve(all_.size());
   for (const Consumer& consumer : all_) {
     const ConsumeRequest& request = consumer.request;
+    const bool single_active = single_active_ && consumer.id() == chosen_;
     infos.push_back({request.consumer, request.tag, request.description, request.from.connection,
-                     request.channel, request.no_ack, request.exclusive, consumer.active,
-                     request.priority, request.prefetch, request.arguments});
+                     request.channel, request.no_ack, request.exclusive,
+                     consumer.active || single_active, single_active, request.priority,
+                     request.prefetch, request.arguments});
   }
   return infos;
 }

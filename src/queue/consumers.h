@@ -23,7 +23,7 @@ struct Consumer {
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
   bool credit_wanted = false;  // the channel has been asked for credit
   bool paused = false;
-  bool active = true;  // false while another one is the single active consumer
+  bool active = true;  // false while it stands by, or hands over to another single active one
   /// These bytes are on their way to a connection on another shard. Their limit bounds the mail of
   /// a busy shard.
   uint64_t travelling_bytes = 0;
@@ -64,7 +64,9 @@ struct Consumer {
 /// all consumers; every other step is O(1) or O(log n).
 class Consumers {
  public:
-  explicit Consumers(bool single_active) : single_active_(single_active) {}
+  /// With `preemptive`, a consumer of a higher priority takes over from the single active one.
+  explicit Consumers(bool single_active, bool preemptive = false)
+      : single_active_(single_active), preemptive_(preemptive) {}
   Consumers(const Consumers&) = delete;
   Consumers& operator=(const Consumers&) = delete;
 
@@ -120,12 +122,9 @@ class Consumers {
   void enlist(Consumer& consumer);
   void unlist(Consumer& consumer);
   void choose_active();
-  struct Fading {
-    ConsumerId id;
-    uint32_t outstanding = 0;
-  };
+  void review_active();
 
-  const bool single_active_;
+  const bool single_active_, preemptive_;
   std::list<Consumer> all_;  // in order of age
   std::unordered_map<ConsumerId, std::list<Consumer>::iterator> by_id_;
   Ranking<&Consumer::on_standby> standby_;  // wait to become the single active consumer
@@ -133,7 +132,8 @@ class Consumers {
   CreditHolders able_holders_, unable_holders_;         // by would_take()
   std::map<int32_t, Consumer*, std::greater<>> rings_;  // front of each non-empty ring
   size_t channel_limited_count_ = 0;
-  Fading fading_;  // the former active consumer, while it has unsettled deliveries
+  ConsumerId chosen_;                 // the single active consumer, which may have left
+  uint32_t unsettled_of_leaver_ = 0;  // its deliveries, once it has left
 };
 
 }  // namespace tarry

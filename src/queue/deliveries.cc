@@ -183,7 +183,8 @@ void Deliveries::serve(Consumer& consumer) {
   while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
     Lane* lane = lanes_.highest_ready();
     if (!lane) break;
-    if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable()) {
+    if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
+        !lane->log->may_have_urgent()) {
       count += take_fresh(*lane, consumer, most - count);
     } else if (take_one(*lane, consumer)) {
       ++count;
@@ -199,7 +200,7 @@ void Deliveries::serve(Consumer& consumer) {
   }
 }
 
-/// This is the hot path. It handles a lane that has nothing but fresh messages.
+/// This is the hot path. It handles a lane that has nothing but fresh, normal messages.
 uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
   MessageLog& log = *lane.log;
   const bool check_expiry = expiry_.applies_to(lane);

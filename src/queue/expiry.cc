@@ -136,8 +136,7 @@ void Expiry::drop_stale_entries() {
     return index && index->size() > 2 * live + kStaleEntriesMin;
   };
   if (is_stale(came_back_index_, lanes_.ready() - fresh)) watch_again();
-  // A message that has died before the cursor reached it keeps its entry while it is held.
-  if (!old_fresh_index_ && is_stale(fresh_index_, fresh + dead_letters_.count()))
+  if (!old_fresh_index_ && is_stale(fresh_index_, fresh))
     old_fresh_index_ = std::move(fresh_index_);
   if (!old_fresh_index_) return;
   std::array<DueEntry, 128> entries;
@@ -147,8 +146,8 @@ void Expiry::drop_stale_entries() {
     if (count == 0) return;  // The index is reading from the disk, and will ask for a turn.
     work_.count_steps(count);
     for (const DueEntry& entry : std::span(entries).first(count)) {
-      const Lane* lane = lanes_.find_live(entry.lane, entry.position);
-      if (lane && !lane->log->cursor_has_passed(entry.position)) add_entry(entry);
+      const Lane* lane = lanes_.find(entry.lane);
+      if (lane && lane->log->is_fresh(entry.position)) add_entry(entry);
     }
   }
   old_fresh_index_.reset();

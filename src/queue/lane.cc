@@ -8,7 +8,7 @@ namespace tarry {
 
 void RequeuedRuns::add(const Entry& entry) {
   TARRY_INVARIANT(entry.run.count > 0);
-  by_position_.insert_or_assign(position_key(entry.run.first), entry);
+  by_position_.insert_or_assign(key_of(entry), entry);
   count_ += entry.run.count;
   body_bytes_ += entry.body_bytes;
 }
@@ -31,17 +31,22 @@ uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
   Entry& rest = node.mapped();
   rest.body_bytes -= bytes;
   rest.run = {nth_of(entry.run, 1), entry.run.count - 1};
-  node.key() = position_key(rest.run.first);
+  node.key() = key_of(rest);
   by_position_.insert(by_position_.begin(), std::move(node));
   return bytes;
 }
 
 std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) {
-  auto it = by_position_.upper_bound(position_key(position));
+  auto taken = take(position, false);
+  return taken ? taken : take(position, true);
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position, bool urgent) {
+  auto it = by_position_.upper_bound({!urgent, position_key(position)});
   if (it == by_position_.begin()) return std::nullopt;
   --it;
   const Entry whole = it->second;
-  if (whole.run.first.segment != position.segment) return std::nullopt;
+  if (whole.urgent != urgent || whole.run.first.segment != position.segment) return std::nullopt;
   const uint32_t index = position.ordinal - whole.run.first.ordinal;
   if (index >= whole.run.count) return std::nullopt;
   count_ -= whole.run.count;
@@ -76,7 +81,7 @@ std::vector<RequeuedRuns::Entry> RequeuedRuns::take_if(
     if (wanted(entry)) taken.push_back(entry);
   }
   for (const Entry& entry : taken) {
-    by_position_.erase(position_key(entry.run.first));
+    by_position_.erase(key_of(entry));
     count_ -= entry.run.count;
     body_bytes_ -= entry.body_bytes;
   }
@@ -84,7 +89,7 @@ std::vector<RequeuedRuns::Entry> RequeuedRuns::take_if(
 }
 
 const RequeuedRuns::Entry& RequeuedRuns::next_from(uint64_t key) const {
-  const auto it = by_position_.lower_bound(key);
+  const auto it = by_position_.lower_bound({true, key});
   return it == by_position_.end() ? front() : it->second;
 }
 
@@ -129,10 +134,24 @@ bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
   return true;
 }
 
+void Lane::add_requeued(RequeuedRuns::Entry entry) {
+  while (entry.run.count > 0) {
+    RequeuedRuns::Entry part = entry;
+    part.urgent = log->is_urgent(entry.run.first);
+    part.run.count = log->equally_urgent(entry.run);
+    if (part.run.count < entry.run.count)
+      part.body_bytes = entry.body_bytes / entry.run.count * part.run.count;
+    requeued.add(part);
+    entry.body_bytes -= part.body_bytes;
+    entry.run = {nth_of(entry.run, part.run.count), entry.run.count - part.run.count};
+  }
+}
+
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
 /// them and is then requeued takes its old place among them (retry-rules 24).
 bool Lane::requeued_comes_first() const {
   if (requeued.empty()) return false;
+  if (requeued.front().urgent) return true;
   const Position& first = requeued.front().run.first;
   if (log->fresh_count() == 0 || log->cursor_has_passed(first)) return true;
   Fetched next;

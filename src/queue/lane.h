@@ -57,7 +57,8 @@ class OpenArrivals {
   std::map<Origin, uint64_t> by_origin_;
 };
 
-/// Keeps the runs that were requeued without a delay, in their old order (retry-rules 24).
+/// Keeps the runs that were requeued without a delay, in their old order, but the urgent ones
+/// first (retry-rules 24).
 class RequeuedRuns {
  public:
   struct Entry {
@@ -66,6 +67,7 @@ class RequeuedRuns {
     bool redelivered = false;
     uint64_t body_bytes = 0;  // of the remaining records; may be an estimate
     Ticket ticket = 0;        // must pass before the raised counter is delivered; 0 if none
+    bool urgent = false;
   };
 
   uint64_t count() const { return count_; }
@@ -80,7 +82,7 @@ class RequeuedRuns {
   std::optional<Entry> take(const Position& position);
   /// Removes and returns the runs for which `wanted` is true.
   std::vector<Entry> take_if(const std::function<bool(const Entry&)>& wanted);
-  /// Returns the first run that starts at or after `key`, or front() if there is none.
+  /// Returns the first normal run that starts at or after `key`, or front() if there is none.
   const Entry& next_from(uint64_t key) const;
   template <class F>
   void for_each(F&& see) const {
@@ -89,7 +91,11 @@ class RequeuedRuns {
   void clear();
 
  private:
-  std::map<uint64_t, Entry> by_position_;  // key: first of the run; runs don't overlap
+  using Key = std::pair<bool, uint64_t>;  // whether it is normal, and its position_key
+  static Key key_of(const Entry& entry) { return {!entry.urgent, position_key(entry.run.first)}; }
+  std::optional<Entry> take(const Position& position, bool urgent);
+
+  std::map<Key, Entry> by_position_;  // Runs do not overlap.
   uint64_t count_ = 0;
   uint64_t body_bytes_ = 0;
 };
@@ -161,6 +167,7 @@ class DueReturns {
 /// Holds the messages of one priority: the log, and the ready messages before the log's cursor.
 struct Lane {
   uint8_t number = 0;
+  uint8_t urgent_turns = 0;  // that were taken since the oldest fresh message had its turn
   std::unique_ptr<MessageLog> log;
   RequeuedRuns requeued;
   std::unique_ptr<PacedRuns> paced;  // null until the disk refuses a return
@@ -195,6 +202,8 @@ struct Lane {
   bool may_be_return(uint32_t counter) const {
     return !returns_out.empty() && (counter > 0 || uncounted_returns_out);
   }
+  /// Adds a run to `requeued`, split into its urgent and normal parts.
+  void add_requeued(RequeuedRuns::Entry entry);
   /// Returns true if `requeued` has a message that goes before the one at the cursor.
   bool requeued_comes_first() const;
   bool paced_deliverable() const { return paced && paced->deliverable(); }

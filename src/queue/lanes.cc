@@ -136,8 +136,23 @@ Fetch Lanes::head_of(Lane& lane, Head& out) {
     out.redelivered = true;
     return fetch;
   }
-  const Fetch fetch = lane.log->peek(out.fetched);
+  return fresh_head_of(lane, out);
+}
+
+/// As in RabbitMQ 4.0, two of three turns go to the first urgent message and the third to the
+/// oldest message, so that normal ones do not starve.
+Fetch Lanes::fresh_head_of(Lane& lane, Head& out) {
+  constexpr uint8_t kUrgentTurnsMax = 2;
+  MessageLog& log = *lane.log;
+  Fetch fetch = log.peek(out.fetched);
   out.from = Head::From::fresh;
+  out.urgent_turn =
+      fetch == Fetch::ok && log.may_have_urgent() && lane.urgent_turns < kUrgentTurnsMax;
+  if (out.urgent_turn && !log.is_urgent(out.fetched.position)) {
+    fetch = log.peek_urgent(out.fetched);
+    if (fetch == Fetch::none) return fresh_head_of(lane, out);
+    out.from = Head::From::ahead_of_cursor;
+  }
   out.counter = out.fetched.counter;
   out.redelivered = out.fetched.redelivered;
   return fetch;
@@ -161,8 +176,13 @@ void Lanes::take_head(Lane& lane, Head& head) {
       return;
     case Head::From::fresh:
       lane.log->take();
-      return;
+      break;
+    case Head::From::ahead_of_cursor:
+      (void)lane.log->take_fresh(head.fetched.position,
+                                 static_cast<uint32_t>(head.fetched.record.body.size()));
+      break;
   }
+  lane.urgent_turns = head.urgent_turn ? lane.urgent_turns + 1 : 0;
 }
 
 void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
@@ -214,6 +234,7 @@ void Lanes::note_empty() {
   transient_seen_ = persistent_seen_ = 0;
   for (Lane* lane : existing_) {
     lane->own_ttl_seen = false;
+    lane->urgent_turns = 0;
     lane->paced.reset();
   }
 }

@@ -15,10 +15,11 @@ namespace tarry {
 
 /// The message that a lane serves next.
 struct Head {
-  enum class From : uint8_t { returned, requeued, paced, fresh } from;
+  enum class From : uint8_t { returned, requeued, paced, fresh, ahead_of_cursor } from;
   Fetched fetched;
   uint32_t counter;
   bool redelivered;
+  bool urgent_turn = false;
 };
 
 /// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
@@ -48,6 +49,14 @@ class Lanes {
         static_cast<uint8_t>(std::min<uint16_t>(priority, queue_.identity.max_priority));
     Lane* lane = find(number);
     return lane ? lane : create(number);
+  }
+  /// Call this for a new record. A quorum queue without x-max-priority has one lane, in which the
+  /// messages with a high priority are urgent.
+  void note_priority(Lane& lane, const Position& position, uint8_t priority) const {
+    constexpr uint8_t kNormalPriorityMax = 4;
+    if (priority > kNormalPriorityMax && queue_.identity.type == QueueType::quorum &&
+        queue_.identity.max_priority == 0) [[unlikely]]
+      lane.log->mark_urgent(position);
   }
   /// Opens a log at startup. `in_batch` sees each waiting message that the log only counts.
   Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch,
@@ -125,6 +134,7 @@ class Lanes {
   MessageLog::Options log_options(uint8_t number) const;
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
+  static Fetch fresh_head_of(Lane& lane, Head& out);
   static void take_head(Lane& lane, Head& head);
 
   QueueContext& queue_;

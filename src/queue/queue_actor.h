@@ -115,7 +115,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   Lanes lanes_{queue_};
   WorkShare work_{queue_};
   Answers answers_{queue_};
-  Consumers consumers_{queue_.identity.single_active_consumer};
+  Consumers consumers_{queue_.identity.single_active_consumer,
+                       queue_.identity.type == QueueType::quorum};
   DeadLetterStage dead_letters_{queue_, lanes_, work_, answers_};
   Expiry expiry_{queue_, lanes_, work_, dead_letters_};
   Errands errands_{queue_, lanes_, answers_};

@@ -210,7 +210,7 @@ void Settlement::put_back_requeued(Lane& lane, const Run& run, uint32_t counter,
 }
 
 void Settlement::add_requeued(Lane& lane, const RequeuedRuns::Entry& entry) {
-  lane.requeued.add(entry);
+  lane.add_requeued(entry);
   expiry_.watch_requeued(lane, entry.run);
 }
 

@@ -24,7 +24,7 @@ enum class AckKind : uint8_t {
 };
 
 /// A delivery note is stored as a raise of no records, which older releases ignore.
-enum class DeliveryNote : uint8_t { undelivered, delivered, shown, not_shown, admitted };
+enum class DeliveryNote : uint8_t { undelivered, delivered, shown, not_shown, admitted, urgent };
 
 struct AckPark {
   uint32_t ordinal = 0, offset = 0;

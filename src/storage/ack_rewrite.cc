@@ -109,6 +109,7 @@ bool AckRewrite::write() {
     put_notes(state_->notes.undelivered, DeliveryNote::undelivered);
     put_notes(state_->notes.shown, DeliveryNote::shown);
     put_notes(state_->notes.admitted, DeliveryNote::admitted);
+    put_notes(state_->notes.urgent, DeliveryNote::urgent);
     for (uint32_t i = 0; (i = replay_.closed_moves.find(i, state_->count, true)) < state_->count;) {
       put_move_closed(events_, i++);
       flush(kStagedPieceBytes);

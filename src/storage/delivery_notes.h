@@ -11,10 +11,13 @@ namespace tarry {
 struct DeliveryNotes {
   /// These records were never delivered, even if they are below the delivered mark.
   Bitmap undelivered;
-  /// These records were delivered with their present counter, which is above 0.
+  /// These records were delivered with their present counter. With the counter 0, only an urgent
+  /// record that was ahead of the cursor is listed.
   Bitmap shown;
   /// These records are parked on disk, but their delay is over and their queue has let them in.
   Bitmap admitted;
+  /// These records may overtake others.
+  Bitmap urgent;
 
   /// Returns false if the note changes nothing.
   bool apply(DeliveryNote note, uint32_t ordinal) {
@@ -29,6 +32,8 @@ struct DeliveryNotes {
         return shown.reset(ordinal);
       case DeliveryNote::admitted:
         return admitted.set(ordinal);
+      case DeliveryNote::urgent:
+        return urgent.set(ordinal);
     }
     return false;
   }
@@ -37,7 +42,8 @@ struct DeliveryNotes {
     for (uint32_t i = 0; i < run.count && !admitted.empty(); ++i) admitted.reset(run.first + i);
   }
   size_t memory_bytes() const {
-    return undelivered.memory_bytes() + shown.memory_bytes() + admitted.memory_bytes();
+    return undelivered.memory_bytes() + shown.memory_bytes() + admitted.memory_bytes() +
+           urgent.memory_bytes();
   }
 };
 

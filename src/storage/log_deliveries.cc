@@ -29,6 +29,8 @@ void LogState::note_delivery(const Position& position, uint32_t counter, bool pr
   if (!segment) return;
   const DeliveryNote note = counter == 0 ? DeliveryNote::delivered : DeliveryNote::shown;
   if (put_note(*segment, position.ordinal, note) && promptly) write_at_turn_end();
+  if (counter == 0 && segment->notes.urgent.test(position.ordinal) && !cursor_has_passed(position))
+    put_note(*segment, position.ordinal, DeliveryNote::shown);
 }
 
 void LogState::note_no_delivery(const Run& run, uint32_t counter) {
@@ -36,7 +38,7 @@ void LogState::note_no_delivery(const Run& run, uint32_t counter) {
   if (!segment) return;
   for (uint32_t i = run.first.ordinal; i < run.first.ordinal + run.count; ++i) {
     // A delivery from before the restart still counts.
-    if (counter == 0 ? segment->found_delivered(i) : segment->found_notes.shown.test(i)) continue;
+    if (counter == 0 ? segment->found_delivered(i) : segment->found_shown.test(i)) continue;
     const DeliveryNote note = counter == 0 ? DeliveryNote::undelivered : DeliveryNote::not_shown;
     const bool corrects_disk = counter > 0 || i < segment->marked;
     if (put_note(*segment, i, note) && corrects_disk) write_at_turn_end();

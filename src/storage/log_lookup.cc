@@ -100,20 +100,28 @@ void LogState::found_gap(ReadRequest& request) {
   }
 }
 
-bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
-  Segment* segment = find(position.segment);
+bool LogState::is_fresh(const Position& position) const {
+  const Segment* segment = find(position.segment);
   const uint32_t ordinal = position.ordinal;
   if (!segment || ordinal >= segment->count || ordinal < delivered_in(*segment)) return false;
-  if (segment->is_gone(ordinal) || segment->not_fresh.test(ordinal)) return false;
-  segment->not_fresh.set(ordinal);
+  return !segment->is_gone(ordinal) && !segment->not_fresh.test(ordinal);
+}
+
+bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
+  if (!is_fresh(position)) return false;
+  hide_from_cursor(*find(position.segment), position.ordinal, body_bytes);
+  return true;
+}
+
+void LogState::hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes) {
+  segment.not_fresh.set(ordinal);
   // The quick way of the cursor looks at no bits.
-  if (segment == cursor_.segment) cursor_.chunk = nullptr;
+  if (&segment == cursor_.segment) cursor_.chunk = nullptr;
   peeked_bytes_ = 0;
   --fresh_count_;
   fresh_bytes_ =
       fresh_count_ == 0 ? 0 : fresh_bytes_ - std::min<uint64_t>(fresh_bytes_, body_bytes);
   ++activity_;
-  return true;
 }
 
 Position LogState::end_position() const {
@@ -133,8 +141,9 @@ bool LogState::restore_fresh(const Position& position, uint32_t body_bytes) {
   if (!segment->not_fresh.reset(ordinal)) return false;
   ++fresh_count_;
   fresh_bytes_ += body_bytes;
+  urgent_from_ = std::min(urgent_from_, position);
   // The cursor has not passed it, so the delivered mark is right again.
-  if (!segment->found_notes.undelivered.test(ordinal))
+  if (!segment->found_undelivered.test(ordinal))
     put_note(*segment, ordinal, DeliveryNote::delivered);
   return true;
 }
@@ -199,8 +208,11 @@ bool MessageLog::cursor_has_passed(const Position& position) const {
 }
 
 bool MessageLog::restore_fresh(const Position& position, uint32_t body_bytes) {
+  may_have_urgent_ |= is_urgent(position);
   return state_->restore_fresh(position, body_bytes);
 }
+
+bool MessageLog::is_fresh(const Position& position) const { return state_->is_fresh(position); }
 
 Fetch MessageLog::next_fresh(const Position& from, Fetched& out) {
   return state_->next_fresh(from, out);

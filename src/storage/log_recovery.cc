@@ -111,7 +111,7 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   } else if (journaled) {
     forget_in_journal(number);  // these events are about another segment with the same number
   }
-  segment.found_notes = segment.notes;
+  segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
   return shard_.impl().changes && segment.count > 0 ? tell_followers(opening) : FileError{};

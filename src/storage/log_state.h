@@ -49,12 +49,19 @@ class LogState {
   void take();
 
   // -- log_lookup.cc
+  bool is_fresh(const Position& position) const;
   bool take_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_fresh(const Position& from, Fetched& out);
   Position end_position() const;
   bool cursor_has_passed(const Position& position) const;
   bool restore_fresh(const Position& position, uint32_t body_bytes);
   Fetch next_recovered(TtlSearch& search, Fetched& out);
+
+  // -- log_urgent.cc
+  void mark_urgent(const Position& position);
+  bool is_urgent(const Position& position) const;
+  uint32_t equally_urgent(const Run& run) const;
+  Fetch peek_urgent(Fetched& out);
 
   // -- log_deliveries.cc
   void note_delivery(const Position& position, uint32_t counter, bool promptly);
@@ -167,6 +174,7 @@ class LogState {
   void write_at_turn_end();
 
   // log_lookup.cc
+  void hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes);
   Fetch next_fresh_in(Segment& segment, const Position& from, Fetched& out);
   Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
   Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
@@ -250,6 +258,7 @@ class LogState {
   uint64_t last_published_ms_ = 0;
   uint64_t next_number_ = 1;  // It has 64 bits so that append() can see the numbers run out.
   uint32_t segment_bytes_;
+  Position urgent_from_;  // No urgent record before it is fresh.
   SteadyTime segment_opened_;
   uint32_t chunk_bytes_ = ChunkPool::kSmallest;
   uint64_t activity_ = 0, activity_at_tick_ = 0;

@@ -57,7 +57,8 @@ Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options 
     return error;
   }
   for (const auto& segment : log->state_->segments) {
-    if (!segment->found_notes.undelivered.empty()) log->last_noted_segment_ = segment->number;
+    if (!segment->found_undelivered.empty()) log->last_noted_segment_ = segment->number;
+    log->may_have_urgent_ |= !segment->notes.urgent.empty();
   }
   return log;
 }

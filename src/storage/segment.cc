@@ -154,10 +154,22 @@ Chunk* Segment::find_chunk(uint32_t offset) const {
   return chunk->data && offset < chunk->start + chunk->used ? chunk : nullptr;
 }
 
+void Segment::keep_found_notes() {
+  found_undelivered = notes.undelivered;
+  found_shown = notes.shown;
+  // An urgent record may have been delivered beyond the mark, ahead of others that were not.
+  for (uint32_t i = redelivered_below; (i = notes.shown.find(i, count, true)) < count; ++i) {
+    if (!notes.urgent.test(i)) continue;
+    while (redelivered_below < i) found_undelivered.set(redelivered_below++);
+    redelivered_below = i + 1;
+  }
+}
+
 size_t Segment::memory_bytes() const {
   size_t bytes = sizeof *this + gone.memory_bytes() + held.memory_bytes() +
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
-                 errors.memory_bytes() + notes.memory_bytes() + found_notes.memory_bytes();
+                 errors.memory_bytes() + notes.memory_bytes() + found_undelivered.memory_bytes() +
+                 found_shown.memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);
   return bytes;

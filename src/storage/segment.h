@@ -111,9 +111,9 @@ struct Segment {
   std::unique_ptr<ParkedKept> parked;  // what recovery found so and did not list
   Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
   uint32_t marked = 0;  // the delivered-up-to mark on disk
-  uint32_t redelivered_below = 0;  // that mark as it was found at recovery
+  uint32_t redelivered_below = 0;  // see found_delivered()
   DeliveryNotes notes;
-  DeliveryNotes found_notes;  // as they were at recovery
+  Bitmap found_undelivered, found_shown;  // as the notes were at recovery
   bool found_ttl = false;     // it was recovered, and some record may have its own time to live
   CounterMap counters;
   ErrorPlaces errors;
@@ -142,12 +142,15 @@ struct Segment {
 
   bool is_gone(uint32_t ordinal) const { return ordinal < gone_prefix || gone.test(ordinal); }
   bool found_delivered(uint32_t ordinal) const {
-    return ordinal < redelivered_below && !found_notes.undelivered.test(ordinal);
+    return ordinal < redelivered_below && !found_undelivered.test(ordinal);
   }
   void counter_raised(OrdinalRun run) {
     notes.counter_raised(run);
-    found_notes.counter_raised(run);
+    for (uint32_t i = 0; i < run.count && !found_shown.empty(); ++i)
+      found_shown.reset(run.first + i);
   }
+  /// Call this when recovery has replayed the ack log.
+  void keep_found_notes();
   bool all_gone() const { return gone_count == count; }
   /// Its files may go: nobody asks for anything in it any more.
   bool done_with() const {

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 from typing import Callable
 
-from clients import Client, Messages, publisher, read_all
+from clients import Client, Messages, publisher, read_all, with_client
 from cluster_rig import Cluster, hosts, in_sync
 from harness import check
 from harness.wire import Confirm, Gone
@@ -333,3 +333,16 @@ def two_nodes_go_on_when_either_dies(cluster: Cluster) -> None:
         nodes[victim].kill()
         messages.add(nodes[1 - victim])
     end_level(cluster, messages)
+
+
+def the_next_leader_knows_the_priorities_of_a_quorum_queue(cluster: Cluster) -> None:
+    old, *others = cluster.form()
+    with publisher(old) as client:
+        client.declare(1, "jobs", {"x-queue-type": "quorum"})
+        for body in b"a", b"b", b"A", b"B", b"C":
+            client.publish(1, "", "jobs", body, priority=9 if body.isupper() else None, flush=True)
+            client.unconfirmed.sent += 1
+        client.wait_for_confirms()
+    old.kill()
+    bodies = with_client(cluster.leader(among=others), lambda client: [one.body for one in read_all(client, "jobs")])
+    check(b"".join(bodies) == b"ABaCb", bodies)

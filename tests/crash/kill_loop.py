@@ -5,7 +5,7 @@
 The environment may set TARRY_TEST_KILLS, TARRY_TEST_SEED, TARRY_TEST_SECONDS_BETWEEN (at most; the moment is drawn) and
 TARRY_TEST_BROKER_ARGS (more arguments for the daemon).
 
-Load: confirmed persistent publishes into a queue with retries and a limit, into one with priorities besides (what runs out
+Load: confirmed persistent publishes into a quorum queue and a priority queue, both with retries and a limit (what runs out
 goes to `dead`, on another shard), through a fanout exchange into two plain queues, into one whose messages expire to
 `expired`, and into `stage1`, from which workers move them to `stage2` in transactions; consumers that ack, reject with and
 without requeue, by what the message's number says. journal_load.py adds many queues with small batches, idle queues and a
@@ -38,6 +38,7 @@ pytestmark = pytest.mark.faults
 WORK, PRIO, DEAD, LEFT, RIGHT = "work", "prio", "dead", "left", "right"
 TTL, EXPIRED, STAGE1, STAGE2 = "ttl", "expired", "stage1", "stage2"
 RETRYING = (WORK, PRIO)
+QUORUM = {"x-queue-type": "quorum"}
 TTL_MS = 150
 EXTRA_KILLS_MAX = 100
 MIN_MS, LIMIT = 40, 3
@@ -88,7 +89,7 @@ def publisher(port, ledger, stop):
                     queue = {1: PRIO, 5: TTL, 9: STAGE1}[kind]
                     if queue == TTL:
                         ledger.published_at[n] = time.monotonic()
-                    w.publish(1, "", queue, b"%d" % n + b"x" * (n % 300), priority=n // 12 % 5 if queue == PRIO else None)
+                    w.publish(1, "", queue, b"%d" % n + b"x" * (n % 300), priority=n // 12 % 7)
                     sent[seq] = [(queue, n)]
                 elif n % 4 == 3:
                     w.publish(1, "both", "", b"%d" % n + b"x" * (n % 700))
@@ -281,8 +282,8 @@ def kill_it(broker, ledger):
 def declare_all(broker):
     w = Wire(broker.amqp)
     w.open()
-    w.declare(1, DEAD)
-    w.declare(1, WORK, ARGS)
+    w.declare(1, DEAD, QUORUM)
+    w.declare(1, WORK, dict(ARGS, **QUORUM))
     w.declare(1, PRIO, dict(ARGS, **{"x-max-priority": 3}))
     for q in (EXPIRED, STAGE1, STAGE2):
         w.declare(1, q)

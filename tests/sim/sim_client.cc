@@ -198,8 +198,9 @@ void SimClient::publish_one(bool in_transaction) {
     if (in_transaction && (spec.reject_publish || queue == world_.churned)) return;
     key = spec.name;
     publish.copies.push_back({queue, number});
-    if (spec.max_priority > 0) {
-      properties.priority = static_cast<uint8_t>(random_.below(spec.max_priority + 2u));
+    if (spec.max_priority > 0 || spec.quorum) {
+      properties.priority =
+          static_cast<uint8_t>(random_.below(spec.quorum ? 8u : spec.max_priority + 2u));
       if (random_.one_in(2)) publish.ttl_ms = random_.between(1, 6000);
       if (publish.ttl_ms) properties.expiration = std::to_string(*publish.ttl_ms);
     }

@@ -43,6 +43,7 @@ std::vector<QueueSpec> draw_queues(Random& r) {
   }
   draw_retry(r, q[kSplit]);
   dies_to(kSplit, "graves", "", {kDeadA, kDeadB});
+  q[kSplit].quorum = q[kDeadA].quorum = r.one_in(2);
   q[kPlain].quorum = true;
   if (r.one_in(2)) q[kPlain].limit = r.between(0, 6);
   dies_to(kPlain, "", "again", {kAgain});

@@ -15,7 +15,7 @@ struct ConsumerInfo {
   std::string tag, description;
   ConnectionId connection;
   uint16_t channel = 0;
-  bool no_ack = false, exclusive = false, active = false;
+  bool no_ack = false, exclusive = false, active = false, single_active = false;
   int32_t priority = 0;
   uint32_t prefetch = 0;
   std::string arguments{};

@@ -197,8 +197,22 @@ class MessageLog {
   /// Every present record lies before this position, and no later one does. Its offset is 0.
   Position end_position() const;
   bool cursor_has_passed(const Position& position) const;
+  bool is_fresh(const Position& position) const;
   /// Undoes take_fresh(). Returns false and does nothing if the cursor has passed the record.
   bool restore_fresh(const Position& position, uint32_t body_bytes);
+
+  // -- Urgent records, which the owner may take ahead of the others with take_fresh()
+
+  /// Marks the record that has just been appended to a durable log. The ticket that makes the
+  /// record durable also covers the mark.
+  void mark_urgent(const Position& position);
+  bool is_urgent(const Position& position) const;
+  /// Returns how many records at the start of the run are as urgent as the first one.
+  uint32_t equally_urgent(const Run& run) const;
+  /// Returns false if no fresh record is urgent.
+  bool may_have_urgent() const { return may_have_urgent_; }
+  /// Finds the first fresh record that is urgent. It may end a peek().
+  Fetch peek_urgent(Fetched& out);
 
   // -- Deliveries. The log assumes that each record the cursor has passed was delivered, and that
   // no raised counter was. These calls store the exceptions. They owe no durability.
@@ -288,6 +302,7 @@ class MessageLog {
   uint64_t fresh_count_ = 0;
   uint64_t fresh_bytes_ = 0;
   uint32_t last_noted_segment_ = 0;  // the last one in which recovery found undelivered records
+  bool may_have_urgent_ = false;
 };
 
 }  // namespace tarry

@@ -72,7 +72,8 @@ Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeout
   out.put("prefetch_count", consumer.prefetch);
   out.put("priority", consumer.priority);
   out.put("active", consumer.active);
-  out.put("activity_status", consumer.active ? "up" : "waiting");
+  const char* running = consumer.active ? "up" : "waiting";
+  out.put("activity_status", consumer.single_active ? "single_active" : running);
   out.lazy("arguments", [&] { return to_json(arguments_of(consumer)); });
   out.lazy("consumer_timeout", [&] { return timeouts.of(view, arguments_of(consumer)); });
   out.lazy("channel_details", [&] { return consuming_channel_json(context, consumer); });

@@ -468,7 +468,7 @@ void Redriving::put_back(const Flight& flight) {
     parts_.expiry.watch_returned(lane, flight.position, flight.due_ms);
   } else {
     const bool redelivered = flight.redelivered || flight.counter > 0;
-    lane.requeued.add({one, flight.counter, redelivered, flight.body_bytes, 0});
+    lane.add_requeued({one, flight.counter, redelivered, flight.body_bytes, 0});
     parts_.expiry.watch_requeued(lane, one);
   }
 }

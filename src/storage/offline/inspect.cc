@@ -274,7 +274,10 @@ class SegmentInspector {
       ++out_.ack_events;
       at = look += event->bytes;
     }
-    for (InspectedRecord& r : out_.records) r.delivered &= !notes_.undelivered.test(r.ordinal);
+    for (InspectedRecord& r : out_.records) {
+      r.delivered |= notes_.urgent.test(r.ordinal) && notes_.shown.test(r.ordinal);
+      r.delivered &= !notes_.undelivered.test(r.ordinal);
+    }
     if (at < bytes.size()) {
       out_.damage.push_back(
           at_byte(stream.path, at) +

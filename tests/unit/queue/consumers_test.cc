@@ -86,6 +86,30 @@ TEST(Consumers, TheSingleActiveOneIsFollowedByPriorityThenByAge) {
   EXPECT_EQ(next_id(consumers), 4u);
 }
 
+TEST(Consumers, AHigherPriorityTakesOverWhenTheActiveOneHasSettled) {
+  Consumers consumers(true, true);
+  Consumer& first = consumers.add(request(1));
+  consumers.add(request(2));
+  first.outstanding = 1;
+  consumers.add(request(3, 7));
+  EXPECT_EQ(next_id(consumers), 0u);
+  consumers.remove(ConsumerId(3));
+  EXPECT_EQ(next_id(consumers), 1u) << "its rival has left";
+  consumers.add(request(4, 7));
+  first.outstanding = 0;
+  consumers.refresh(first);
+  EXPECT_EQ(next_id(consumers), 4u);
+  consumers.add(request(5, 8)).outstanding = 1;
+  EXPECT_EQ(next_id(consumers), 5u);
+  consumers.add(request(6, 9));
+  consumers.remove(ConsumerId(5));
+  EXPECT_EQ(next_id(consumers), 0u);
+  consumers.settled_after_leaving(ConsumerId(5), 1);
+  EXPECT_EQ(next_id(consumers), 6u);
+  for (uint64_t id : {6, 4}) consumers.remove(ConsumerId(id));
+  EXPECT_EQ(next_id(consumers), 1u) << "it is older than the second";
+}
+
 TEST(Consumers, OneThatLeavesTheRingTwiceIsHarmless) {
   Consumers consumers(false);
   Consumer& a = consumers.add(request(1));
