@@ -13,7 +13,7 @@ pytestmark = pytest.mark.clients
 QUEUES = {
     "shop.bare": {},
     "shop.safe": {"x-dead-letter-exchange": "amq.fanout", "x-delivery-limit": 7},
-    "shop.lost": {"x-dead-letter-exchange": "absent"},
+    "shop.lost": {"x-dead-letter-exchange": "absent", "x-delivery-limit": -1},
     "shop.unique": {"x-message-deduplication": True},
     "shop.vip": {},
     "plain": {},
@@ -32,7 +32,7 @@ def a_dry_run_names_the_queues_and_changes_nothing(rig: Rig) -> None:
     contains(out, "retry 2: 0:20:00 later", "covered queues (3):\n  shop.bare\n  shop.lost\n  shop.safe\n",
              "another rule wins (1):\n  shop.vip: vip\n", "skipped queues (1):\n  shop.unique: ", "deduplication",
              "\n  shop.lost: its dead-letter exchange 'absent' does not exist\n",
-             "without a dead-letter exchange (1):\n  shop.bare\n",
+             "without a dead-letter exchange (1):\n  shop.bare\n", "get one with retries (1):\n  shop.lost\n",
              "would cover 3 queues and skip 1\n", "exchange: 1; their messages would be dropped", "nothing was changed")
     check(rig.json(*SHOP, "--dry-run")["queue_names_without_dead_letter_exchange"] == ["shop.bare"], "JSON")
     check(rig.json("list_retry_rules", "name") == [{"name": "vip"}], "the dry run set the rule")

@@ -46,7 +46,8 @@ def whole_life(api, path, body, seen, changed=None, seen_changed=None):
 def vhosts(api):
     whole_life(api, "vhosts/made", {"description": "d", "default_queue_type": "quorum", "tracing": False},
                {"name": "made", "description": "d", "default_queue_type": "quorum", "tracing": False},
-               {"description": "other", "default_queue_type": "classic"}, {"description": "other"})
+               {"description": "other", "default_queue_type": "classic", "tracing": True},
+               {"description": "other", "tracing": True})
 
 
 def users(api):

@@ -102,7 +102,9 @@ def rule43_a_rule_retries_present_and_later_queues_up_to_the_limit(w: World) -> 
     w.publish("work.old")
     same(w.rule("r", "^work", min=40, multiplier=2, limit=2),
          {"vhost": "/", "name": "r", "pattern": "^work", "priority": 0, "min": 40, "multiplier": 2, "limit": 2,
-          "queues": 1, "without_dead_letter_exchange": 0, "with_unroutable_dead_letters": 0, "skipped": []})
+          "queues": 1, "without_dead_letter_exchange": 0, "with_unroutable_dead_letters": 0, "skipped": [],
+          "asking_for_no_limit": 0, "queue_names_asking_for_no_limit": [],
+          "dead_lettering_to_themselves": 0, "queue_names_dead_lettering_to_themselves": []})
     w.declare("work.new", TO_DEAD)
     w.publish("work.new")
     same(w.names(), {"dead", "work.old", "work.new", "amq.retry-work.old", "amq.retry-work.new"})
@@ -204,6 +206,37 @@ def rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions(w: Worl
     same(w.call("GET", "definitions/%2F")["retry_rules"][1], {"name": "text", "pattern": "x", "priority": 0, "min": 5})
     misspelt = {"retry_rules": [{"name": "age", "pattern": "x", "min": 5, "max-age": 9}]}
     check("did you mean 'max_age'" in w.call("POST", "definitions/%2F", misspelt)["skipped"][0], "the hint")
+
+
+def rule44_queues_without_a_limit_and_their_own_targets_are_named(w: World) -> None:
+    def target(exchange: str, key: str = "") -> dict[str, str]:
+        return {"x-dead-letter-exchange": exchange, **({"x-dead-letter-routing-key": key} if key else {})}
+
+    w.call("PUT", "policies/%2F/p", {"pattern": "policy", "definition": {"delivery-limit": -1}}, 201)
+    w.declare("a.policy")
+    w.declare("a.policy-and-limit", {"x-delivery-limit": 3})
+    for number in range(101):
+        w.declare(f"b.{number:03}", {"x-delivery-limit": -1})
+    w.channel.exchange_declare("chain", "fanout")
+    w.channel.exchange_bind("amq.topic", "chain")
+    for name, to in (("own.chain", target("chain", "x.y")), ("own.key", target("", "own.key")),
+                     ("own.no-key", target("amq.topic")), ("own.topic", target("amq.topic", "x.y")),
+                     ("other.key", target("", "own.key")), ("other.topic", target("amq.topic", "y.x"))):
+        w.declare(name, to)
+        w.channel.queue_bind(name, "amq.topic", "x.*")
+    for answer in w.rule("r", "", 200, min=1, dry_run=True), w.rule("r", "", min=1):
+        same(answer["asking_for_no_limit"], 102)
+        same(answer["queue_names_asking_for_no_limit"], ["a.policy"] + [f"b.{number:03}" for number in range(99)])
+        same(answer["queue_names_dead_lettering_to_themselves"], ["own.chain", "own.key", "own.no-key", "own.topic"])
+    w.call("PUT", "retry-rules/%2F/r", answer, 204)
+    same([w.headers["Tarry-" + name] for name in ("Asking-For-No-Limit", "Dead-Lettering-To-Themselves")], ["102", "4"])
+    arguments = {"x-delayed-retry-min": 1, "x-delivery-limit": -1}
+    rule = {"name": "r", "pattern": "", "min": 1, "limit": -1}
+    for refusal in (w.rule("r", "", 400, min=1, limit=-1), w.override("a.policy", 400, limit=-1),
+                    w.call("GET", "retry-preview?min=1&limit=-1", status=400),
+                    w.call("PUT", "queues/%2F/q", {"arguments": arguments}, 400),
+                    w.call("POST", "definitions/%2F", {"retry_rules": [rule]})):
+        check("retries need a limit" in str(refusal), refusal)
 
 
 def rule44_the_answer_and_the_dry_run_name_the_queues(w: World) -> None:
@@ -381,6 +414,7 @@ def w(broker: Broker) -> Iterator[World]:
     rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule,
     rule43_only_the_rule_with_the_highest_priority_counts, rule43_an_invalid_rule_is_refused_with_the_cause,
     rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions,
+    rule44_queues_without_a_limit_and_their_own_targets_are_named,
     rule44_the_answer_and_the_dry_run_name_the_queues, rule44_an_override_turns_retries_on_and_off,
     rule44_counters_continue_and_a_crash_does_not_lower_them, rule44_an_earlier_count_of_a_client_is_not_shown,
     rule45_waiting_messages_outlast_their_rule, rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,

@@ -26,6 +26,9 @@ std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   return key;
 }
 
+/// A vhost's `tracing` is stored among its tags, because older releases refuse an unknown field.
+constexpr std::string_view kTracingTag = "tarry-tracing";
+
 std::string make_value(const FieldTable& table) {
   std::string out(1, kVersion);
   table.encode(out);
@@ -160,7 +163,9 @@ std::string vhost_value(const Vhost& vhost) {
   FieldTable t;
   const VhostInfo& about = vhost.about;
   t.set("description", FieldValue::text(about.description));
-  t.set("tags", texts_value(about.tags));
+  std::vector<std::string> tags = about.tags;
+  if (about.tracing) tags.emplace_back(kTracingTag);
+  t.set("tags", texts_value(tags));
   t.set("default_queue_type", FieldValue::text(about.default_queue_type));
   t.set("protected", FieldValue::boolean(about.protected_from_deletion));
   t.set("limits", limits_value(about.limits));
@@ -261,6 +266,7 @@ VhostInfo vhost_from(const std::string& name, const FieldTable& table) {
   info.name = name;
   info.description = text_of(table, "description");
   info.tags = texts_of(table, "tags");
+  info.tracing = std::erase(info.tags, kTracingTag) > 0;
   info.default_queue_type = text_of(table, "default_queue_type");
   info.protected_from_deletion = flag_of(table, "protected");
   info.limits = limits_of(table);

@@ -25,7 +25,7 @@ struct Defined {
 struct VhostDefinition {
   std::optional<std::string> description, default_queue_type;
   std::optional<std::vector<std::string>> tags;
-  std::optional<bool> protected_from_deletion;
+  std::optional<bool> protected_from_deletion, tracing{};
 };
 
 struct UserDefinition {

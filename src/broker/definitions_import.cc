@@ -42,6 +42,7 @@ VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
   info.default_queue_type = about.default_queue_type.value_or(info.default_queue_type);
   info.protected_from_deletion =
       about.protected_from_deletion.value_or(info.protected_from_deletion);
+  info.tracing = about.tracing.value_or(info.tracing);
   return info;
 }
 

@@ -206,7 +206,7 @@ class DefinitionsParser {
     EntryReader metadata(in.object("metadata"));
     VhostDefinition about = vhost_fields(metadata);
     in.adopt_error("metadata", metadata);
-    const bool tracing = in.flag("tracing").value_or(false);
+    about.tracing = in.flag("tracing");
     const json* its_limits = in.find("limits");
     if (in.error()) return;
     for (const std::string& sentence : metadata.suspect_fields()) note(sentence);
@@ -226,7 +226,7 @@ class DefinitionsParser {
       note("default queue type " + type + " left out: this broker supports classic and quorum");
       about.default_queue_type.reset();
     }
-    if (tracing) note("tracing left out: this broker does not support tracing");
+    if (about.tracing == true) note("tracing has no effect: this broker does not trace messages");
     limits(its_limits, vhost_, out_.vhost_limits);
     add(in, out_.vhosts, std::move(about));
   }

@@ -35,6 +35,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   const QueueSettings settings = registry.effective(identity, entry);
   info.retry_enabled = settings.retry_enabled;
   info.delivery_limit = settings.delivery_limit;
+  info.asks_for_no_limit = asks_for_no_limit(entry);
   if (const RetryRule* rule = ruling_retry_rule(identity, entry)) info.retry_rule = rule->info.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.numbers = entry.handle->figures().read();

@@ -28,6 +28,11 @@ ExchangeInfo exchange_info(const Vhost& vhost, const Exchange& exchange) {
                     0};
   copy_exchange_figures(*exchange.figures(), info);
   info.bindings = exchange.binding_count();
+  if (const auto holding = vhost.by_id.find(exchange.holding_queue());
+      holding != vhost.by_id.end()) {
+    const QueueNumbers numbers = holding->second->figures().read();
+    info.messages_delayed = numbers[Figure::delayed] + numbers[Figure::ready];
+  }
   if (const Policy* policy = ruling_policy(vhost.policies, spec.name, PolicyTarget::exchange)) {
     info.policy = policy->info.name;
     info.effective_policy_definition = policy->info.definition;

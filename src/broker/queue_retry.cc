@@ -1,5 +1,8 @@
 #include "broker/queue_retry.h"
 
+#include <algorithm>
+
+#include "broker/walk.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/log.h"
@@ -29,6 +32,11 @@ const std::string* argument_or_policy(const std::optional<std::string>& declared
   if (declared) return &*declared;
   const FieldValue* of_policy = entry.definition.find(policy_key);
   return of_policy ? of_policy->text() : nullptr;
+}
+
+const std::string* dead_letter_key_of(const QueueEntry& entry) {
+  return argument_or_policy(entry.declared.dead_letter_routing_key, entry,
+                            "dead-letter-routing-key");
 }
 
 }  // namespace
@@ -107,8 +115,7 @@ std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {
   if (!named_exchange) return {};
   const std::string name = without_line_ends(*named_exchange);
   if (name.empty()) {
-    const std::string* key = argument_or_policy(entry.declared.dead_letter_routing_key, entry,
-                                                "dead-letter-routing-key");
+    const std::string* key = dead_letter_key_of(entry);
     if (!key || vhost.queues.contains(*key)) return {};
     return "its dead-letter queue '" + *key + "' does not exist";
   }
@@ -116,6 +123,26 @@ std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {
   if (exchange && (!exchange->empty() || exchange->alternate())) return {};
   return "its dead-letter exchange '" + name +
          (exchange ? "' has no bindings" : "' does not exist");
+}
+
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry) {
+  const std::string* name = dead_letter_exchange_of(entry);
+  if (!name || (!name->empty() && entry.sources.empty())) return false;
+  const std::string* key = dead_letter_key_of(entry);
+  const auto self = Destination::to_queue(entry.handle->id, entry.identity().name);
+  VhostWalk lookup(vhost);
+  const Exchange* exchange = name->empty() ? nullptr : lookup.find_exchange(*name);
+  const bool any_binding_counts = exchange && (!key || exchange->type() == ExchangeType::fanout);
+  if (any_binding_counts && exchange->has_bindings_to(self)) return true;
+  RouteResult route;
+  walk_route(lookup, {*name, key ? *key : self.name, {}, {}}, route);
+  return std::ranges::binary_search(route.queues, self.queue);
+}
+
+bool asks_for_no_limit(const QueueEntry& entry) {
+  const FieldValue* limit = entry.arguments.find("x-delivery-limit");
+  if (!limit) limit = entry.definition.find("delivery-limit");
+  return limit && limit->integer() == -1;
 }
 
 void log_if_rule_skips(const QueueEntry& entry) {

@@ -29,6 +29,11 @@ const std::string* dead_letter_exchange_of(const QueueEntry& entry);
 /// Returns why no dead letter of the queue can reach a queue, although it names an exchange.
 /// Returns "" if its dead letters may reach one.
 std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry);
+/// Returns true if the queue's dead letters come back to it. Without a routing key for them, that
+/// depends on the message, and this returns true if they may.
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry);
+/// Returns true if the queue's argument, or else its policy, has the delivery limit -1.
+bool asks_for_no_limit(const QueueEntry& entry);
 /// Logs a warning if the queue matches a rule that has to leave it alone (retry-rules 44).
 void log_if_rule_skips(const QueueEntry& entry);
 

@@ -20,7 +20,7 @@ struct RuleCandidate {
   std::string_view obstacle;
   std::string dead_letter_obstacle;
   SharedRetryRule stronger;  // It matches the name, and outranks the new rule.
-  bool has_exchange = false, covered_now = false;
+  bool has_exchange = false, covered_now = false, asks_for_no_limit = false, is_own_target = false;
 };
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
@@ -34,7 +34,9 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
           dead_letter_obstacle(vhost, entry),
           vhost.retry_rules.winner(identity.name, stronger),
           dead_letter_exchange_of(entry) != nullptr,
-          ruling && ruling->info.name == rule.info.name};
+          ruling && ruling->info.name == rule.info.name,
+          asks_for_no_limit(entry),
+          dead_letters_to_itself(vhost, entry)};
 }
 
 /// Returns, in order and without overlap, the prefixes of the names that `rule` or the rule that it
@@ -58,6 +60,8 @@ void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview
     out.state.skipped.push_back({std::move(queue.name), std::string(queue.obstacle)});
   } else {
     if (!queue.has_exchange) out.without_dead_letter_exchange.push_back(queue.name);
+    if (queue.asks_for_no_limit) out.state.asking_for_no_limit.add(queue.name);
+    if (queue.is_own_target) out.state.dead_lettering_to_themselves.add(queue.name);
     if (!queue.dead_letter_obstacle.empty())
       out.unroutable.push_back({queue.name, std::move(queue.dead_letter_obstacle)});
     out.queues.push_back(std::move(queue.name));
@@ -71,6 +75,8 @@ void count_ruled_queue(const Vhost& vhost, const QueueEntry& entry, RetryRuleSta
   ++state.queues;
   if (!dead_letter_exchange_of(entry)) ++state.without_dead_letter_exchange;
   if (!dead_letter_obstacle(vhost, entry).empty()) ++state.with_unroutable_dead_letters;
+  if (asks_for_no_limit(entry)) state.asking_for_no_limit.add(identity.name);
+  if (dead_letters_to_itself(vhost, entry)) state.dead_lettering_to_themselves.add(identity.name);
 }
 
 void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<RetryRuleState>& out) {

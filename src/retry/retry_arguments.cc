@@ -165,7 +165,7 @@ Result<RetryArguments, std::string> check_retry_arguments(std::string_view queue
   if (!minus_one || result.enabled) {
     auto limit = read({kLimit, 0, INT64_MAX, result.enabled ? "" : ", or -1 for no limit"},
                       queue_name, lookup);
-    if (!limit) return std::move(limit).error();
+    if (!limit) return limit.error() + std::string(minus_one ? kRetriesNeedALimit : "");
     result.delivery_limit = *limit;
   }
   if (result.enabled) {

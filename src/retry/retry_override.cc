@@ -38,7 +38,8 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
   const auto* number = std::get_if<int64_t>(&value);
   if (!number || *number < known->min || *number > known->max) {
     const std::string what = number ? std::to_string(*number) : std::get<OtherArgument>(value).what;
-    return std::string(key) + ": got " + what + ", expected " + allowed_values(*known);
+    return std::string(key) + ": got " + what + ", expected " + allowed_values(*known) +
+           std::string(key == "limit" && what == "-1" ? kRetriesNeedALimit : "");
   }
   out.*known->value = static_cast<uint64_t>(*number);
   return {};

@@ -31,8 +31,22 @@ void print_queue_section(const Json& rule, const char* key, const char* heading,
   }
 }
 
-void print_skipped_queues(const Json& rule) {
+/// The broker counts these queues in the field `key`, and names only the first ones.
+void print_counted_queues(const Json& rule, const std::string& key, const char* heading) {
+  const uint64_t count = number_at(rule, key.c_str());
+  if (count == 0) return;
+  const Json& names = rule.at("queue_names_" + key);
+  std::cout << heading << " (" << count << "):\n";
+  for (const Json& name : names) std::cout << "  " << cell(name) << "\n";
+  if (count > names.size()) std::cout << "  and " << count - names.size() << " more\n";
+}
+
+void print_notable_queues(const Json& rule) {
   print_queue_section(rule, "skipped", "skipped queues", "reason");
+  print_counted_queues(rule, "asking_for_no_limit",
+                       "covered queues that asked for no delivery limit, but get one with retries");
+  print_counted_queues(rule, "dead_lettering_to_themselves",
+                       "covered queues that are their own dead-letter target");
 }
 
 /// Prints the totals. They come last, so that long lists of names do not push them off the screen.
@@ -55,7 +69,7 @@ void print_rule_dry_run(const Json& rule) {
   std::cout << "a queue's own arguments and its override take precedence over this schedule\n";
   print_queue_section(rule, "queue_names", "covered queues");
   print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
-  print_skipped_queues(rule);
+  print_notable_queues(rule);
   print_queue_section(rule, "queue_names_no_longer_covered",
                       "queues that the rule would no longer cover");
   print_queue_section(rule, "unroutable_dead_letters",
@@ -79,7 +93,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   if (o.dry_run) return print_rule_dry_run(rule);
   std::cout << (replaced ? "replaced" : "created") << " retry rule '" << printable(o.name)
             << "' in vhost '" << printable(vhost) << "'\n";
-  print_skipped_queues(rule);
+  print_notable_queues(rule);
   print_rule_totals(rule, false);
   if (number_at(rule, "queues") == 0)
     std::cout << "--dry-run shows whether no queue matches yet or another rule wins\n";
@@ -91,7 +105,7 @@ void show_retry_rule(Session& session, const std::string& vhost, const std::stri
   for (const char* key : {"name", "pattern", "priority"})
     std::cout << key << ": " << cell(rule.at(key)) << "\n";
   std::cout << "settings: " << settings_text(rule) << "\n";
-  print_skipped_queues(rule);
+  print_notable_queues(rule);
   print_rule_totals(rule, false);
 }
 

@@ -58,6 +58,7 @@ struct VhostInfo {
   std::string
       default_queue_type{};  // classic or quorum: of declarations that name none; "" is classic
   bool protected_from_deletion = false;
+  bool tracing = false;                     // It is only listed, and has no effect.
   std::map<std::string, int64_t> limits{};  // max-connections, max-queues; below 0: none
   QueueNumbers totals{};                    // counters: of deleted queues too
   uint64_t queues = 0;
@@ -72,6 +73,7 @@ struct ExchangeInfo {
            published_out = 0;  // messages that came in, and copies that left for queues
   uint64_t unroutable_returned = 0, unroutable_dropped = 0;
   uint64_t bindings = 0;  // that have it as their source; 0 for the default exchange
+  std::optional<uint64_t> messages_delayed{};  // if it delays messages
 };
 struct BindingInfo {
   std::string vhost, source, destination, routing_key;
@@ -102,6 +104,7 @@ struct QueueInfo {
   std::string policy, operator_policy;     // names, "" if none
   FieldTable effective_policy_definition;  // policy and operator policy merged
   std::optional<uint64_t> delivery_limit;  // the effective one
+  bool asks_for_no_limit = false;
   std::string retry_rule;                  // name, "" if none
   ConnectionId exclusive_owner;
   QueueNumbers numbers;

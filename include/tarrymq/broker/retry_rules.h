@@ -2,6 +2,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,19 @@ struct QueueNote {
   friend bool operator<(const QueueNote& a, const QueueNote& b) { return a.queue < b.queue; }
 };
 
+/// Counts queues, and keeps the names that sort first.
+struct NamedQueues {
+  static constexpr size_t kNamesMax = 100;
+  uint64_t count = 0;
+  std::set<std::string> names{};
+
+  void add(const std::string& name) {
+    ++count;
+    names.insert(name);
+    if (names.size() > kNamesMax) names.erase(std::prev(names.end()));
+  }
+};
+
 /// A rule and what it does at present.
 struct RetryRuleState {
   RetryRuleInfo rule;
@@ -32,6 +46,8 @@ struct RetryRuleState {
   uint64_t without_dead_letter_exchange = 0;
   uint64_t with_unroutable_dead_letters = 0;  // They have an exchange, but it leads to no queue.
   std::vector<QueueNote> skipped{};  // cannot have retries; the text is the reason
+  NamedQueues asking_for_no_limit{};  // They get a limit all the same.
+  NamedQueues dead_lettering_to_themselves{};
 };
 
 /// What a rule would do. Each list is sorted by the queues' names.

@@ -18,10 +18,13 @@ namespace tarry {
 /// (retry-rules 5).
 inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 
+/// Ends the refusal of a limit of -1 beside retries.
+inline constexpr std::string_view kRetriesNeedALimit =
+    "; retries need a limit, so give a large number instead of -1";
+
 /// A queue argument as this module sees it, since it knows no AMQP types: the value of any integer
 /// type, or else what it was, in words for an error text (for example `string "500"`, `double 0.5`,
-/// `boolean true`). An unsigned 64-bit value above INT64_MAX is passed as INT64_MAX: out of every
-/// range but those that end there.
+/// `boolean true`).
 struct OtherArgument {
   std::string what;       // type and value, for the error text
   std::string_view text;  // the value of a string argument; borrowed

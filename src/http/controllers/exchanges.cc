@@ -27,6 +27,7 @@ Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields&
   out.put("operator_policy", Json());
   out.lazy("effective_policy_definition",
            [&] { return to_json(exchange.effective_policy_definition); });
+  if (exchange.messages_delayed) out.put("messages_delayed", *exchange.messages_delayed);
   out.put("user_who_performed_action", "");
   out.lazy("message_stats",
            [&] { return exchange_stats_json(context, exchange, range.msg_rates); });

@@ -2,6 +2,7 @@
 
 #include <array>
 #include <cstdint>
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -79,6 +80,7 @@ inline constexpr auto kFamilies = std::to_array<Family>({
 struct MetricSelection {
   MetricGroups groups = 0;
   std::set<std::string> vhosts{};  // An empty set selects all vhosts.
+  std::optional<std::set<std::string, std::less<>>> queue_names{};  // if only some are selected
 
   bool wants(MetricGroups any) const { return (groups & any) != 0; }
   /// Returns one scope for each selected vhost, or one for all.

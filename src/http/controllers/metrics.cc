@@ -7,6 +7,7 @@
 #include "http/controllers/common.h"
 #include "http/controllers/queue_metrics.h"
 #include "http/controllers/topology_metrics.h"
+#include "tarrymq/broker/pattern.h"
 
 namespace tarry::http {
 namespace {
@@ -53,9 +54,32 @@ MetricSelection detailed_selection(const Request& request) {
   return selection;
 }
 
+/// Applies the parameter `queue`, which is a regular expression as in RabbitMQ.
+Result<void, std::string> select_queues(Management& broker, const Request& request,
+                                        MetricSelection& selection) {
+  const auto is_queue = [](const auto& parameter) { return parameter.first == "queue"; };
+  if (std::ranges::count_if(request.query, is_queue) > 1)
+    return std::string("only one such parameter is allowed; join the patterns with |");
+  const std::string* text = request.query_value("queue");
+  if (!text || text->empty()) return {};
+  auto pattern = Pattern::compile(*text);
+  if (!pattern) return pattern.error();
+  // The names are copied first, so that the pattern is tried under no lock.
+  auto& names = selection.queue_names.emplace();
+  for (const Scope& scope : selection.scopes())
+    broker.each_queue(scope, [&](const QueueSummary& queue) { names.emplace(queue.name); });
+  PatternScan scan(std::move(*pattern));
+  std::erase_if(names, [&](const std::string& name) { return !scan.matches(name); });
+  if (scan.gave_up()) return PatternScan::too_slow(*text);
+  return {};
+}
+
 void detailed_metrics(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  send_selected_metrics(context, context.broker.overview_without_totals(),
-                        detailed_selection(*request), std::move(responder));
+  MetricSelection selection = detailed_selection(*request);
+  if (const auto selected = select_queues(context.broker, *request, selection); !selected)
+    return responder.send(Response::bad_request("queue: " + selected.error()));
+  send_selected_metrics(context, context.broker.overview_without_totals(), selection,
+                        std::move(responder));
 }
 
 }  // namespace

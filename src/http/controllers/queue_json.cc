@@ -168,7 +168,8 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("single_active_consumer_tag", Json());
   out.put("head_message_timestamp", Json());  // Only a request for one queue fills it in.
   out.put("storage_version", 1);
-  out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : Json());
+  const Json no_limit = queue.asks_for_no_limit ? Json("unlimited") : Json();
+  out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
   out.put("retry_enabled", queue.retry_enabled);
   out.put_name_or_null("retry_rule", queue.retry_rule);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));

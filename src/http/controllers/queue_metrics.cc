@@ -85,18 +85,21 @@ struct QueueSnapshot {
   QueueSnapshot(Management& broker, const MetricSelection& selection)
       : with_state(selection.wants(metric_group::kPerObject | metric_group::kQueueState)),
         now_ns(broker.now().ns) {
-    const size_t expected = selection.vhosts.empty() ? broker.overview_without_totals().queues : 0;
+    const size_t expected = selection.vhosts.empty() && !selection.queue_names
+                                ? broker.overview_without_totals().queues
+                                : 0;
     labels.reserve(expected);
     for (const FigureRow& row : kFigureTable) {
       if (has_plain_metric(row) && !metric_names(row, selection).empty())
         columns.emplace_back(Column{&row, {}}).values.reserve(expected);
     }
-    for (const Scope& scope : selection.scopes()) add(broker, scope);
+    for (const Scope& scope : selection.scopes()) add(broker, scope, selection);
   }
 
-  void add(Management& broker, const Scope& scope) {
+  void add(Management& broker, const Scope& scope, const MetricSelection& selection) {
     broker.each_queue(scope, [&](const QueueSummary& queue) {
       if (queue.internal && queue.type != QueueType::holding) return;
+      if (selection.queue_names && !selection.queue_names->contains(queue.name)) return;
       std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
       if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
       if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.

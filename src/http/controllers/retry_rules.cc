@@ -17,6 +17,10 @@ constexpr const char* kOtherRuleKeys[] = {"pattern",
                                           "queues",
                                           "without_dead_letter_exchange",
                                           "with_unroutable_dead_letters",
+                                          "asking_for_no_limit",
+                                          "queue_names_asking_for_no_limit",
+                                          "dead_lettering_to_themselves",
+                                          "queue_names_dead_lettering_to_themselves",
                                           "skipped"};
 
 Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
@@ -34,6 +38,10 @@ Json rule_json(const RetryRuleState& state) {
   out["queues"] = state.queues;
   out["without_dead_letter_exchange"] = state.without_dead_letter_exchange;
   out["with_unroutable_dead_letters"] = state.with_unroutable_dead_letters;
+  out["asking_for_no_limit"] = state.asking_for_no_limit.count;
+  out["queue_names_asking_for_no_limit"] = state.asking_for_no_limit.names;
+  out["dead_lettering_to_themselves"] = state.dead_lettering_to_themselves.count;
+  out["queue_names_dead_lettering_to_themselves"] = state.dead_lettering_to_themselves.names;
   out["skipped"] = notes_json(state.skipped, "reason");
   return out;
 }
@@ -118,6 +126,10 @@ Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
   out.headers.emplace_back("Tarry-Without-Dead-Letter-Exchange",
                            std::to_string(state.without_dead_letter_exchange));
   out.headers.emplace_back("Tarry-Skipped", std::to_string(state.skipped.size()));
+  out.headers.emplace_back("Tarry-Asking-For-No-Limit",
+                           std::to_string(state.asking_for_no_limit.count));
+  out.headers.emplace_back("Tarry-Dead-Lettering-To-Themselves",
+                           std::to_string(state.dead_lettering_to_themselves.count));
   return out;
 }
 

@@ -81,6 +81,13 @@ inline Result<ShovelMove, std::string> move_of_shovel(const Json& value, const s
     } else if (key == "add-forward-headers" || key == "dest-add-forward-headers" ||
                key == "dest-add-timestamp-header") {
       if (!is.is_boolean() || is.get<bool>()) trouble = "adding headers is not supported";
+    } else if (key == "src-consumer-args") {
+      // RabbitMQ's page sends this offset for a stream. A move starts at the first message anyway.
+      if (!is.empty() && is != Json{{"x-stream-offset", "first"}})
+        trouble = "it must be empty, or have only x-stream-offset with the value first";
+    } else if (key == "src-queue-args" || key == "dest-queue-args" ||
+               key == "dest-publish-properties") {
+      if (!is.empty()) trouble = "it must be empty";
     } else if (key != "src-prefetch-count" && key != "prefetch-count" && key != "reconnect-delay" &&
                key != "src-predeclared" && key != "dest-predeclared") {
       trouble = "not supported";

@@ -27,7 +27,7 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
       "metadata",
       Json{{"description", vhost.description}, {"tags", vhost.tags}, {"default_queue_type", type}});
   out.put("default_queue_type", type);
-  out.put("tracing", false);
+  out.put("tracing", vhost.tracing);
   out.put("protected_from_deletion", vhost.protected_from_deletion);
   out.lazy("cluster_state", [&] { return vhost_states_json(context); });
   out.put("queues", vhost.queues);
@@ -58,7 +58,7 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   if (info.default_queue_type == "undefined") info.default_queue_type.clear();
   info.protected_from_deletion =
       reader.flag("protected_from_deletion", info.protected_from_deletion);
-  (void)reader.flag("tracing", false);  // It is accepted and has no effect.
+  info.tracing = reader.flag("tracing", info.tracing);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   // Who makes a vhost may use it, as providers expect: their next call declares something there.
   PermissionInfo all{login_of(*request).user, info.name, ".*", ".*", ".*"};

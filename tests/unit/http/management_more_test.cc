@@ -274,6 +274,11 @@ TEST_F(ManagementMore, DetailedMetricsAreOfTheChosenFamiliesAlone) {
             std::string::npos);
   EXPECT_EQ(queues.find("tenant"), std::string::npos);
   EXPECT_EQ(queues.find("exchange"), std::string::npos);
+  const std::string one = get("/metrics/detailed?family=queue_metrics&queue=%5E%5Bt-z%5D$").body;
+  EXPECT_NE(one.find("queue=\"t\""), std::string::npos);
+  EXPECT_EQ(one.find("queue=\"q\""), std::string::npos);
+  for (const char* bad : {"/metrics/detailed?queue=(", "/metrics/detailed?queue=q&queue=t"})
+    EXPECT_EQ(client->call("GET", bad).status, 400) << bad;
   const std::string exchanges = get("/metrics/detailed?family=exchange_metrics").body;
   EXPECT_NE(exchanges.find("# TYPE rabbitmq_detailed_exchange_messages_published_in_total counter\n"
                            "rabbitmq_detailed_exchange_messages_published_in_total{vhost=\"/\","
@@ -448,6 +453,8 @@ TEST(ShovelMove, WhatToolsWriteIsUnderstood) {
         Json{{"src-uri", "amqp://u:p%40@127.0.0.1:5673/%2F?heartbeat=5"}},
         Json{{"dest-uri", "amqp://localhost:5673"}}, Json{{"dest-uri", "amqp://[::1]:5673/%2f"}},
         Json{{"src-protocol", "amqp091"}, {"dest-protocol", "amqp091"}, {"ack-mode", nullptr}},
+        Json{{"src-consumer-args", Json::object()}, {"dest-queue-args", Json::object()}},
+        Json{{"src-consumer-args", {{"x-stream-offset", "first"}}}},
         Json{{"src-delete-after", nullptr}, {"delete-after", "queue-length"}}}) {
     const auto move = http::move_of_shovel(moving(changes), "/", {5673});
     ASSERT_TRUE(move) << changes << move.error();
@@ -475,6 +482,8 @@ TEST(ShovelMove, WhatIsMoreThanAMoveIsRefusedByName) {
                               Json{{"dest-protocol", "amqp10"}},
                               Json{{"add-forward-headers", true}},
                               Json{{"ack-mode", "never"}},
+                              Json{{"src-consumer-args", {{"x-stream-offset", "next"}}}},
+                              Json{{"src-consumer-args", 5}},
                               Json{{"src-delete-after", "never"}},
                               Json{{"src-delete-after", 10}},
                               Json{{"src-delete-after", nullptr}}}) {

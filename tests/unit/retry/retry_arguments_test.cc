@@ -132,7 +132,8 @@ TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimitOnlyWithoutRetries) {
   ASSERT_TRUE(result);
   EXPECT_EQ(result->own_limit(), std::nullopt);
   EXPECT_THAT(error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
-              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -1"), HasSubstr("integer >= 0")));
+              AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -1"), HasSubstr("integer >= 0"),
+                    HasSubstr("retries need a limit")));
   EXPECT_THAT(error({{"x-delivery-limit", integer(-2)}}),
               AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -2"), HasSubstr("integer >= 0"),
                     HasSubstr("-1 for no limit")));

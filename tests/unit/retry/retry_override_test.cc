@@ -22,7 +22,9 @@ TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
   EXPECT_EQ(complaint("multiplier", int64_t{0}), "multiplier: got 0, expected an integer >= 1");
   EXPECT_EQ(complaint("max", int64_t{-5}), "max: got -5, expected an integer >= 1 (milliseconds)");
   EXPECT_EQ(complaint("limit", int64_t{0}), "");
-  EXPECT_EQ(complaint("limit", int64_t{-1}), "limit: got -1, expected an integer >= 0");
+  EXPECT_EQ(complaint("limit", int64_t{-1}),
+            "limit: got -1, expected an integer >= 0; retries need a limit, so give a large number "
+            "instead of -1");
   EXPECT_EQ(complaint("jitter", int64_t{101}),
             "jitter: got 101, expected an integer from 0 to 100 (percent)");
   EXPECT_EQ(complaint("max_age", word("string \"1h\"")),

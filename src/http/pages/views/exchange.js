@@ -1,7 +1,7 @@
 // One exchange: its bindings, publishing, deleting it.
 import { del, path, post, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { many, rate } from '../js/format.js';
+import { count, many, rate } from '../js/format.js';
 import { Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -96,7 +96,7 @@ export function Exchange({ of: [vhost, name] }) {
         <${Figure} label="Out" value=${rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
       <//>
       <${Panel} title="Details"><${Facts} of=${[['Features', html`<${ExchangeFeatures} of=${x} all />`],
-        ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
+        ['Delayed messages', x.messages_delayed !== undefined && count(x.messages_delayed)], ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
       ${is_default ? html`<${Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>`
         : html`
       <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${vhost} end="destination"

@@ -7,9 +7,9 @@ const MORE_SHOWN = 100;
 
 /**
  * A section that lists queues. Each entry is a name, or an object with `queue` that `detail` describes. There may be a
- * hundred thousand, so it draws only the first few and offers a filter.
+ * hundred thousand, so it draws only the first few and offers a filter. `total` is given if the broker names only some.
  */
-function QueueNames({ title, note, entries, detail, warns = false }) {
+function QueueNames({ title, note, entries, total = entries.length, detail, warns = false }) {
   const [filter, set_filter] = useState('');
   const [most, set_most] = useState(FIRST_SHOWN);
   const name_of = (entry) => entry.queue ?? entry;
@@ -18,11 +18,11 @@ function QueueNames({ title, note, entries, detail, warns = false }) {
   const hidden = matching.length - most;
   return html`
     <section class="queue-names ${warns ? 'caution' : ''}" aria-label=${title}>
-      <header><h3>${title}: ${count(entries.length)}</h3>
+      <header><h3>${title}: ${count(total)}</h3>
         ${entries.length > FIRST_SHOWN && html`<input type="search" aria-label="Filter: ${title}" placeholder="Filter" value=${filter} spellcheck=${false} autocomplete="off"
           onInput=${(e) => { set_filter(e.target.value); set_most(FIRST_SHOWN); }} onKeyDown=${(e) => { if (e.key === 'Enter') e.preventDefault(); }} />`}
       </header>
-      ${note && html`<p>${note}</p>`}
+      ${note && html`<p>${note}${total > entries.length && ` Only the first ${count(entries.length)} are named.`}</p>`}
       <ul class="plain-list">${matching.slice(0, most).map((entry) => html`
         <li key=${name_of(entry)}><span class="mono">${name_of(entry)}</span>${detail && html`: <span class="quiet">${detail(entry)}</span>`}</li>`)}</ul>
       ${matching.length === 0 && html`<p class="quiet">No name contains this text.</p>`}
@@ -38,6 +38,10 @@ export const Coverage = ({ of }) => html`
     note="These queues drop a message when it exceeds the limit. To keep such messages, set dead-letter-exchange in a policy." />
   <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}
     note="Declare and bind what is missing, so that these queues keep their dead letters." detail=${(entry) => entry.reason} />
+  <${QueueNames} title="Asked for no delivery limit" warns entries=${of.queue_names_asking_for_no_limit ?? []} total=${of.asking_for_no_limit}
+    note="Retries need a limit, so these queues get one. Each restart of a worker that holds a message counts towards it." />
+  <${QueueNames} title="Their own dead-letter target" warns entries=${of.queue_names_dead_lettering_to_themselves ?? []} total=${of.dead_lettering_to_themselves}
+    note="A message that exceeds the limit comes back to these queues and starts over. Keep dead-letter queues out of the pattern." />
   <${QueueNames} title="No longer covered" warns entries=${of.queue_names_no_longer_covered}
     note="These queues lose their retries, unless another rule, an argument or an override provides them." />
   <${Skipped} of=${of} />
