@@ -233,9 +233,9 @@ def every_number_saturates(c):
     delayed(c, "d2", "fanout")
     queue = c.temp()
     c.bind(queue, "d2")
-    for raw in (b"l" + struct.pack(">q", 2**63 - 1), b"L" + struct.pack(">Q", 2**64 - 1), b"I" + struct.pack(">i", 2**31 - 1),
+    for raw in (b"l" + struct.pack(">q", 2**63 - 1), b"L" + struct.pack(">q", 2**63 - 1), b"I" + struct.pack(">i", 2**31 - 1),
                 b"i" + struct.pack(">I", 2**32 - 1), b"l" + struct.pack(">q", 2**32), b"l" + struct.pack(">q", 2**32 + 1),
-                b"l" + struct.pack(">q", 2**53), b"d" + struct.pack(">d", 1e300), b"L" + struct.pack(">Q", 2**63)):
+                b"l" + struct.pack(">q", 2**53), b"d" + struct.pack(">d", 1e300), b"L" + struct.pack(">q", 2**62)):
         c.send_headers("d2", "", {"x-delay": raw}, raw)
     for raw in (b"b\x80", b"l" + struct.pack(">q", -2**63), b"s" + struct.pack(">h", -1), b"d" + struct.pack(">d", -0.5)):
         c.send_headers("d2", "", {"x-delay": raw}, b"now")
@@ -249,12 +249,32 @@ def every_number_saturates(c):
     until(lambda: c.broker.api("queues/%2F/amq.delayed-d2")["messages"] == 9, "nine messages are listed")
     waiting = c.broker.api("queues/%2F/amq.delayed-d2")
     check(waiting["internal"], "listed: %s" % waiting)
+    check(c.broker.api("exchanges/%2F/d2")["messages_delayed"] == 9, "the exchange counts them")
+    check("messages_delayed" not in c.broker.api("exchanges/%2F/amq.topic"), "another exchange has the field")
     listed = c.broker.api("queues/%2F/amq.delayed-d2/delayed")
     now = time.time() * 1000
     check(listed["total_count"] == 9 and all(now + 2e9 < m["due_at"] < 2.6e14 for m in listed["items"]), "listed: %s" % listed)
     for bad in ("5 s", True, None, {}, [5]):
         c.send_headers("d2", "", {"x-delay": bad}, b"bad")
         c.refused(406, "invalid header 'x-delay'")
+
+
+def signed_field_types(c):
+    """py-amqp writes numbers below -2^31 with the type L."""
+    number = -3_000_000_000
+    as_l = b"L" + struct.pack(">q", number)
+    queue = c.temp({"x-message-deduplication": True})
+    c.exchange("d-signed", "x-delayed-message", {"x-delayed-type": "headers"})
+    c.bind(queue, "d-signed", args={"v": number})
+    for key in (as_l, number):
+        c.send_headers("d-signed", "", {"v": as_l, "x-delay": as_l, "x-deduplication-header": key})
+    check(c.depth(1, queue) == 1, "the message is delayed, unroutable or doubled")
+    c.temp(name="signed", flags=0)
+    c.send_headers("", "signed", {"v": as_l, "decimal": b"D\2" + struct.pack(">i", -150)})
+    c.depth(1, "signed")
+    got = c.broker.api("queues/%2F/signed/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    check(got[0]["properties"]["headers"] == {"v": number, "decimal": -1.5}, got)
+    c.ask(50, 10, queue_declare("", {"x-message-ttl": as_l}), 406, "-3000000000")
 
 
 def delay_as_text(c):
@@ -518,6 +538,7 @@ CHECKS = (
     ("x-delayed-message: by due time, never early, x-delay negated", delays_by_milliseconds),
     ("x-delay of every kind of number saturates", every_number_saturates),
     ("x-delay as a number in a text", delay_as_text),
+    ("the field types L and D are signed", signed_field_types),
     ("declarations of x-delayed-message, and its queue is nobody else's", delayed_declarations),
     ("inner types, CC and BCC, exchange bindings", inner_types_and_keys),
     ("expiration begins when the delay is over", expiration_begins_after_the_delay),

@@ -37,7 +37,7 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
       continue;
     }
     const bool is_size = name == std::string_view("x-cache-size");
-    const int64_t number = value->is_integer() ? value->integer().value_or(INT64_MAX) : 0;
+    const int64_t number = value->integer().value_or(0);
     if (number < 1 || (is_size && number > kCacheSizeMax)) {
       std::string allowed = "expected an integer of at least 1";
       if (is_size) allowed += " and at most " + std::to_string(kCacheSizeMax);

@@ -38,18 +38,13 @@ Delay delay_of(const PropertiesView& properties) {
   const auto field = find_field(properties.headers, kDelayHeader);
   if (!field) return {};
   const FieldValue value = field_value(*field);
-  if (value.is_integer()) {
-    const auto number = value.integer();
-    if (!number)
-      return {static_cast<uint64_t>(std::get<int64_t>(value.value)),
-              true};  // unsigned, above 2^63-1
+  if (const auto number = value.integer())
     return {*number < 0 ? 0 : static_cast<uint64_t>(*number), true};
-  }
   double fraction = std::nan("");
   if (const float* f = std::get_if<float>(&value.value)) fraction = static_cast<double>(*f);
   if (const double* d = std::get_if<double>(&value.value)) fraction = *d;
-  if (const auto* d = std::get_if<FieldDecimal>(&value.value))  // Clients send it with a sign.
-    fraction = static_cast<int32_t>(d->unscaled) / std::pow(10.0, d->scale);
+  if (const auto* d = std::get_if<FieldDecimal>(&value.value))
+    fraction = d->unscaled / std::pow(10.0, d->scale);
   if (const auto* text = std::get_if<std::string>(&value.value)) fraction = number_in_text(*text);
   if (std::isnan(fraction)) return {0, false};
   return {as_delay(fraction), true};

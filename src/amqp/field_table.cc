@@ -79,7 +79,7 @@ struct ValueWriter {
   void operator()(double v) const { append_be(out, std::bit_cast<uint64_t>(v)); }
   void operator()(const FieldDecimal& v) const {
     out.push_back(static_cast<char>(v.scale));
-    append_be(out, v.unscaled);
+    append_be(out, static_cast<uint32_t>(v.unscaled));
   }
   void operator()(const std::string& v) const { put_sized(out, v); }
   void operator()(const FieldArray& v) const {
@@ -120,9 +120,31 @@ bool FieldValue::is_integer() const {
 
 std::optional<int64_t> FieldValue::integer() const {
   if (!is_integer()) return std::nullopt;
-  const int64_t v = std::get<int64_t>(value);
-  if (type == 'L' && v < 0) return std::nullopt;
-  return v;
+  return std::get<int64_t>(value);
+}
+
+void saturate_amounts(FieldTable& table, const FieldTable* as_in) {
+  constexpr std::string_view kAmounts[] = {"message-ttl",
+                                           "expires",
+                                           "max-length",
+                                           "max-length-bytes",
+                                           "max-in-memory-length",
+                                           "max-in-memory-bytes",
+                                           "consumer-timeout",
+                                           "delivery-limit",
+                                           "delayed-retry-min",
+                                           "delayed-retry-multiplier",
+                                           "delayed-retry-max",
+                                           "delayed-retry-max-age",
+                                           "cache-ttl",
+                                           "delay"};
+  for (auto& [name, value] : table.entries) {
+    if (value.type != 'L' || *value.integer() >= 0) continue;
+    // A policy has these names without the prefix.
+    if (std::ranges::count(kAmounts, name.starts_with("x-") ? name.substr(2) : name) == 0) continue;
+    const FieldValue* other = as_in ? as_in->find(name) : nullptr;
+    if (!as_in || (other && other->integer() == INT64_MAX)) value = FieldValue::int64(INT64_MAX);
+  }
 }
 
 std::string_view FieldValue::type_name() const {
@@ -143,9 +165,8 @@ std::string_view FieldValue::type_name() const {
     case 'i':
       return "unsignedint";
     case 'l':
-      return "long";
     case 'L':
-      return "unsignedlong";
+      return "long";
     case 'f':
       return "float";
     case 'd':
@@ -188,8 +209,7 @@ struct TextMaker {
   std::string operator()(std::monostate) const { return "undefined"; }
   std::string operator()(bool v) const { return v ? "true" : "false"; }
   std::string operator()(int64_t v) const {
-    return type == 'L' || type == 'T' ? std::to_string(static_cast<uint64_t>(v))
-                                      : std::to_string(v);
+    return type == 'T' ? std::to_string(static_cast<uint64_t>(v)) : std::to_string(v);
   }
   std::string operator()(float v) const { return text_of_double(v); }
   std::string operator()(double v) const { return text_of_double(v); }
@@ -231,9 +251,7 @@ FieldDecimal reduced(FieldDecimal v) {
 std::string FieldValue::to_text() const { return std::visit(TextMaker{type}, value); }
 
 bool FieldValue::equivalent(const FieldValue& other) const {
-  // An unsigned value above 2^63-1 has the bits of a negative one, but no integer().
-  if (is_integer() && other.is_integer())
-    return value == other.value && integer() == other.integer();
+  if (is_integer() && other.is_integer()) return value == other.value;
   if (is_float(*this) && is_float(other)) {
     // Bindings are looked up with this comparison, so every value must be equivalent to itself.
     const double a = fraction_of(*this), b = fraction_of(other);

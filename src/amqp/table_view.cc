@@ -123,12 +123,8 @@ std::optional<int64_t> field_integer(const FieldView& field) {
     case 'i':
       return load_be<uint32_t>(p);
     case 'l':
+    case 'L':
       return load_be<int64_t>(p);
-    case 'L': {
-      const auto value = load_be<uint64_t>(p);
-      if (value > INT64_MAX) return std::nullopt;
-      return static_cast<int64_t>(value);
-    }
     default:
       return std::nullopt;
   }
@@ -168,8 +164,7 @@ FieldValue field_value(const FieldView& field) {
     case 'd':
       return {type, bits_to_double(load_be<uint64_t>(p))};
     case 'D':
-      return {type, FieldDecimal{std::to_integer<uint8_t>(p[0]), load_be<uint32_t>(p + 1)}};
-    case 'L':
+      return {type, FieldDecimal{std::to_integer<uint8_t>(p[0]), load_be<int32_t>(p + 1)}};
     case 'T':
       return {type, static_cast<int64_t>(load_be<uint64_t>(p))};
     case 'S':

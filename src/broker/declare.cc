@@ -23,7 +23,7 @@ std::string got(const FieldValue& value) { return ", got " + value_in_words(&val
 /// An integer of any width; what does not fit into 63 bits is above every bound.
 Complaint whole_number(const FieldValue& value, int64_t min, int64_t max, uint64_t& out) {
   if (!value.is_integer()) return "expected an integer" + got(value);
-  int64_t number = value.integer().value_or(INT64_MAX);
+  const int64_t number = *value.integer();
   if (number < min || number > max) {
     std::string allowed = "expected an integer of at least " + std::to_string(min);
     if (max != INT64_MAX) allowed += " and at most " + std::to_string(max);
@@ -141,11 +141,8 @@ constexpr std::array kRules = {
     ArgumentRule{"x-delayed-retry-type", by_retry_room},
 };
 
-/// A number above 63 bits counts as the largest one; where there is a lower bound for it, its own
-/// digits are shown.
-ArgumentValue as_argument(std::string_view name, const FieldValue& value) {
-  const bool shown = name == "x-delayed-retry-jitter" && !value.integer();
-  if (value.is_integer() && !shown) return value.integer().value_or(INT64_MAX);
+ArgumentValue as_argument(const FieldValue& value) {
+  if (const auto number = value.integer()) return *number;
   OtherArgument other;
   other.what = value_in_words(&value);
   if (const std::string* s = value.text()) {
@@ -204,7 +201,7 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
                                      [&](std::string_view name) -> std::optional<ArgumentValue> {
                                        const FieldValue* value = declare.arguments.find(name);
                                        if (!value) return std::nullopt;
-                                       return as_argument(name, *value);
+                                       return as_argument(*value);
                                      });
   if (!retry)
     return PeerError::precondition_failed(

@@ -40,8 +40,7 @@ json to_json(const FieldTable& table) {
 }
 
 json to_json(const FieldValue& value) {
-  if (value.type == 'L' || value.type == 'T')
-    return static_cast<uint64_t>(std::get<int64_t>(value.value));
+  if (value.type == 'T') return static_cast<uint64_t>(std::get<int64_t>(value.value));
   struct Visitor {
     json operator()(std::monostate) const { return nullptr; }
     json operator()(bool v) const { return v; }
@@ -67,6 +66,7 @@ Result<FieldValue, std::string> value_from_json(const json& value) {
     case json::value_t::boolean:
       return FieldValue::boolean(value.get<bool>());
     case json::value_t::number_unsigned:
+      // No field type holds such a number. An identifier keeps its bits, and so stays distinct.
       if (value.get<uint64_t>() > INT64_MAX)
         return FieldValue{'L', static_cast<int64_t>(value.get<uint64_t>())};
       [[fallthrough]];
@@ -109,6 +109,7 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
     if (!converted) return name + ": " + converted.error();
     out.entries.emplace_back(name, std::move(*converted));  // An object's names are distinct.
   }
+  saturate_amounts(out);
   return out;
 }
 

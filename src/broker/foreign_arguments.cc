@@ -52,10 +52,8 @@ std::string allowed_instead(const ForeignRule& rule, const FieldValue& value) {
     }
     return text;
   }
-  if (value.is_integer()) {
-    const int64_t number = value.integer().value_or(INT64_MAX);
-    if (number >= rule.min && number <= rule.max) return {};
-  }
+  if (const auto number = value.integer(); number && *number >= rule.min && *number <= rule.max)
+    return {};
   if (rule.max != INT64_MAX)
     return "expected " + std::to_string(rule.min) + " or " + std::to_string(rule.max);
   return "expected an integer of at least " + std::to_string(rule.min);

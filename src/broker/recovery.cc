@@ -247,6 +247,7 @@ Result<void, std::string> Recovery::make_names() {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     ExchangeDeclare d = definition::exchange_from(s.parts[1], s.table);
+    saturate_amounts(d.arguments);
     auto type = exchange_type_of(d.type);
     if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
     auto exchange =
@@ -302,6 +303,10 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   const std::string& name = decoded->key.parts[1];
   definition::StoredQueue stored = definition::queue_from(name, decoded->table);
   auto checked = check_queue(vhost->name, stored.declare);
+  if (!checked) {
+    saturate_amounts(stored.declare.arguments);
+    checked = check_queue(vhost->name, stored.declare);
+  }
   if (!checked)
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
   if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)

@@ -153,6 +153,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   }
   if (auto spelt = check_spelling(name(), declare, entry->arguments); !spelt)
     return answer(spelt.error());
+  saturate_amounts(declare.arguments, &entry->arguments);
   ExistingQueue existing{entry->durable, entry->identity().auto_delete, entry->arguments};
   if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
     answer(same.error());

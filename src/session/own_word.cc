@@ -19,8 +19,7 @@ std::string in_words(const FieldValue& value) {
 /// Empty, or what is wrong with this header.
 std::string read_header(const std::string& name, const FieldValue& value, OwnWord& word) {
   if (name == "x-retry-delay") {
-    // An unsigned number above 63 bits is no less of a delay: the queue caps it like any other.
-    const int64_t delay_ms = value.is_integer() ? value.integer().value_or(INT64_MAX) : -1;
+    const int64_t delay_ms = value.integer().value_or(-1);
     if (delay_ms < 0) return "expected an integer >= 0 (milliseconds)";
     word.delay_ms = static_cast<uint64_t>(delay_ms);
   } else if (name == "x-retry-error") {

@@ -45,13 +45,13 @@ struct FieldTable {
 
 struct FieldDecimal {
   uint8_t scale = 0;
-  uint32_t unscaled = 0;
+  int32_t unscaled = 0;
   friend bool operator==(const FieldDecimal&, const FieldDecimal&) = default;
 };
 
 /// One value and the type letter that it had on the wire (the de-facto table encoding: t b B s u I
-/// i l L f d D S A T F V x; U is read as s). Every integer letter is held as int64_t (L above
-/// 2^63-1 keeps its bits).
+/// i l L f d D S A T F V x; U is read as s). Every integer letter is held as int64_t. As in
+/// RabbitMQ, both l and L are signed.
 struct FieldValue {
   using Variant = std::variant<std::monostate, bool, int64_t, float, double, FieldDecimal,
                                std::string, FieldArray, FieldTable>;
@@ -67,7 +67,7 @@ struct FieldValue {
   static FieldValue table(FieldTable v) { return {'F', std::move(v)}; }
 
   bool is_integer() const;                 // any of b B s u U I i l L
-  std::optional<int64_t> integer() const;  // none if no integer type (or L above 2^63-1)
+  std::optional<int64_t> integer() const;  // none if no integer type
   const std::string* text() const {
     return type == 'S' ? std::get_if<std::string>(&value) : nullptr;
   }
@@ -85,6 +85,11 @@ struct FieldValue {
   bool equivalent(const FieldValue& other) const;
   friend bool operator==(const FieldValue&, const FieldValue&) = default;
 };
+
+/// Older releases read L as unsigned, and took a time or size of 2^63 or more as the largest one.
+/// This replaces such a value, which is now negative, with INT64_MAX. If `as_in` is given, it does
+/// so only where that table has INT64_MAX.
+void saturate_amounts(FieldTable& table, const FieldTable* as_in = nullptr);
 
 inline bool FieldTable::empty() const { return entries.empty(); }
 inline bool operator==(const FieldTable& a, const FieldTable& b) { return a.entries == b.entries; }

@@ -51,7 +51,7 @@ class ArrayReader {
 
 /// The first entry of that name in a checked table.
 std::optional<FieldView> find_field(ByteSpan table, std::string_view name);
-/// The integer of any integer type; none for another type or above 2^63-1.
+/// The integer of any integer type; none for another type.
 std::optional<int64_t> field_integer(const FieldView& field);
 /// The value on its own, copied out.
 FieldValue field_value(const FieldView& field);

@@ -103,7 +103,7 @@ class RandomTable {
       case 'd':
         return {type, static_cast<double>(bits % 100000) / 16};
       case 'D':
-        return {type, FieldDecimal{static_cast<uint8_t>(bits), static_cast<uint32_t>(bits >> 8)}};
+        return {type, FieldDecimal{static_cast<uint8_t>(bits), static_cast<int32_t>(bits >> 8)}};
       case 'S':
       case 'x':
         return {type, text(20)};

@@ -26,7 +26,7 @@ TEST(Delay, AnyNumberCounts) {
     EXPECT_EQ(delay_with({type, int64_t{77}}).ms, 77u) << type;
   }
   EXPECT_EQ(delay_with(FieldValue::int64(INT64_MAX)).ms, static_cast<uint64_t>(INT64_MAX));
-  EXPECT_EQ(delay_with({'L', int64_t{-1}}).ms, UINT64_MAX) << "unsigned";
+  EXPECT_EQ(delay_with({'L', int64_t{-3'000'000'000}}).ms, 0u);
   EXPECT_EQ(delay_with({'d', 20.25}).ms, 21u);
   EXPECT_EQ(delay_with({'d', 1e300}).ms, UINT64_MAX);
   EXPECT_EQ(delay_with({'f', 5.0f}).ms, 5u);
@@ -72,7 +72,7 @@ TEST(Delay, TheNegatedHeaderSaturatesToo) {
   };
   for (const Pair& pair :
        {Pair{FieldValue::int32(5), -5}, Pair{FieldValue::int64(INT64_MAX), -INT64_MAX},
-        Pair{{'L', int64_t{-1}}, INT64_MIN}}) {
+        Pair{{'d', 1e300}, INT64_MIN}}) {
     const std::string header = header_with("x-delay", pair.given);
     const ReleasedMessage released =
         release_from_delay(as_bytes(header), *PropertiesView::parse(as_bytes(header)));

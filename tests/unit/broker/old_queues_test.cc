@@ -48,5 +48,26 @@ TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
   EXPECT_TRUE(another.error().text.ends_with("did you mean x-delayed-retry-max?"));
 }
 
+TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {
+  const FieldValue huge{'L', int64_t{-2}};
+  ExchangeDeclare x = exchange("x", "fanout");
+  x.arguments =
+      arguments({{"x-message-deduplication", FieldValue::boolean(true)}, {"x-cache-ttl", huge}});
+  const ExchangeSpec spec{"x", ExchangeType::fanout, true, false, false, x.arguments};
+  store_->definitions().write_and_wait(
+      {{{definition::exchange_key("/", "x"), definition::exchange_value(spec)}}, {}});
+  const FieldTable stored = arguments({{"x-message-ttl", huge}, {"x-max-length", huge}});
+  restart_with("q", stored);
+  EXPECT_EQ(management().queue("/", "q")->arguments.find("x-message-ttl")->integer(), INT64_MAX);
+  EXPECT_TRUE(declare(queue("q", stored)));
+  EXPECT_TRUE(declare_exchange(x));
+  ASSERT_TRUE(publish("", "q", "kept"));
+  EXPECT_EQ(need("q").body, "kept");
+  ASSERT_TRUE(delete_queue("q"));
+  ASSERT_TRUE(delete_exchange("x"));
+  EXPECT_FALSE(declare(queue("q", stored)));
+  EXPECT_FALSE(declare_exchange(x));
+}
+
 }  // namespace
 }  // namespace tarry

@@ -158,16 +158,16 @@ TEST_F(Persistence, DefinitionsGoRound) {
   EXPECT_EQ(exported(), dump);
 }
 
-TEST_F(Persistence, AnArgumentAbove63BitsGoesRound) {
+TEST_F(Persistence, AnOlderExportWithArgumentsAbove63BitsIsImported) {
   const QueueDeclare declared = queue("q", FieldTable{{{"x-delayed-retry-min", FieldValue{'L', -1}},
                                                        {"own", FieldValue{'L', -2}}}});
-  ASSERT_TRUE(declare(declared));
-  const json dump = exported();
-  EXPECT_EQ(dump["queues"][0]["arguments"]["x-delayed-retry-min"], UINT64_MAX);
-  ASSERT_TRUE(delete_queue("q"));
-  auto imported = import(dump);
+  ASSERT_FALSE(declare(declared));
+  const json arguments{{"x-delayed-retry-min", UINT64_MAX}, {"own", UINT64_MAX - 1}};
+  const json entry{{"name", "q"}, {"vhost", "/"}, {"durable", true}, {"arguments", arguments}};
+  auto imported = import({{"queues", json::array({entry})}});
   ASSERT_TRUE(imported) << imported.error().text;
-  EXPECT_EQ(exported(), dump);
+  EXPECT_EQ(exported()["queues"][0]["arguments"],
+            (json{{"x-delayed-retry-min", INT64_MAX}, {"own", -2}}));
   EXPECT_TRUE(declare(declared));
 }
 
@@ -210,7 +210,7 @@ TEST_F(Persistence, AMalformedImportDoesNothing) {
 
 TEST_F(Persistence, AVhostGoesWithEverythingInIt) {
   ASSERT_TRUE(*ask<Answered<bool>>([&](auto a) {
-    management().put_vhost(VhostInfo{.name = "v", .description = "for tests"}, a);
+    management().put_vhost(VhostInfo{.name = "v", .description = "for tests", .tracing = true}, a);
   }));
   ASSERT_TRUE(ask<Answered<bool>>([&](auto a) {
     management().put_permission({"guest", "v", ".*", ".*", ".*"}, a);
@@ -219,6 +219,8 @@ TEST_F(Persistence, AVhostGoesWithEverythingInIt) {
       ask<Answered<bool>>([&](auto a) { management().declare_queue(guest, "v", queue("q"), a); }));
   restart();
   ASSERT_TRUE(management().queue("v", "q"));
+  EXPECT_TRUE(management().vhosts().back().tracing);
+  EXPECT_TRUE(management().vhosts().back().tags.empty());
   ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_vhost("v", a); }));
   EXPECT_FALSE(management().queue("v", "q"));
   restart();

@@ -134,7 +134,7 @@ TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
 
 TEST_F(OwnWords, Rule35_ADelayOfAnyIntegerIsTaken) {
   open();
-  word("1", {{"x-retry-delay", FieldValue{'L', -1}}});  // 2^64-1: the queue caps it
+  word("1", {{"x-retry-delay", FieldValue{'L', INT64_MAX}}});  // The queue caps it.
   expect_nothing();
   ASSERT_EQ(queue().words.size(), 1u);
   EXPECT_EQ(queue().words[0].delay_ms, static_cast<uint64_t>(INT64_MAX));
