@@ -89,7 +89,7 @@ target_sources(main_test PRIVATE ${PROJECT_SOURCE_DIR}/src/main/broker_time.cc
   ${PROJECT_SOURCE_DIR}/src/main/command_line.cc ${PROJECT_SOURCE_DIR}/src/main/machine_memory.cc
   ${PROJECT_SOURCE_DIR}/src/main/descriptor_budget.cc
   ${PROJECT_SOURCE_DIR}/src/main/memory_budget.cc ${PROJECT_SOURCE_DIR}/src/main/memory_watch.cc
-  ${PROJECT_SOURCE_DIR}/src/main/port_probe.cc ${PROJECT_SOURCE_DIR}/src/main/service_manager.cc)
+  ${PROJECT_SOURCE_DIR}/src/main/service_manager.cc)
 
 # The house rules, and that their checks find breaches.
 foreach(check layers style)

@@ -97,6 +97,7 @@ Result<std::unique_ptr<StandbyServer>, std::string> StandbyServer::start(
     HttpSettings open = brief;
     open.plain = true;
     open.port = *metrics_port;
+    open.port_setting = "metrics_port";
     open.tls = nullptr;
     open.proxy_sources = nullptr;
     auto metrics = http::Transport::start(open, impl->metrics_api);

@@ -4,7 +4,6 @@
 
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/ip/v6_only.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <thread>
@@ -13,6 +12,7 @@
 #include "http/core.h"
 #include "http/http_connection.h"
 #include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {
@@ -99,9 +99,8 @@ struct Transport::Impl {
         patience(core->io),
         tick(core->io) {}
 
-  /// `port`: 0 for any free one, which it becomes.
-  Result<void, std::string> listen(const std::string& address, uint16_t& port,
-                                   const TlsContext* tls);
+  /// Returns the port, which is any free one if 0 is wanted.
+  Result<uint16_t, std::string> listen(uint16_t wanted, const char* setting, const TlsContext* tls);
   void accept(Listener& listener);
   void adopt(PassedClient& client);
   bool make_room();
@@ -121,28 +120,19 @@ struct Transport::Impl {
   std::thread thread;
 };
 
-Result<void, std::string> Transport::Impl::listen(const std::string& address, uint16_t& wanted,
-                                                  const TlsContext* tls) {
-  const auto failed = [&](const char* what, const error_code& ec) {
-    return "HTTP: cannot " + std::string(what) + " " + address + " port " + std::to_string(wanted) +
-           ": " + ec.message();
-  };
-  error_code ec;
-  const auto ip = asio::ip::make_address(address, ec);
-  if (ec) return failed("use the address", ec);
-  auto listener = std::make_unique<Listener>(core->io, tls);
-  const tcp::endpoint endpoint(ip, wanted);
-  (void)listener->acceptor.open(endpoint.protocol(), ec);
-  if (ec) return failed("listen on", ec);
-  (void)listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
-  if (!ec && ip.is_v6()) (void)listener->acceptor.set_option(asio::ip::v6_only(true), ec);
-  if (!ec) (void)listener->acceptor.bind(endpoint, ec);
-  if (!ec) (void)listener->acceptor.listen(asio::socket_base::max_listen_connections, ec);
-  if (ec) return failed("listen on", ec);
-  wanted = listener->acceptor.local_endpoint(ec).port();
-  if (ec) return failed("listen on", ec);
-  listeners.push_back(std::move(listener));
-  return {};
+Result<uint16_t, std::string> Transport::Impl::listen(uint16_t wanted, const char* setting,
+                                                      const TlsContext* tls) {
+  auto open = open_port(core->settings.binds, wanted, setting);
+  if (!open) return open.error();
+  for (Descriptor& socket : open->sockets) {
+    listeners.push_back(std::make_unique<Listener>(core->io, tls));
+    error_code ec;
+    // The protocol does not matter, because the kernel tells the family of each address.
+    (void)listeners.back()->acceptor.assign(tcp::v6(), socket.get(), ec);
+    if (ec) return "cannot listen for HTTP: " + ec.message();
+    socket.release();
+  }
+  return open->number;
 }
 
 void Transport::Impl::accept(Listener& listener) {
@@ -244,16 +234,15 @@ Transport::Transport(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 Result<std::unique_ptr<Transport>, std::string> Transport::start(const HttpSettings& settings,
                                                                  Api& api) {
   auto impl = std::make_unique<Impl>(settings, api);
-  for (const std::string& address : settings.binds) {
-    if (settings.plain) {
-      if (impl->port == 0) impl->port = settings.port;
-      if (auto bound = impl->listen(address, impl->port, nullptr); !bound) return bound.error();
-    }
-    if (settings.tls != nullptr) {
-      if (impl->tls_port == 0) impl->tls_port = settings.tls_port;
-      if (auto bound = impl->listen(address, impl->tls_port, settings.tls); !bound)
-        return bound.error();
-    }
+  if (settings.plain) {
+    const auto port = impl->listen(settings.port, settings.port_setting, nullptr);
+    if (!port) return port.error();
+    impl->port = *port;
+  }
+  if (settings.tls != nullptr) {
+    const auto port = impl->listen(settings.tls_port, "https_port", settings.tls);
+    if (!port) return port.error();
+    impl->tls_port = *port;
   }
   if (impl->listeners.empty()) return std::string("HTTP: no address to listen on");
   for (auto& listener : impl->listeners) impl->accept(*listener);

@@ -11,13 +11,13 @@
 #include "main/machine_memory.h"
 #include "main/node_requests.h"
 #include "main/part_settings.h"
-#include "main/port_probe.h"
 #include "main/process_steps.h"
 #include "main/restart_watch.h"
 #include "main/standby_ports.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/cluster/tcp_network.h"
+#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random_seed.h"
 #include "tarrymq/settings/cluster_settings.h"
@@ -175,7 +175,8 @@ std::string ClusterProcess::open_transport(const DescriptorBudget& budget) {
   etcd_ = std::move(*coordinator);
 
   TcpNetworkOptions tcp;
-  tcp.bind = host_and_port(cluster_.bind_host, cluster_.bind_port);
+  tcp.addresses = cluster_.bind_addresses;
+  tcp.port = cluster_.bind_port;
   tcp.cluster_name = settings_.cluster_name;
   tcp.secrets = cluster_.secrets.cluster;
   if (settings_.cluster_tls) tcp.tls = tls_settings(settings_);
@@ -207,7 +208,8 @@ cluster::NodeOptions ClusterProcess::node_options() const {
 
 std::string ClusterProcess::where() const {
   return client_ports_text(settings_) + "cluster " +
-         host_and_port(cluster_.bind_host, cluster_.bind_port) + ", data " + settings_.data_dir;
+         host_and_port(cluster_.bind_addresses.front(), cluster_.bind_port) + ", data " +
+         settings_.data_dir;
 }
 
 bool ClusterProcess::is_secret(std::string_view text) const {

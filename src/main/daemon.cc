@@ -8,8 +8,8 @@
 #include "main/load_definitions.h"
 #include "main/machine_memory.h"
 #include "main/part_settings.h"
-#include "main/port_probe.h"
 #include "main/start_watch.h"
+#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"
@@ -150,8 +150,8 @@ std::string Daemon::probe_ports() const {
                             {"https_port", settings_.https_port},
                             {"metrics_port", settings_.metrics_port}}) {
     if (port == 0) continue;
-    auto line = probe_port(settings_.bind, static_cast<uint16_t>(port), name);
-    if (!line.empty()) return line;
+    const auto open = open_port(settings_.bind_addresses, static_cast<uint16_t>(port), name);
+    if (!open) return open.error();
   }
   return {};
 }
@@ -286,7 +286,7 @@ std::string Daemon::finish_import() {
 std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   if (settings_.http_port != 0 || settings_.https_port != 0) {
     HttpSettings http;
-    http.binds = {settings_.bind};
+    http.binds = settings_.bind_addresses;
     http.port = static_cast<uint16_t>(settings_.http_port);
     http.connections_max = static_cast<uint32_t>(budget_.http_connections);
     http.body_bytes_max = memory_.http_body_bytes;
@@ -302,22 +302,23 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     auto management = ManagementServer::start(http, *broker_);
     if (!management) return management.error();
     management_ = std::move(*management);
-    if (http.plain) listeners.push_back({"http", settings_.bind, management_->port()});
+    if (http.plain) listeners.push_back({"http", settings_.bind_addresses, management_->port()});
     if (https_tls_)
-      listeners.push_back(
-          {"https", settings_.bind, management_->tls_port(), https_tls_->valid_until_s()});
+      listeners.push_back({"https", settings_.bind_addresses, management_->tls_port(),
+                           https_tls_->valid_until_s()});
   }
   if (settings_.metrics_port == 0) return {};
   HttpSettings http;
-  http.binds = {settings_.bind};
+  http.binds = settings_.bind_addresses;
   http.port = static_cast<uint16_t>(settings_.metrics_port);
+  http.port_setting = "metrics_port";
   http.connections_max = static_cast<uint32_t>(budget_.metrics_connections);
   http.listings_max = memory_.http_listings;
   if (lead_) set_cluster_access(http, settings_, *lead_->control);
   auto metrics = ManagementServer::start_metrics(http, broker_->management());
   if (!metrics) return metrics.error();
   metrics_ = std::move(*metrics);
-  listeners.push_back({"http/prometheus", settings_.bind, metrics_->port()});
+  listeners.push_back({"http/prometheus", settings_.bind_addresses, metrics_->port()});
   return {};
 }
 
@@ -331,7 +332,8 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   std::vector<const char*> protocols;
   const auto add = [&](uint64_t port, const char* protocol, const TlsContext* tls) {
     if (port == 0) return;
-    addresses.push_back({settings_.bind, static_cast<uint16_t>(port), tls, &proxy_sources_});
+    addresses.push_back(
+        {settings_.bind_addresses, static_cast<uint16_t>(port), tls, &proxy_sources_});
     protocols.push_back(protocol);
   };
   add(settings_.amqp_port, "amqp", nullptr);
@@ -339,15 +341,13 @@ std::string Daemon::listen_amqp(std::vector<ListenerInfo>& listeners) {
   if (addresses.empty()) return {};
   std::vector<ConnectionHome*> homes;
   for (size_t i = 0; i < broker_->shard_count(); ++i) homes.push_back(&broker_->queue_shard(i));
-  std::string failed;
   auto listener = AmqpListener::open(homes, broker_->access(), broker_->connections(),
-                                     session_settings_, addresses, &failed);
-  if (!listener)
-    return "cannot listen on " + failed + " (amqp_port, amqps_port): " + listener.error().message();
+                                     session_settings_, addresses);
+  if (!listener) return listener.error();
   listener_ = std::move(*listener);
   listener_->set_connections_max(connections_max());
   for (size_t i = 0; i < protocols.size(); ++i) {
-    listeners.push_back({protocols[i], settings_.bind, listener_->ports()[i]});
+    listeners.push_back({protocols[i], settings_.bind_addresses, listener_->ports()[i]});
     if (addresses[i].tls != nullptr)
       listeners.back().certificate_until_s = amqps_tls_->valid_until_s();
   }

@@ -9,6 +9,7 @@ namespace {
 
 constexpr size_t kDescriptorLimitMin = 256, kAmqpConnectionsMin = 16;
 constexpr size_t kProcessReserve = 40, kWorkerReserve = 8;
+constexpr size_t kPortsMax = 6, kAddressesInReserve = 2;
 /// This covers the links to other nodes, the connections to etcd and the threads of both.
 constexpr size_t kClusterReserve = 64;
 
@@ -27,6 +28,8 @@ DescriptorBudget shares_without_amqp(const DescriptorDemand& demand) {
   budget.workers = demand.workers != 0 ? demand.workers
                                        : std::max<size_t>(1, std::min(demand.cores, affordable));
   budget.reserve = kProcessReserve + kWorkerReserve * budget.workers;
+  if (demand.addresses > kAddressesInReserve)
+    budget.reserve += kPortsMax * (demand.addresses - kAddressesInReserve);
   budget.database_files = kDatabaseShare.of(demand.limit);
   budget.segment_files = kSegmentShare.of(demand.limit);
   if (demand.http) budget.http_connections = kHttpShare.of(demand.limit);

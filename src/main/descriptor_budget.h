@@ -15,6 +15,7 @@ struct DescriptorDemand {
   size_t connections_max = 0;  // the setting; 0 means as many as fit
   bool http = true, metrics = false;
   bool cluster = false, tunnels = false;  // With cluster_tls, passed clients come through tunnels.
+  size_t addresses = 1;                   // Each port has a listening socket for each.
 };
 
 /// How many file descriptors each part of the process may hold at once. The shares never add up to

@@ -1,6 +1,6 @@
 #include "main/part_settings.h"
 
-#include "main/port_probe.h"
+#include "tarrymq/runtime/listening.h"
 
 #include <sys/resource.h>
 
@@ -10,14 +10,16 @@
 namespace tarry {
 
 std::string client_ports_text(const Settings& settings) {
+  const std::vector<std::string>& addresses = settings.bind_addresses;
   std::string text;
   for (auto [name, port] : {std::pair{"amqp", settings.amqp_port},
                             {"amqps", settings.amqps_port},
                             {"http", settings.http_port},
                             {"https", settings.https_port},
                             {"metrics", settings.metrics_port}}) {
-    if (port != 0) text += name + (" " + host_and_port(settings.bind, port)) + ", ";
+    if (port != 0) text += name + (" " + host_and_port(addresses.front(), port)) + ", ";
   }
+  for (size_t i = 1; i < addresses.size(); ++i) text += "also on " + addresses[i] + ", ";
   return text;
 }
 
@@ -68,7 +70,8 @@ Result<DescriptorDemand, std::string> descriptor_demand(const Settings& settings
                           .http = settings.http_port != 0 || settings.https_port != 0,
                           .metrics = settings.metrics_port != 0,
                           .cluster = has_cluster(settings),
-                          .tunnels = has_cluster(settings) && settings.cluster_tls};
+                          .tunnels = has_cluster(settings) && settings.cluster_tls,
+                          .addresses = settings.bind_addresses.size()};
 }
 
 StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,

@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include "main/part_settings.h"
-#include "main/port_probe.h"
 
 namespace tarry {
 
@@ -15,23 +14,19 @@ std::string StandbyPorts::open(const Settings& settings, const DescriptorBudget&
     https_tls_ = std::move(*context);
   }
   HttpSettings http;
-  http.binds = {settings.bind};
+  http.binds = settings.bind_addresses;
   http.tls = https_tls_.get();
   if (settings.http_port == 0) http.hsts_s = static_cast<uint32_t>(settings.https_hsts_s);
   http.connections_max =
       static_cast<uint32_t>(std::max(budget.http_connections / 2, budget.metrics_connections));
   set_cluster_access(http, settings, control);
   std::optional<uint16_t> metrics_port;
-  if (settings.metrics_port != 0) {
-    metrics_port = static_cast<uint16_t>(settings.metrics_port);
-    std::string line = probe_port(settings.bind, *metrics_port, "metrics_port");
-    if (!line.empty()) return line;
-  }
+  if (settings.metrics_port != 0) metrics_port = static_cast<uint16_t>(settings.metrics_port);
   auto server = StandbyServer::start(http, metrics_port);
   if (!server) return server.error();
   server_ = std::move(*server);
 
-  front.bind = settings.bind;
+  front.addresses = settings.bind_addresses;
   for (auto [which, port] : {std::pair{ClientPort::amqp, settings.amqp_port},
                              {ClientPort::amqps, settings.amqps_port},
                              {ClientPort::http, settings.http_port},

@@ -1,13 +1,11 @@
 #include "tarrymq/net/listener.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/ip/v6_only.hpp>
 #include <deque>
 #include <optional>
 
@@ -16,23 +14,13 @@
 #include "net/socket_state.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
 
 using boost::asio::ip::tcp;
-
-/// A descriptor on its way to its shard: closed if it never arrives.
-struct SocketInMail {
-  int fd;
-  explicit SocketInMail(int f) : fd(f) {}
-  SocketInMail(SocketInMail&& other) noexcept : fd(std::exchange(other.fd, -1)) {}
-  SocketInMail& operator=(SocketInMail&&) = delete;
-  ~SocketInMail() {
-    if (fd >= 0) ::close(fd);
-  }
-};
 
 Connection::Peer peer_of_passed(const PassedClient& client) {
   Connection::Peer peer;
@@ -45,29 +33,6 @@ Connection::Peer peer_of_passed(const PassedClient& client) {
   const auto address = boost::asio::ip::make_address(client.peer_address, ec);
   peer.loopback = !ec && unmapped(address).is_loopback();
   return peer;
-}
-
-Result<tcp::acceptor> listen_on(boost::asio::io_context& io, const ListenAddress& address) {
-  boost::system::error_code ec;
-  auto host =
-      boost::asio::ip::make_address(address.host == "localhost" ? "127.0.0.1" : address.host, ec);
-  if (ec) return ec;
-  tcp::acceptor acceptor(io);
-  acceptor.open(host.is_v6() ? tcp::v6() : tcp::v4(), ec);
-  if (ec) return ec;
-  // A leader that steps down executes its program anew, and then has to bind the port again.
-  (void)::fcntl(acceptor.native_handle(), F_SETFD, FD_CLOEXEC);
-  acceptor.set_option(boost::asio::socket_base::reuse_address(true), ec);
-  if (ec) return ec;
-  if (host.is_v6()) acceptor.set_option(boost::asio::ip::v6_only(true), ec);
-  if (ec) return ec;
-  acceptor.bind(tcp::endpoint(host, address.port), ec);
-  if (ec) return ec;
-  acceptor.listen(boost::asio::socket_base::max_listen_connections, ec);
-  if (ec) return ec;
-  acceptor.non_blocking(true, ec);
-  if (ec) return ec;
-  return acceptor;
 }
 
 }  // namespace
@@ -86,7 +51,7 @@ struct AmqpListener::Impl {
 
   /// A client of another node. It waits here while a blocked publisher is closed to make room.
   struct Passed {
-    SocketInMail socket;
+    Descriptor socket;
     const ListenerKind* kind = nullptr;
     Connection::Peer peer;
   };
@@ -120,7 +85,7 @@ struct AmqpListener::Impl {
       if (full() && stopped.close_one())
         return first().timers().schedule(room_made, first().steady_now().plus_ms(1));
       Passed& next = passed.front();
-      hand_out(std::exchange(next.socket.fd, -1), next.kind, std::move(next.peer));
+      hand_out(next.socket.release(), next.kind, std::move(next.peer));
     }
   }
 
@@ -132,8 +97,8 @@ struct AmqpListener::Impl {
     limit_socket_buffers(fd, connection_memory.limit, count);
     LinkShard* to = shards[next_shard++ % shards.size()].get();
     if (&to->shard() == Shard::current()) return to->adopt(fd, *kind, std::move(peer));
-    to->shard().post([to, kind, socket = SocketInMail(fd), peer = std::move(peer)]() mutable {
-      to->adopt(std::exchange(socket.fd, -1), *kind, std::move(peer));
+    to->shard().post([to, kind, socket = Descriptor(fd), peer = std::move(peer)]() mutable {
+      to->adopt(socket.release(), *kind, std::move(peer));
     });
   }
 };
@@ -141,10 +106,9 @@ struct AmqpListener::Impl {
 AmqpListener::AmqpListener(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 AmqpListener::~AmqpListener() = default;
 
-Result<std::unique_ptr<AmqpListener>> AmqpListener::open(
+Result<std::unique_ptr<AmqpListener>, std::string> AmqpListener::open(
     std::vector<ConnectionHome*> homes, AccessPort& access, ConnectionList& list,
-    const SessionSettings& settings, const std::vector<ListenAddress>& addresses,
-    std::string* failed) {
+    const SessionSettings& settings, const std::vector<ListenAddress>& addresses) {
   TARRY_INVARIANT(!homes.empty());
   auto impl = std::make_unique<Impl>();
   impl->settings = settings;
@@ -158,17 +122,24 @@ Result<std::unique_ptr<AmqpListener>> AmqpListener::open(
       .full = [raw = impl.get()] { return raw->full(); },
       .make_room = [raw = impl.get()] { return raw->stopped.close_one(); }};
   for (const auto& address : addresses) {
-    auto acceptor = listen_on(first.io(), address);
-    if (!acceptor) {
-      if (failed) *failed = address.host + ":" + std::to_string(address.port);
-      return acceptor.error();
-    }
-    impl->ports.push_back(acceptor->local_endpoint().port());
+    auto port = open_port(address.hosts, address.port, address.tls ? "amqps_port" : "amqp_port");
+    if (!port) return port.error();
+    impl->ports.push_back(port->number);
     impl->kinds.push_back(
         std::make_unique<ListenerKind>(ListenerKind{address.tls, address.proxy_sources}));
-    impl->acceptors.push_back(std::make_shared<Acceptor>(
-        first, std::move(*acceptor), places,
-        [raw = impl.get(), kind = impl->kinds.back().get()](int fd) { raw->hand_out(fd, kind); }));
+    for (Descriptor& socket : port->sockets) {
+      tcp::acceptor acceptor(first.io());
+      boost::system::error_code ec;
+      // The protocol does not matter, because the Acceptor only waits with it.
+      (void)acceptor.assign(tcp::v6(), socket.get(), ec);
+      if (ec) return "cannot listen for AMQP: " + ec.message();
+      socket.release();
+      impl->acceptors.push_back(
+          std::make_shared<Acceptor>(first, std::move(acceptor), places,
+                                     [raw = impl.get(), kind = impl->kinds.back().get()](int fd) {
+                                       raw->hand_out(fd, kind);
+                                     }));
+    }
   }
   return std::unique_ptr<AmqpListener>(new AmqpListener(std::move(impl)));
 }
@@ -180,7 +151,7 @@ void AmqpListener::start() {
 }
 
 void AmqpListener::adopt(PassedClient client) {
-  SocketInMail socket(client.socket);
+  Descriptor socket(client.socket);
   if (client.port != ClientPort::amqp && client.port != ClientPort::amqps) return;
   const bool tls = client.port == ClientPort::amqps;
   const auto kind = std::find_if(impl_->kinds.begin(), impl_->kinds.end(),

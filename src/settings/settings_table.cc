@@ -17,9 +17,12 @@ const SettingRow kRows[] = {
      .default_text = "./data"},
     {.name = "bind",
      .unit = "",
-     .text = "Address that all listeners bind to. 0.0.0.0 means every IPv4 address of the machine.",
+     .text = "Addresses and host names on which all listeners accept connections, separated by "
+             "commas. localhost means 127.0.0.1 and ::1, 0.0.0.0 means every IPv4 address of the "
+             "machine, and :: alone means every IPv4 and IPv6 address.",
      .field = &S::bind,
-     .default_text = "127.0.0.1"},
+     .default_text = "localhost",
+     .is_list = true},
     {.name = "amqp_port",
      .unit = "port",
      .text = "Port for AMQP without TLS. 0 disables the listener.",
@@ -400,15 +403,17 @@ const SettingRow kRows[] = {
      .may_be_empty = true},
     {.name = "cluster_bind",
      .unit = "",
-     .text = "HOST:PORT on which this node listens for the other nodes. Empty means port 25672 at "
-             "the address in bind.",
+     .text = "HOST:PORT on which this node listens for the other nodes, or several with the same "
+             "port, separated by commas. Empty means port 25672 at the addresses in bind.",
      .field = &S::cluster_bind,
      .default_text = "",
-     .may_be_empty = true},
+     .may_be_empty = true,
+     .is_list = true},
     {.name = "cluster_advertise",
      .unit = "",
-     .text = "HOST:PORT at which the other nodes reach this node. Empty means cluster_bind, with "
-             "the host name in place of 0.0.0.0 or ::.",
+     .text = "HOST:PORT at which the other nodes reach this node. Empty means the first address of "
+             "cluster_bind that is not a loopback address, with the host name in place of 0.0.0.0 "
+             "or ::.",
      .field = &S::cluster_advertise,
      .default_text = "",
      .may_be_empty = true},

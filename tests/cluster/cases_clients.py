@@ -2,6 +2,8 @@
 import concurrent.futures
 import contextlib
 import socket
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -128,3 +130,18 @@ def the_clients_of_a_lost_follower_are_closed(cluster: Cluster) -> None:
 def the_clients_of_a_lost_follower_are_closed_with_tls(cluster: Cluster) -> None:
     cert, key = Authority(str(cluster.dir)).sign("node", "node")
     free_the_clients_of_a_hanging_follower(cluster, cluster_tls="true", tls_cert=cert, tls_key=key)
+
+
+def every_port_of_a_node_listens_on_all_its_addresses(cluster: Cluster) -> None:
+    cluster.network.require()
+    for node in cluster.prepare():
+        node.settings["bind"] = f"localhost,{node.host}"
+        node.cluster_settings["cluster_bind"] = f"localhost,{node.host}:{node.cluster_port}"
+    leader, *_ = cluster.start()
+    leader.kill()
+    cluster.wait_for_election(leader)
+    for node in cluster.start():
+        Client(node).close()
+        for port in node.amqp, node.http, node.metrics_port, node.cluster_port:
+            script = f"import socket; socket.create_connection(('127.0.0.1', {port}))"
+            subprocess.run([*cluster.network.enter[node.host], sys.executable, "-c", script], check=True)

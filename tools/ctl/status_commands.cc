@@ -48,7 +48,9 @@ void status(Session& session) {
   }
   line("Up for", in_days(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
-    line("Listener", listener.value("protocol", "") + " " + listener.value("ip_address", "") + ":" +
+    std::string address = listener.value("ip_address", "");
+    if (address.find(':') != std::string::npos) address = "[" + address + "]";
+    line("Listener", listener.value("protocol", "") + " " + address + ":" +
                          std::to_string(listener.value("port", 0)));
   }
   for (const char* what : {"connections", "channels", "queues", "exchanges", "consumers"}) {

@@ -148,7 +148,8 @@ struct ConsumerView {
   ConsumerInfo consumer;
 };
 struct ListenerInfo {
-  std::string protocol, address;  // amqp, http, amqp/ssl ...
+  std::string protocol;  // amqp, http, amqp/ssl ...
+  std::vector<std::string> addresses;
   uint16_t port = 0;
   std::optional<int64_t>
       certificate_until_s{};  // with TLS: when the first of its certificates expires; since 1970

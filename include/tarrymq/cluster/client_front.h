@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
@@ -18,7 +19,7 @@ class NodeCredentials;
 struct ClientFrontOptions {
   std::shared_ptr<const NodeCredentials> credentials;  // from TcpNetwork::credentials()
   std::string node;  // this node's name, which the leader gets as PassedClient::via_node
-  std::string bind;                                    // as the setting
+  std::vector<std::string> addresses;  // numeric
   /// The ports to listen on. Leave out those that are turned off, because 0 takes any free port.
   std::map<ClientPort, uint16_t> ports;
   /// The settings proxy_protocol_trusted_sources and http_proxy_protocol_trusted_sources.

@@ -18,8 +18,8 @@ namespace tarry {
 class NodeCredentials;
 
 struct TcpNetworkOptions {
-  /// "host:port" or "[IPv6 address]:port". The host may be a name. Port 0 takes any free port.
-  std::string bind;
+  std::vector<std::string> addresses;  // numeric
+  uint16_t port = 0;                   // 0 takes any free port.
   std::string cluster_name;
   std::vector<std::string> secrets;  // The node shows the first one, and accepts each.
   /// Encrypts links and passed clients. Only `cert`, `key`, `ca` and `ciphersuites` are used.

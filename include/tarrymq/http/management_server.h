@@ -20,8 +20,9 @@ class ProcessOperations;
 
 /// Where the management API listens, and its limits. From the daemon's settings.
 struct HttpSettings {
-  std::vector<std::string> binds{"127.0.0.1"};  // addresses as text, IPv4 or IPv6
+  std::vector<std::string> binds{"127.0.0.1"};  // numeric addresses
   uint16_t port = 15672;                        // 0: any free port (the same at every address)
+  const char* port_setting = "http_port";       // the name of `port` in an error
   bool plain = true;                            // false: no listener without TLS
   const TlsContext* tls =
       nullptr;                // for a listener with TLS beside it, or instead; outlives the server

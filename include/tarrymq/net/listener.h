@@ -17,7 +17,7 @@
 namespace tarry {
 
 struct ListenAddress {
-  std::string host;                 // a numeric IPv4 or IPv6 address; "localhost" means 127.0.0.1
+  std::vector<std::string> hosts;   // numeric addresses
   uint16_t port = 0;                // 0: any free one
   const TlsContext* tls = nullptr;  // AMQPS; null: without TLS. Outlives the listener
   const Networks* proxy_sources =
@@ -30,13 +30,10 @@ struct ListenAddress {
 /// stop(), and destroy it after the shards have stopped.
 class AmqpListener {
  public:
-  /// What is not owned outlives the listener. Errors: those of bind and listen, for the address in
-  /// `failed`.
-  static Result<std::unique_ptr<AmqpListener>> open(std::vector<ConnectionHome*> homes,
-                                                    AccessPort& access, ConnectionList& list,
-                                                    const SessionSettings& settings,
-                                                    const std::vector<ListenAddress>& addresses,
-                                                    std::string* failed = nullptr);
+  /// What is not owned outlives the listener. The error is a line for the operator.
+  static Result<std::unique_ptr<AmqpListener>, std::string> open(
+      std::vector<ConnectionHome*> homes, AccessPort& access, ConnectionList& list,
+      const SessionSettings& settings, const std::vector<ListenAddress>& addresses);
   ~AmqpListener();
   AmqpListener(const AmqpListener&) = delete;
   AmqpListener& operator=(const AmqpListener&) = delete;

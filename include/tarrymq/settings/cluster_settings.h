@@ -19,7 +19,7 @@ struct ClusterSecrets {
 /// cluster_name, cluster_tls, etcd_user and etcd's PEM files can be used as they are in Settings.
 struct ClusterSettings {
   std::string node;
-  std::string bind_host;  // a numeric address, without brackets
+  std::vector<std::string> bind_addresses;  // numeric, without brackets
   uint16_t bind_port = 0;
   std::string advertise;                    // "host:port", with an IPv6 address in brackets
   std::vector<std::string> etcd_endpoints;  // each "http://host:port" or "https://host:port"

@@ -37,6 +37,7 @@ struct Settings {
       cluster_copy_rate;
   bool cluster_tls;
   bool accept_journal_loss = false;  // It is only a flag, so that no file makes it permanent.
+  std::vector<std::string> bind_addresses;  // numeric; look_up_bind() sets them
 };
 
 /// The declaration of one setting; all else (flags, TOML keys, environment names, `--help`, the
@@ -76,6 +77,10 @@ struct SettingLayer {
 /// name (with the nearest known one), a bad value, two listeners on one port, a listener with TLS
 /// without a certificate, cluster settings that are incomplete or contradict each other.
 Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> layers);
+
+/// Sets `bind_addresses`, which may take seconds. A process does it once, so that a node that is
+/// elected does not depend on a name server.
+Result<Settings, SettingError> look_up_bind(Settings settings);
 
 /// Names of those that differ and are read at the start alone, for who asks for a reload.
 std::vector<std::string_view> changed_until_restart(const Settings& running, const Settings& read);

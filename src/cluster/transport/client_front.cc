@@ -29,7 +29,7 @@ const char* setting_of_port(ClientPort port) {
 struct FrontSetup {
   ClientFrontOptions options;
   Networks amqp_proxies, http_proxies;
-  std::map<ClientPort, Descriptor> sockets;
+  std::map<ClientPort, OpenPort> ports;
 };
 
 /// A client first has its PROXY header read if it comes from a load balancer. It is then held until
@@ -44,11 +44,13 @@ class PassingFront final : public ClientFront {
         http_proxies_(std::move(setup.http_proxies)),
         retry_(*loop_) {
     loop_->run_and_wait([&] {
-      for (auto& [which, socket] : setup.sockets) {
-        ports_[which] = local_end(socket.get()).port;
-        listeners_.push_back(std::make_unique<PortListener>(
-            *loop_, std::move(socket),
-            [this, kind = which](Descriptor accepted) { admit(kind, std::move(accepted)); }));
+      for (auto& [which, port] : setup.ports) {
+        ports_[which] = port.number;
+        for (Descriptor& socket : port.sockets) {
+          listeners_.push_back(std::make_unique<PortListener>(
+              *loop_, std::move(socket),
+              [this, kind = which](Descriptor accepted) { admit(kind, std::move(accepted)); }));
+        }
       }
     });
   }
@@ -314,13 +316,9 @@ Result<std::unique_ptr<ClientFront>, std::string> ClientFront::open(ClientFrontO
   transport::FrontSetup setup{
       std::move(options), std::move(*amqp_proxies), std::move(*http_proxies), {}};
   for (const auto& [which, number] : setup.options.ports) {
-    const transport::HostPort where{setup.options.bind, number};
-    auto socket = transport::open_port(where, true);
-    if (!socket) {
-      return "cannot listen on " + where.text() + " (" + transport::setting_of_port(which) +
-             "): " + socket.error();
-    }
-    setup.sockets.emplace(which, std::move(*socket));
+    auto port = open_port(setup.options.addresses, number, transport::setting_of_port(which));
+    if (!port) return port.error();
+    setup.ports.emplace(which, std::move(*port));
   }
   auto loop = transport::EventLoop::start("tarry-front");
   if (!loop) return loop.error();

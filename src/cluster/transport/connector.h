@@ -4,10 +4,10 @@
 #include <optional>
 #include <vector>
 
-#include "cluster/transport/descriptor.h"
 #include "cluster/transport/event_loop.h"
 #include "cluster/transport/name_lookup.h"
 #include "tarrymq/cluster/link.h"
+#include "tarrymq/runtime/descriptor.h"
 
 namespace tarry::transport {
 

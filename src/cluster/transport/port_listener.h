@@ -3,15 +3,12 @@
 #include <functional>
 #include <string>
 
-#include "cluster/transport/descriptor.h"
 #include "cluster/transport/event_loop.h"
 #include "cluster/transport/socket_address.h"
 #include "cluster/transport/throttled_log.h"
+#include "tarrymq/runtime/listening.h"
 
 namespace tarry::transport {
-
-/// Binds the first address of the host that it can. The error names only the cause.
-Result<Descriptor, std::string> open_port(const HostPort& where, bool ipv6_only);
 
 /// Accepts connections on a listening socket. `on_socket` must not destroy it.
 class PortListener {

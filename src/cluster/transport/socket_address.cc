@@ -11,6 +11,7 @@
 #include <cstring>
 
 #include "cluster/transport/texts.h"
+#include "tarrymq/runtime/listening.h"
 
 namespace tarry::transport {
 namespace {
@@ -66,10 +67,7 @@ std::optional<HostPort> HostPort::parse(std::string_view text,
   return parsed;
 }
 
-std::string HostPort::text() const {
-  const bool v6 = host.find(':') != std::string::npos;
-  return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
-}
+std::string HostPort::text() const { return host_and_port(host, port); }
 
 SocketAddresses resolve(const HostPort& where, bool numeric) {
   addrinfo hints{};

@@ -7,9 +7,9 @@
 #include <span>
 #include <string>
 
-#include "cluster/transport/descriptor.h"
 #include "tarrymq/cluster/link.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/descriptor.h"
 
 struct ssl_st;
 

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <sys/eventfd.h>
 
+#include <list>
 #include <map>
 #include <mutex>
 
@@ -20,14 +21,16 @@ namespace {
 class SocketNetwork final : public TcpNetwork {
  public:
   SocketNetwork(TcpNetworkOptions options, std::shared_ptr<NodeCredentials> credentials,
-                std::unique_ptr<EventLoop> loop, Descriptor port)
+                std::unique_ptr<EventLoop> loop, OpenPort port)
       : options_(std::move(options)),
         credentials_(std::move(credentials)),
         loop_(std::move(loop)),
-        port_(local_end(port.get()).port) {
+        port_(port.number) {
     loop_->run_and_wait([&] {
-      listener_.emplace(*loop_, std::move(port),
-                        [this](Descriptor socket) { greet(std::move(socket)); });
+      for (Descriptor& listening : port.sockets) {
+        listeners_.emplace_back(*loop_, std::move(listening),
+                                [this](Descriptor socket) { greet(std::move(socket)); });
+      }
     });
   }
 
@@ -132,7 +135,7 @@ class SocketNetwork final : public TcpNetwork {
   }
 
   void begin_dial(const std::string& address, const std::shared_ptr<LinkReceiver>& receiver) {
-    if (!listener_) return;  // The destructor has begun.
+    if (listeners_.empty()) return;  // The destructor has begun.
     const auto where = HostPort::parse(address);
     if (!where) {
       return report(receiver, printable(address),
@@ -190,7 +193,7 @@ class SocketNetwork final : public TcpNetwork {
 
   // The port closes first, so that a peer whose link ends is refused when it dials again.
   void close_everything() {
-    listener_.reset();
+    listeners_.clear();
     greetings_.clear();
     for (auto& [id, tunnel] : tunnels_) tunnel->cut();
     tunnels_.clear();
@@ -212,7 +215,7 @@ class SocketNetwork final : public TcpNetwork {
   Acceptor acceptor_;
 
   // The rest belongs to the loop.
-  std::optional<PortListener> listener_;
+  std::list<PortListener> listeners_;
   std::function<void(PassedClient)> take_client_;
   uint64_t next_id_ = 0;
   std::map<uint64_t, std::unique_ptr<Greeter>> greetings_;
@@ -230,17 +233,12 @@ namespace tarry {
 Result<std::unique_ptr<TcpNetwork>, std::string> TcpNetwork::open(
     const TcpNetworkOptions& options) {
   if (options.secrets.empty()) return std::string("the secret in cluster_secret_file is empty");
-  const auto where = transport::HostPort::parse(options.bind);
-  if (!where) {
-    return "cluster_bind = \"" + transport::printable(options.bind) +
-           "\": expected host:port, such as 10.0.0.1:25672 or [::1]:25672";
-  }
   auto credentials = std::make_shared<NodeCredentials>(options.cluster_name, options.secrets);
   if (options.tls) {
     if (const auto loaded = credentials->load_tls(*options.tls); !loaded) return loaded.error();
   }
-  auto port = transport::open_port(*where, false);
-  if (!port) return "cannot listen on " + where->text() + " (cluster_bind): " + port.error();
+  auto port = open_port(options.addresses, options.port, "cluster_bind");
+  if (!port) return port.error();
   auto loop = transport::EventLoop::start("tarry-cluster");
   if (!loop) return loop.error();
   return std::unique_ptr<TcpNetwork>(std::make_unique<transport::SocketNetwork>(

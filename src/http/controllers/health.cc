@@ -146,7 +146,7 @@ Response certificate_expiration(Context& context, const Request& request) {
   for (const ListenerInfo& listener : info.listeners) {
     if (!listener.certificate_until_s || *listener.certificate_until_s > limit_s) continue;
     expired.push_back(Json{{"name", listener.protocol},
-                           {"interface", listener.address},
+                           {"interface", listener.addresses.front()},
                            {"port", listener.port},
                            {"certfile_expires_at", *listener.certificate_until_s}});
   }

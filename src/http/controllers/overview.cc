@@ -27,10 +27,12 @@ Json alarms_json(const OverviewInfo& info) {
 Json listeners_json(const Context& context, const OverviewInfo& info) {
   Json out = Json::array();
   for (const ListenerInfo& listener : info.listeners) {
-    out.push_back(Json{{"node", context.node},
-                       {"protocol", listener.protocol},
-                       {"ip_address", listener.address},
-                       {"port", listener.port}});
+    for (const std::string& address : listener.addresses) {
+      out.push_back(Json{{"node", context.node},
+                         {"protocol", listener.protocol},
+                         {"ip_address", address},
+                         {"port", listener.port}});
+    }
   }
   return out;
 }

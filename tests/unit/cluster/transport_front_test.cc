@@ -8,7 +8,7 @@ class Front : public ::testing::Test {
  protected:
   Front() {
     options.node = "b";
-    options.bind = "127.0.0.1";
+    options.addresses = {"127.0.0.1"};
     options.ports = {{ClientPort::amqp, 0}, {ClientPort::amqps, 0}, {ClientPort::http, 0}};
     options.hold_ms = options.handshake_timeout_ms = 2 * kEventDeadlineMs;
     options.on_overdue_http = overdue.sink();
@@ -131,7 +131,7 @@ TEST_F(Front, AClientOutlastsALeaderThatHangsUpRefusesAndDoesNotServeYet) {
   const ReservedPort late;
   front->set_leader(late.address());
   EXPECT_FALSE(becomes_ready(client.fd(), POLLIN, 60));
-  network_options.bind = late.address();
+  network_options.port = HostPort::parse(late.address())->port;
   leader = value_of(TcpNetwork::open(network_options));
   EXPECT_FALSE(becomes_ready(client.fd(), POLLIN, 60));
   leader->take_clients(passed.sink());
@@ -199,7 +199,7 @@ TEST_F(Front, APromotedNodeGetsItsPortsAndTheHeldClients) {
   client.send("held");
   balancer.send("PROXY TCP4 192.0.2.7 ");
   front->stop_listening();
-  EXPECT_TRUE(open_port({"127.0.0.1", front->port(ClientPort::amqp)}, true));
+  EXPECT_TRUE(open_port({"127.0.0.1"}, front->port(ClientPort::amqp), ""));
   front->release_clients(passed.sink());
   ASSERT_EQ(passed.size(), 1u);
   EXPECT_EQ(TestSocket(passed.take().socket).receive(4), "held");

@@ -171,7 +171,7 @@ TEST_P(OpenLinks, ANodeThatHasEndedClosesItsLinksAndThenRefuses) {
   in->send_control(as_bytes("dropped"));
   in->close();
   EXPECT_GE(in->silent_ms(), 0);
-  answerer_options.bind = address;
+  answerer_options.port = HostPort::parse(address)->port;
   EXPECT_TRUE(TcpNetwork::open(answerer_options));
 }
 
@@ -184,8 +184,8 @@ TEST_F(TcpLinks, OnIdleRunsAfterFramesAndWhenItsTimeHasPassed) {
 }
 
 TEST_F(TcpLinks, Ipv6Works) {
-  if (!open_port({"::1", 0}, true)) GTEST_SKIP() << "this machine has no IPv6 loopback";
-  answerer_options.bind = "[::1]:0";
+  if (!open_port({"::1"}, 0, "")) GTEST_SKIP() << "this machine has no IPv6 loopback";
+  answerer_options.addresses = {"127.0.0.1", "::1"};
   connect("[::1]");
 }
 
@@ -347,13 +347,9 @@ TEST_F(TcpLinks, DestructionEndsADialThatHangs) {
 
 TEST_F(TcpLinks, BadSettingsAreNamed) {
   const TestPort taken;
-  for (const auto& [bind, words] :
-       {std::pair{taken.address(), "(cluster_bind): Address already in use"},
-        {"127.0.0.1", "expected host:port"},
-        {"127.0.0.1:65536", "expected host:port"}}) {
-    dialer_options.bind = bind;
-    EXPECT_THAT(TcpNetwork::open(dialer_options).error(), HasSubstr(words));
-  }
+  dialer_options.port = taken.number();
+  EXPECT_THAT(TcpNetwork::open(dialer_options).error(),
+              HasSubstr("(cluster_bind): Address already in use"));
   answerer_options.tls.emplace();
   EXPECT_EQ(TcpNetwork::open(answerer_options).error(),
             "cluster_tls requires tls_cert and tls_key");

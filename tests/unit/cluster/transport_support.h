@@ -135,7 +135,7 @@ class TestPort {
   }
 
  private:
-  Descriptor fd_ = value_of(open_port({"127.0.0.1", 0}, true));
+  Descriptor fd_ = std::move(value_of(open_port({"127.0.0.1"}, 0, "")).sockets.front());
   uint16_t number_ = local_end(fd_.get()).port;
 };
 
@@ -158,7 +158,7 @@ class ReservedPort {
 inline TcpNetworkOptions test_network_options() {
   std::signal(SIGPIPE, SIG_IGN);  // as the daemon does
   TcpNetworkOptions options;
-  options.bind = "127.0.0.1:0";
+  options.addresses = {"127.0.0.1"};
   options.cluster_name = "orders";
   options.secrets = {"a secret of the test"};
   options.connect_timeout_ms = options.greeting_timeout_ms = 2 * kEventDeadlineMs;

@@ -140,7 +140,7 @@ class ClusterHttp : public ::testing::Test {
   ClusterHttp() {
     std::signal(SIGPIPE, SIG_IGN);  // as the daemon does
     broker.overview_info.node = broker.overview_info.cluster_name = "tarrymq@localhost";
-    broker.overview_info.listeners.push_back({"amqp", "127.0.0.1", 5672});
+    broker.overview_info.listeners.push_back({"amqp", {"127.0.0.1"}, 5672});
     settings.port = settings.tls_port = 0;
     settings.cluster = &cluster;
     settings.login_failure_delay_ms = 0;

@@ -233,7 +233,7 @@ TEST_F(ManagementMore, ALateRetryFailsItsCheck) {
 }
 
 TEST_F(ManagementMore, AlarmsFailTheirChecks) {
-  broker.overview_info.listeners = {{"amqp", "127.0.0.1", 5672}};
+  broker.overview_info.listeners = {{"amqp", {"127.0.0.1"}, 5672}};
   EXPECT_EQ(get("/api/health/checks/ready-to-serve-clients").status, 200);
   broker.overview_info.memory_alarm = true;
   EXPECT_EQ(get("/api/health/checks/alarms").json()["alarms"][0]["resource"], "memory");

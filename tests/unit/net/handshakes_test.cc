@@ -16,7 +16,8 @@ class Handshakes : public ::testing::Test {
   Handshakes() {
     std::signal(SIGPIPE, SIG_IGN);  // as the daemon does
     made = TlsContext::open(files.settings, true);
-    listener = AmqpListener::open({&home}, access, list, settings, {{"127.0.0.1", 0, made->get()}});
+    listener =
+        AmqpListener::open({&home}, access, list, settings, {{{"127.0.0.1"}, 0, made->get()}});
     (*listener)->start();
   }
   ~Handshakes() override {
@@ -56,7 +57,7 @@ class Handshakes : public ::testing::Test {
   ConnectionList list;
   SessionSettings settings;
   Result<std::unique_ptr<TlsContext>, std::string> made = std::string("not opened");
-  Result<std::unique_ptr<AmqpListener>> listener = boost::system::error_code();
+  Result<std::unique_ptr<AmqpListener>, std::string> listener = std::string();
   std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> context{SSL_CTX_new(TLS_client_method()),
                                                             SSL_CTX_free};
   std::vector<std::unique_ptr<TlsClient>> clients;

@@ -142,8 +142,8 @@ class Net : public ::testing::Test {
     std::vector<ConnectionHome*> raw;
     for (auto& home : homes) raw.push_back(home.get());
     auto opened = AmqpListener::open(raw, other_access ? *other_access : *access, list, settings,
-                                     {{"127.0.0.1", 0}});
-    ASSERT_TRUE(opened.has_value()) << opened.error().message();
+                                     {{{"127.0.0.1"}, 0}});
+    ASSERT_TRUE(opened.has_value()) << opened.error();
     listener = std::move(*opened);
     port = listener->ports().at(0);
     for (auto& shard : shards) threads.emplace_back([&shard] { shard->run(); });
@@ -407,14 +407,12 @@ TEST_F(Net, Rule23_TheClockIsReadAfterAConnectionIsFoundCut) {
 
 TEST_F(Net, APortInUseIsKnownAtOnceAndNamed) {
   start(1);
-  std::string failed;
   auto second =
-      AmqpListener::open({homes[0].get()}, *access, list, settings, {{"127.0.0.1", port}}, &failed);
+      AmqpListener::open({homes[0].get()}, *access, list, settings, {{{"127.0.0.1"}, port}});
   ASSERT_FALSE(second.has_value());
-  EXPECT_EQ(second.error(), boost::system::errc::address_in_use);
-  EXPECT_EQ(failed, "127.0.0.1:" + std::to_string(port));
-  auto bad =
-      AmqpListener::open({homes[0].get()}, *access, list, settings, {{"no address", 0}}, &failed);
+  EXPECT_EQ(second.error(), "cannot listen on 127.0.0.1:" + std::to_string(port) +
+                                " (amqp_port): Address already in use");
+  auto bad = AmqpListener::open({homes[0].get()}, *access, list, settings, {{{"no address"}, 0}});
   EXPECT_FALSE(bad.has_value());
 }
 

@@ -62,7 +62,7 @@ TEST_F(ClusterSettingsTest, TheDefaultsFollowBindAndTheHostName) {
   ASSERT_EQ(::gethostname(host, sizeof host - 1), 0);
   const ClusterSettings local = good({});
   EXPECT_EQ(local.node, host);
-  EXPECT_EQ(local.bind_host, "127.0.0.1");
+  EXPECT_EQ(local.bind_addresses.front(), "127.0.0.1");
   EXPECT_EQ(local.bind_port, 25672);
   EXPECT_EQ(local.advertise, "127.0.0.1:25672");
   EXPECT_EQ(good({{"bind", "0.0.0.0"}}).advertise, std::string(host) + ":25672");
@@ -82,8 +82,16 @@ TEST_F(ClusterSettingsTest, AnAddressMayLeaveOutItsHostOrItsPort) {
   }
   EXPECT_EQ(good({{"cluster_bind", ":7"}, {"cluster_advertise", "mq-a"}}).advertise, "mq-a:7");
   const ClusterSettings named = good({{"cluster_bind", "localhost:7"}});
-  EXPECT_EQ(named.bind_host, "127.0.0.1");
+  EXPECT_EQ(named.bind_addresses.front(), "127.0.0.1");
   EXPECT_EQ(named.advertise, "localhost:7");
+}
+
+TEST_F(ClusterSettingsTest, OfSeveralAddressesTheFirstThatOthersCanReachIsAdvertised) {
+  const ClusterSettings several = good({{"cluster_bind", "127.0.0.1, [fd00::1]:7, 10.0.0.1"}});
+  EXPECT_THAT(several.bind_addresses, testing::ElementsAre("127.0.0.1", "fd00::1", "10.0.0.1"));
+  EXPECT_EQ(several.advertise, "[fd00::1]:7");
+  EXPECT_EQ(good({{"bind", "localhost,10.0.0.1"}}).advertise, "10.0.0.1:25672");
+  EXPECT_THAT(error({{"cluster_bind", "a:1,b:2"}}), HasSubstr("must have the same port"));
 }
 
 TEST_F(ClusterSettingsTest, AClusterPortThatOtherMachinesCannotReachGetsAWarning) {

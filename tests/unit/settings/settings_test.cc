@@ -34,7 +34,7 @@ std::string read_text(const std::string& path) {
 TEST(Settings, TheDefaultsAreWithinTheirOwnBounds) {
   auto settings = resolve({});
   ASSERT_TRUE(settings.has_value()) << error_of({});
-  EXPECT_EQ(settings->bind, "127.0.0.1");
+  EXPECT_EQ(settings->bind, "localhost");
   EXPECT_EQ(settings->amqp_port, 5672u);
   EXPECT_EQ(settings->http_port, 15672u);
   EXPECT_EQ(settings->default_user, "guest");

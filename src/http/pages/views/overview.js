@@ -51,7 +51,7 @@ function Alarms({ overview, node }) {
 }
 
 function Node({ node, overview }) {
-  const listeners = (overview.listeners ?? []).map((l) => `${l.protocol} ${l.ip_address}:${l.port}`);
+  const listeners = (overview.listeners ?? []).map((l) => `${l.protocol} ${l.ip_address.replace(/.*:.*/, '[$&]')}:${l.port}`);
   const churn = overview.churn_rates ?? {};
   const used = (now, most, say) => (now === undefined ? undefined : most ? `${say(now)} of ${say(most)}` : say(now));
   return html`

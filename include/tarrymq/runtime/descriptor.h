@@ -4,7 +4,7 @@
 
 #include <utility>
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Owns a file descriptor.
 class Descriptor {
@@ -29,4 +29,4 @@ class Descriptor {
   int fd_ = -1;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

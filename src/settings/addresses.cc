@@ -1,0 +1,113 @@
+#include "settings/addresses.h"
+
+#include <algorithm>
+#include <boost/asio/ip/address.hpp>
+#include <cctype>
+#include <charconv>
+
+namespace tarry {
+namespace {
+
+std::string_view without_outer_space(std::string_view text) {
+  constexpr std::string_view kSpace = " \t\r\n";
+  text = text.substr(0, text.find_last_not_of(kSpace) + 1);
+  return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
+}
+
+std::optional<boost::asio::ip::address> numeric_host(const std::string& host) {
+  boost::system::error_code error;
+  const auto address = boost::asio::ip::make_address(host, error);
+  return error ? std::nullopt : std::optional(address);
+}
+
+}  // namespace
+
+SettingError setting_error(std::string_view name, std::string_view value, std::string_view why) {
+  std::string line =
+      "bad setting " + std::string(name) + " = \"" + std::string(value) + "\": " + std::string(why);
+  std::replace_if(
+      line.begin(), line.end(), [](unsigned char c) { return c < 0x20; }, '?');
+  return {line};
+}
+
+std::vector<std::string_view> list_items(std::string_view list) {
+  std::vector<std::string_view> items;
+  while (!list.empty()) {
+    const size_t comma = std::min(list.find(','), list.size());
+    const std::string_view item = without_outer_space(list.substr(0, comma));
+    if (!item.empty()) items.push_back(item);
+    list.remove_prefix(std::min(comma + 1, list.size()));
+  }
+  return items;
+}
+
+bool is_plain_name(std::string_view name) {
+  const auto allowed = [](unsigned char c) {
+    return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_';
+  };
+  return !name.empty() && std::isalnum(static_cast<unsigned char>(name.front())) != 0 &&
+         std::all_of(name.begin(), name.end(), allowed);
+}
+
+bool is_wildcard_host(const std::string& host) {
+  const auto address = numeric_host(host);
+  return address && address->is_unspecified();
+}
+
+bool is_loopback_host(const std::string& host) {
+  const auto address = numeric_host(host);
+  return address ? address->is_loopback() : host == "localhost";
+}
+
+std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPort parsed) {
+  text = without_outer_space(text);
+  if (text.empty()) return parsed;
+  std::string_view host = text;
+  std::optional<std::string_view> port;
+  const size_t colon = text.rfind(':');
+  if (text.find_first_not_of("0123456789") == std::string_view::npos) {
+    host = {};
+    port = text;
+  } else if (colon != std::string_view::npos &&
+             (colon == text.find(':') || text[colon - 1] == ']')) {
+    host = text.substr(0, colon);
+    port = text.substr(colon + 1);
+  }
+  if (host.size() > 2 && host.front() == '[' && host.back() == ']')
+    host = host.substr(1, host.size() - 2);
+  if (!host.empty()) {
+    parsed.host = host;
+    if (!is_plain_name(host) && !numeric_host(parsed.host)) return std::nullopt;
+  }
+  if (port) {
+    const auto [end, error] =
+        std::from_chars(port->data(), port->data() + port->size(), parsed.port);
+    if (error != std::errc() || end != port->data() + port->size() || parsed.port == 0)
+      return std::nullopt;
+  }
+  return parsed;
+}
+
+Result<std::vector<std::string>, SettingError> parse_bind(const Settings& settings) {
+  const std::vector<std::string_view> items = list_items(settings.bind);
+  std::vector<std::string> hosts;
+  for (const std::string_view item : items) {
+    const auto parsed = parse_host_and_port(item, {});
+    if (parsed && parsed->port == 0) hosts.push_back(parsed->host);
+  }
+  if (!hosts.empty() && hosts.size() == items.size()) return hosts;
+  return setting_error("bind", settings.bind,
+                       "must be a comma-separated list of addresses and host names without ports, "
+                       "such as localhost,10.0.0.1; :: means every address");
+}
+
+Result<Settings, SettingError> look_up_bind(Settings settings) {
+  const auto hosts = parse_bind(settings);
+  if (!hosts) return hosts.error();
+  auto addresses = addresses_to_listen_on(*hosts);
+  if (!addresses) return setting_error("bind", settings.bind, addresses.error());
+  settings.bind_addresses = std::move(*addresses);
+  return settings;
+}
+
+}  // namespace tarry
