@@ -6,12 +6,13 @@ import os
 import signal
 import socket
 import subprocess
+import tempfile
 
 import pika
 import pika.exceptions
 import pytest
 
-from harness import DEADLINE_S, PROGRAM, Broker, cases, check, free_port, until
+from harness import DEADLINE_S, PROGRAM, Broker, cases, check, free_port, need, until
 
 pytestmark = pytest.mark.core
 
@@ -188,6 +189,12 @@ def the_api_tells_the_listeners(data):
         check(daemon.stop() == 0, "no clean stop")
 
 
+def a_volatile_data_directory_is_warned_of(_):
+    need("/dev/shm")
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as data, broker_at(data, "--disk-free-min-bytes", "0") as daemon:
+        daemon.logged(f"warning main: the data directory {data} is on tmpfs")
+
+
 def program_without_a_broker(_):
     for flag in ("--version", "--help", "--print-config"):
         done = subprocess.run([PROGRAM, flag], stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=DEADLINE_S)
@@ -206,6 +213,7 @@ CHECKS = (
     ("SIGHUP reads the log level again", hangup_reloads_the_log_level),
     ("over memory_limit_bytes publishers are told that they are blocked", memory_alarm),
     ("the API tells the listeners", the_api_tells_the_listeners),
+    ("a data directory in memory gets a warning", a_volatile_data_directory_is_warned_of),
 )
 
 

@@ -76,11 +76,6 @@ FileError make_data_directory(FileSystem& files, const std::string& path) {
   return files.sync_directory(parent);
 }
 
-FileError sync_all_data(FileSystem& files, const std::string& data_dir) {
-  const auto file = files.open(member_path(data_dir), FileSystem::Open::read);
-  return file ? (*file)->sync_file_system() : file.error();
-}
-
 }  // namespace
 
 std::string check_standalone(FileSystem& files, const std::string& data_dir) {
@@ -188,7 +183,7 @@ std::string MemberFile::check_last_stop() {
         "lost data and no longer counts as in sync");
     record_.token = context_.random_id();
   } else if (!last_boot.empty() && options.syncs) {
-    if (const FileError error = sync_all_data(context_.ports.files, options.data_dir))
+    if (const FileError error = sync_tree(context_.ports.files, options.data_dir, "member"))
       return "cannot sync the data directory " + options.data_dir + ": " + error.message();
   }
   record_.unsynced_boot_id = options.syncs             ? ""
@@ -200,7 +195,7 @@ std::string MemberFile::check_last_stop() {
 void MemberFile::record_clean_stop() {
   FileSystem& files = context_.ports.files;
   const std::string& directory = context_.options.data_dir;
-  if (!record_.unsynced_boot_id.empty() && !sync_all_data(files, directory))
+  if (!record_.unsynced_boot_id.empty() && !sync_tree(files, directory, "member"))
     record_.unsynced_boot_id.clear();
   if (const FileError error = write_member(files, directory, record_))
     context_.log->warn("{}", member_write_line(directory, error));

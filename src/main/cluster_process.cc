@@ -225,7 +225,7 @@ bool ClusterProcess::is_secret(std::string_view text) const {
 }
 
 int ClusterProcess::run() {
-  announce_ready(manager_, where());
+  announce_ready(manager_, settings_, where());
   node_->start();
   for (;;) {
     const int signal = requests_->wait();

@@ -7,6 +7,7 @@
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
+#include "tarrymq/storage/file_system.h"
 
 namespace tarry {
 namespace {
@@ -63,7 +64,10 @@ std::optional<Settings> reload_settings(const CommandLine& command_line, const S
   return std::move(*settings);
 }
 
-void announce_ready(const ServiceManager& manager, const std::string& where) {
+void announce_ready(const ServiceManager& manager, const Settings& settings,
+                    const std::string& where) {
+  if (const std::string warning = file_system_warning(settings.data_dir); !warning.empty())
+    log_for("main")->warn("{}", warning);
   log_for("main")->info("tarrymq " TARRYMQ_VERSION " started: {}", where);
   std::printf("tarrymq " TARRYMQ_VERSION " ready: %s\n", where.c_str());
   std::fflush(stdout);

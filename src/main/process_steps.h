@@ -28,7 +28,8 @@ std::string set_up_logs(const Settings& settings);
 std::optional<Settings> reload_settings(const CommandLine& command_line, const Settings& running);
 
 /// Prints the ready line and tells the service manager.
-void announce_ready(const ServiceManager& manager, const std::string& where);
+void announce_ready(const ServiceManager& manager, const Settings& settings,
+                    const std::string& where);
 /// These log or print how the process ends, and return its exit status.
 int fail(int status, const std::string& line);
 int report_interrupted_start();

@@ -61,7 +61,7 @@ int run(const CommandLine& command_line, const SelfRestart& self) {
   watch.reset();
   if (!daemon && stop_requested()) return report_interrupted_start();
   if (!daemon) return fail(kExitRefused, daemon.error());
-  announce_ready(manager, (*daemon)->where());
+  announce_ready(manager, *settings, (*daemon)->where());
 
   sigset_t awaited = awaited_signals();
   for (;;) {

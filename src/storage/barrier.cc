@@ -41,6 +41,7 @@ bool BarrierLink::has_changes() const {
 Barrier::Barrier(FileSystem& files, Options options)
     : files_(files),
       options_(std::move(options)),
+      trusts_syncfs_(files.syncfs_is_reliable(options_.data_dir)),
       open_files_(std::make_shared<OpenFiles>(options_.files_max / 2)),
       journal_(files, open_files_, options_.data_dir, options_.durability, options_.journal),
       cleaner_(files, journal_,
@@ -290,7 +291,7 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
     size_t held = 0;
     for (const BarrierLink* other : all) held += 2 * other->unsynced.size();
     const bool at_limit = held + 2 > options_.files_max / 2;
-    if (needs_descriptors || (at_limit && !files_.syncfs_reports_errors())) {
+    if (needs_descriptors || (at_limit && !trusts_syncfs_)) {
       sync_streams(all);
     } else if (at_limit && files->listed_unsynced) {
       files->records().release_file();
@@ -335,7 +336,7 @@ Result<bool> Barrier::sync_at_once(const std::vector<BarrierLink*>& links) {
   }
   if (!first || (!needed && count <= kSyncFilesMax)) return false;
   if (FileError error = first->first_written->sync_file_system()) return {kAsError, error};
-  return files_.syncfs_reports_errors();
+  return trusts_syncfs_;
 }
 
 void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {

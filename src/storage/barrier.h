@@ -273,6 +273,7 @@ class Barrier {
 
   FileSystem& files_;
   const Options options_;
+  const bool trusts_syncfs_;
   const std::shared_ptr<OpenFiles> open_files_;
 
   Journal journal_;

@@ -148,9 +148,8 @@ void JournalCleaner::move_segments(std::set<std::string>& unsynced_directories) 
   const uint64_t doublings =
       std::min(excess_bytes(false) * 2 / journal_.sizes().file_bytes, kDoublingsMax);
   const size_t segments_max =
-      files_.syncfs_reports_errors()
-          ? kStepWrittenSegments << doublings
-          : std::min(kStepWrittenSegments << doublings, kSegmentsSyncedSinglyMax);
+      trusts_syncfs_ ? kStepWrittenSegments << doublings
+                     : std::min(kStepWrittenSegments << doublings, kSegmentsSyncedSinglyMax);
   std::vector<std::shared_ptr<SegmentFiles>> large;
   for (uint64_t copied = 0;
        !to_move_.empty() && copied < kStepCopiedBytes << doublings && large.size() < segments_max;
@@ -241,7 +240,7 @@ FileError JournalCleaner::sync_written(const std::vector<std::shared_ptr<File>>&
 /// files, and the next attempt writes all of them again.
 bool JournalCleaner::write_back(const std::vector<std::shared_ptr<SegmentFiles>>& segments,
                                 std::set<std::string>& unsynced_directories) {
-  const bool at_once = segments.size() > kSegmentsSyncedSinglyMax;
+  const bool at_once = trusts_syncfs_ && segments.size() > kSegmentsSyncedSinglyMax;
   std::vector<std::shared_ptr<File>> written;
   std::vector<SegmentFiles*> complete, failed;
   for (const auto& segment : segments) {

@@ -62,6 +62,7 @@ class JournalCleaner {
   FileSystem& files_;
   Journal& journal_;
   const Options options_;
+  const bool trusts_syncfs_ = files_.syncfs_is_reliable(options_.data_dir);
   uint64_t free_bytes_ = UINT64_MAX;
   bool scarce_ = false;
   bool lacks_room_ = false;  // until the next call of set_space()

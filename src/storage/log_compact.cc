@@ -33,6 +33,11 @@ struct DeadRange {
   }
   uint64_t hole_end() const { return uint64_t{end} / kHoleBlockBytes * kHoleBlockBytes; }
   bool holds_a_block() const { return hole_start() < hole_end(); }
+  /// A file system with larger blocks only fills the partial ones with zeros.
+  uint64_t freed_bytes(uint64_t block_bytes) const {
+    const uint64_t first = (hole_start() + block_bytes - 1) / block_bytes;
+    return (std::max(hole_end() / block_bytes, first) - first) * block_bytes;
+  }
 };
 
 /// Where the gone ordinals lie, by the segment's index; neighbours as one range.
@@ -121,10 +126,11 @@ Result<uint64_t> Compaction::punch() {
   const ByteSpan index =
       ByteSpan(footer).subspan(kHeadBytes, footer.size() - kHeadBytes - kTrailerBytes);
   const std::vector<DeadRange> ranges = dead_ranges(index, gone, passed);
+  const uint64_t block_bytes = std::max<uint64_t>((*file)->block_bytes(), kHoleBlockBytes);
   uint64_t bytes = 0;
   gone = std::vector<OrdinalRun>();
   for (const DeadRange& range : ranges) {
-    bytes += range.hole_end() - range.hole_start();
+    bytes += range.freed_bytes(block_bytes);
     gone.push_back(range.ordinals);
   }
   if (bytes < kWorthBytes) return uint64_t{0};

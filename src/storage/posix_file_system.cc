@@ -1,7 +1,9 @@
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <sys/utsname.h>
@@ -13,6 +15,7 @@
 #include <cstdlib>
 
 #include "tarrymq/runtime/disk_space.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/storage/file_system.h"
 
@@ -23,6 +26,39 @@ FileError last_error() { return {errno, boost::system::system_category()}; }
 FileError result_of(int rc) { return rc == 0 ? FileError{} : last_error(); }
 
 constexpr size_t kPiecesPerCall = 512;  // below IOV_MAX
+
+/// Returns 0 if it is unknown.
+uint32_t type_of_file_system(const std::string& path) {
+  struct statfs st;
+  return ::statfs(path.c_str(), &st) == 0 ? static_cast<uint32_t>(st.f_type) : 0;
+}
+
+bool is_supported_file_system(uint32_t type) {
+  return type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC || type == BTRFS_SUPER_MAGIC;
+}
+
+std::string describe_file_system(uint32_t type) {
+  constexpr uint32_t kZfsMagic = 0x2fc12fc1;
+  switch (type) {
+    case TMPFS_MAGIC:
+    case RAMFS_MAGIC:
+      return "tmpfs or ramfs, which loses all data when the machine stops";
+    case OVERLAYFS_SUPER_MAGIC:
+      return "overlayfs, so a container without a volume loses all data when it is removed";
+    case kZfsMagic:
+      return "ZFS, where the broker may not get out of a full disk by itself";
+    case FUSE_SUPER_MAGIC:
+      return "a FUSE file system, whose syncs and locks may not hold";
+    case NFS_SUPER_MAGIC:
+    case CIFS_SUPER_MAGIC:
+    case SMB2_SUPER_MAGIC:
+    case CEPH_SUPER_MAGIC:
+    case V9FS_MAGIC:
+      return "a network file system, whose syncs and locks may not hold";
+    default:
+      return fmt::format("a file system of type {:#x}, whose syncs and locks may not hold", type);
+  }
+}
 
 class PosixFile final : public File {
  public:
@@ -103,6 +139,10 @@ class PosixFile final : public File {
     struct stat st;
     if (::fstat(fd_, &st) != 0) return last_error();
     return static_cast<uint64_t>(st.st_size);
+  }
+  uint64_t block_bytes() override {
+    struct statvfs st;
+    return ::fstatvfs(fd_, &st) == 0 ? st.f_frsize : 0;
   }
 
  private:
@@ -191,12 +231,10 @@ class PosixFileSystem final : public FileSystem {
     ::close(fd);
     return error;
   }
-  bool syncfs_reports_errors() const override {
-    static const bool reports = [] {
-      utsname system{};
-      return ::uname(&system) == 0 && kernel_reports_syncfs_errors(system.release);
-    }();
-    return reports;
+  bool syncfs_is_reliable(const std::string& path) const override {
+    utsname system{};
+    return ::uname(&system) == 0 &&
+           syncfs_is_reliable_on(system.release, type_of_file_system(path));
   }
   Result<uint64_t> free_bytes(const std::string& path) override {
     struct statvfs st;
@@ -217,10 +255,20 @@ class PosixFileSystem final : public FileSystem {
 
 }  // namespace
 
-bool kernel_reports_syncfs_errors(const std::string& release) {
+// ZFS reports success for a suspended pool, FUSE does not pass the call on, and overlayfs misses
+// the write errors of the file system below it. Before 5.17, Linux ignores a failed commit.
+bool syncfs_is_reliable_on(const std::string& release, uint32_t type) {
   char* rest = nullptr;
   const long major = std::strtol(release.c_str(), &rest, 10);
-  return major > 5 || (major == 5 && *rest == '.' && std::strtol(rest + 1, nullptr, 10) >= 8);
+  return (is_supported_file_system(type) || type == TMPFS_MAGIC) &&
+         (major > 5 || (major == 5 && *rest == '.' && std::strtol(rest + 1, nullptr, 10) >= 17));
+}
+
+std::string file_system_warning(const std::string& path) {
+  const uint32_t type = type_of_file_system(path);
+  if (is_supported_file_system(type)) return "";
+  return "the data directory " + path + " is on " + describe_file_system(type) +
+         "; the supported file systems are ext4, XFS and btrfs";
 }
 
 FileSystem& posix_file_system() {

@@ -38,7 +38,8 @@ struct PostponedSeals {
 template <class Change>
 void change_durably(FileSystem& files, std::vector<Repairs::Seal>& seals, PostponedSeals& postponed,
                     Change change) {
-  const bool at_once = seals.size() > kSealsSyncedSinglyMax && files.syncfs_reports_errors();
+  const bool at_once =
+      seals.size() > kSealsSyncedSinglyMax && files.syncfs_is_reliable(seals[0].path);
   std::erase_if(seals, [&](const Repairs::Seal& seal) {
     // A start takes an open segment before a sealed one for damage, so a log is sealed in order.
     const std::string directory = seal.path.substr(0, seal.path.rfind('/'));

@@ -185,9 +185,7 @@ Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_di
   if (FileError error = make_directory(files, data_dir + "/queues"))
     return failed("/queues", error);
   // What a crashed process left in the kernel alone is made durable before anything is built on it.
-  auto probe = files.open(data_dir + "/lock", FileSystem::Open::write);
-  if (!probe) return probe.error();
-  if (FileError error = (*probe)->sync_file_system()) return error;
+  if (FileError error = sync_tree(files, data_dir, "lock")) return error;
   return lock;
 }
 

@@ -214,6 +214,19 @@ TEST(StorageScenario, AQueueMayGoWhileItsSpaceIsGivenBack) {
   EXPECT_TRUE(w.commit());
 }
 
+TEST(StorageScenario, AHoleThatIsSmallerThanABlockCountsForNothing) {
+  FaultyFileSystem fs;
+  fs.set_block_bytes(128 << 10);
+  ASSERT_EQ(fs.make_directory("/d"), FileError{});
+  StorageWorld w(fs);
+  ASSERT_TRUE(w.start());
+  ASSERT_TRUE(make_stragglers(w));
+  const uint64_t before = w.log().disk_bytes();
+  for (int i = 0; i < 4; ++i) w.pass_time(250);
+  EXPECT_EQ(fs.bytes_punched(), 0u);
+  EXPECT_GT(w.log().disk_bytes() + 4096, before);
+}
+
 TEST(StorageScenario, AStragglerKeepsItsBlocksAndNoMore) {
   (void)set_log_level("off");
   for (const bool cold : {false, true}) {

@@ -77,7 +77,7 @@ class FaultyFile final : public File {
     std::lock_guard lock(files_.mutex_);
     if (stale()) return io_error();
     if (FileError error = files_.begin("syncfs", path_)) {
-      if (!files_.old_kernel_ || files_.crashed_) return error;
+      if (files_.syncfs_ != FaultyFileSystem::Syncfs::hides_errors || files_.crashed_) return error;
       for (auto& [name, inode] : files_.names_) {
         if (!inode || inode->unsynced.empty()) continue;
         files_.forget_unsynced(*inode, FaultyFileSystem::Survives::nothing, 0);
@@ -85,6 +85,7 @@ class FaultyFile final : public File {
       }
       return {};
     }
+    if (files_.syncfs_ == FaultyFileSystem::Syncfs::does_nothing) return {};
     for (auto& [name, inode] : files_.names_) {
       if (inode) files_.sync_inode(*inode);
     }
@@ -102,6 +103,7 @@ class FaultyFile final : public File {
     inode_->unsynced.push_back(std::move(write));
     return {};
   }
+  uint64_t block_bytes() override { return files_.block_bytes_; }
   FileError punch(uint64_t offset, uint64_t bytes) override {
     std::lock_guard lock(files_.mutex_);
     if (stale()) return io_error();
@@ -265,6 +267,7 @@ void FaultyFileSystem::reboot(Survives how, uint32_t seed) {
   for (auto& [name, inode] : names_) {
     if (!inode) continue;
     if (how == Survives::everything) continue;
+    inode->unreported = {};  // Only the kernel knew of it.
     if (how == Survives::old_names || how == Survives::some_names) {
       sync_inode(*inode);
     } else {

@@ -66,9 +66,14 @@ class FaultyFileSystem final : public FileSystem {
       std::function<FileError(const std::string& kind, const std::string& path)> fault);
   /// Makes an open fail with EMFILE while this many files are open.
   void limit_open_files(size_t limit) { open_files_max_ = limit; }
-  /// Behaves like Linux before 5.8: if a "syncfs" fault loses writes, syncfs still succeeds, and
-  /// only the next sync of each file reports the error.
-  void act_as_old_kernel() { old_kernel_ = true; }
+  enum class Syncfs : uint8_t {
+    reliable,
+    hides_errors,  // It succeeds if a fault loses writes, and the next sync of each file fails.
+    does_nothing   // as on FUSE
+  };
+  /// Call it before a store is opened.
+  void set_syncfs(Syncfs syncfs) { syncfs_ = syncfs; }
+  void set_block_bytes(uint64_t bytes) { block_bytes_ = bytes; }
   void set_free_bytes(uint64_t bytes);
   /// Reads come with EAGAIN from pread_nowait (a cold page cache).
   void set_cold(bool cold);
@@ -95,7 +100,7 @@ class FaultyFileSystem final : public FileSystem {
   FileError remove_directory(const std::string& path) override;
   Result<std::vector<DirectoryEntry>> list(const std::string& path) override;
   FileError sync_directory(const std::string& path) override;
-  bool syncfs_reports_errors() const override { return !old_kernel_; }
+  bool syncfs_is_reliable(const std::string&) const override { return syncfs_ == Syncfs::reliable; }
   Result<uint64_t> free_bytes(const std::string& path) override;
   Result<std::unique_ptr<FileLock>> lock(const std::string& path) override;
 
@@ -140,7 +145,8 @@ class FaultyFileSystem final : public FileSystem {
   bool crashed_ = false, cold_ = false;
   uint64_t free_bytes_ = 1ull << 40;
   std::function<FileError(const std::string&, const std::string&)> fault_, read_fault_;
-  bool old_kernel_ = false;
+  Syncfs syncfs_ = Syncfs::reliable;
+  uint64_t block_bytes_ = 4096;
   size_t open_files_max_ = SIZE_MAX;
   const std::shared_ptr<int> open_token_ = std::make_shared<int>();  // each open file holds a copy
   std::shared_ptr<std::set<std::string>> locks_ = std::make_shared<std::set<std::string>>();

@@ -34,13 +34,15 @@ class File {
   /// fdatasync. After an error nothing is known about what was written since the last good one:
   /// never ask again.
   [[nodiscard]] virtual FileError sync_data() = 0;
-  /// syncfs: everything in the file system that holds this file.
+  /// syncfs: everything in the file system that holds this file, if syncfs_is_reliable().
   [[nodiscard]] virtual FileError sync_file_system() = 0;
   [[nodiscard]] virtual FileError truncate(uint64_t size_bytes) = 0;
   /// Gives the blocks of a range back; it reads as zeros then, the size stays.
   /// operation_not_supported where files can have no holes.
   [[nodiscard]] virtual FileError punch(uint64_t offset, uint64_t bytes) = 0;
   virtual Result<uint64_t> size() = 0;
+  /// A hole gives back only whole blocks of this size. It is 0 if the size is unknown.
+  virtual uint64_t block_bytes() { return 0; }
 };
 
 /// Held until destroyed.
@@ -80,8 +82,8 @@ class FileSystem {
   /// Sorted by name. A missing directory: no_such_file_or_directory.
   virtual Result<std::vector<DirectoryEntry>> list(const std::string& path) = 0;
   [[nodiscard]] virtual FileError sync_directory(const std::string& path) = 0;
-  /// False if File::sync_file_system() can succeed although a write was lost.
-  virtual bool syncfs_reports_errors() const { return true; }
+  /// False if File::sync_file_system() can succeed there although a write is not durable.
+  virtual bool syncfs_is_reliable(const std::string& /*path*/) const { return true; }
   virtual Result<uint64_t> free_bytes(const std::string& path) = 0;
   /// Error resource_unavailable_try_again if another holds it.
   virtual Result<std::unique_ptr<FileLock>> lock(const std::string& path) = 0;
@@ -89,8 +91,10 @@ class FileSystem {
 
 /// The machine's.
 FileSystem& posix_file_system();
-/// Whether syncfs reports write errors in this release of Linux, such as "5.4.0-42-generic". It
-/// does from 5.8 on.
-bool kernel_reports_syncfs_errors(const std::string& release);
+/// Whether syncfs makes everything durable or fails, in this release of Linux (such as
+/// "5.4.0-42-generic") and on a file system of this type (as statfs gives it).
+bool syncfs_is_reliable_on(const std::string& release, uint32_t type);
+/// Returns why a data directory should not be on the file system of `path`, or "".
+std::string file_system_warning(const std::string& path);
 
 }  // namespace tarry

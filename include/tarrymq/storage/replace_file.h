@@ -20,6 +20,11 @@ namespace tarry {
                                      const std::string& draft,
                                      const std::function<FileError(File&)>& write);
 
+/// Makes everything in `directory` durable, which must hold a file called `name`. That takes one
+/// call where syncfs is reliable, and one for each file and directory elsewhere.
+[[nodiscard]] FileError sync_tree(FileSystem& files, const std::string& directory,
+                                  const std::string& name);
+
 /// Returns the directory that has to be synced to make the name `path` durable.
 std::string parent_directory(const std::string& path);
 

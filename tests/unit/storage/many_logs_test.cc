@@ -1,10 +1,15 @@
 // Many more logs than descriptors: they are written, synced, recovered and read in batches.
+#include <linux/magic.h>
+
 #include "support/faulty_file_system.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 #include "unit/storage/log_fixture.h"
 
 namespace tarry {
 namespace {
+
+using Syncfs = FaultyFileSystem::Syncfs;
 
 class ManyLogs : public LogTest {
  protected:
@@ -21,9 +26,10 @@ class ManyLogs : public LogTest {
   FileSystem& files() override { return *disk_; }
 
   /// Begins on an empty disk that refuses more than the budget and one short-lived descriptor.
-  void begin(size_t files_max) {
+  void begin(size_t files_max, Syncfs syncfs = Syncfs::reliable) {
     close_all();
     disk_ = std::make_unique<FaultyFileSystem>();
+    disk_->set_syncfs(syncfs);
     options_.segment_files_max = files_max;
     disk_->limit_open_files(files_max + 1);
     open_all();
@@ -74,9 +80,8 @@ class ManyLogs : public LogTest {
 };
 
 TEST_F(ManyLogs, StayWithinTheirDescriptors) {
-  for (const bool old_kernel : {false, true}) {
-    begin(16);
-    if (old_kernel) disk_->act_as_old_kernel();
+  for (const Syncfs syncfs : {Syncfs::reliable, Syncfs::hides_errors, Syncfs::does_nothing}) {
+    begin(16, syncfs);
     store_->on_disk_alarm([](bool, const std::string& why) { ADD_FAILURE() << why; });
     append_to_each();
     commit();
@@ -86,9 +91,8 @@ TEST_F(ManyLogs, StayWithinTheirDescriptors) {
 }
 
 TEST_F(ManyLogs, LoseNothingWhenSyncfsFails) {
-  for (const bool old_kernel : {false, true}) {
-    begin(160);
-    if (old_kernel) disk_->act_as_old_kernel();
+  for (const Syncfs syncfs : {Syncfs::reliable, Syncfs::hides_errors, Syncfs::does_nothing}) {
+    begin(160, syncfs);
     fail("syncfs", 1, 2);
     append_to_each();
     commit();
@@ -135,11 +139,28 @@ TEST_F(ManyLogs, ASegmentMayHaveMorePartsThanThereAreDescriptors) {
   EXPECT_EQ(drain().size(), 80u);
 }
 
-TEST(KernelRelease, SyncfsIsTrustedFrom5_8On) {
-  for (const char* old : {"3.10.0-1160.el7", "4.19.0", "5.4.0-42-generic", "5.7.19", "5", ""})
-    EXPECT_FALSE(kernel_reports_syncfs_errors(old)) << old;
-  for (const char* recent : {"5.8.0", "5.10.0-8-amd64", "6.1.0", "10.0"})
-    EXPECT_TRUE(kernel_reports_syncfs_errors(recent)) << recent;
+TEST(SyncTree, SyncsEachFileAndNameWhereSyncfsDoesNothing) {
+  FaultyFileSystem disk;
+  disk.set_syncfs(Syncfs::does_nothing);
+  const ByteSpan content = as_bytes("kept");
+  for (const std::string directory : {"/top", "/top/below"}) {
+    ASSERT_FALSE(disk.make_directory(directory));
+    ASSERT_FALSE(
+        (*disk.open(directory + "/a", FileSystem::Open::create))->pwritev({&content, 1}, 0));
+  }
+  ASSERT_FALSE(sync_tree(disk, "/top", "a"));
+  disk.reboot(FaultyFileSystem::Survives::nothing, 0);
+  const auto status = disk.status("/top/below/a");
+  EXPECT_TRUE(status && status->size_bytes == content.size());
+}
+
+TEST(SyncfsTrust, NeedsLinux5_17AndAKnownFileSystem) {
+  for (const char* old : {"3.10.0-1160.el7", "5.4.0-42-generic", "5.8.0", "5.16.20", "5", ""})
+    EXPECT_FALSE(syncfs_is_reliable_on(old, EXT4_SUPER_MAGIC)) << old;
+  for (const char* recent : {"5.17.0", "6.1.0-8-amd64", "10.0"})
+    EXPECT_TRUE(syncfs_is_reliable_on(recent, XFS_SUPER_MAGIC)) << recent;
+  for (const int other : {FUSE_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, NFS_SUPER_MAGIC, 0x2fc12fc1, 0})
+    EXPECT_FALSE(syncfs_is_reliable_on("6.1.0", static_cast<uint32_t>(other))) << other;
 }
 
 }  // namespace
