@@ -31,6 +31,17 @@ std::string pcre2_message(int error) {
   return reinterpret_cast<const char*>(buffer.data());
 }
 
+/// It is 0 before PCRE2 10.45 and 1 from then on. The library that runs may be newer than the one
+/// that the broker was built with, so it has to be asked.
+size_t error_offset_past_hyphen() {
+  constexpr std::string_view kExample = R"([\w-.])";
+  int error = 0;
+  PCRE2_SIZE offset = 0;
+  pcre2_code_free(
+      pcre2_compile(code_units(kExample), kExample.size(), 0, &error, &offset, nullptr));
+  return offset - kExample.find('-');
+}
+
 }  // namespace
 
 Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string text,
@@ -51,8 +62,8 @@ Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string te
         pcre2_compile(code_units(text), text.size(), flags, &error, &offset, context.get());
     if (code != nullptr) return BacktrackingRegex(code);
     // RabbitMQ's PCRE also reads the hyphen in [\w-.] as a hyphen, whereas PCRE2 needs an escape.
-    // From PCRE2 10.45 on, the error's offset is one byte past the hyphen.
-    const size_t at = PCRE2_MINOR < 45 ? offset : offset - 1;
+    static const size_t past_hyphen = error_offset_past_hyphen();
+    const size_t at = offset - past_hyphen;
     const bool hyphen =
         error == PCRE2_ERROR_CLASS_INVALID_RANGE && at < text.size() && text[at] == '-';
     if (!hyphen || inserted == kEscapedHyphensMax)

@@ -21,8 +21,9 @@ void set_limit(std::map<std::string, int64_t>& limits, const std::string& limit,
     limits.erase(limit);
 }
 
-/// The expression with {username} and {vhost} filled in, taken literally.
-std::string filled_in(std::string expression, const TopicPermissionInfo& info) {
+}  // namespace
+
+std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
   for (const auto& [name, value] :
        {std::pair{"{username}", &info.user}, std::pair{"{vhost}", &info.vhost}}) {
     const std::string variable = name;
@@ -36,13 +37,11 @@ std::string filled_in(std::string expression, const TopicPermissionInfo& info) {
   return expression;
 }
 
-}  // namespace
-
 Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info) {
   TopicRights rights;
   for (const auto& [name, text, pattern] : {std::tuple{"write", &info.write, &rights.write},
                                             std::tuple{"read", &info.read, &rights.read}}) {
-    auto compiled = Pattern::compile_permission(filled_in(*text, info));
+    auto compiled = Pattern::compile_permission(topic_expression(*text, info));
     if (!compiled) return bad_request(std::string(name) + ": " + compiled.error());
     *pattern = std::move(*compiled);
   }

@@ -62,6 +62,25 @@ void grow_thread_heap() {
   ::operator delete(block);
 }
 
+/// A newer library may refuse an expression that was stored. That must not stop the start, because
+/// only a running broker can replace it. `what` names its definition.
+Pattern or_nothing(Result<Pattern, std::string> compiled, const std::string& what) {
+  if (compiled) return std::move(*compiled);
+  log_for("broker")->error("{} matches nothing until it is replaced: {}", what, compiled.error());
+  return {};
+}
+
+/// Does the same for a policy or a retry rule that has not passed its check.
+template <class Rule, class Info>
+void keep_if_invalid_pattern(Result<std::shared_ptr<const Rule>, PeerError>& rule, const Info& info,
+                             std::string_view kind) {
+  if (rule) return;
+  const auto compiled = Pattern::compile(info.pattern);
+  if (compiled) return;
+  rule = std::make_shared<const Rule>(
+      Rule{info, or_nothing(compiled, named(kind, info.name, info.vhost)), {}});
+}
+
 class Recovery {
  public:
   explicit Recovery(Core& core) : core_(core) {}
@@ -207,29 +226,36 @@ Result<void, std::string> Recovery::make_names() {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     PermissionInfo info = definition::permission_from(s.parts[0], s.parts[1], s.table);
-    auto configure = Pattern::compile_permission(info.configure),
-         write = Pattern::compile_permission(info.write),
-         read = Pattern::compile_permission(info.read);
-    if (!configure || !write || !read)
-      return "the permissions of user '" + info.user + "' are not valid regular expressions";
-    vhost->rights[info.user] = Rights{info, *configure, *write, *read};
+    const auto compile = [&](const std::string& right, const std::string& text) {
+      return or_nothing(Pattern::compile_permission(text),
+                        named("the " + right + " permission of user", info.user, info.vhost));
+    };
+    vhost->rights[info.user] = Rights{info, compile("configure", info.configure),
+                                      compile("write", info.write), compile("read", info.read)};
     registry.rights_changed(*vhost, info.user);
   }
   for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    auto rights = compile_topic_rights(definition::topic_permission_from(s.parts, s.table));
-    if (!rights)
-      return "the topic permissions of user '" + s.parts[1] + "': " + rights.error().text;
-    vhost->topic_rights[s.parts[1]].insert_or_assign(s.parts[2], std::move(*rights));
+    const TopicPermissionInfo info = definition::topic_permission_from(s.parts, s.table);
+    const auto compile = [&](const std::string& right, const std::string& text) {
+      return or_nothing(Pattern::compile_permission(topic_expression(text, info)),
+                        "the topic " + right + " permission of user '" + info.user + "' for " +
+                            named("exchange", info.exchange, info.vhost));
+    };
+    vhost->topic_rights[s.parts[1]].insert_or_assign(
+        s.parts[2], TopicRights{.info = info,
+                                .write = compile("write", info.write),
+                                .read = compile("read", info.read)});
     registry.rights_changed(*vhost, s.parts[1]);
   }
   for (bool operators : {false, true}) {
     for (const StoredDefinition& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
       auto vhost = registry.find_vhost(s.parts[0]);
       if (!vhost) continue;
-      auto policy =
-          check_policy(definition::policy_from(s.parts[0], s.parts[1], s.table), operators);
+      const PolicyInfo info = definition::policy_from(s.parts[0], s.parts[1], s.table);
+      auto policy = check_policy(info, operators);
+      keep_if_invalid_pattern(policy, info, operators ? "operator policy" : "policy");
       if (!policy)
         return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
       if ((*policy)->info.pattern.empty()) {
@@ -265,7 +291,9 @@ Result<void, std::string> Recovery::make_retry_rules() {
   for (const StoredDefinition& s : stored_[Kind::retry_rule]) {
     auto vhost = core_.registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
-    auto rule = check_retry_rule(definition::retry_rule_from(s.parts[0], s.parts[1], s.table));
+    const RetryRuleInfo info = definition::retry_rule_from(s.parts[0], s.parts[1], s.table);
+    auto rule = check_retry_rule(info);
+    keep_if_invalid_pattern(rule, info, "retry rule");
     if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
     vhost->retry_rules.put(*rule);
   }
