@@ -45,6 +45,12 @@ uint64_t machine_memory(const std::string& root) {
       uint64_t bytes = 0;  // "max" is no number: no bound
       if (std::ifstream(directory + file) >> bytes) least = std::min(least, bytes);
     }
+    // A container does not see the groups above its own, but version 1 tells their limit here.
+    std::ifstream figures(directory + "/memory.stat");
+    std::string name;
+    for (uint64_t bytes = 0; figures >> name >> bytes;) {
+      if (name == "hierarchical_memory_limit") least = std::min(least, bytes);
+    }
   }
   return least;
 }

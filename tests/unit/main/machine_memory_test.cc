@@ -70,6 +70,13 @@ TEST_F(MachineMemory, APathOfTheOutsideLeadsToTheContainersOwnFolder) {
   EXPECT_EQ(machine_memory(root_), 64 * kMebibyte);
 }
 
+TEST_F(MachineMemory, TheLimitOfAParentThatIsNotMountedCounts) {
+  write("/proc/self/cgroup", "4:memory:/ecs/task/0123abcd");
+  write("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712");
+  write("/sys/fs/cgroup/memory/memory.stat", "rss 4096\nhierarchical_memory_limit 67108864");
+  EXPECT_EQ(machine_memory(root_), 64 * kMebibyte);
+}
+
 TEST_F(MachineMemory, NoBoundIsTheMachines) {
   write("/proc/self/cgroup", "4:memory:/\n0::/");
   write("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712");
