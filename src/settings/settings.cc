@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "tarrymq/runtime/edit_distance.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/networks.h"
 #include "tarrymq/settings/cluster_settings.h"
 
@@ -132,6 +133,18 @@ std::string wrong_together(const Settings& s) {
                                          s.http_proxy_protocol_trusted_sources);
 }
 
+/// Kubernetes and Docker's links make up variables after the name of a service, which may be
+/// tarrymq or tarrymq-metrics. `name` is in lower case.
+bool is_link_variable(std::string name, std::string_view value) {
+  name.insert(0, "_");
+  const auto has = [&](std::string_view part) { return name.find(part) != std::string::npos; };
+  if (has("_service_host") || has("_service_port") || has("_env_")) return true;
+  if (name.ends_with("_name")) return value.starts_with('/');
+  if (has("_port_")) return has("_tcp") || has("_udp") || has("_sctp");
+  return name.ends_with("_port") && (value.starts_with("tcp://") || value.starts_with("udp://") ||
+                                     value.starts_with("sctp://"));
+}
+
 }  // namespace
 
 std::string setting_flag(const SettingRow& row) {
@@ -192,7 +205,10 @@ SettingLayer read_settings_environment(const char* const* environment,
          entry.substr(kEnvironmentPrefix.size(), equals - kEnvironmentPrefix.size())) {
       name += static_cast<char>(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
     }
-    if (find_row(name)) {
+    if (is_link_variable(name, entry.substr(equals + 1))) {
+      if (find_row(name))
+        log_for("main")->info("{} is ignored, because it names a linked service", entry);
+    } else if (find_row(name)) {
       layer.values.emplace_back(std::move(name), entry.substr(equals + 1));
     } else {
       unknown.emplace_back(entry.substr(0, equals));

@@ -94,8 +94,8 @@ Result<SettingLayer, SettingError> read_settings_file(const std::string& path);
 /// compares them).
 std::string render_settings_toml();
 /// The settings among the TARRYMQ_* of `environment` (as in `environ`, null-terminated). Other
-/// TARRYMQ_ names go to `unknown`: to warn of, not to stop for, since container platforms make up
-/// such names after a service's own.
+/// TARRYMQ_ names go to `unknown`, which are to be warned of. It leaves out the variables that
+/// container platforms make up for a linked service.
 SettingLayer read_settings_environment(const char* const* environment,
                                        std::vector<std::string>& unknown);
 

@@ -245,9 +245,29 @@ TEST(Settings, TheEnvironmentIsReadByPrefixAlone) {
   EXPECT_EQ(settings->http_port, 7u);
   EXPECT_EQ(settings->log_level, "off");
   EXPECT_TRUE(unknown.empty());
-  const char* others[] = {"TARRYMQ_SERVICE_HOST=10.0.0.1", nullptr};
+  const char* others[] = {"TARRYMQ_HOST=10.0.0.1", nullptr};
   EXPECT_TRUE(read_settings_environment(others, unknown).values.empty());
-  EXPECT_EQ(unknown, std::vector<std::string>{"TARRYMQ_SERVICE_HOST"});
+  EXPECT_EQ(unknown, std::vector<std::string>{"TARRYMQ_HOST"});
+}
+
+TEST(Settings, TheVariablesOfLinkedServicesAreIgnored) {
+  std::vector<std::string> unknown;
+  for (const std::string service : {"", "METRICS_", "AMQP_", "HTTP_", "CLUSTER_"}) {
+    for (const char* rest :
+         {"PORT=tcp://10.0.0.1:80", "PORT=udp://[fd00::1]:80", "SERVICE_HOST=10.0.0.1",
+          "SERVICE_PORT=80", "SERVICE_PORT_WEB=80", "PORT_80_TCP=tcp://10.0.0.1:80",
+          "PORT_80_TCP_PORT=80", "PORT_80_SCTP_ADDR=10.0.0.1", "NAME=/web/mq", "ENV_LANG=C"}) {
+      const std::string entry = "TARRYMQ_" + service + rest;
+      const char* environment[] = {entry.c_str(), nullptr};
+      EXPECT_TRUE(read_settings_environment(environment, unknown).values.empty()) << entry;
+    }
+  }
+  EXPECT_EQ(unknown, std::vector<std::string>{});
+  for (const SettingRow& row : setting_rows()) {
+    const std::string entry = setting_environment_name(row) + "=1";
+    const char* environment[] = {entry.c_str(), nullptr};
+    EXPECT_EQ(read_settings_environment(environment, unknown).values.size(), 1u) << entry;
+  }
 }
 
 TEST(Settings, ABooleanIsTrueOrFalseAndNothingElse) {
