@@ -106,7 +106,13 @@ void Target::read_uri(const std::string& uri) {
     rest = rest.substr(at + 3);
   }
   if (scheme != "http" && scheme != "https") throw bad();
-  rest.resize(std::min(rest.size(), rest.find('/')));
+  const size_t slash = std::min(rest.size(), rest.find('/'));
+  prefix = rest.substr(slash, rest.find_first_of("?#", slash) - slash);
+  rest.resize(slash);
+  if (prefix.find_first_of("@ ") != std::string::npos)
+    throw bad();  // It may be part of a password.
+  while (prefix.ends_with('/')) prefix.pop_back();
+  if (prefix.ends_with("/api")) prefix.resize(prefix.rfind('/'));
   if (const size_t at = rest.rfind('@'); at != std::string::npos) {
     const std::string who = rest.substr(0, at);
     rest = rest.substr(at + 1);
@@ -139,8 +145,8 @@ Client::~Client() {
 Answer Client::try_call(const std::string& method, const std::string& path,
                         const std::string& body) {
   Answer answer;
-  const std::string at =
-      target_.scheme + "://" + url_host(target_.host) + ":" + std::to_string(target_.port);
+  const std::string at = target_.scheme + "://" + url_host(target_.host) + ":" +
+                         std::to_string(target_.port) + target_.prefix;
   const std::string url = at + path;
   curl_easy_reset(curl_);
   const auto set = [this](CURLoption option, auto value) {
@@ -164,6 +170,10 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   set(CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
   set(CURLOPT_NOPROXY, "*");  // a broker is not reached through a proxy of the web
   set(CURLOPT_PATH_AS_IS, 1L);
+  // libcurl repeats any request if a reused connection ends before the answer. Even a repeated
+  // DELETE could purge further messages.
+  const bool changes = method != "GET";
+  set(CURLOPT_FRESH_CONNECT, changes ? 1L : 0L);
   if (!target_.ca_file.empty()) set(CURLOPT_CAINFO, target_.ca_file.c_str());
   if (target_.insecure) set(CURLOPT_SSL_VERIFYPEER, 0L), set(CURLOPT_SSL_VERIFYHOST, 0L);
   set(CURLOPT_NOPROGRESS, 0L);
@@ -186,6 +196,13 @@ Answer Client::try_call(const std::string& method, const std::string& path,
   }
   if (done != CURLE_OK) {
     const std::string why = trouble[0] != '\0' ? trouble : curl_easy_strerror(done);
+    long sent_bytes = 0;
+    curl_easy_getinfo(curl_, CURLINFO_REQUEST_SIZE, &sent_bytes);
+    if (changes && sent_bytes > 0) {
+      throw Failure{kExitUnreachable,
+                    "no answer from " + at + ": " + why +
+                        ". The request may have been carried out, so check before you repeat it."};
+    }
     throw Failure{kExitUnreachable, "cannot reach the broker's HTTP API at " + at + ": " + why +
                                         ". " + advice(done, target_)};
   }
@@ -208,8 +225,12 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
   }
   if (answer.status == 403)
     throw Failure{kExitForbidden, "permission denied for user '" + target_.user + "': " + reason};
-  if (answer.status == 404)
-    throw Failure{kExitNotFound, reason == "not found" ? missing_thing(path) : reason};
+  if (answer.status == 404 && reason != "not found") throw Failure{kExitNotFound, reason};
+  if (answer.status == 404) {
+    const std::string under =
+        target_.prefix.empty() ? "" : " (under the path " + target_.prefix + " of --uri)";
+    throw Failure{kExitNotFound, missing_thing(path) + under};
+  }
   if (answer.status == 405)
     throw Failure{kExitRefused, method + " " + path + ": this broker does not support the request"};
   throw Failure{kExitRefused, reason};

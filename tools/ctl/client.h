@@ -39,16 +39,17 @@ struct Answer {
 /// Where the broker's HTTP API is, and as whom.
 struct Target {
   std::string scheme = "http", host = "127.0.0.1", user = "guest", password = "guest", ca_file;
+  std::string prefix;          // what a proxy expects before /api, without a final slash
   std::string cluster_secret;  // If it is set, it takes the place of the user and the password.
   int port = 15672;
   int timeout_s = 60;
   bool insecure = false;
-  /// http://user:password@host:port; parts that are missing stay as they are. Failure if it is no
-  /// such thing.
+  /// http://user:password@host:port/prefix; parts that are missing stay as they are. Failure if it
+  /// is no such thing.
   void read_uri(const std::string& uri);
 };
 
-/// Calls of the HTTP API, one after the other on one connection.
+/// Calls of the HTTP API, one after the other. Only a GET reuses a connection or is ever repeated.
 class Client {
  public:
   /// Bytes sent or received so far, and of how many (0: not known).
