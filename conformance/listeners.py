@@ -7,7 +7,7 @@ from typing import Iterator
 
 import pytest
 
-from harness import Broker, Http, check, free_ports, need, skip, until
+from harness import PROGRAM, Broker, Http, check, free_ports, need, skip, until
 from harness.certificates import enable_tls
 from harness.client import Client
 
@@ -78,6 +78,12 @@ def test_a_machine_without_ipv6_addresses_starts(daemon: Broker, flags: list[str
     daemon.flags += flags
     start_in_namespaces(daemon, "-rn", "ip link set lo up && echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6")
     check("::1" not in daemon.ready_line, daemon.ready_line)
+
+
+def test_the_url_for_a_health_check_follows_the_settings() -> None:
+    for flags, url in (("--bind 0.0.0.0", "http://127.0.0.1:15672"), ("--http-port 0", ""),
+                       ("--bind fd00::1 --http-port 0 --https-port 7 --tls-cert a --tls-key b", "https://[fd00::1]:7")):
+        check(subprocess.check_output([PROGRAM, "--print-url", *flags.split()], text=True).strip() == url, flags)
 
 
 def test_what_cannot_be_bound_is_named(daemon: Broker) -> None:

@@ -50,6 +50,9 @@ CommandLine read_command_line(int argc, const char* const* argv) {
       ->type_name("FILE");
   bool print_config = false;
   app.add_flag("--print-config", print_config, "Print a settings file with all defaults and exit");
+  bool print_url = false;
+  app.add_flag("--print-url", print_url,
+               "Print the URL of the HTTP API under these settings, if it has a port, and exit");
   bool leaves = false, sets_aside = false;
   CLI::Option* leave = app.add_flag(
       "--leave-cluster", leaves,
@@ -86,6 +89,7 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   }
   if (leaves) result.action = CommandLine::Action::leave_cluster;
   if (sets_aside) result.action = CommandLine::Action::set_data_aside;
+  if (print_url) result.action = CommandLine::Action::print_url;
   if (print_config) {
     result.action = CommandLine::Action::exit_well;
     result.output = render_settings_toml();

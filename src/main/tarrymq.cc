@@ -15,6 +15,7 @@
 #include "main/service_manager.h"
 #include "main/start_watch.h"
 #include "tarrymq/cluster/membership.h"
+#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/settings/cluster_settings.h"
 
@@ -90,6 +91,18 @@ int run_on_stopped_node(const CommandLine& command_line) {
   return change_membership(command_line.action, *settings);
 }
 
+int print_url(const CommandLine& command_line) {
+  auto settings = load_settings(command_line);
+  if (settings) settings = look_up_bind(*settings);
+  if (!settings) return fail(kExitRefused, settings.error().line);
+  std::string host = settings->bind_addresses.front();
+  if (host == "0.0.0.0" || host == "::") host = host == "::" ? "::1" : "127.0.0.1";
+  const bool plain = settings->http_port != 0;
+  if (const uint64_t port = plain ? settings->http_port : settings->https_port; port != 0)
+    std::printf("%s://%s\n", plain ? "http" : "https", host_and_port(host, port).c_str());
+  return kExitWell;
+}
+
 }  // namespace
 }  // namespace tarry
 
@@ -100,6 +113,7 @@ int main(int argc, char** argv) {
   if (command_line.action == Action::run) return tarry::run(command_line, self);
   if (command_line.action == Action::leave_cluster || command_line.action == Action::set_data_aside)
     return tarry::run_on_stopped_node(command_line);
+  if (command_line.action == Action::print_url) return tarry::print_url(command_line);
   bool well = command_line.action == Action::exit_well;
   std::fputs(command_line.output.c_str(), well ? stdout : stderr);
   return well ? tarry::kExitWell : tarry::kExitRefused;
