@@ -110,7 +110,7 @@ def names_cannot_control_the_terminal(rig: Rig) -> None:
     for words in (("retry_rule_set", name, "^odd", "--min", "1", "--dry-run"),
                   ("retry_rule_set", name, "^odd", "--min", "1"), ("retry_rule", name), ("retry", name)):
         out, _ = rig.run(*words)
-        check("odd?[2J/\u00e4" in out and "\x1b" not in out, f"{words}: {out}")
+        check("odd\\x1b[2J/\u00e4" in out and "\x1b" not in out, f"{words}: {out}")
     rig.run("retry_rule_delete", name)
 
 

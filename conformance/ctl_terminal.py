@@ -169,7 +169,9 @@ def names_cannot_control_the_terminal(rig: Rig) -> None:
     name = "a\x1b[2J\u009bb\u202ec"
     rig.run("declare_queue", name)
     for text in (rig.run("list_queues")[0], rig.run("purge_queue", name)[0], rig.run(name, status=USAGE)[1]):
-        check("a?[2J?b?c" in text, repr(text))
+        check(r"a\x1b[2J\xc2\x9bb\xe2\x80\xaec" in text, repr(text))
+    for text in (rig.run("list_queues", "--format", "json")[0], rig.run("export_definitions", "-")[0]):
+        check(r"a\u001b[2J\u009bb\u202ec" in text, repr(text))
 
 
 @cases([

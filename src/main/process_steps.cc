@@ -7,6 +7,7 @@
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/log_file.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -76,7 +77,7 @@ void announce_ready(const ServiceManager& manager, const Settings& settings,
 
 int fail(int status, const std::string& line) {
   flush_logs();
-  std::fprintf(stderr, "tarrymq: %s\n", line.c_str());
+  std::fprintf(stderr, "tarrymq: %s\n", printable(line).c_str());
   return status;
 }
 

@@ -16,13 +16,14 @@
 #include <string>
 
 #include "tarrymq/runtime/log_file.h"
+#include "tarrymq/runtime/printable.h"
 
 namespace tarry {
 namespace {
 
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%e%z %l %n: %v";
 constexpr size_t kKeptLines = 5'000;
-constexpr size_t kKeptLineBytes = 4'096;  // of one line's text
+constexpr size_t kLineBytesMax = 4'096;     // of one line's text
 constexpr size_t kKeptTextBytes = 1 << 20;  // of all lines
 constexpr const char* kLevels[] = {"trace", "debug", "info", "warning", "error", "off"};
 
@@ -56,7 +57,7 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
     line.at_ms = ms_of(message.time);
     line.level = level_word(message.level);
     line.category.assign(message.logger_name.data(), message.logger_name.size());
-    line.text.assign(message.payload.data(), std::min(message.payload.size(), kKeptLineBytes));
+    line.text.assign(message.payload.data(), message.payload.size());
     text_bytes_ += line.text.size();
     kept_.push_back({message.level, std::move(line)});
     for (; kept_.size() > kKeptLines || text_bytes_ > kKeptTextBytes; kept_.pop_front())
@@ -75,55 +76,19 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
   std::atomic<uint64_t> last_{0};
 };
 
+/// `text` is printable.
 void append_json_text(std::string& out, std::string_view text) {
-  static constexpr char kHex[] = "0123456789abcdef";
   out.push_back('"');
   for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (c == '"' || c == '\\') {
-      out.push_back('\\');
-      out.push_back(c);
-    } else if (byte < 0x20) {
-      out += "\\u00";
-      out.push_back(kHex[byte >> 4]);
-      out.push_back(kHex[byte & 15]);
-    } else {
-      out.push_back(c);
-    }
+    if (c == '"' || c == '\\') out.push_back('\\');
+    out.push_back(c);
   }
   out.push_back('"');
 }
 
-/// One line a message, whatever is in it: names that clients gave (users, queues) could else end a
-/// line and write the next one, or steer the terminal that shows it.
-class TextFormatter final : public spdlog::formatter {
- public:
-  void format(const spdlog::details::log_msg& message, spdlog::memory_buf_t& into) override {
-    const std::string_view text(message.payload.data(), message.payload.size());
-    if (std::none_of(text.begin(), text.end(), is_control)) return pattern_.format(message, into);
-    static constexpr char kHex[] = "0123456789abcdef";
-    std::string shown;
-    for (const char c : text) {
-      if (!is_control(c)) {
-        shown.push_back(c);
-        continue;
-      }
-      shown += "\\x";
-      shown.push_back(kHex[static_cast<unsigned char>(c) >> 4]);
-      shown.push_back(kHex[static_cast<unsigned char>(c) & 15]);
-    }
-    spdlog::details::log_msg one_line = message;
-    one_line.payload = spdlog::string_view_t(shown.data(), shown.size());
-    pattern_.format(one_line, into);
-  }
-  std::unique_ptr<spdlog::formatter> clone() const override {
-    return std::make_unique<TextFormatter>();
-  }
-
- private:
-  static bool is_control(char c) { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
-  spdlog::pattern_formatter pattern_{kTextPattern};
-};
+std::unique_ptr<spdlog::formatter> text_formatter() {
+  return std::make_unique<spdlog::pattern_formatter>(kTextPattern);
+}
 
 /// Each line a JSON object, for machines that gather logs.
 class JsonFormatter final : public spdlog::formatter {
@@ -201,7 +166,7 @@ struct Logs {
   std::map<std::string, spdlog::level::level_enum, std::less<>> levels;  // of rooms that differ
   std::map<std::string, Logger, std::less<>> loggers;
 
-  Logs() { out->set_formatter(std::make_unique<TextFormatter>()); }
+  Logs() { out->set_formatter(text_formatter()); }
   spdlog::level::level_enum level_of(std::string_view room) const {
     const auto own = levels.find(room);
     return own == levels.end() ? level : own->second;
@@ -246,7 +211,8 @@ void Logger::write(LogLevel level, fmt::string_view text, fmt::format_args args)
   const auto as = static_cast<spdlog::level::level_enum>(level);
   if (!out_->should_log(as)) return;
   try {
-    out_->log(as, spdlog::string_view_t(fmt::vformat(text, args)));
+    // Every form of the log gets its text here, and any argument may come from a client.
+    out_->log(as, spdlog::string_view_t(printable(fmt::vformat(text, args), kLineBytesMax)));
   } catch (const std::exception&) {  // A line that cannot be formatted must not end its caller.
     out_->log(as, text);
   }
@@ -303,7 +269,7 @@ void set_log_json(bool json) {
   if (json)
     all.out->set_formatter(std::make_unique<JsonFormatter>());
   else
-    all.out->set_formatter(std::make_unique<TextFormatter>());
+    all.out->set_formatter(text_formatter());
 }
 
 std::string set_log_file(const std::string& path) { return logs().out->open(path); }

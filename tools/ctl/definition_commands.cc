@@ -9,6 +9,7 @@
 #include <iostream>
 
 #include "ctl/command.h"
+#include "ctl/display_text.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -93,7 +94,7 @@ void export_definitions(Session& session, const std::optional<std::string>& vhos
                         const std::string& file) {
   const std::string text = with_bar(session, "export", "GET", definitions_path(vhost)).body + "\n";
   if (file == "-") {
-    std::cout << text;
+    std::cout << printable_json(text);
     return;
   }
   write_private_file(session, file, text);

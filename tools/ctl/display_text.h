@@ -3,11 +3,13 @@
 #include <string>
 #include <string_view>
 
+#include "tarrymq/runtime/printable.h"
+
 namespace ctl {
 
-/// Replaces with '?' the characters that would move the cursor, start an escape sequence or reverse
-/// the text, and bytes that are not UTF-8.
-std::string printable(std::string_view text);
+using tarry::printable;
+using tarry::printable_json;
+
 /// Returns the number of terminal columns that printable text takes.
 size_t display_width(std::string_view text);
 /// Shortens printable text to at most `columns` columns. It cuts between characters and marks the

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "ctl/command.h"
+#include "ctl/display_text.h"
 #include "ctl/retry_settings.h"
 
 namespace ctl {
@@ -347,7 +348,7 @@ void migrate_one(Session& session, const std::string& vhost, const MigrateOption
   const uint64_t there = source.count(wait_queue);
   uint64_t left = o.limit > 0 ? std::min(there, o.limit - all.moved) : there;
   if (o.dry_run) {
-    std::cout << wait_queue << ": " << there << " waiting\n";
+    std::cout << printable(wait_queue) << ": " << there << " waiting\n";
     return;
   }
   const std::string parking = path("queues", vhost, o.into) + "/delayed";

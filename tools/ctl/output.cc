@@ -130,7 +130,7 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
       for (const std::string& column : columns) object[column] = at_path(row, column);
       out.push_back(std::move(object));
     }
-    return write(out.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
+    return print_object(out, format);
   }
   std::vector<std::vector<std::string>> table;
   std::vector<size_t> widths(columns.size(), 0), uncut_widths(columns.size(), 0);
@@ -160,7 +160,7 @@ void print_rows(const Json& rows, const std::vector<std::string>& columns, Forma
 
 void print_object(const Json& object, Format format) {
   if (format == Format::json)
-    return write(object.dump(2, ' ', false, Json::error_handler_t::replace) + "\n");
+    return write(printable_json(object.dump(2, ' ', false, Json::error_handler_t::replace)) + "\n");
   Json readable = object;
   spell_out_times(readable);
   print_flat("", readable);

@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "ctl/command.h"
+#include "ctl/display_text.h"
 
 namespace ctl {
 namespace {
@@ -30,7 +31,8 @@ void status(Session& session) {
   if (session.format() == Format::json)
     return print_object(Json{{"overview", overview}, {"node", node}}, Format::json);
   const auto line = [](const std::string& name, const std::string& value) {
-    std::cout << name << std::string(name.size() < 22 ? 22 - name.size() : 1, ' ') << value << "\n";
+    std::cout << name << std::string(name.size() < 22 ? 22 - name.size() : 1, ' ')
+              << printable(value) << "\n";
   };
   line("Broker", overview.value("product_name", "") + " " + overview.value("product_version", "") +
                      ", " + overview.value("node", ""));
@@ -65,6 +67,8 @@ void status(Session& session) {
     line("Writing", "ALARM: " + reason);
   if (overview.value("read_alarm", false))
     line("Reading", "ALARM: " + overview.value("read_alarm_reason", std::string()));
+  if (const auto warning = overview.value("login_warning", std::string()); !warning.empty())
+    line("Logins", "WARNING: " + warning);
   if (node.empty()) return;
   line("Memory", in_units(number_at(node, "mem_used")) + " of " +
                      in_units(number_at(node, "mem_limit")) +
@@ -129,10 +133,11 @@ void health_check(Session& session, const std::string& path) {
 
 void print_log_line(const Json& line, Format format) {
   if (format == Format::json) {
-    std::cout << line.dump(-1, ' ', false, Json::error_handler_t::replace) << "\n";
+    std::cout << printable_json(line.dump(-1, ' ', false, Json::error_handler_t::replace)) << "\n";
   } else {
-    std::cout << line.value("time", "") << " " << line.value("level", "") << " "
-              << line.value("category", "") << ": " << cell(line.value("text", Json(""))) << "\n";
+    std::cout << printable(line.value("time", "") + " " + line.value("level", "") + " " +
+                           line.value("category", "") + ": " + line.value("text", ""))
+              << "\n";
   }
 }
 

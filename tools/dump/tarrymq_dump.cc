@@ -18,6 +18,7 @@
 #include "storage/offline/store_digest.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/printable.h"
 
 namespace {
 
@@ -38,22 +39,11 @@ struct Totals {
 void print_error(const std::string& line, Totals& totals) {
   ++totals.errors;
   std::fflush(stdout);
-  std::fprintf(stderr, "tarrymq-dump: ERROR %s\n", line.c_str());
+  std::fprintf(stderr, "tarrymq-dump: ERROR %s\n", printable(line).c_str());
 }
 
-/// Printable, the rest as \xNN.
 std::string shown(ByteSpan bytes, size_t most) {
-  std::string out;
-  for (std::byte b : bytes.first(std::min(most, bytes.size()))) {
-    const auto c = static_cast<unsigned char>(b);
-    char hex[8];
-    std::snprintf(hex, sizeof hex, "\\x%02x", c);
-    if (c >= 0x20 && c < 0x7f && c != '\\')
-      out.push_back(static_cast<char>(c));
-    else
-      out += hex;
-  }
-  return bytes.size() > most ? out + "..." : out;
+  return printable(utf8_prefix(as_text(bytes), most)) + (bytes.size() > most ? "..." : "");
 }
 
 /// Formats the route as "exchange" -> "key". A malformed one is shown as "?" and its bytes.
@@ -283,7 +273,7 @@ int run(const Wanted& wanted) {
     if (!wanted.queue.empty() && queue != wanted.queue &&
         !name.starts_with("'" + wanted.queue + "'"))
       continue;
-    std::printf("queue %s %s\n", queue.c_str(), name.c_str());
+    std::printf("queue %s %s\n", queue.c_str(), printable(name).c_str());
     print_queue(prefix + queue, {.snapshot = &journal, .queue_id = id}, lanes, wanted, totals);
   }
   std::printf("%" PRIu64 " segments: %" PRIu64 " ready, %" PRIu64 " delayed, %" PRIu64

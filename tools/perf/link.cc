@@ -15,6 +15,8 @@
 
 #include "perf/wire.h"
 
+#include "tarrymq/runtime/printable.h"
+
 namespace tarry::perf {
 namespace {
 
@@ -47,7 +49,7 @@ int connect_to(const std::string& host, uint16_t port) {
 }  // namespace
 
 void die(const std::string& line) {
-  std::fprintf(stderr, "tarrymqperf: %s\n", line.c_str());
+  std::fprintf(stderr, "tarrymqperf: %s\n", printable(line).c_str());
   std::fflush(stdout);
   ::_exit(1);
 }
