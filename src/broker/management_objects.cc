@@ -4,6 +4,7 @@
 #include "broker/desk.h"
 #include "broker/getting.h"
 #include "broker/holding.h"
+#include "broker/http_message.h"
 #include "broker/in_force.h"
 #include "broker/management_face.h"
 #include "broker/meant_names.h"
@@ -18,26 +19,6 @@
 
 namespace tarry {
 namespace {
-
-/// The expiration property: a whole number of ms. False if it is anything else.
-bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
-  uint64_t value = 0;
-  if (text.empty() || text.size() > 18) return false;
-  for (char c : text) {
-    if (c < '0' || c > '9') return false;
-    value = value * 10 + static_cast<uint64_t>(c - '0');
-  }
-  ttl_ms = static_cast<uint32_t>(std::min<uint64_t>(value, kNoTtl - 1));
-  return true;
-}
-
-/// The header payload as consumers may see it: without BCC.
-std::string without_bcc(const std::string& header, const PropertiesView& view) {
-  auto table = FieldTable::decode(view.headers);
-  if (!table) return header;
-  table->erase("BCC");
-  return with_headers(as_bytes(header), *table);
-}
 
 /// To each its header: a queue in which messages wait for their x-delay gets the whole of it, since
 /// they are routed only when they are due, others get what consumers may see. True: some queue has
@@ -295,21 +276,13 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
   in_vhost<bool>(
       login, sent->vhost, std::move(answer),
       [this, sent](VhostFace& face, const Actor& actor, Answer<bool> done) {
-        auto view = PropertiesView::parse(as_bytes(sent->header));
-        if (!view) return done(bad_request("properties: " + view.error()));
-        if (auto error = core_.too_large(sent->header, sent->body)) return done(std::move(*error));
-        if (view->user_id && *view->user_id != actor.login->user &&
-            !face.may_impersonate(*actor.login)) {
-          return done(bad_request("user_id property set to '" + std::string(*view->user_id) +
-                                  "' but authenticated user was '" + actor.login->user + "'"));
-        }
-        PublishRequest request;
-        if (view->expiration && !parse_expiration(*view->expiration, request.ttl_ms)) {
-          return done(bad_request("invalid expiration '" + std::string(*view->expiration) +
-                                  "': expected a number of milliseconds"));
-        }
+        const auto checked =
+            check_http_message(core_.options, face, *actor.login,
+                               {sent->exchange, sent->routing_key, sent->header, sent->body});
+        if (!checked) return done(checked.error());
+        const PropertiesView* view = &checked->view;
         std::vector<std::shared_ptr<QueueHandle>> targets;
-        auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, &*view, targets);
+        auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
         if (!routed) return done(routed.error());
         if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
         std::string noted;
@@ -318,10 +291,11 @@ void ManagementFace::publish(const Login& login, PublishMessage message, Answer<
           return done(success(false));
         }
         if (routed->figures) routed->figures->add(1, targets.size());
-        std::string header = view->has_bcc ? without_bcc(sent->header, *view) : sent->header;
         const std::string route = make_route(sent->exchange, sent->routing_key);
+        PublishRequest request;
+        request.ttl_ms = checked->ttl_ms;
         request.route = as_bytes(route);
-        request.header = as_bytes(header);
+        request.header = as_bytes(checked->visible_header);
         request.body = as_bytes(sent->body);
         request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
         request.priority = view->priority;

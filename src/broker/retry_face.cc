@@ -3,6 +3,7 @@
 #include "broker/definition_codec.h"
 #include "broker/desk.h"
 #include "broker/holding.h"
+#include "broker/http_message.h"
 #include "broker/in_force.h"
 #include "broker/meant_names.h"
 #include "broker/publish_alarm.h"
@@ -28,6 +29,25 @@ void read_body_files(const std::shared_ptr<WaitingPage>& page, size_t next,
     page->messages[next].body = std::move(read.bytes);
     read_body_files(page, next + 1, answer);
   });
+}
+
+/// Checks each message as if it were published with the exchange and routing key that its consumer
+/// will see, and removes what the consumer must not see.
+Result<void, PeerError> check_given(Core& core, const Login& login, const std::string& vhost_name,
+                                    std::vector<GivenMessage>& messages) {
+  std::shared_lock lock(core.registry.mutex);
+  const auto vhost = core.registry.find_vhost(vhost_name);
+  lock.unlock();
+  if (!vhost) return no_vhost(vhost_name);
+  VhostFace face(core, vhost);
+  for (GivenMessage& message : messages) {
+    auto checked =
+        check_http_message(core.options, face, login,
+                           {message.exchange, message.routing_key, message.header, message.body});
+    if (!checked) return checked.error();
+    message.header = std::move(checked->visible_header);
+  }
+  return {};
 }
 
 }  // namespace
@@ -99,13 +119,11 @@ void RetryFace::park(const Login& login, std::string vhost, std::string queue,
                      std::vector<GivenMessage> messages, Answer<uint64_t> answer) {
   with_queue(
       login, std::move(vhost), std::move(queue), true,
-      [core = &core_, messages = std::move(messages),
-       answer = once_in_force(core_, std::move(answer))](auto found) {
+      [core = &core_, login, messages = std::move(messages),
+       answer = once_in_force(core_, std::move(answer))](auto found) mutable {
         if (!found) return answer(found.error());
-        for (const GivenMessage& message : messages) {
-          if (auto error = core->too_large(message.header, message.body))
-            return answer(std::move(*error));
-        }
+        if (auto checked = check_given(*core, login, (*found)->identity.vhost, messages); !checked)
+          return answer(checked.error());
         if (auto alarm = publish_alarm(*core)) return answer(std::move(*alarm));
         (*found)->park_given(messages, [core, answer, keep = *found](WaitingOutcome outcome) {
           if (outcome.error) return answer(*outcome.error);

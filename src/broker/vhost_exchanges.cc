@@ -238,6 +238,13 @@ Result<void, PeerError> VhostFace::may_open_channel(const Login& login) {
                                         std::to_string(limit) + ")");
 }
 
+Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_view exchange,
+                                               std::string_view routing_key) {
+  std::shared_lock lock(core_.registry.mutex);
+  auto right = Core::check_right(*vhost_, &login, Right::write, "exchange", exchange);
+  return right ? check_topic(&login, Right::write, exchange, routing_key) : right;
+}
+
 bool VhostFace::may_impersonate(const Login& login) {
   std::shared_lock lock(core_.registry.mutex);
   const auto user = core_.registry.users.find(login.user);

@@ -47,6 +47,9 @@ class VhostFace final : public VhostPort {
   void forget_seen(std::string_view exchange, const std::string& value) override;
   void connection_closed(ConnectionId connection) override;
 
+  /// Checks the user's rights to publish with this exchange and key. The exchange need not exist.
+  Result<void, PeerError> may_publish(const Login& login, std::string_view exchange,
+                                      std::string_view routing_key);
   /// As declare_queue, but for names that only the broker may give (amq.gen-... from an export).
   void declare_queue_unchecked(const Actor&, QueueDeclare, VhostAnswer<QueueDeclared>);
 

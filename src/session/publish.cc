@@ -1,5 +1,3 @@
-#include <charconv>
-
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "session/content_frame.h"
@@ -8,6 +6,7 @@
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/session/publish_checks.h"
 
 namespace tarry {
 namespace {
@@ -15,29 +14,12 @@ namespace {
 constexpr size_t kCopyOverheadBytes = 32;
 constexpr size_t kTargetsAtOnce = 1024;
 
-/// Digits only, up to 2^32-1 ms.
-bool parse_expiration(std::string_view text, uint32_t& ttl_ms) {
-  if (text.empty() || text.front() == '+' || text.front() == '-') return false;
-  auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), ttl_ms);
-  ttl_ms = std::min(ttl_ms, kNoTtl - 1);  // The largest value would never expire.
-  return error == std::errc{} && end == text.data() + text.size();
-}
-
 /// False if publish_alike would find nothing, told by the end of the last property: of messages
 /// with an id or a time each, that is where most differ, and to look closer has its price.
 bool may_be_alike(ByteSpan first, ByteSpan behind) {
   constexpr size_t kEnd = 3;  // two bytes and the frame's end
   return behind.size() > first.size() && load_le<uint16_t>(behind.data() + first.size() - kEnd) ==
                                              load_le<uint16_t>(first.data() + first.size() - kEnd);
-}
-
-bool is_array_of_strings(const FieldValue& value) {
-  const FieldArray* array = value.array();
-  if (!array) return false;
-  for (const FieldValue& element : *array) {
-    if (!element.text()) return false;
-  }
-  return true;
 }
 
 }  // namespace
@@ -124,40 +106,20 @@ bool Channel::check_header(ByteSpan payload, PropertiesView& view) {
 }
 
 bool Channel::check_properties(const PropertiesView& view, uint32_t& ttl_ms) {
-  if (view.user_id && *view.user_id != connection_.login().user &&
-      !connection_.vhost().may_impersonate(connection_.login())) {
-    connection_.fail(this, PeerError::precondition_failed(
-                               "user_id property set to '" + std::string(*view.user_id) +
-                               "' but authenticated user was '" + connection_.login().user + "'"));
-    return false;
-  }
-  if (view.expiration && !parse_expiration(*view.expiration, ttl_ms)) {
-    connection_.fail(this, PeerError::precondition_failed(
-                               "invalid expiration '" + std::string(*view.expiration) +
-                               "': expected a number of milliseconds from 0 to 4294967295"));
-    return false;
-  }
-  return true;
+  if (!view.user_id && !view.expiration) return true;
+  auto checked = check_user_and_expiration(view, connection_.login(), connection_.vhost(), ttl_ms);
+  if (!checked) connection_.fail(this, checked.error());
+  return checked.has_value();
 }
 
 bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
-  auto table = FieldTable::decode(view.headers);
-  if (!table) {
-    connection_.fail(nullptr, PeerError::connection(reply::frame_error, table.error()));
+  auto visible = check_sender_keys(view, header);
+  if (!visible) {
+    connection_.fail(this, visible.error());
     return false;
   }
-  for (const char* name : {"CC", "BCC"}) {
-    const FieldValue* value = table->find(name);
-    if (!value || is_array_of_strings(*value)) continue;
-    connection_.fail(this, PeerError::precondition_failed("unsupported type in message header '" +
-                                                          std::string(name) + "': got the value '" +
-                                                          value->to_text() + "' of type '" +
-                                                          std::string(value->type_name()) +
-                                                          "', expected an array of strings"));
-    return false;
-  }
-  if (table->erase("BCC")) {
-    rewritten_header_ = with_headers(header, *table);
+  if (view.has_bcc) {
+    rewritten_header_ = std::move(*visible);
     header = as_bytes(rewritten_header_);
   }
   return true;

@@ -1,0 +1,21 @@
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/session/vhost_port.h"
+
+// The checks of a message's properties. Every message passes them when it enters the broker,
+// whether over AMQP or over HTTP. Any thread may call them.
+namespace tarry {
+
+/// Checks user_id and expiration, and sets `ttl_ms` if the message has an expiration.
+Result<void, PeerError> check_user_and_expiration(const PropertiesView& view, const Login& login,
+                                                  VhostPort& vhost, uint32_t& ttl_ms);
+
+/// Checks the headers CC and BCC. It returns the content header as consumers may see it, without
+/// BCC.
+Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, ByteSpan header);
+
+}  // namespace tarry
