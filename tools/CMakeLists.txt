@@ -1,4 +1,4 @@
-# Programs beside the daemon: a folder each. Only tarrymq-dump links modules of the broker.
+# Programs beside the daemon: a folder each. tarrymq-dump links the broker's storage, and tarrymqctl its settings.
 file(GLOB perf_sources CONFIGURE_DEPENDS perf/*.cc)
 add_executable(tarrymqperf ${perf_sources})
 target_link_libraries(tarrymqperf PRIVATE CLI11::CLI11 Threads::Threads OpenSSL::SSL)
@@ -7,7 +7,7 @@ tarry_compile(tarrymqperf)
 # Operations over the HTTP API.
 file(GLOB ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
 add_executable(tarrymqctl ${ctl_sources})
-target_link_libraries(tarrymqctl PRIVATE CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json rabbitmq)
+target_link_libraries(tarrymqctl PRIVATE tarry_settings CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json rabbitmq)
 target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqctl ONCE)
 

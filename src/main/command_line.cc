@@ -6,6 +6,7 @@
 #include <CLI/CLI.hpp>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/printable.h"
 
 namespace tarry {
 namespace {
@@ -20,9 +21,16 @@ std::string describe(const SettingRow& row) {
   return text + ". Default: " + (standard.empty() ? "\"\"" : standard);
 }
 
-std::string first_line(std::string text) {
-  text.resize(std::min(text.find('\n'), text.size()));
-  return text;
+/// `text` is CLI11's message.
+std::string refusal_of_flags(const CLI::App& app, const std::string& text) {
+  for (const std::string& word : app.remaining()) {
+    const std::string flag = word.substr(0, word.find('='));
+    const SettingRow* nearest =
+        flag.starts_with("--") ? nearest_setting_row(flag.substr(2)) : nullptr;
+    if (nearest != nullptr)
+      return "unknown flag " + flag + ": did you mean --" + setting_flag(*nearest) + "?";
+  }
+  return text.substr(0, text.find('\n'));
 }
 
 }  // namespace
@@ -84,7 +92,8 @@ CommandLine read_command_line(int argc, const char* const* argv) {
     std::ostringstream out, err;
     bool well = app.exit(error, out, err) == 0;
     result.action = well ? CommandLine::Action::exit_well : CommandLine::Action::exit_badly;
-    result.output = well ? out.str() : "tarrymq: " + first_line(err.str()) + "\n";
+    result.output =
+        well ? out.str() : "tarrymq: " + printable(refusal_of_flags(app, err.str())) + "\n";
     return result;
   }
   if (leaves) result.action = CommandLine::Action::leave_cluster;
@@ -109,12 +118,18 @@ Result<Settings, SettingError> load_settings(const CommandLine& command_line) {
   }
   std::vector<std::string> unknown;
   layers.push_back(read_settings_environment(environ, unknown));
-  for (const auto& name : unknown) {
-    if (name != kConfigVariable)
-      log_for("main")->warn(
-          "{} in the environment is no setting that the broker knows, so it is ignored", name);
-  }
   layers.push_back(command_line.flags);
+  std::vector<std::string> warnings;
+  for (const auto& name : unknown) {
+    if (name == kConfigVariable) continue;
+    const SettingRow* nearest = nearest_setting_row(name.substr(name.find('_') + 1));
+    warnings.push_back(
+        name + " in the environment is no setting that the broker knows, so it is ignored" +
+        (nearest == nullptr ? "" : "; did you mean " + setting_environment_name(*nearest) + "?"));
+  }
+  SettingLayer lowest = read_rabbitmq_environment(environ, layers, warnings);
+  layers.insert(layers.begin(), std::move(lowest));
+  for (const std::string& warning : warnings) log_for("main")->warn("{}", warning);
   auto settings = resolve_settings(layers);
   if (settings) settings->accept_journal_loss = command_line.accept_journal_loss;
   return settings;

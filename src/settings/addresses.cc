@@ -8,12 +8,6 @@
 namespace tarry {
 namespace {
 
-std::string_view without_outer_space(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r\n";
-  text = text.substr(0, text.find_last_not_of(kSpace) + 1);
-  return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
-}
-
 std::optional<boost::asio::ip::address> numeric_host(const std::string& host) {
   boost::system::error_code error;
   const auto address = boost::asio::ip::make_address(host, error);
@@ -28,6 +22,18 @@ SettingError setting_error(std::string_view name, std::string_view value, std::s
   std::replace_if(
       line.begin(), line.end(), [](unsigned char c) { return c < 0x20; }, '?');
   return {line};
+}
+
+std::string_view without_outer_space(std::string_view text) {
+  constexpr std::string_view kSpace = " \t\r\n";
+  text = text.substr(0, text.find_last_not_of(kSpace) + 1);
+  return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
+}
+
+std::string in_lower_case(std::string_view text) {
+  std::string lower(text);
+  for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  return lower;
 }
 
 std::vector<std::string_view> list_items(std::string_view list) {

@@ -3,10 +3,13 @@
 #include <algorithm>
 #include <charconv>
 
+#include "settings/addresses.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/networks.h"
+#include "tarrymq/runtime/utf8.h"
 #include "tarrymq/settings/cluster_settings.h"
+#include "tarrymq/settings/foreign_config.h"
 
 namespace tarry {
 namespace {
@@ -21,24 +24,6 @@ std::vector<std::string_view> split_choices(std::string_view choices) {
     choices.remove_prefix(std::min(bar + 1, choices.size()));
   }
   return words;
-}
-
-/// The name that was probably meant; "" if none is near.
-std::string_view nearest_name(std::string_view name) {
-  std::string_view nearest;
-  size_t edits = std::max<size_t>(2, name.size() / 3) + 1;  // more than that is another word
-  for (const SettingRow& row : setting_rows()) {
-    const size_t distance = edit_distance(row.name, name);
-    if (distance < edits) nearest = row.name, edits = distance;
-  }
-  return nearest;
-}
-
-const SettingRow* find_row(std::string_view name) {
-  for (const auto& row : setting_rows()) {
-    if (row.name == name) return &row;
-  }
-  return nullptr;
 }
 
 bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
@@ -73,10 +58,10 @@ std::string bad_value(const SettingRow& row, std::string_view value, std::string
 }
 
 std::string unknown_name(std::string_view name, std::string_view source) {
-  const std::string_view nearest = nearest_name(name);
+  const SettingRow* nearest = nearest_setting_row(name);
   return "unknown setting " + std::string(name) + " (from " + std::string(source) + "): " +
-         (nearest.empty() ? "tarrymq --print-config lists all settings"
-                          : "did you mean " + std::string(nearest) + "?");
+         (nearest == nullptr ? "tarrymq --print-config lists all settings"
+                             : "did you mean " + std::string(nearest->name) + "?");
 }
 
 std::string clashing_ports(const Settings& s) {
@@ -109,6 +94,12 @@ std::string networks_fault(const char* name, const std::string& value) {
 /// What is wrong with settings that are right one by one.
 std::string wrong_together(const Settings& s) {
   if (auto line = clashing_ports(s); !line.empty()) return line;
+  for (const auto& [name, value] :
+       {std::pair{"default_vhost", s.default_vhost}, {"default_user", s.default_user}}) {
+    if (!is_utf8(value)) return setting_error(name, value, "must be UTF-8").line;
+  }
+  if (s.default_vhost.size() > 255)
+    return setting_error("default_vhost", s.default_vhost, "must have at most 255 bytes").line;
   if (auto line = cluster_settings_fault(s); !line.empty()) return line;
   const char* listener = s.amqps_port != 0   ? "amqps_port"
                          : s.https_port != 0 ? "https_port"
@@ -147,6 +138,38 @@ bool is_link_variable(std::string name, std::string_view value) {
 
 }  // namespace
 
+const SettingRow* find_setting_row(std::string_view name) {
+  for (const auto& row : setting_rows()) {
+    if (row.name == name) return &row;
+  }
+  return nullptr;
+}
+
+const SettingRow* nearest_setting_row(std::string_view word) {
+  std::string name = in_lower_case(word);
+  std::ranges::replace(name, '-', '_');
+  if (const SettingRow* own = find_setting_row(own_name_of_foreign_key(name))) return own;
+  const SettingRow* nearest = nullptr;
+  size_t edits = std::max<size_t>(2, name.size() / 3) + 1;  // more than that is another word
+  for (const SettingRow& row : setting_rows()) {
+    // A name that is cut short is one mistake: default_passw is not default_user.
+    const bool is_start = row.name.starts_with(name) && name.size() * 3 >= row.name.size() * 2;
+    const size_t distance = is_start ? 1 : edit_distance(row.name, name);
+    if (distance < edits) nearest = &row, edits = distance;
+  }
+  return nearest;
+}
+
+bool setting_allows(const SettingRow& row, std::string_view value) {
+  Settings scratch{};
+  return apply(row, value, scratch);
+}
+
+std::vector<std::string> setting_items(std::string_view list) {
+  const std::vector<std::string_view> items = list_items(list);
+  return {items.begin(), items.end()};
+}
+
 std::string setting_flag(const SettingRow& row) {
   std::string flag(row.name);
   std::replace(flag.begin(), flag.end(), '_', '-');
@@ -183,7 +206,7 @@ Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> la
   }
   for (const auto& layer : layers) {
     for (const auto& [name, value] : layer.values) {
-      const SettingRow* row = find_row(name);
+      const SettingRow* row = find_setting_row(name);
       if (!row) return SettingError{unknown_name(name, layer.source)};
       if (!apply(*row, value, settings)) return SettingError{bad_value(*row, value, layer.source)};
     }
@@ -200,19 +223,51 @@ SettingLayer read_settings_environment(const char* const* environment,
     if (!entry.starts_with(kEnvironmentPrefix)) continue;
     size_t equals = entry.find('=');
     if (equals == std::string_view::npos) continue;
-    std::string name;
-    for (unsigned char c :
-         entry.substr(kEnvironmentPrefix.size(), equals - kEnvironmentPrefix.size())) {
-      name += static_cast<char>(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
-    }
+    std::string name =
+        in_lower_case(entry.substr(kEnvironmentPrefix.size(), equals - kEnvironmentPrefix.size()));
     if (is_link_variable(name, entry.substr(equals + 1))) {
-      if (find_row(name))
+      if (find_setting_row(name))
         log_for("main")->info("{} is ignored, because it names a linked service", entry);
-    } else if (find_row(name)) {
+    } else if (find_setting_row(name)) {
       layer.values.emplace_back(std::move(name), entry.substr(equals + 1));
     } else {
       unknown.emplace_back(entry.substr(0, equals));
     }
+  }
+  return layer;
+}
+
+SettingLayer read_rabbitmq_environment(const char* const* environment,
+                                       std::span<const SettingLayer> others,
+                                       std::vector<std::string>& warnings) {
+  constexpr std::string_view kPrefix = "RABBITMQ_";
+  SettingLayer layer{"RabbitMQ's variables", {}};
+  std::string ignored;
+  for (; environment && *environment; ++environment) {
+    const std::string_view entry(*environment);
+    const size_t equals = entry.find('=');
+    // RabbitMQ takes an empty variable as not set, and compose files rely on that.
+    if (!entry.starts_with(kPrefix) || equals >= entry.size() - 1) continue;
+    const std::string variable(entry.substr(0, equals)), value(entry.substr(equals + 1));
+    const std::string key = in_lower_case(variable.substr(kPrefix.size()));
+    const std::string_view name = key.starts_with("default_") ? own_name_of_foreign_key(key) : "";
+    if (name.empty()) {
+      if (!is_link_variable(key, value)) ignored += (ignored.empty() ? "" : ", ") + variable;
+      continue;
+    }
+    layer.values.emplace_back(name, value);
+    for (const SettingLayer& other : others) {
+      if (std::ranges::count(other.values, name, &std::pair<std::string, std::string>::first) == 0)
+        continue;
+      warnings.push_back(variable + " is ignored, because " + other.source + " sets " +
+                         std::string(name));
+    }
+  }
+  if (!ignored.empty()) {
+    warnings.push_back(
+        "of RabbitMQ's variables, the broker reads only RABBITMQ_DEFAULT_USER, _PASS and _VHOST; "
+        "it ignores " +
+        ignored);
   }
   return layer;
 }

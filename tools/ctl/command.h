@@ -93,6 +93,7 @@ void add_user_commands(CLI::App& app, Session& session);
 void add_vhost_commands(CLI::App& app, Session& session);
 void add_policy_commands(CLI::App& app, Session& session);
 void add_definition_commands(CLI::App& app, Session& session);
+void add_config_commands(CLI::App& app, Session& session);
 void add_queue_commands(CLI::App& app, Session& session);
 void add_connection_commands(CLI::App& app, Session& session);
 void add_retry_commands(CLI::App& app, Session& session);

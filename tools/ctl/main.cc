@@ -183,6 +183,7 @@ int main(int argc, char** argv) {
   ctl::add_vhost_commands(app, session);
   ctl::add_policy_commands(app, session);
   ctl::add_definition_commands(app, session);
+  ctl::add_config_commands(app, session);
   ctl::add_completion_command(app);
   try {
     app.parse(arguments_to_parse(app, argc, argv));
@@ -190,13 +191,15 @@ int main(int argc, char** argv) {
     const bool asked = error.get_exit_code() == static_cast<int>(CLI::ExitCodes::Success);
     const std::string misspelt = asked ? "" : misspelling(app);
     if (!misspelt.empty()) return report_failure({ctl::kExitUsage, misspelt});
-    (void)app.exit(error);
+    if (asked)
+      (void)app.exit(error);
+    else
+      (void)app.exit(CLI::Error(error.get_name(), ctl::printable(error.what())));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (const ctl::Failure& failure) {
     return report_failure(failure);
   } catch (const std::exception& error) {
-    std::fprintf(stderr, "tarrymqctl: unexpected response: %s\n", error.what());
-    return ctl::kExitRefused;
+    return report_failure({ctl::kExitRefused, std::string("unexpected response: ") + error.what()});
   }
   return std::fflush(stdout) == 0 ? ctl::kExitWell : ctl::kExitRefused;
 }

@@ -28,6 +28,7 @@ struct Settings {
   uint64_t goodbye_timeout_ms, shutdown_timeout_ms, login_failure_delay_ms,
       login_failures_per_minute, https_hsts_s;
   uint64_t large_message_bytes;
+  std::string default_vhost, loopback_users, http_allowed_hosts;
   bool default_user_loopback_only;
   // cluster_settings.h parses these and fills in their defaults.
   std::string cluster_name, cluster_node, cluster_bind, cluster_advertise, cluster_secret_file;
@@ -56,6 +57,16 @@ struct SettingRow {
   bool is_list = false;           // Commas separate its items, and the file may give an array.
 };
 std::span<const SettingRow> setting_rows();
+/// Returns null if there is no such setting.
+const SettingRow* find_setting_row(std::string_view name);
+/// Returns the setting that an unknown key, flag or variable probably means, or null. `word` is
+/// without the prefix of a flag or variable.
+const SettingRow* nearest_setting_row(std::string_view word);
+bool setting_allows(const SettingRow& row, std::string_view value);
+/// Returns the line of a settings file for a printable value.
+std::string setting_line(const SettingRow& row, std::string_view value);
+/// Returns the items of a setting that is a list.
+std::vector<std::string> setting_items(std::string_view list);
 /// `data_dir` -> `data-dir` and `TARRYMQ_DATA_DIR`.
 std::string setting_flag(const SettingRow& row);
 std::string setting_environment_name(const SettingRow& row);
@@ -98,5 +109,10 @@ std::string render_settings_toml();
 /// container platforms make up for a linked service.
 SettingLayer read_settings_environment(const char* const* environment,
                                        std::vector<std::string>& unknown);
+/// Returns the layer of RABBITMQ_DEFAULT_USER, _PASS and _VHOST, which lies below all `others`. It
+/// adds a line to `warnings` for those that are overridden, and for RabbitMQ's other variables.
+SettingLayer read_rabbitmq_environment(const char* const* environment,
+                                       std::span<const SettingLayer> others,
+                                       std::vector<std::string>& warnings);
 
 }  // namespace tarry

@@ -1,0 +1,106 @@
+#include <gtest/gtest.h>
+
+#include "settings/foreign_file.h"
+#include "tarrymq/settings/foreign_config.h"
+#include "tarrymq/settings/settings.h"
+
+namespace tarry {
+namespace {
+
+/// Returns the converted settings, and then the keys of the remarks after a bar.
+std::string converted(std::string_view text) {
+  const auto result = convert_config(text);
+  if (!result) return result.error().line;
+  const auto layer = read_settings_toml(result->toml, "converted");
+  if (!layer) return layer.error().line;
+  std::string out;
+  for (const auto& [name, value] : layer->values) out += name + "=" + value + " ";
+  out += "|";
+  for (const std::string& remark : result->remarks) out += " " + remark.substr(0, remark.find(':'));
+  return out;
+}
+
+TEST(ConvertConfig, RabbitmqListensEverywhereUnlessAnAddressIsGiven) {
+  EXPECT_EQ(converted(""), "bind=:: |");
+  EXPECT_EQ(converted("listeners.tcp.default = 5673"), "amqp_port=5673 bind=:: |");
+  EXPECT_EQ(converted("listeners.tcp.1 = :::5672\nmanagement.tcp.ip=0.0.0.0"),
+            "amqp_port=5672 bind=:: |");
+  EXPECT_EQ(converted("listeners.tcp.1 = 127.0.0.1:1\nlisteners.tcp.2 = ::1:1"),
+            "amqp_port=1 bind=127.0.0.1,::1 |");
+  EXPECT_EQ(converted("listeners.tcp.a = 1\nlisteners.tcp.b = 2\nlisteners.tcp.c = x"),
+            "amqp_port=1 bind=:: | listeners.tcp.b listeners.tcp.c");
+}
+
+TEST(ConvertConfig, NoListenerBecomesMoreOpenThanItWas) {
+  EXPECT_EQ(converted("listeners.tcp.1 = 5672\nprometheus.tcp.ip = 127.0.0.1"),
+            "amqp_port=5672 bind=127.0.0.1 | listeners.tcp.1");
+}
+
+TEST(ConvertConfig, OnlyTheUsersThatRabbitmqRestrictsStayLocal) {
+  EXPECT_EQ(converted("loopback_users.guest = false"),
+            "bind=:: default_user_loopback_only=false |");
+  EXPECT_EQ(converted("loopback_users = none"), "bind=:: default_user_loopback_only=false |");
+  EXPECT_EQ(converted("loopback_users.ops = true"), "bind=:: loopback_users=guest,ops |");
+  EXPECT_EQ(converted("default_user = a\ndefault_pass = b\\c"),
+            "bind=:: default_password=b\\c default_user=a default_user_loopback_only=false "
+            "loopback_users=guest |");
+}
+
+TEST(ConvertConfig, AUserWhosePasswordIsNotConvertedStaysLocal) {
+  EXPECT_EQ(converted("default_pass = $(SECRET)\nloopback_users = none"),
+            "bind=:: | default_pass loopback_users");
+  EXPECT_EQ(converted("[main]\ndefault_password_hash = x\ndefault_user_only_loopback = no"),
+            "| main.default_user_only_loopback main.default_password_hash");
+}
+
+TEST(ConvertConfig, ValuesGetOurSpelling) {
+  EXPECT_EQ(
+      converted(
+          "disk_free_limit.absolute = 1.5GB\nvm_memory_high_watermark.absolute = 2 GiB\n"
+          "channel_max = 0\nconnection_max = infinity\nlog.console.level = notice\n"
+          "log.dir = /var/log\nlog.file = mq.log\nframe_max = 7\nheartbeat = 1\nheartbeat = 30"),
+      "bind=:: channel_max=65535 connections_max=0 disk_free_min_bytes=1500000000 heartbeat_s=30 "
+      "log_file=/var/log/mq.log log_level=info memory_limit_bytes=2147483648 | frame_max");
+}
+
+TEST(ConvertConfig, TlsKeepsItsDemands) {
+  EXPECT_EQ(
+      converted("listeners.tcp = none\nlisteners.ssl.default = 5671\nmanagement.ssl.port = 15671\n"
+                "ssl_options.certfile = c\nssl_options.keyfile = k\nssl_options.cacertfile = a\n"
+                "management.ssl.certfile = other\nssl_options.verify = verify_peer\n"
+                "ssl_options.fail_if_no_peer_cert = true\nssl_options.versions.1 = tlsv1.3\n"
+                "auth_mechanisms.1 = EXTERNAL\nssl_cert_login_from = common_name"),
+      "amqp_port=0 amqps_port=5671 bind=:: http_port=0 https_port=15671 tls_ca=a tls_cert=c "
+      "tls_key=k "
+      "tls_min_version=1.3 tls_user_from=common_name tls_verify=required | management.ssl.certfile "
+      "auth_mechanisms");
+}
+
+TEST(ConvertConfig, LavinmqHasSections) {
+  EXPECT_EQ(
+      converted(
+          "[main]\ndata_dir = /var/lib/lavinmq\n;tls_cert = c\nsync = false\n[mgmt]\nbind = ::\n"
+          "[amqp]\nbind = ::\nport = -1\ntls_port = 5671\n[mqtt]\nport = 1883"),
+      "amqp_port=0 bind=:: durability=os | amqp.tls_port main.data_dir mqtt.port");
+  EXPECT_EQ(converted("[main]\ntls_cert = both.pem"),
+            "amqps_port=5671 https_port=15671 tls_cert=both.pem tls_key=both.pem |");
+}
+
+TEST(ConvertConfig, OtherFilesAreRefused) {
+  EXPECT_TRUE(converted("%% old\n[\n{rabbit, []}].").starts_with("it is in Erlang terms"));
+  EXPECT_TRUE(converted("{\n\"users\": []\n}").ends_with("line 1 is not KEY = VALUE"));
+  EXPECT_EQ(converted("include other.conf\nx = 1"), "bind=:: | x line 1");
+}
+
+TEST(ConvertConfig, ARefusedFileIsRecognizedUnlessItIsOurOwn) {
+  EXPECT_NE(foreign_file_advice("listeners.tcp.default = 5672", "f").find("rabbitmq.conf"),
+            std::string::npos);
+  EXPECT_NE(foreign_file_advice("default_user = admin", "f.conf").find("rabbitmq.conf"),
+            std::string::npos);
+  EXPECT_NE(foreign_file_advice("[amqp]\nbind = ::", "f").find("lavinmq.ini"), std::string::npos);
+  EXPECT_EQ(foreign_file_advice("default_user = admin", "f.toml"), "");
+  EXPECT_EQ(foreign_file_advice("amqp_port = 1\nlog.level = \"debug\"", "f.conf"), "");
+}
+
+}  // namespace
+}  // namespace tarry
