@@ -265,6 +265,21 @@ check('an alarm is told on every page, and on the overview with what it means', 
   }
 });
 
+check('a default login that works from other machines is told on every page', async (world) => {
+  const broker = await Broker.make(['--default-user-loopback-only', 'false']);
+  try {
+    const { page, troubles } = await open(world.browser, broker.base);
+    await log_in(page, broker.base);
+    for (const where of ['', 'queues']) {
+      await visit(page, broker.base, where);
+      await page.getByRole('alert').filter({ hasText: 'with the well-known password' }).waitFor();
+    }
+    none(troubles);
+  } finally {
+    await broker.end();
+  }
+});
+
 /** Files of a certificate authority of its own: ca.crt, and NAME.crt, NAME.key for each name. */
 function certificates(folder, ...names) {
   const at = (name) => path.join(folder, name);

@@ -6,8 +6,10 @@
 #include "broker/desk.h"
 #include "broker/passwords.h"
 #include "broker/vhost_face.h"
+#include "broker/wording.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -19,18 +21,24 @@ bool is_reached(int64_t limit, size_t count) {
   return limit >= 0 && count >= static_cast<size_t>(limit);
 }
 
-bool must_be_near(const Core& core, const std::string& user) {
-  return core.options.default_user_loopback_only && user == core.options.default_user;
+bool may_come_from(const Core& core, const std::string& user, const LoginOrigin& from) {
+  return (from.loopback && from.foreign_host.empty()) || !is_loopback_user(core.options, user);
 }
 
 /// For the log alone: a client gets the same words in all cases.
-const char* why_refused(const Core& core, const std::string& user, const LoginOrigin& from) {
+std::string why_refused(const Core& core, const std::string& user, const LoginOrigin& from) {
   std::shared_lock lock(core.registry.mutex);
   const auto found = core.registry.users.find(user);
   if (found == core.registry.users.end()) return "there is no such user";
-  if (!from.loopback && must_be_near(core, user))
-    return "the user may log in only from this machine (default_user_loopback_only)";
-  return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
+  if (may_come_from(core, user, from))
+    return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
+  const std::string rule = "the user may log in only from this machine";
+  if (from.loopback) {
+    return rule + ", and the Host '" + printable(from.foreign_host, kNameBytesMax) +
+           "' is not one of its names (http_allowed_hosts)";
+  }
+  const bool listed = std::ranges::count(core.options.loopback_users, user) > 0;
+  return rule + (listed ? " (loopback_users)" : " (default_user_loopback_only)");
 }
 
 /// A refusal takes as long for those who are checked quickly, or are not there at all, as for who
@@ -61,18 +69,23 @@ void replace_weak_hash(Core& core, const UserInfo& checked, const std::string& p
 
 }  // namespace
 
+bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
+  return (options.default_user_loopback_only && (user == kGuest || user == options.default_user)) ||
+         std::ranges::count(options.loopback_users, user) > 0;
+}
+
 uint32_t Access::refused(Core& core, const std::string& user, const LoginOrigin& from,
                          SteadyTime asked_at) {
   const SteadyTime now = core.clock.steady_now();
-  if (core.login_guard.may_try(from, now)) {
-    log_for("broker")->warn("login of user '{}' from {} refused: {}", user, from.address,
-                            why_refused(core, user, from));
-    if (core.login_guard.failed(from, now)) {
-      log_for("broker")->warn(
-          "{}: logins from this address are temporarily blocked after {} failures "
-          "(login_failures_per_minute)",
-          from.address, core.options.login_failures_per_minute);
-    }
+  const bool heard = core.login_guard.may_try(from, now);
+  log_for("broker")->warn(
+      "login of user '{}' from {} refused: {}", printable(user, kNameBytesMax), from.address,
+      heard ? why_refused(core, user, from) : "the address is blocked (login_failures_per_minute)");
+  if (heard && core.login_guard.failed(from, now)) {
+    log_for("broker")->warn(
+        "{}: logins from this address are temporarily blocked after {} failures "
+        "(login_failures_per_minute)",
+        from.address, core.options.login_failures_per_minute);
   }
   const int64_t passed_ms = (now.ns - asked_at.ns) / 1'000'000;
   return static_cast<uint32_t>(std::max<int64_t>(refusal_ms(core) - passed_ms, 0));
@@ -92,7 +105,7 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
     known = it != core.registry.users.end();
     if (known) found = it->second;
   }
-  const bool may_come = known && (from.loopback || !must_be_near(core, user));
+  const bool may_come = known && may_come_from(core, user, from);
   if (known && is_slow_algorithm(found.hashing_algorithm)) {
     const std::string hash = found.password_hash;
     core.slow_hashes.check(
@@ -145,8 +158,7 @@ void Access::log_in_verified(std::string user, LoginOrigin from,
     std::shared_lock lock(core_.registry.mutex);
     const auto it = core_.registry.users.find(user);
     const bool known = it != core_.registry.users.end();
-    if (known && (from.loopback || !must_be_near(core_, user)))
-      login = std::make_unique<Login>(Login{user});
+    if (known && may_come_from(core_, user, from)) login = std::make_unique<Login>(Login{user});
   }
   core_.login_book.note("amqp091", from, user, login != nullptr);
   if (login) return answer(std::move(login));

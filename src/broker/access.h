@@ -11,6 +11,12 @@
 
 namespace tarry {
 
+inline constexpr const char* kGuest = "guest";
+inline constexpr const char* kProtectedTag = "protected";
+
+/// Whether the user may log in only from this machine.
+bool is_loopback_user(const BrokerOptions& options, const std::string& user);
+
 /// Log-in and vhosts for sessions. Any shard.
 class Access final : public AccessPort {
  public:

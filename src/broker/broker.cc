@@ -5,6 +5,7 @@
 
 #include "broker/access.h"
 #include "broker/core.h"
+#include "broker/definitions.h"
 #include "broker/definitions_import.h"
 #include "broker/management_face.h"
 #include "broker/recovery.h"
@@ -30,6 +31,10 @@ class BrokerImpl final : public Broker {
   Result<void, std::string> start() override {
     auto recovered = recover_broker(core_);
     if (!recovered) return recovered;
+    {
+      std::shared_lock lock(core_.registry.mutex);
+      for (const auto& [name, user] : core_.registry.users) core_.open_logins.note(core_, user);
+    }
     core_.redrives->resume();
     core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });
@@ -48,8 +53,10 @@ class BrokerImpl final : public Broker {
   Management& management() override { return management_; }
   void import_definitions(std::shared_ptr<Definitions> definitions,
                           Answer<ImportReport> answer) override {
+    definitions->replaces_protected_users = true;
     apply_definitions(core_, management_, std::move(definitions), std::move(answer));
   }
+  void warn_of_logins() override;
 
  private:
   void flush_shards(const std::function<void()>& done);
@@ -59,6 +66,17 @@ class BrokerImpl final : public Broker {
   Access access_;
   ManagementFace management_;
 };
+
+void BrokerImpl::warn_of_logins() {
+  const std::string& name = core_.options.default_user;
+  if (name != kGuest && !management_.user(name)) {
+    log_for("broker")->warn(
+        "default_user '{}' does not exist, because the broker creates it only in an empty data "
+        "directory; create it with tarrymqctl add_user",
+        name);
+  }
+  core_.open_logins.announce();
+}
 
 void BrokerImpl::disk_alarm(bool on, const std::string& why) {
   if (on)

@@ -186,22 +186,6 @@ Result<void, PeerError> Core::check_right(const Vhost& vhost, const Login* login
                                    login->user + "'");
 }
 
-std::optional<PeerError> Core::too_large(std::string_view header, std::string_view body) const {
-  if (body.size() > options.max_message_bytes) {
-    count_limit_hit(Limit::message_bytes);
-    return bad_request("message size " + std::to_string(body.size()) +
-                       " is larger than configured max size " +
-                       std::to_string(options.max_message_bytes));
-  }
-  // A frame cannot be split: a larger one would end the connection of whoever consumes it.
-  if (header.size() + kFrameOverheadBytes > options.frame_max) {
-    return bad_request("properties of " + std::to_string(header.size()) +
-                       " bytes do not fit into a frame (frame_max is " +
-                       std::to_string(options.frame_max) + ")");
-  }
-  return std::nullopt;
-}
-
 std::shared_ptr<VhostFace> Core::face(const std::shared_ptr<Vhost>& vhost) {
   return std::make_shared<VhostFace>(*this, vhost);
 }

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "broker/login_book.h"
+#include "broker/open_logins.h"
 #include "broker/registry.h"
 #include "broker/sliced_work.h"
 #include "broker/slow_hashes.h"
@@ -79,6 +80,7 @@ struct Core {
   const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
   ConnectionList connections;
+  OpenLogins open_logins;  // slow_hashes calls it, so it ends later.
   SlowHashes slow_hashes;
   LoginGuard login_guard{options.login_failures_per_minute};
   LoginBook login_book;
@@ -129,9 +131,6 @@ struct Core {
   /// enough). `kind`: queue or exchange; a null login may do everything.
   static Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
                                              std::string_view kind, std::string_view name);
-
-  /// 400 for a message that came over HTTP and that no session would have taken, or could hand on.
-  std::optional<PeerError> too_large(std::string_view header, std::string_view body) const;
 
   std::shared_ptr<VhostFace> face(const std::shared_ptr<Vhost>& vhost);
 

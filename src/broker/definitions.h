@@ -60,6 +60,7 @@ struct Definitions {
   std::vector<Defined<BindingSpec>> bindings;
   /// The first lines of the report. They name what could not be read.
   std::vector<std::string> notes;
+  bool replaces_protected_users = false;  // Only the import at the start may do that.
 };
 
 /// Adds the objects of a file to `out`. With a `vhost`, they all go into that one. Each label and

@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "broker/access.h"
 #include "broker/declare.h"
 #include "broker/definitions.h"
 #include "broker/desk.h"
@@ -14,6 +15,7 @@
 #include "broker/management_face.h"
 #include "broker/meant_names.h"
 #include "broker/misspelt_arguments.h"
+#include "broker/passwords.h"
 #include "broker/retry_overrides.h"
 #include "broker/rule_changes.h"
 #include "broker/vhost_face.h"
@@ -66,7 +68,7 @@ PreparedRules<Rule> prepare_rules(std::vector<Defined<Info>> rules, Prepare prep
 class Import : public std::enable_shared_from_this<Import> {
  public:
   /// Compiles the rules on the calling thread.
-  Import(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
+  Import(Core& core, ManagementFace& management, std::shared_ptr<Definitions> definitions,
          Answer<ImportReport> answer)
       : core_(core),
         management_(management),
@@ -127,6 +129,15 @@ class Import : public std::enable_shared_from_this<Import> {
     stages_.push_back({[] { return false; }, 0, true});
   }
 
+  /// Importing a broker's own export again is no attempt to change its protected users.
+  bool is_protected_as_is(const UserDefinition& wanted) const {
+    const auto user = management_.user(wanted.info.name);
+    if (!user || !user->has_tag(kProtectedTag) || user->tags != wanted.info.tags) return false;
+    if (!wanted.password) return user->password_hash == wanted.info.password_hash;
+    return !is_slow_algorithm(user->hashing_algorithm) &&
+           password_matches(user->password_hash, user->hashing_algorithm, *wanted.password);
+  }
+
   void plan_access() {
     constexpr size_t kCost = Slice::kStepsOfQueue;
     add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
@@ -135,7 +146,9 @@ class Import : public std::enable_shared_from_this<Import> {
     });
     add_wait();
     add_stage(all_->users, kCost, [this](const auto& user) {
-      management_.put_user(user.value.info, user.value.password, step<bool>(user.label));
+      if (is_protected_as_is(user.value)) return;
+      management_.store_user(user.value.info, user.value.password, all_->replaces_protected_users,
+                             step<bool>(user.label));
     });
     add_stage(all_->user_limits, kCost, [this](const auto& key, const auto& limit) {
       management_.put_user_limit(key.first, key.second, limit.value, step<void>(limit.label));
@@ -362,7 +375,7 @@ class Import : public std::enable_shared_from_this<Import> {
   }
 
   Core& core_;
-  Management& management_;
+  ManagementFace& management_;
   const std::shared_ptr<Definitions> all_;
   Answer<ImportReport> answer_;
   ImportReport report_;
@@ -377,8 +390,8 @@ class Import : public std::enable_shared_from_this<Import> {
 
 }  // namespace
 
-void apply_definitions(Core& core, Management& management, std::shared_ptr<Definitions> definitions,
-                       Answer<ImportReport> answer) {
+void apply_definitions(Core& core, ManagementFace& management,
+                       std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer) {
   std::make_shared<Import>(core, management, std::move(definitions),
                            once_in_force(core, std::move(answer)))
       ->resume();

@@ -93,6 +93,7 @@ OverviewInfo ManagementFace::node_overview() {
   info.queues_deleted = core_.queues_deleted.load(std::memory_order_relaxed);
   info.now_ms = core_.clock.wall_now().floor_ms();
   info.disk_alarm_reason = core_.store.disk_alarm_reason();
+  info.login_warning = core_.open_logins.warning();
   info.read_alarm = core_.store.read_alarm();
   info.disk_alarm = core_.store.disk_alarm();
   for (const std::string& alarm : core_.connections.alarms())

@@ -13,6 +13,15 @@
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
+namespace {
+
+/// The first part is RabbitMQ's text.
+PeerError protected_user(const std::string& name) {
+  return bad_request("Protected users cannot be modified via the HTTP API: user '" + name +
+                     "' has the tag protected, so only load_definitions can change it");
+}
+
+}  // namespace
 
 void ManagementFace::on_first_shard(std::function<void()> work) {
   core_.shards[0]->post(std::move(work));
@@ -61,6 +70,11 @@ Result<void, PeerError> ManagementFace::may_write_to(const Login& login, std::st
 
 void ManagementFace::put_user(UserInfo info, std::optional<std::string> password,
                               Answer<bool> answer) {
+  store_user(std::move(info), password, false, answer);
+}
+
+void ManagementFace::store_user(UserInfo info, const std::optional<std::string>& password,
+                                bool even_if_protected, const Answer<bool>& answer) {
   if (info.name.empty()) return answer(bad_request("the user name must not be empty"));
   if (password) {
     if (is_slow_algorithm(info.hashing_algorithm) || is_weak_algorithm(info.hashing_algorithm))
@@ -78,22 +92,35 @@ void ManagementFace::put_user(UserInfo info, std::optional<std::string> password
   }
   std::unique_lock lock(core_.registry.mutex);
   if (auto known = core_.registry.users.find(info.name); known != core_.registry.users.end()) {
+    if (known->second.has_tag(kProtectedTag) && !even_if_protected) {
+      lock.unlock();
+      return answer(protected_user(info.name));
+    }
     info.limits = known->second.limits;
   }
   DefinitionBatch batch;
   batch.puts.emplace_back(definition::user_key(info.name), definition::user_value(info));
   core_.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
+  core_.open_logins.note(core_, info);
   bool is_new = core_.registry.users.insert_or_assign(info.name, info).second;
   core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
 }
 
 void ManagementFace::delete_user(std::string name, Answer<void> answer) {
   std::unique_lock lock(core_.registry.mutex);
-  if (core_.registry.users.erase(name) == 0) {
+  const auto user = core_.registry.users.find(name);
+  if (user == core_.registry.users.end()) {
     lock.unlock();
     return answer_already_deleted(core_, definition::user_key(name), answer,
                                   PeerError::not_found("no user '" + name + "'"));
   }
+  if (user->second.has_tag(kProtectedTag)) {
+    lock.unlock();
+    return answer(protected_user(name));
+  }
+  user->second.password_hash.clear();
+  core_.open_logins.note(core_, user->second);
+  core_.registry.users.erase(user);
   DefinitionBatch batch;
   batch.erases.push_back(definition::user_key(name));
   // Freeing compiled patterns is slow, so that happens after the lock is released.

@@ -34,6 +34,8 @@ class ManagementFace final : public Management {
   std::vector<UserInfo> users() override;
   std::optional<UserInfo> user(std::string_view name) override;
   void put_user(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override;
+  void store_user(UserInfo info, const std::optional<std::string>& password, bool even_if_protected,
+                  const Answer<bool>& answer);
   void delete_user(std::string name, Answer<void> answer) override;
   void put_user_limit(std::string user, std::string limit, std::optional<int64_t> value,
                       Answer<void> answer) override;

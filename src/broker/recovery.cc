@@ -172,19 +172,19 @@ std::string Recovery::decide() {
 void Recovery::begin_anew() {
   Registry& registry = core_.registry;
   const BrokerOptions& options = core_.options;
-  auto vhost = registry.add_vhost("/");
+  auto vhost = registry.add_vhost(options.default_vhost);
   vhost->about.description = "Default virtual host";
   DefinitionBatch batch;
-  batch.puts.emplace_back(definition::vhost_key("/"), definition::vhost_value(*vhost));
+  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::vhost_value(*vhost));
   if (!options.default_user.empty()) {
     UserInfo user;
     user.name = options.default_user;
     user.password_hash = hash_password(options.default_password);
     user.tags = {"administrator"};
-    PermissionInfo all{user.name, "/", ".*", ".*", ".*"};
+    PermissionInfo all{user.name, vhost->name, ".*", ".*", ".*"};
     Rights rights{all, *Pattern::compile(".*"), *Pattern::compile(".*"), *Pattern::compile(".*")};
     batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
-    batch.puts.emplace_back(definition::permission_key("/", user.name),
+    batch.puts.emplace_back(definition::permission_key(vhost->name, user.name),
                             definition::permission_value(all));
     vhost->rights.emplace(user.name, std::move(rights));
     registry.rights_changed(*vhost, user.name);

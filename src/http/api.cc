@@ -10,6 +10,7 @@
 #include "http/secret_login.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry::http {
 namespace {
@@ -94,6 +95,7 @@ ManagementApi::~ManagementApi() = default;
 
 ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
     : context_(broker, settings),
+      local_names_(settings.allowed_hosts),
       lists_(settings.listings_max),
       scrapes_(settings.listings_max),
       gets_(settings.listings_max),
@@ -157,17 +159,32 @@ void ManagementApi::admit(Request& head, Admitted done) {
   if (secret_login_ && is_cluster_route(*match.route) && has_bearer_token(head))
     return secret_login_->admit(head, done);
   auto credentials = basic_credentials(head.authorization);
-  if (!credentials) return done(unauthorised(head), {});
-  const bool loopback = head.peer_loopback;
+  if (!credentials) {
+    // Many clients send credentials only after a challenge, so a missing header is no failure.
+    if (!head.authorization.empty()) {
+      log_for("http")->warn(
+          "login from {} refused: the Authorization header is not of the form "
+          "Basic base64(user:password)",
+          head.peer_host);
+    }
+    return done(unauthorised(head), {});
+  }
+  const LoginOrigin from{head.peer_host, head.peer_loopback,
+                         local_names_.contains(head.host) ? "" : head.host};
   std::optional<std::string> vhost;
   if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
   Response refusal = unauthorised(head);
   context_.broker.log_in(
-      std::move(credentials->first), std::move(credentials->second), {head.peer_host, loopback},
-      [this, done = std::move(done), route = match.route, vhost = std::move(vhost), loopback,
+      std::move(credentials->first), std::move(credentials->second), from,
+      [this, done = std::move(done), route = match.route, vhost = std::move(vhost), from,
        refusal = std::move(refusal)](std::optional<UserInfo> user) {
         if (!user) return done(refusal, {});
-        Caller caller{user->name, user->tags, loopback};
+        Caller caller{user->name, user->tags, from.loopback};
+        if (!caller.any_tag()) {
+          log_for("http")->warn(
+              "login of user '{}' from {} refused: the user has no tag for the HTTP API",
+              caller.user, from.address);
+        }
         if (!allowed(route->access, caller)) {
           return done(
               Response::forbidden(caller.any_tag()

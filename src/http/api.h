@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "http/history.h"
+#include "http/local_names.h"
 #include "http/message.h"
 #include "http/places.h"
 #include "http/router.h"
@@ -54,6 +55,7 @@ class ManagementApi final : public Api {
   bool count_change(Request& request);
 
   Context context_;
+  const LocalNames local_names_;
   Router router_;
   std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
   std::atomic<int64_t> next_sample_ns_{0};

@@ -35,6 +35,10 @@ void SecretLogin::admit(const Request& head, const Api::Admitted& done) {
           "(login_failures_per_minute)",
           from.address);
     }
+  } else {
+    log_for("http")->warn(
+        "request from {} refused: the address is blocked (login_failures_per_minute)",
+        from.address);
   }
   Response refusal = Response::error(401, "not_authorised", "Login failed");
   refusal.headers.emplace_back("WWW-Authenticate", "Bearer realm=\"TarryMQ cluster\"");

@@ -216,6 +216,8 @@ std::string Daemon::open() {
     shards.push_back(&workers_.back()->shard);
   }
   BrokerOptions broker_options;
+  broker_options.default_vhost = settings_.default_vhost;
+  broker_options.loopback_users = setting_items(settings_.loopback_users);
   broker_options.default_user = settings_.default_user;
   broker_options.default_password = settings_.default_password;
   broker_options.default_user_loopback_only = settings_.default_user_loopback_only;
@@ -246,7 +248,10 @@ std::string Daemon::open() {
 }
 
 std::string Daemon::load_definitions(std::shared_ptr<Definitions> definitions) {
-  if (!definitions) return {};
+  if (!definitions) {
+    broker_->warn_of_logins();
+    return {};
+  }
   const std::string& file = settings_.load_definitions;
   // Shared: the answer comes on a shard, and this thread may be gone before the last touch of the
   // promise.
@@ -276,6 +281,7 @@ std::string Daemon::load_definitions(std::shared_ptr<Definitions> definitions) {
 std::string Daemon::finish_import() {
   const std::string& file = settings_.load_definitions;
   const auto imported = import_.get();
+  broker_->warn_of_logins();
   if (!imported) return file + " (load_definitions): " + imported.error().text;
   for (const std::string& line : imported->skipped) log_for("main")->warn("{}", line);
   log_for("main")->info("imported the definitions from {} with {} warnings", file,
@@ -297,6 +303,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
     http.tls = https_tls_.get();
     http.tls_port = static_cast<uint16_t>(settings_.https_port);
     http.proxy_sources = &http_proxy_sources_;
+    http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
     if (lead_) set_cluster_access(http, settings_, *lead_->control);
     if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
     auto management = ManagementServer::start(http, *broker_);

@@ -127,7 +127,11 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
                 PeerError::connection(reply::command_invalid,
                                       "unknown authentication mechanism '" + mechanism_ + "'"));
   }
-  if (!parsed) return refuse_log_in();
+  if (!parsed) {
+    log_for("session")->warn("{}: login refused: the {} response holds no user name and password",
+                             name_, mechanism_);
+    return refuse_log_in();
+  }
   state_ = State::logging_in;
   begin_wait();
   access_.log_in(std::move(credentials.user), std::move(credentials.password), std::move(from),
@@ -151,7 +155,6 @@ void ConnectionImpl::log_in_answered(std::unique_ptr<Login> login) {
 }
 
 void ConnectionImpl::refuse_log_in() {
-  log_for("session")->warn("{}: login refused (mechanism {})", name_, mechanism_);
   if (!capability_auth_close_) return end();
   fail(nullptr, PeerError::connection(reply::access_refused,
                                       "Login was refused using authentication mechanism " +

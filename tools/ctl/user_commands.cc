@@ -69,8 +69,9 @@ void add_user_management(CLI::App& app, Session& session) {
                           [=, &session] { add_user(session, *o); });
   add->add_option("name", o->name)->required();
   add->add_option("password", o->password, "Password; if omitted, it is read from standard input");
-  add->add_option("--tags", o->tags,
-                  "Any of administrator, monitoring, policymaker, management and impersonator")
+  add->add_option(
+         "--tags", o->tags,
+         "Any of administrator, monitoring, policymaker, management, impersonator and protected")
       ->delimiter(',');
   command("delete_user", "Deletes a user and closes the connections of that user",
           [=, &session] { delete_user(session, o->name); })
@@ -100,8 +101,9 @@ void add_user_management(CLI::App& app, Session& session) {
                 session.client().send("PUT", path("users", o->name), user);
               });
   tags->add_option("name", o->name)->required();
-  tags->add_option("tags", o->tags,
-                   "Any of administrator, monitoring, policymaker, management and impersonator");
+  tags->add_option(
+      "tags", o->tags,
+      "Any of administrator, monitoring, policymaker, management, impersonator and protected");
   CLI::App* check = command("authenticate_user", "Checks the password of a user",
                             [=, &session] { authenticate(session, *o); });
   check->add_option("name", o->name)->required();

@@ -20,10 +20,10 @@ class Store;
 struct Definitions;
 
 struct BrokerOptions {
-  std::string default_user =
-      "guest";  // made with the store, an administrator with all rights on "/"
-  std::string default_password = "guest";
-  bool default_user_loopback_only = true;  // the default user may log in from this machine only
+  // A new store gets this vhost, and this user as an administrator with all rights in it.
+  std::string default_vhost = "/", default_user = "guest", default_password = "guest";
+  bool default_user_loopback_only = true;   // It applies to guest as well.
+  std::vector<std::string> loopback_users;  // These too may log in only from this machine.
   uint32_t login_failure_delay_ms = 200;   // a refused log-in is answered this much later
   uint32_t login_failures_per_minute =
       60;  // of one address, beyond which it is refused unheard; 0: no cap
@@ -82,6 +82,9 @@ class Broker {
   /// Imports the result of parse_definition_files. The answer comes on a shard.
   virtual void import_definitions(std::shared_ptr<Definitions> definitions,
                                   Answer<ImportReport> answer) = 0;
+  /// Logs a warning if the default user is missing, or if a well-known password works from other
+  /// machines. Call it once, when the users of the start are imported.
+  virtual void warn_of_logins() = 0;
 };
 
 }  // namespace tarry

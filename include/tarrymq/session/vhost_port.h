@@ -32,6 +32,7 @@ struct Login {
 struct LoginOrigin {
   std::string address;  // as text, without a port
   bool loopback = false;
+  std::string foreign_host = {};  // the Host of an HTTP request, if it is no name of this machine
 };
 
 /// Who declares: for exclusive queues and messages.

@@ -12,16 +12,19 @@ bool wants_only_alarms(const Request& request) {
   const auto query = ListQuery::parse(request);
   return query && !query->columns.empty() &&
          std::ranges::all_of(query->columns, [](const std::string& column) {
-           return column.ends_with("_alarm") || column.ends_with("_alarm_reason");
+           return column.ends_with("_alarm") || column.ends_with("_alarm_reason") ||
+                  column == "login_warning";
          });
 }
 
-Json alarms_json(const OverviewInfo& info) {
+/// Only an administrator learns of an open login, because it would make others one.
+Json alarms_json(const OverviewInfo& info, const Caller& caller) {
   return Json{{"disk_alarm", info.disk_alarm},
               {"disk_alarm_reason", info.disk_alarm_reason},
               {"read_alarm", !info.read_alarm.empty()},
               {"read_alarm_reason", info.read_alarm},
-              {"memory_alarm", info.memory_alarm}};
+              {"memory_alarm", info.memory_alarm},
+              {"login_warning", caller.administrator() ? info.login_warning : ""}};
 }
 
 Json listeners_json(const Context& context, const OverviewInfo& info) {
@@ -58,7 +61,7 @@ Json churn_json(const OverviewInfo& info, const HistoryBook::View& view, History
 /// `view`: of the broker as a whole (with what connections do), or of what the caller may see of
 /// it.
 Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook::View& view,
-                   bool whole, const StatsRange& range) {
+                   const Caller& caller, bool whole, const StatsRange& range) {
   Json totals = overview_totals_json(info.totals, view, range.lengths);
   Json stats = message_stats_json(info.totals, view, range.msg_rates);
   Json out{{"product_name", "TarryMQ"},
@@ -88,7 +91,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
            {"listeners", listeners_json(context, info)},
            {"contexts", Json::array()},
            {"tags", Json::array()}};
-  out.update(alarms_json(info));
+  out.update(alarms_json(info, caller));
   if (whole) {
     put_count(stats, "return_unroutable", info.unroutable_returned, view, kReturned,
               range.msg_rates);
@@ -109,8 +112,9 @@ Response get_overview(Context& context, const Request& request) {
       return std::move(*refusal);
   }
   if (wants_only_alarms(request)) {
-    return object_response(
-        request, [&](const Fields&) { return alarms_json(context.broker.node_overview()); });
+    return object_response(request, [&](const Fields&) {
+      return alarms_json(context.broker.node_overview(), request.caller);
+    });
   }
   // A user without the tag monitoring sees only the user's own vhosts and connections.
   const OverviewInfo info =
@@ -125,8 +129,9 @@ Response get_overview(Context& context, const Request& request) {
     const auto values =
         std::span(all).first(whole ? size_t{kOverviewValues} : size_t{kQueueValues});
     const auto view = context.history.look(thing, values, stats_now());
-    return object_response(
-        request, [&](const Fields&) { return overview_json(context, info, view, whole, range); });
+    return object_response(request, [&](const Fields&) {
+      return overview_json(context, info, view, request.caller, whole, range);
+    });
   });
 }
 

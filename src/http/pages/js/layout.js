@@ -110,9 +110,10 @@ function Reach() {
 
 /** What stops publishers is told on every page: who looks at a quiet queue has to know. The overview says more. */
 function Alarm() {
-  const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm');
+  const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm,login_warning');
   const what = [data?.disk_alarm && 'the disk is nearly full or failing', data?.memory_alarm && 'memory is over its limit'].filter(Boolean);
-  const said = [what.length > 0 && `Publishers are blocked: ${what.join(', and ')}.`, data?.read_alarm && 'Some messages cannot be read.'].filter(Boolean);
+  const said = [what.length > 0 && `Publishers are blocked: ${what.join(', and ')}.`, data?.read_alarm && 'Some messages cannot be read.',
+    data?.login_warning && `The ${data.login_warning}.`].filter(Boolean);
   if (said.length === 0) return null;
   return html`<p class="problem bar" role="alert">${said.join(' ')} <a href="#/">Details</a></p>`;
 }

@@ -47,6 +47,7 @@ function Alarms({ overview, node }) {
   if (overview.read_alarm) {
     said.push(`Some messages cannot be read: ${overview.read_alarm_reason}. They are kept, and the broker will try again.`);
   }
+  if (overview.login_warning) said.push(`The ${overview.login_warning}.`);
   return said.map((text) => html`<p class="problem" role="alert" key=${text}>${text}</p>`);
 }
 

@@ -11,7 +11,8 @@ import { List, Rows } from '../js/table.js';
 import { useVhosts } from './exchanges.js';
 
 const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],
-  ['management', 'can use these pages for the user\'s vhosts'], ['impersonator', 'can publish with another user\'s user_id']];
+  ['management', 'can use these pages for the user\'s vhosts'], ['impersonator', 'can publish with another user\'s user_id'],
+  ['protected', 'cannot be changed or deleted here or by the API']];
 const VHOSTS_SHOWN = 10;
 const tags_of = (user) => (Array.isArray(user?.tags) ? user.tags : (user?.tags ?? '').split(',').filter(Boolean));
 

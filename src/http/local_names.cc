@@ -1,0 +1,84 @@
+#include "http/local_names.h"
+
+#include <ifaddrs.h>
+#include <netdb.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <fstream>
+#include <sstream>
+
+#include "tarrymq/runtime/networks.h"
+
+namespace tarry::http {
+namespace {
+
+/// Returns the host in lower case, without a port, brackets or a final dot.
+std::string bare_host(std::string_view host) {
+  if (host.starts_with('['))
+    host = host.substr(1, host.find(']') - 1);
+  else if (host.find(':') == host.rfind(':'))
+    host = host.substr(0, host.find(':'));
+  if (host.size() > 1 && host.ends_with('.')) host.remove_suffix(1);
+  std::string name(host);
+  for (char& c : name) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+  return name;
+}
+
+bool is_loopback_text(const std::string& text) {
+  boost::system::error_code error;
+  const auto address = boost::asio::ip::make_address(text, error);
+  return !error && unmapped(address).is_loopback();
+}
+
+}  // namespace
+
+LocalNames::LocalNames(const std::vector<std::string>& allowed) {
+  std::array<char, NI_MAXHOST> text{};
+  if (::gethostname(text.data(), text.size() - 1) == 0) {
+    const std::string name = bare_host(text.data());
+    names_.insert({name, name.substr(0, name.find('.'))});
+  }
+  if (ifaddrs* interfaces = nullptr; ::getifaddrs(&interfaces) == 0) {
+    for (const ifaddrs* at = interfaces; at != nullptr; at = at->ifa_next) {
+      if (at->ifa_addr == nullptr) continue;
+      const socklen_t size =
+          at->ifa_addr->sa_family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6);
+      if (::getnameinfo(at->ifa_addr, size, text.data(), text.size(), nullptr, 0, NI_NUMERICHOST) ==
+          0)
+        names_.insert(text.data());
+    }
+    ::freeifaddrs(interfaces);
+  }
+  add_names_of_hosts_file();
+  for (const std::string& name : allowed) {
+    if (name.starts_with('*'))
+      endings_.push_back(bare_host(name.substr(1)));
+    else
+      names_.insert(bare_host(name));
+  }
+}
+
+void LocalNames::add_names_of_hosts_file() {
+  constexpr size_t kNamesMax = 1'000;  // An ad blocker's list has a hundred thousand.
+  std::ifstream file("/etc/hosts");
+  for (std::string line; std::getline(file, line);) {
+    std::istringstream words(line.substr(0, line.find('#')));
+    std::string word;
+    if (!(words >> word) || !contains(word)) continue;
+    while (words >> word) {
+      if (names_.size() >= kNamesMax) return;
+      names_.insert(bare_host(word));
+    }
+  }
+}
+
+bool LocalNames::contains(std::string_view host) const {
+  if (host.empty()) return true;  // A browser always sends one.
+  const std::string name = bare_host(host);
+  return names_.contains(name) || is_loopback_text(name) ||
+         std::ranges::any_of(endings_, [&](const std::string& end) { return name.ends_with(end); });
+}
+
+}  // namespace tarry::http
