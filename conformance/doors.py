@@ -131,6 +131,9 @@ def test_every_way_in_makes_the_same_checks(broker):
     assert statuses(exchange="amq.direct") == statuses(exchange="amq.topic", routing_key="admin.stop") == {403}
     assert statuses(user_id="app", headers={"BCC": ["hidden"]}) == statuses("mover", user_id="guest") == {200}
     assert statuses(exchange="amq.topic", routing_key="app.go") == {200}
+    copied = {"routing_key": "app.go", "payload": "", "payload_encoding": "string",
+              "properties": {"headers": {"BCC": ["admin.stop"]}}}
+    assert broker.request("POST", "/api/exchanges/%2F/amq.topic/publish", copied, login="app:p").status == 403
     until(lambda: broker.api("queues/%2F/jobs")["messages_ready"] == 5, "the accepted messages")
     got = broker.api("queues/%2F/jobs/get", {"count": 9, "ackmode": "ack_requeue_false", "encoding": "auto"})
     assert len(got) == 5 and "hidden" not in json.dumps(got)

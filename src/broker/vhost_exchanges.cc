@@ -353,6 +353,9 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   if (properties) {
     if (auto bad = append_sender_keys(*properties, true, more_keys)) return *bad;
   }
+  for (const std::string_view key : more_keys) {
+    if (auto topic = check_topic(&login, Right::write, exchange, key); !topic) return topic.error();
+  }
   VhostWalk lookup(*vhost_);
   RouteQuery query{exchange, routing_key, more_keys, properties ? properties->headers : ByteSpan(),
                    properties};
