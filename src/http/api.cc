@@ -170,7 +170,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
     return done(unauthorised(head), {});
   }
   const LoginOrigin from{head.peer_host, head.peer_loopback,
-                         local_names_.contains(head.host) ? "" : head.host};
+                         local_names_.contains(head.host, head.via_node) ? "" : head.host};
   std::optional<std::string> vhost;
   if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
   Response refusal = unauthorised(head);

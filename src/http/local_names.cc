@@ -74,9 +74,10 @@ void LocalNames::add_names_of_hosts_file() {
   }
 }
 
-bool LocalNames::contains(std::string_view host) const {
+bool LocalNames::contains(std::string_view host, std::string_view via_node) const {
   if (host.empty()) return true;  // A browser always sends one.
   const std::string name = bare_host(host);
+  if (!via_node.empty() && name == bare_host(via_node)) return true;
   return names_.contains(name) || is_loopback_text(name) ||
          std::ranges::any_of(endings_, [&](const std::string& end) { return name.ends_with(end); });
 }

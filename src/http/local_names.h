@@ -15,8 +15,9 @@ class LocalNames {
   /// further names, in which a leading * stands for any text.
   explicit LocalNames(const std::vector<std::string>& allowed);
 
-  /// `host` is the value of a Host header, with or without a port.
-  bool contains(std::string_view host) const;
+  /// `host` is the value of a Host header, with or without a port. `via_node` is the follower that
+  /// has passed the request on, whose name is usually that of its machine.
+  bool contains(std::string_view host, std::string_view via_node = {}) const;
 
  private:
   void add_names_of_hosts_file();
