@@ -362,6 +362,8 @@ def compare_fields(report: Report, what: str, old: Object, new: Object) -> None:
 def compare(report: Report, old: Object, new: Object) -> None:
     for name, was in old["settings"].items():
         now = new["settings"].get(name)
+        if (name, was["default"]) == ("bind", '"127.0.0.1"'):   # The default has gained ::1, and still has 127.0.0.1.
+            was = {**was, "default": '"localhost"'}
         if report.that(now, f"setting {name}", "is gone"):
             report.that(
                 all(was[key] == now[key] for key in ("flag", "variable", "default")),
