@@ -43,7 +43,8 @@ def test_a_change_whose_answer_is_lost_is_not_repeated(words: tuple[str, ...]) -
     check(done.returncode == UNREACHABLE and "may have been carried out" in done.stderr, done)
 
 
-@pytest.mark.parametrize("path, prefix", [("/mq/a%20b/", "/mq/a%20b"), ("/mq/api", "/mq"), ("/api/", ""), ("/#/queues", "")])
+@pytest.mark.parametrize("path, prefix",
+                         [("/mq/a%20b/", "/mq/a%20b"), ("/mq/api", "/mq"), ("/api/", ""), ("/#/queues", "")])
 def test_the_path_of_the_uri_comes_before_the_api(path: str, prefix: str) -> None:
     done, requests = run(path, "ping")
     check(requests == [f"asks {prefix}/api/whoami"], (done, requests))

@@ -43,7 +43,8 @@ def test_every_port_serves_localhost_over_both_protocols(daemon: Broker) -> None
     https, metrics = free_ports(2)
     daemon.flags += ["--https-port", str(https), "--metrics-port", str(metrics)]
     daemon.start()
-    check(f"amqp 127.0.0.1:{daemon.amqp}, " in daemon.ready_line and "also on ::1" in daemon.ready_line, daemon.ready_line)
+    check(f"amqp 127.0.0.1:{daemon.amqp}, " in daemon.ready_line and "also on ::1" in daemon.ready_line,
+          daemon.ready_line)
     check(addresses_of(daemon) == ["127.0.0.1", "::1"], addresses_of(daemon))
     for host in "127.0.0.1", "::1":
         Client(daemon.amqp, host=host).close()
@@ -89,6 +90,7 @@ def test_the_url_for_a_health_check_follows_the_settings() -> None:
 def test_what_cannot_be_bound_is_named(daemon: Broker) -> None:
     with socket.create_server(("::1", daemon.http), family=socket.AF_INET6):
         check(f"cannot listen on [::1]:{daemon.http} (http_port)" in daemon.refused_start(), daemon.log())
-    for bind, words in (("localhost, 2001:db8::1", "cannot listen on [2001:db8::1]:"), ("::1,localhost:5672", "without ports")):
+    for bind, words in (("localhost, 2001:db8::1", "cannot listen on [2001:db8::1]:"),
+                        ("::1,localhost:5672", "without ports")):
         daemon.flags = ["--bind", bind]
         check(words in daemon.refused_start(), daemon.log())

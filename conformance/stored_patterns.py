@@ -18,7 +18,8 @@ MESSAGE = {"routing_key": "q", "properties": {"delivery_mode": 2}, "payload": "k
 
 def test_they_are_kept_and_match_nothing(broker: Broker) -> None:
     def get(mode: str) -> list[str]:
-        return [one["payload"] for one in broker.api("queues/%2F/q/get", {"count": 1, "ackmode": mode, "encoding": "auto"})]
+        messages = broker.api("queues/%2F/q/get", {"count": 1, "ackmode": mode, "encoding": "auto"})
+        return [one["payload"] for one in messages]
 
     def statuses_of_kim() -> list[int]:
         return [broker.request(method, "/api/" + path, body, login="kim:secret").status for method, path, body in (
@@ -26,7 +27,8 @@ def test_they_are_kept_and_match_nothing(broker: Broker) -> None:
             ("POST", "exchanges/%2F/amq.direct/publish", MESSAGE))]
 
     broker.start()
-    for path, body in {"users/kim": {"password": "secret", "tags": "management"}, **DEFINITIONS}.items():
+    broker.api("users/kim", {"password": "secret", "tags": "management"}, "PUT")
+    for path, body in DEFINITIONS.items():
         broker.api(path, body, "PUT")
     check(statuses_of_kim() == [201, 200, 200], "the permissions do not work")
     broker.api("exchanges/%2F/amq.default/publish", MESSAGE)
