@@ -71,7 +71,7 @@ void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> 
     }
     queue.counts.add(Figure::published);
     parts.lanes.note_appended(persistent);
-    parts.lanes.note_priority(*lane, *position, message.priority);
+    parts.lanes.note_priority(*lane, message.priority);
     park_appended(parts, *lane, *position, message);
     ++outcome.affected;
   }

@@ -76,7 +76,7 @@ void Intake::publish(const PublishRequest& request) {
     return answers_.confirm(request, Answers::Verdict::no_room);
   }
 
-  lanes_.note_priority(*lane, *position, request.priority);
+  lanes_.note_priority(*lane, request.priority);
   if (request.origin) [[unlikely]] {
     // A crash loses a transient message in any case.
     if (request.persistent) lanes_.note_arrival(*lane, *position, *request.origin);

@@ -44,6 +44,14 @@ Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
   return lane;
 }
 
+/// A quorum queue without x-max-priority has one lane, in which such messages are urgent. This is
+/// not inlined, because it would cost every other publish a few instructions.
+[[gnu::noinline]] void Lanes::note_high_priority(Lane& lane) const {
+  if (queue_.identity.type != QueueType::quorum || queue_.identity.max_priority > 0) return;
+  const Position end = lane.log->end_position();
+  lane.log->mark_urgent({end.segment, end.ordinal - 1, 0});
+}
+
 Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch,
                                                        SeeDying see_dying) {
   MessageLog::Options options = log_options(number);

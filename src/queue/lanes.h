@@ -50,13 +50,11 @@ class Lanes {
     Lane* lane = find(number);
     return lane ? lane : create(number);
   }
-  /// Call this for a new record. A quorum queue without x-max-priority has one lane, in which the
-  /// messages with a high priority are urgent.
-  void note_priority(Lane& lane, const Position& position, uint8_t priority) const {
+  /// Call this right after a record has been appended to the lane.
+  void note_priority(Lane& lane, uint8_t priority) const {
     constexpr uint8_t kNormalPriorityMax = 4;
-    if (priority > kNormalPriorityMax && queue_.identity.type == QueueType::quorum &&
-        queue_.identity.max_priority == 0) [[unlikely]]
-      lane.log->mark_urgent(position);
+    if (priority > kNormalPriorityMax) [[unlikely]]
+      note_high_priority(lane);
   }
   /// Opens a log at startup. `in_batch` sees each waiting message that the log only counts.
   Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch,
@@ -134,6 +132,7 @@ class Lanes {
   MessageLog::Options log_options(uint8_t number) const;
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
+  void note_high_priority(Lane& lane) const;
   static Fetch fresh_head_of(Lane& lane, Head& out);
   static void take_head(Lane& lane, Head& head);
 
