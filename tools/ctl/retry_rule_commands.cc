@@ -33,7 +33,7 @@ void print_queue_section(const Json& rule, const char* key, const char* heading,
 
 /// The broker counts these queues in the field `key`, and names only the first ones.
 void print_counted_queues(const Json& rule, const std::string& key, const char* heading) {
-  const uint64_t count = number_at(rule, key.c_str());
+  const uint64_t count = number_at(rule, key);
   if (count == 0) return;
   const Json& names = rule.at("queue_names_" + key);
   std::cout << heading << " (" << count << "):\n";
