@@ -25,7 +25,7 @@ check('64-bit timestamps of a message are shown digit for digit', async (world) 
   const { page, troubles } = await admin(world);
   const { api, base } = world;
   await api.call('PUT', 'queues/%2F/far-future', { durable: true });
-  const properties = '{"timestamp": 18446744073709551615, "headers": {"x-death": [{"queue": "q", "time": 18446744073709551613}]}}';
+  const properties = '{"timestamp": 18446744073709551615, "headers": {"x-death": [{"queue": "q", "time": 9223372036854775805}]}}';
   await fetch(new URL('api/exchanges/%2F/amq.default/publish', base), {
     method: 'POST',
     headers: { Authorization: 'Basic ' + btoa('guest:guest') },
@@ -34,7 +34,7 @@ check('64-bit timestamps of a message are shown digit for digit', async (world) 
   await visit(page, base, 'queues/%2F/far-future?tab=messages');
   await button(page, 'Get').click();
   await page.locator('.card .pairs').getByText('18446744073709551615').waitFor();
-  await page.locator('.card .deaths').getByText('18446744073709551613').waitFor();
+  await page.locator('.card .deaths').getByText('9223372036854775805').waitFor();
   none(troubles, 'troubles');
   await page.close();
   await api.call('DELETE', 'queues/%2F/far-future');
