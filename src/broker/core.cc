@@ -8,7 +8,6 @@
 #include "broker/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
-#include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/replication.h"

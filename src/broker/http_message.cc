@@ -1,6 +1,7 @@
 #include "broker/http_message.h"
 
 #include "broker/wording.h"
+#include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/session/publish_checks.h"
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/queue/queue_handle.h"
 
 namespace tarry {
