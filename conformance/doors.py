@@ -121,7 +121,8 @@ def test_every_way_in_makes_the_same_checks(broker):
     broker.api("topic-permissions/%2F/app", {"exchange": "amq.topic", "write": "^app", "read": ""}, "PUT")
 
     def statuses(user="app", exchange="", routing_key="jobs", payload="x", **properties):
-        message = {"routing_key": routing_key, "payload": payload, "payload_encoding": "string", "properties": properties}
+        message = {"routing_key": routing_key, "payload": payload, "payload_encoding": "string",
+                   "properties": properties}
         ways = ((f"exchanges/%2F/{exchange or 'amq.default'}/publish", message),
                 ("queues/%2F/jobs/delayed", {"messages": [{**message, "exchange": exchange, "delay_ms": 0}]}))
         return {broker.request("POST", "/api/" + path, body, login=user + ":p").status for path, body in ways}
