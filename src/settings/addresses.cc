@@ -99,7 +99,8 @@ Result<std::vector<std::string>, SettingError> parse_bind(const Settings& settin
   std::vector<std::string> hosts;
   for (const std::string_view item : items) {
     const auto parsed = parse_host_and_port(item, {});
-    if (parsed && parsed->port == 0) hosts.push_back(parsed->host);
+    if (parsed && parsed->port == 0)
+      hosts.push_back(in_lower_case(parsed->host) == "localhost" ? "localhost" : parsed->host);
   }
   if (!hosts.empty() && hosts.size() == items.size()) return hosts;
   return setting_error("bind", settings.bind,

@@ -143,57 +143,84 @@ class Conversion {
       file_.values.emplace("management.tcp.port", "0");
   }
 
-  /// Returns the hosts of the AMQP listeners by key.
-  Keys convert_amqp_listeners() {
+  /// Takes the port of one kind of RabbitMQ's AMQP listeners, and returns their hosts by key.
+  Keys convert_amqp_listener(const std::string& kind, std::string_view name) {
     Keys hosts;
-    for (const auto& [kind, name] :
-         {std::pair{"listeners.tcp", "amqp_port"}, {"listeners.ssl", "amqps_port"}}) {
-      for (auto [key, value] : take_all(kind)) {
-        // RabbitMQ's "::1:5672" has no brackets.
-        if (const size_t colon = value.rfind(':'); colon != value.find(':') && value[0] != '[')
-          value = "[" + value.insert(colon, "]");
-        const auto address = parse_host_and_port(value, {"::"});
-        if (value == "none") {
-          set(name, "0", key);
-        } else if (!address || address->port == 0) {
-          remark(key, "not converted, because it is neither PORT nor ADDRESS:PORT");
-        } else {
-          set(name, std::to_string(address->port), key);
-          hosts[key] = address->host;
-        }
+    for (auto [key, value] : take_all(kind)) {
+      if (value == "none") {
+        set(name, "0", key);
+        continue;
       }
+      // RabbitMQ's "::1:5672" has no brackets.
+      if (const size_t colon = value.rfind(':'); colon != value.find(':') && value[0] != '[')
+        value = "[" + value.insert(colon, "]");
+      const auto address = parse_host_and_port(value, {"::"});
+      const bool is_known = address && address->port != 0;
+      if (is_known) set(name, std::to_string(address->port), key);
+      hosts[key] = is_known ? address->host : "";
     }
-    if (!is_set("amqp_port")) hosts["RabbitMQ's default"] = "::";
     return hosts;
   }
 
-  /// All listeners share `bind`. If the file's addresses differ, a narrow one wins over all
-  /// addresses, so that nothing is open that was closed.
+  Keys take_host(const std::string& key, const char* fallback) {
+    const auto value = take(key);
+    if (!value && fallback == nullptr) return {};
+    const auto address = parse_host_and_port(value ? *value : fallback, {});
+    return {{key, address && address->port == 0 ? address->host : ""}};
+  }
+
+  /// Whether a listener accepts clients at this host.
+  static bool covers(const Keys& listener, const std::string& host) {
+    return listener.empty() || std::ranges::any_of(listener, [&](const auto& entry) {
+             return entry.second == host || is_wildcard_host(entry.second);
+           });
+  }
+
+  /// All our listeners share `bind`, so it gets the hosts that all of theirs have in common. Then
+  /// nothing is open that was closed. A host that cannot be read is "".
   void convert_listeners(bool is_rabbitmq) {
-    const Keys amqp = is_rabbitmq ? convert_amqp_listeners() : take_all("amqp.bind");
-    Keys others;
-    for (const char* key : {"management.tcp.ip", "management.ssl.ip", "management.listener.ip",
-                            "prometheus.tcp.ip", "mgmt.bind", "main.metrics_http_bind"})
-      others.merge(take_all(key));
-    const auto is_narrow = [](const auto& entry) { return !is_wildcard_host(entry.second); };
-    const bool narrow_amqp = std::ranges::any_of(amqp, is_narrow);
-    const bool narrow = narrow_amqp || std::ranges::any_of(others, is_narrow);
-    const Keys& deciding = narrow_amqp || (!narrow && !amqp.empty()) ? amqp : others;
-    std::string hosts, keys;
-    const auto is_chosen = [&](const std::string& host) {
-      return ("," + hosts + ",").find("," + host + ",") != hosts.npos;
-    };
-    for (const auto& entry : deciding) {
-      if (is_narrow(entry) != narrow || is_chosen(entry.second)) continue;
-      add_to_list(hosts, entry.second);
+    std::vector<Keys> listeners;
+    if (is_rabbitmq) {
+      listeners = {convert_amqp_listener("listeners.tcp", "amqp_port"),
+                   convert_amqp_listener("listeners.ssl", "amqps_port")};
+      if (listeners[0].empty() && !is_set("amqp_port")) listeners[0]["listeners.tcp"] = "::";
+      for (const char* key : {"management.tcp.ip", "management.ssl.ip", "management.listener.ip"})
+        listeners.push_back(take_host(key, nullptr));
+    } else {
+      listeners = {take_host("amqp.bind", "127.0.0.1"), take_host("mgmt.bind", "127.0.0.1")};
+    }
+    Keys all;
+    for (const Keys& listener : listeners) all.insert(listener.begin(), listener.end());
+    std::vector<std::string> hosts;
+    std::string bind, keys;
+    for (const auto& entry : all) {
+      const auto& host = entry.second;
+      const auto has_host = [&](const Keys& listener) { return covers(listener, host); };
+      if (host.empty() || !std::ranges::all_of(listeners, has_host) ||
+          std::ranges::count(hosts, host) > 0)
+        continue;
+      hosts.push_back(host);
+      add_to_list(bind, host);
       add_to_list(keys, entry.first, ' ');
     }
-    if (!hosts.empty()) set("bind", hosts, keys);
-    others.insert(amqp.begin(), amqp.end());
-    for (const auto& [key, host] : others) {
-      if (narrow && !is_chosen(host))
-        remark(key,
-               "its address is not kept, because bind applies to all listeners and is " + hosts);
+    if (hosts.empty()) hosts = {bind = "127.0.0.1"};
+    set("bind", bind, keys.empty() ? "no key" : keys);
+    for (const auto& [key, host] : all) {
+      if (std::ranges::count(hosts, host) > 0) continue;
+      remark(key,
+             (host.empty() ? "its address cannot be read" : "it no longer listens on " + host) +
+                 "; all listeners share bind, which is " + bind);
+    }
+    const Keys metrics = is_rabbitmq ? take_host("prometheus.tcp.ip", nullptr)
+                                     : take_host("main.metrics_http_bind", "127.0.0.1");
+    const bool wants_login = has("prometheus.authentication.enabled", "true");
+    if (!wants_login &&
+        std::ranges::all_of(hosts, [&](const auto& host) { return covers(metrics, host); }))
+      return;
+    if (const auto port = settings_.extract("metrics_port")) {
+      remark(port.mapped().key,
+             "not converted, because metrics_port would be open without a login on " + bind +
+                 "; http_port serves the metrics with a login");
     }
   }
 
@@ -256,7 +283,7 @@ class Conversion {
       set("loopback_users", names, "loopback_users");
   }
 
-  /// A password that could not be converted leaves the user with the password guest.
+  /// Without a converted password, the default user has the password guest.
   void keep_default_password_local() {
     const auto is_about_password = [](const std::string& text) {
       return text.starts_with("default_pass:");
@@ -265,7 +292,13 @@ class Conversion {
                       file_.values.contains("main.default_password") ||
                       file_.values.contains("main.default_password_hash");
     const auto open = settings_.find("default_user_loopback_only");
-    if (!lost || open == settings_.end() || open->second.text == "true") return;
+    if (open == settings_.end() || open->second.text == "true" || is_set("default_password"))
+      return;
+    if (!lost) {
+      return remark(open->second.key,
+                    "the default user can log in from anywhere with the password guest, and is "
+                    "created even beside load_definitions; set default_password");
+    }
     remark(open->second.key, "set default_user_loopback_only = false once default_password is set");
     settings_.erase(open);
   }

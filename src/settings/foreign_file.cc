@@ -34,8 +34,10 @@ ForeignFile parse_foreign_file(std::string_view text) {
   if (text.starts_with("\xef\xbb\xbf")) text.remove_prefix(3);
   std::string section;
   for (size_t number = 1; !text.empty(); ++number) {
-    const std::string_view line = without_outer_space(text.substr(0, text.find('\n')));
-    text.remove_prefix(std::min(text.find('\n'), text.size() - 1) + 1);
+    const size_t end = std::min(text.find_first_of("\r\n"), text.size());
+    const std::string_view line = without_outer_space(text.substr(0, end));
+    text.remove_prefix(text.substr(end).starts_with("\r\n") ? end + 2
+                                                            : std::min(end + 1, text.size()));
     if (line.empty() || line.find_first_of("#;%") == 0) continue;
     if (line.starts_with('[')) {
       const std::string_view name = without_outer_space(line.substr(1, line.find(']') - 1));
@@ -66,7 +68,8 @@ std::string foreign_file_advice(std::string_view text, const std::string& path) 
     const bool is_own = find_setting_row(key) != nullptr;
     const bool is_known = !own_name_of_foreign_key(key).empty();
     has_own = has_own || (is_own && !is_known);
-    has_foreign = has_foreign || (!is_own && (is_known || key.find('.') != key.npos));
+    const bool is_theirs = key.find('.') != key.npos || (is_known && !path.ends_with(".toml"));
+    has_foreign = has_foreign || (!is_own && is_theirs);
   }
   const bool is_lavinmq = file.format == ForeignFile::Format::lavinmq;
   if (!is_lavinmq && (has_own || !has_foreign)) return "";

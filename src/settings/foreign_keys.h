@@ -105,10 +105,14 @@ inline constexpr ForeignKey kAdviceForKeys[] = {
     {"amqp.tcp_proxy_protocol", "proxy_protocol_trusted_sources alone turns it on"},
     {"cluster_formation.", "a cluster runs on etcd; see etcd_endpoints"},
     {"clustering.", "a cluster has settings of its own; see etcd_endpoints"},
-    {"auth_backends", "users are stored in the broker"},
-    {"main.auth_backends", "users are stored in the broker"},
+    {"auth_backends", "only the users that the broker stores can log in"},
+    {"main.auth_backends", "only the users that the broker stores can log in"},
     {"main.data_dir", "LavinMQ's data cannot be opened; set data_dir to another directory"},
     {"main.default_password", "it is a hash; set default_password to the password itself"},
+    {"management.ssl.verify", "HTTPS is more open here, because it asks for no client certificate"},
+    {"management.listener.ssl_opts.verify",
+     "HTTPS is more open here, because it asks for no client certificate"},
+    {"sni:", "tls_sni_dir holds the certificates, and tls_verify applies to all names alike"},
     {"ssl_options.password", "tls_key must not have a passphrase"},
 };
 

@@ -23,7 +23,7 @@ std::string converted(std::string_view text) {
 TEST(ConvertConfig, RabbitmqListensEverywhereUnlessAnAddressIsGiven) {
   EXPECT_EQ(converted(""), "bind=:: |");
   EXPECT_EQ(converted("listeners.tcp.default = 5673"), "amqp_port=5673 bind=:: |");
-  EXPECT_EQ(converted("listeners.tcp.1 = :::5672\nmanagement.tcp.ip=0.0.0.0"),
+  EXPECT_EQ(converted("listeners.tcp.1 = :::5672\nmanagement.tcp.ip=::"),
             "amqp_port=5672 bind=:: |");
   EXPECT_EQ(converted("listeners.tcp.1 = 127.0.0.1:1\nlisteners.tcp.2 = ::1:1"),
             "amqp_port=1 bind=127.0.0.1,::1 |");
@@ -32,14 +32,31 @@ TEST(ConvertConfig, RabbitmqListensEverywhereUnlessAnAddressIsGiven) {
 }
 
 TEST(ConvertConfig, NoListenerBecomesMoreOpenThanItWas) {
-  EXPECT_EQ(converted("listeners.tcp.1 = 5672\nprometheus.tcp.ip = 127.0.0.1"),
-            "amqp_port=5672 bind=127.0.0.1 | listeners.tcp.1");
+  EXPECT_EQ(converted("listeners.tcp.1 = 5672\nmanagement.tcp.ip = 10.0.0.5"),
+            "amqp_port=5672 bind=10.0.0.5 | listeners.tcp.1");
+  EXPECT_EQ(converted("listeners.tcp.1 = 10.0.0.5:1\nmanagement.tcp.ip = 127.0.0.1"),
+            "amqp_port=1 bind=127.0.0.1 | listeners.tcp.1");
+  EXPECT_EQ(converted("listeners.tcp.1 = 127.0.0.1:1\rlisteners.ssl.1 = 10.0.0.5:2"),
+            "amqp_port=1 bind=127.0.0.1 | listeners.ssl.1 listeners.ssl.1");
+  EXPECT_EQ(converted("listeners.tcp.1 = $(IP):1"), "bind=127.0.0.1 | listeners.tcp.1");
+  EXPECT_EQ(converted("management.tcp.ip = $(IP)"),
+            "bind=127.0.0.1 | listeners.tcp management.tcp.ip");
+  EXPECT_EQ(converted("[amqp]\nbind = 0.0.0.0"), "bind=127.0.0.1 | amqp.bind");
+}
+
+TEST(ConvertConfig, MetricsStayAsClosedAsTheyWere) {
+  const std::string port = "prometheus.tcp.port = 9\n";
+  EXPECT_EQ(converted(port + "prometheus.tcp.ip = 0.0.0.0"), "bind=:: metrics_port=9 |");
+  EXPECT_EQ(converted(port + "prometheus.tcp.ip = 127.0.0.1"), "bind=:: | prometheus.tcp.port");
+  EXPECT_EQ(converted(port + "prometheus.authentication.enabled = true"),
+            "bind=:: | prometheus.tcp.port prometheus.authentication.enabled");
 }
 
 TEST(ConvertConfig, OnlyTheUsersThatRabbitmqRestrictsStayLocal) {
   EXPECT_EQ(converted("loopback_users.guest = false"),
-            "bind=:: default_user_loopback_only=false |");
-  EXPECT_EQ(converted("loopback_users = none"), "bind=:: default_user_loopback_only=false |");
+            "bind=:: default_user_loopback_only=false | loopback_users");
+  EXPECT_EQ(converted("loopback_users = none\ndefault_pass = p"),
+            "bind=:: default_password=p default_user_loopback_only=false |");
   EXPECT_EQ(converted("loopback_users.ops = true"), "bind=:: loopback_users=guest,ops |");
   EXPECT_EQ(converted("default_user = a\ndefault_pass = b\\c"),
             "bind=:: default_password=b\\c default_user=a default_user_loopback_only=false "
@@ -50,7 +67,7 @@ TEST(ConvertConfig, AUserWhosePasswordIsNotConvertedStaysLocal) {
   EXPECT_EQ(converted("default_pass = $(SECRET)\nloopback_users = none"),
             "bind=:: | default_pass loopback_users");
   EXPECT_EQ(converted("[main]\ndefault_password_hash = x\ndefault_user_only_loopback = no"),
-            "| main.default_user_only_loopback main.default_password_hash");
+            "bind=127.0.0.1 | main.default_user_only_loopback main.default_password_hash");
 }
 
 TEST(ConvertConfig, ValuesGetOurSpelling) {
@@ -83,7 +100,7 @@ TEST(ConvertConfig, LavinmqHasSections) {
           "[amqp]\nbind = ::\nport = -1\ntls_port = 5671\n[mqtt]\nport = 1883"),
       "amqp_port=0 bind=:: durability=os | amqp.tls_port main.data_dir mqtt.port");
   EXPECT_EQ(converted("[main]\ntls_cert = both.pem"),
-            "amqps_port=5671 https_port=15671 tls_cert=both.pem tls_key=both.pem |");
+            "amqps_port=5671 bind=127.0.0.1 https_port=15671 tls_cert=both.pem tls_key=both.pem |");
 }
 
 TEST(ConvertConfig, OtherFilesAreRefused) {
@@ -98,7 +115,7 @@ TEST(ConvertConfig, ARefusedFileIsRecognizedUnlessItIsOurOwn) {
   EXPECT_NE(foreign_file_advice("default_user = admin", "f.conf").find("rabbitmq.conf"),
             std::string::npos);
   EXPECT_NE(foreign_file_advice("[amqp]\nbind = ::", "f").find("lavinmq.ini"), std::string::npos);
-  EXPECT_EQ(foreign_file_advice("default_user = admin", "f.toml"), "");
+  EXPECT_EQ(foreign_file_advice("default_pass = admin", "f.toml"), "");
   EXPECT_EQ(foreign_file_advice("amqp_port = 1\nlog.level = \"debug\"", "f.conf"), "");
 }
 
