@@ -90,7 +90,7 @@ def test_a_local_login_needs_a_name_of_this_machine(broker):
                  "0.0.0.0:80", socket.gethostname(), "", "rabbit.example:15672", "a.b.test"):
         assert login_from(broker, "127.0.0.1", host=host) == 200, host
     for host in ("rebound.example", "localhost.rebound.example", "127.0.0.1.rebound.example:15672", "notlocalhost",
-                 "localhost:1@rebound.example:2", "198.51.100.7", "test", "x.rabbit.example", ".", "["):
+                 "localhost:1@rebound.example", "[::1].example", "198.51.100.7", "test", "x.rabbit.example", ".", "["):
         assert login_from(broker, "127.0.0.1", host=host) == 401, host
         assert login_from(broker, "127.0.0.1", "ops:p", host) == 200, host
     broker.logged(r"the Host 'rebound.example' is not one of its names \(http_allowed_hosts\)")

@@ -28,6 +28,9 @@ def test_the_variables_of_rabbitmq_make_the_first_user(tmp_path):
         permissions = broker.request("GET", "/api/permissions", login="admin:secret").body
         assert [(row["user"], row["vhost"]) for row in permissions] == [("admin", "shop")]
         assert broker.request("GET", "/api/whoami").status == 401
+        listing = subprocess.run([CTL, "-P", str(broker.http), "-u", "admin", "--password", "secret", "list_queues"],
+                                 capture_output=True, text=True)
+        assert "with --vhost" in listing.stderr
         log = broker.log()
         assert "RABBITMQ_ERLANG_COOKIE" in log and "hidden" not in log and "RABBITMQ_PORT" not in log
 

@@ -16,10 +16,10 @@ namespace {
 
 /// Returns the host in lower case, without a port, brackets or a final dot.
 std::string bare_host(std::string_view host) {
-  if (host.starts_with('['))
-    host = host.substr(1, host.find(']') - 1);
-  else if (host.find(':') == host.rfind(':'))
-    host = host.substr(0, host.find(':'));
+  const size_t last = host.find_last_not_of("0123456789");
+  if (last != host.npos && host[last] == ':' && (last == host.find(':') || host[last - 1] == ']'))
+    host = host.substr(0, last);
+  if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
   if (host.size() > 1 && host.ends_with('.')) host.remove_suffix(1);
   std::string name(host);
   for (char& c : name) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;

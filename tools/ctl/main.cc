@@ -196,7 +196,9 @@ int main(int argc, char** argv) {
     else
       (void)app.exit(CLI::Error(error.get_name(), ctl::printable(error.what())));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
-  } catch (const ctl::Failure& failure) {
+  } catch (ctl::Failure& failure) {
+    if (failure.line.ends_with("no vhost '/'") && app.count("--vhost") == 0)
+      failure.line += "; choose one of list_vhosts with --vhost";
     return report_failure(failure);
   } catch (const std::exception& error) {
     return report_failure({ctl::kExitRefused, std::string("unexpected response: ") + error.what()});
