@@ -77,6 +77,15 @@ def test_an_open_default_login_is_warned_of_while_it_lasts(broker):
         assert (OPEN in warning()) == is_open
 
 
+def test_an_open_login_is_found_behind_a_slow_hash(broker):
+    broker.flags += ["--default-user-loopback-only", "false"]
+    user = {"password_hash": "$2b$04$QdaHDvh0bA62/KaeKc/tD.xqo0QTFRm.mqKnJcXFEehUc80wuIi2u",
+            "hashing_algorithm": "bcrypt", "tags": "administrator"}
+    broker.start().api("users/guest", user, "PUT")
+    until(lambda: broker.log().count(OPEN) == 2, "a warning for the first hash and for the new one")
+    assert OPEN in broker.api("overview")["login_warning"]
+
+
 def test_a_password_from_the_definitions_of_the_start_needs_no_warning(broker):
     broker.flags += ["--default-user-loopback-only", "false", *definitions_file(broker, ("guest", "x", "management"))]
     assert OPEN not in broker.start().log()

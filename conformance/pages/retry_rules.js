@@ -74,7 +74,9 @@ check('the dry run of a retry rule draws only a few of many names', async (world
   const names = Array.from({ length: 50000 }, (_, i) => `tenant.${i}`);
   await page.route(/\/api\/retry-rules\/%2F\/legacy$/, async (route) => {
     const response = await route.fetch();
-    await route.fulfill({ response, json: { ...await response.json(), queue_names: names } });
+    await route.fulfill({ response, json: { ...await response.json(), queue_names: names,
+      asking_for_no_limit: 300, queue_names_asking_for_no_limit: ['later'],
+      dead_lettering_to_themselves: 1, queue_names_dead_lettering_to_themselves: ['loop'] } });
   });
   await visit(page, world.base, 'retries?tab=rules');
   await button(page, 'covered by legacy').click();
@@ -85,6 +87,8 @@ check('the dry run of a retry rule draws only a few of many names', async (world
   await covered.getByLabel('Filter').fill('.49999');
   await covered.getByText('tenant.49999').waitFor();
   equal(await covered.locator('li').count(), 1, 'names that match the filter');
+  await page.getByRole('region', { name: 'Asked for no delivery limit' }).getByText('Asked for no delivery limit: 300').waitFor();
+  await page.getByRole('region', { name: 'Their own dead-letter target' }).getByText('loop', { exact: true }).waitFor();
   none(troubles);
 });
 
