@@ -139,7 +139,9 @@ def backup_under_load(folder):
             missing = before - settled - set(found)
             check(not missing, "%d confirmed before the call are not in the copy: %s" % (len(missing), sorted(missing)[:10]))
             check(len(found) == len(set(found)), "twice in the copy: %s" % sorted(n for n in set(found) if found.count(n) > 1)[:10])
-            text = "".join(line for line in restored.log().splitlines(True) if "supported file systems" not in line)
+            text = restored.log()
+            if "supported file systems" in broker.log():   # The folder is on tmpfs or overlayfs, and every start says so.
+                text = "".join(line for line in text.splitlines(True) if "supported file systems" not in line)
             check(" error " not in text and " warning " not in text, "the start on the copy was not silent: " + text[-800:])
         load.stop()
         check(broker.stop() == 0, "the broker did not end well")

@@ -15,6 +15,7 @@
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/broker/retry_override_json.h"
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace tarry {
@@ -30,11 +31,6 @@ bool nested_deeper_than(const json& value, int levels) {
   return levels == 0 || std::any_of(value.begin(), value.end(), [levels](const json& inner) {
            return nested_deeper_than(inner, levels - 1);
          });
-}
-
-std::string in_lower_case(std::string text) {
-  for (char& c : text) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  return text;
 }
 
 /// Returns the broker's name for an algorithm, which LavinMQ also writes as SHA256 or Bcrypt. Old

@@ -9,6 +9,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/networks.h"
 
 namespace tarry::http {
@@ -21,9 +22,7 @@ std::string bare_host(std::string_view host) {
     host = host.substr(0, last);
   if (host.starts_with('[') && host.ends_with(']')) host = host.substr(1, host.size() - 2);
   if (host.size() > 1 && host.ends_with('.')) host.remove_suffix(1);
-  std::string name(host);
-  for (char& c : name) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  return name;
+  return in_lower_case(host);
 }
 
 bool is_loopback_text(const std::string& text) {

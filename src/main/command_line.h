@@ -18,8 +18,7 @@ struct CommandLine {
 };
 
 /// Every setting is a flag (`--data-dir DIR`); --config, --print-config, --print-url,
-/// --leave-cluster,
-/// --set-data-aside, --accept-journal-loss, --version and --help are there too.
+/// --leave-cluster, --set-data-aside, --accept-journal-loss, --version and --help are there too.
 CommandLine read_command_line(int argc, const char* const* argv);
 
 /// Defaults, file, environment, flags. Called at the start and again at SIGHUP. Names in the

@@ -12,6 +12,7 @@
 #include <map>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/lower_case.h"
 
 namespace tarry {
 namespace {
@@ -25,11 +26,6 @@ constexpr int kWarnDays = 21;
 constexpr unsigned char kSessionContext[] = "tarrymq";
 
 using Names = std::map<std::string, TlsContext::Made, std::less<>>;
-
-std::string lower_case(std::string text) {
-  for (char& c : text) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  return text;
-}
 
 TlsContext::Made own(SSL_CTX* context) {
   return {context, [](SSL_CTX* made) { SSL_CTX_free(made); }};
@@ -51,7 +47,7 @@ int choose_by_name(SSL* session, int*, void* argument) {
   const auto& names = *static_cast<const Names*>(argument);
   const char* asked = SSL_get_servername(session, TLSEXT_NAMETYPE_host_name);
   if (asked == nullptr) return SSL_TLSEXT_ERR_NOACK;
-  const std::string name = lower_case(asked);
+  const std::string name = in_lower_case(asked);
   auto found = names.find(name);
   if (const size_t dot = name.find('.'); found == names.end() && dot != std::string::npos) {
     found = names.find("*" + name.substr(dot));
@@ -148,7 +144,7 @@ Result<Names, std::string> read_names(const TlsSettings& settings, bool clients)
     auto made =
         make_context(settings, clients, "tls_sni_dir", file.string(), "tls_sni_dir", key.string());
     if (!made) return made.error();
-    names.emplace(lower_case(file.stem().string()), std::move(*made));
+    names.emplace(in_lower_case(file.stem().string()), std::move(*made));
   }
   return Result<Names, std::string>(kAsValue, std::move(names));
 }

@@ -5,6 +5,9 @@
 #include <cctype>
 #include <charconv>
 
+#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/printable.h"
+
 namespace tarry {
 namespace {
 
@@ -17,23 +20,14 @@ std::optional<boost::asio::ip::address> numeric_host(const std::string& host) {
 }  // namespace
 
 SettingError setting_error(std::string_view name, std::string_view value, std::string_view why) {
-  std::string line =
-      "bad setting " + std::string(name) + " = \"" + std::string(value) + "\": " + std::string(why);
-  std::replace_if(
-      line.begin(), line.end(), [](unsigned char c) { return c < 0x20; }, '?');
-  return {line};
+  return {printable("bad setting " + std::string(name) + " = \"" + std::string(value) +
+                    "\": " + std::string(why))};
 }
 
 std::string_view without_outer_space(std::string_view text) {
   constexpr std::string_view kSpace = " \t\r\n";
   text = text.substr(0, text.find_last_not_of(kSpace) + 1);
   return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
-}
-
-std::string in_lower_case(std::string_view text) {
-  std::string lower(text);
-  for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
-  return lower;
 }
 
 std::vector<std::string_view> list_items(std::string_view list) {

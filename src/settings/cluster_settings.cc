@@ -8,6 +8,7 @@
 
 #include "settings/addresses.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/secret_file.h"
 
 namespace tarry {
@@ -31,8 +32,7 @@ struct EtcdUrl {
 /// `scheme` applies if the text has none.
 std::optional<EtcdUrl> parse_etcd_url(std::string_view text, std::string scheme) {
   if (const size_t end = text.find("://"); end != std::string_view::npos) {
-    scheme = text.substr(0, end);
-    for (char& c : scheme) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    scheme = in_lower_case(text.substr(0, end));
     text.remove_prefix(end + 3);
   }
   if (text.ends_with('/')) text.remove_suffix(1);

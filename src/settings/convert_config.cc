@@ -6,6 +6,7 @@
 #include "settings/addresses.h"
 #include "settings/foreign_file.h"
 #include "settings/foreign_keys.h"
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/settings/foreign_config.h"
 

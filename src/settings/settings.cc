@@ -6,7 +6,9 @@
 #include "settings/addresses.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/networks.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/utf8.h"
 #include "tarrymq/settings/cluster_settings.h"
 #include "tarrymq/settings/foreign_config.h"
@@ -50,11 +52,8 @@ bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
 }
 
 std::string bad_value(const SettingRow& row, std::string_view value, std::string_view source) {
-  std::string line = "bad setting " + std::string(row.name) + " = \"" + std::string(value) +
-                     "\" (from " + std::string(source) + "): must be " + setting_allowed(row);
-  std::replace_if(
-      line.begin(), line.end(), [](unsigned char c) { return c < 0x20; }, '?');
-  return line;
+  return "bad setting " + std::string(row.name) + " = \"" + printable(value) + "\" (from " +
+         std::string(source) + "): must be " + setting_allowed(row);
 }
 
 std::string unknown_name(std::string_view name, std::string_view source) {

@@ -6,6 +6,7 @@
 #include "storage/record_codec.h"
 #include "storage/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/printable.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
@@ -21,10 +22,8 @@ uint32_t add_to_fingerprint(uint32_t sum, std::string_view bytes) {
 
 RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
                                             std::string_view bytes) {
-  std::string shown;
-  for (const char c : bytes.substr(0, 100)) shown += c >= ' ' && c <= '~' ? c : '?';
   return {StoreError::wrong_format,
-          "the definitions in " + directory + " have " + what + " '" + shown +
+          "the definitions in " + directory + " have " + what + " '" + printable(bytes, 100) +
               "'; they were written by another version of TarryMQ, and this one reads format "
               "version " +
               std::string(kFirstDefinitionsFormat) + " or " + std::string(kDefinitionsFormat)};

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "cluster/transport/texts.h"
+#include "tarrymq/runtime/lower_case.h"
 
 namespace tarry::transport {
 namespace {
@@ -15,8 +16,7 @@ Result<EtcdEndpoint, std::string> parse_etcd_url(std::string_view url, bool http
     return std::string("a URL must not contain a user; use etcd_user and etcd_password_file");
   const std::string quoted = "\"" + printable(url) + "\"";
   if (const size_t colon = url.find("://"); colon != std::string_view::npos) {
-    std::string scheme(url.substr(0, colon));
-    for (char& c : scheme) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+    const std::string scheme = in_lower_case(url.substr(0, colon));
     if (scheme != "http" && scheme != "https")
       return quoted + " must begin with http:// or https://";
     https = scheme == "https";

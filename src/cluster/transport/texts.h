@@ -4,6 +4,8 @@
 #include <string_view>
 #include <system_error>
 
+#include "tarrymq/runtime/printable.h"
+
 namespace tarry::transport {
 
 /// Describes a value of errno.
@@ -12,9 +14,7 @@ inline std::string error_text(int error) { return std::generic_category().messag
 /// Makes a peer's text short and harmless enough for a log line.
 inline std::string printable(std::string_view text) {
   constexpr size_t kBytesMax = 200;
-  std::string out(text.substr(0, kBytesMax));
-  for (char& c : out) c = c < ' ' || c > '~' ? '?' : c;
-  return text.size() > kBytesMax ? out + "..." : out;
+  return tarry::printable(text, kBytesMax);
 }
 
 }  // namespace tarry::transport

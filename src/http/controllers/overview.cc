@@ -17,7 +17,7 @@ bool wants_only_alarms(const Request& request) {
          });
 }
 
-/// Only an administrator learns of an open login, because it would make others one.
+/// Only administrators learn of an open login, because any other user could use it to become one.
 Json alarms_json(const OverviewInfo& info, const Caller& caller) {
   return Json{{"disk_alarm", info.disk_alarm},
               {"disk_alarm_reason", info.disk_alarm_reason},

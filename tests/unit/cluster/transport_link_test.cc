@@ -256,7 +256,7 @@ TEST_F(TcpLinks, OneSecretInCommonIsEnough) {
 
 TEST_F(TcpLinks, AnotherClusterIsNamed) {
   dialer_options.cluster_name = "bills\n";
-  expect_rejection("the cluster \"orders\"", "the cluster \"bills?\"");
+  expect_rejection("the cluster \"orders\"", "the cluster \"bills\\x0a\"");
 }
 
 TEST_F(TcpLinks, TlsOnTheDialerOnlyIsNamed) {
