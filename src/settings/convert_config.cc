@@ -205,7 +205,7 @@ class Conversion {
       add_to_list(keys, entry.first, ' ');
     }
     if (hosts.empty()) hosts = {bind = "127.0.0.1"};
-    set("bind", bind, keys.empty() ? "no key" : keys);
+    set("bind", bind, keys.empty() ? "no common address" : keys);
     for (const auto& [key, host] : all) {
       if (std::ranges::count(hosts, host) > 0) continue;
       remark(key,
@@ -225,10 +225,21 @@ class Conversion {
     }
   }
 
+  /// A restriction stays unless its value is the one that lifts it.
+  bool restricts(const std::string& key, const std::string& value, std::string_view on,
+                 std::string_view off) {
+    if (value != on && value != off)
+      remark(key, "its value cannot be read, and counts as " + std::string(on));
+    return value != off;
+  }
+
   void convert_tls() {
-    const bool required = take("ssl_options.fail_if_no_peer_cert") == "true";
-    if (take("ssl_options.verify") == "verify_peer")
-      set("tls_verify", required ? "required" : "peer", "ssl_options.verify");
+    const std::string verify = "ssl_options.verify", must = "ssl_options.fail_if_no_peer_cert";
+    const bool required = restricts(must, take(must).value_or("false"), "true", "false");
+    if (restricts(verify, take(verify).value_or("verify_none"), "verify_peer", "verify_none"))
+      set("tls_verify", required ? "required" : "peer", verify);
+    if (is_set("amqp_port") && settings_["amqp_port"].text == "0" && !is_set("http_port"))
+      remark("listeners.tcp", "HTTP without TLS is still on; set http_port = 0 to turn it off");
     const Keys versions = take_all("ssl_options.versions");
     for (const auto& [key, version] : versions) {
       if (version != "tlsv1.2" && version != "tlsv1.3")
@@ -275,7 +286,7 @@ class Conversion {
     const std::string user = is_set("default_user") ? settings_["default_user"].text : "guest";
     for (const auto& [key, value] : users) {
       const std::string name = key.substr(key.find('.') + 1);
-      if (!means_true(value)) continue;
+      if (!restricts(key, value, "true", "false")) continue;
       has_default = has_default || name == user;
       add_to_list(names, name);
     }
@@ -293,12 +304,16 @@ class Conversion {
                       file_.values.contains("main.default_password") ||
                       file_.values.contains("main.default_password_hash");
     const auto open = settings_.find("default_user_loopback_only");
-    if (open == settings_.end() || open->second.text == "true" || is_set("default_password"))
-      return;
+    if (open == settings_.end() || open->second.text == "true") return;
+    if (is_set("load_definitions")) {
+      remark(settings_["load_definitions"].key,
+             "the default user is created all the same, as an administrator");
+    }
+    if (is_set("default_password")) return;
     if (!lost) {
       return remark(open->second.key,
-                    "the default user can log in from anywhere with the password guest, and is "
-                    "created even beside load_definitions; set default_password");
+                    "the default user can log in from anywhere with the password guest; set "
+                    "default_password");
     }
     remark(open->second.key, "set default_user_loopback_only = false once default_password is set");
     settings_.erase(open);

@@ -70,6 +70,19 @@ TEST(ConvertConfig, AUserWhosePasswordIsNotConvertedStaysLocal) {
             "bind=127.0.0.1 | main.default_user_only_loopback main.default_password_hash");
 }
 
+TEST(ConvertConfig, ARestrictionThatCannotBeReadStays) {
+  EXPECT_EQ(converted("ssl_options.verify = $(V)\nssl_options.fail_if_no_peer_cert = $(F)"),
+            "bind=:: tls_verify=required | ssl_options.fail_if_no_peer_cert ssl_options.verify");
+  EXPECT_EQ(converted("default_user = app\nloopback_users.app = $(L)"),
+            "bind=:: default_user=app loopback_users=app,guest | loopback_users.app");
+}
+
+TEST(ConvertConfig, WhatRabbitmqMayNotHaveHadIsNamed) {
+  EXPECT_TRUE(converted("listeners.tcp = none").ends_with("| listeners.tcp"));
+  EXPECT_TRUE(converted("load_definitions = d\ndefault_user = a\ndefault_pass = p")
+                  .ends_with("| load_definitions"));
+}
+
 TEST(ConvertConfig, ValuesGetOurSpelling) {
   EXPECT_EQ(
       converted(
