@@ -4,13 +4,13 @@
 #include <cstdlib>
 #include <future>
 
-#include "storage/backup_target.h"
-#include "storage/change_log.h"
-#include "storage/loss_mark.h"
-#include "storage/rocks_check.h"
-#include "storage/rocks_stores.h"
+#include "storage/backup/backup_target.h"
+#include "storage/replication/change_log.h"
+#include "storage/replication/loss_mark.h"
+#include "storage/rocksdb/rocks_check.h"
+#include "storage/rocksdb/rocks_stores.h"
+#include "storage/segment/stream_reader.h"
 #include "storage/store_impl.h"
-#include "storage/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/store_error.h"

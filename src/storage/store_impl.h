@@ -9,13 +9,13 @@
 #include <thread>
 #include <vector>
 
-#include "storage/barrier.h"
-#include "storage/body_store.h"
-#include "storage/directory_remover.h"
-#include "storage/inventory.h"
-#include "storage/read_alarm.h"
-#include "storage/repairs.h"
-#include "storage/rocks_stores.h"
+#include "storage/bodies/body_store.h"
+#include "storage/commit/barrier.h"
+#include "storage/files/directory_remover.h"
+#include "storage/files/inventory.h"
+#include "storage/files/read_alarm.h"
+#include "storage/files/repairs.h"
+#include "storage/rocksdb/rocks_stores.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"

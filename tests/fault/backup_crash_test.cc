@@ -5,8 +5,8 @@
 #include <chrono>
 #include <thread>
 
-#include "storage/backup_target.h"
-#include "storage/rocks_stores_db.h"
+#include "storage/backup/backup_target.h"
+#include "storage/rocksdb/rocks_stores_db.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"

@@ -10,10 +10,10 @@
 #include <map>
 #include <set>
 
-#include "storage/definition_reader.h"
-#include "storage/definition_store.h"
-#include "storage/rocks_stores.h"
-#include "storage/rocks_stores_db.h"
+#include "storage/rocksdb/definition_reader.h"
+#include "storage/rocksdb/definition_store.h"
+#include "storage/rocksdb/rocks_stores.h"
+#include "storage/rocksdb/rocks_stores_db.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
 #include "tarrymq/runtime/log.h"

@@ -3,9 +3,9 @@
 
 #include "fault/cluster_world.h"
 #include "fault/journal_world.h"
-#include "storage/loss_mark.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/replica.h"
+#include "storage/replication/loss_mark.h"
+#include "storage/replication/replica.h"
 
 namespace tarry {
 namespace {

@@ -2,7 +2,7 @@
 #include <thread>
 
 #include "fault/journal_world.h"
-#include "storage/journal_reader.h"
+#include "storage/journal/journal_reader.h"
 
 namespace tarry {
 namespace {

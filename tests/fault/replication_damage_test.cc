@@ -1,7 +1,7 @@
 // A leader's store and two followers' with damaged files. The rows are those of
 // tests/cluster/README.md.
 #include "fault/cluster_world.h"
-#include "storage/loss_mark.h"
+#include "storage/replication/loss_mark.h"
 
 namespace tarry {
 namespace {

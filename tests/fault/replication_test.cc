@@ -4,9 +4,9 @@
 #include <random>
 
 #include "fault/cluster_world.h"
-#include "storage/loss_mark.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/record_scanner.h"
+#include "storage/replication/loss_mark.h"
+#include "storage/segment/record_scanner.h"
 
 namespace tarry {
 namespace {

@@ -4,8 +4,8 @@
 #include <deque>
 #include <thread>
 
-#include "storage/definition_reader.h"
-#include "storage/rocks_stores_db.h"
+#include "storage/rocksdb/definition_reader.h"
+#include "storage/rocksdb/rocks_stores_db.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
 #include "tarrymq/runtime/log.h"

@@ -1,4 +1,4 @@
-// Files of segments that are written over by later ones (src/storage/segment_pool.h), with a crash
+// Files of segments that are written over by later ones (src/storage/files/segment_pool.h), with a crash
 // at every call: what such a file held before is never served, and never called damage.
 #include <gtest/gtest.h>
 

@@ -4,8 +4,8 @@
 #include <set>
 
 #include "fault/storage_world.h"
-#include "storage/inventory.h"
-#include "storage/log_state.h"
+#include "storage/files/inventory.h"
+#include "storage/log/log_state.h"
 
 namespace tarry {
 namespace {

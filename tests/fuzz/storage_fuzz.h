@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "fuzz/fuzz_support.h"
-#include "storage/ack_events.h"
-#include "storage/record_codec.h"
+#include "storage/format/ack_events.h"
+#include "storage/format/record_codec.h"
 #include "tarrymq/storage/file_system.h"
 
 // The fuzz targets of the storage module share these helpers.

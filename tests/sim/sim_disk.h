@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "sim/sim_random.h"
-#include "storage/due_store.h"
+#include "storage/due/due_store.h"
 #include "tarrymq/storage/definition_store.h"
 
 namespace tarry::sim {

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "storage/follower_feed.h"
-#include "storage/replica.h"
+#include "storage/replication/follower_feed.h"
+#include "storage/replication/replica.h"
 #include "support/faulty_file_system.h"
 
 namespace tarry {

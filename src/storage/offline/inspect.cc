@@ -5,13 +5,13 @@
 #include <cstring>
 #include <optional>
 
-#include "storage/delivery_notes.h"
-#include "storage/log_stream.h"
+#include "storage/format/delivery_notes.h"
+#include "storage/format/segment_index.h"
+#include "storage/format/unknown_content.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/segment_files.h"
-#include "storage/segment_index.h"
-#include "storage/stream_reader.h"
-#include "storage/unknown_content.h"
+#include "storage/segment/log_stream.h"
+#include "storage/segment/segment_files.h"
+#include "storage/segment/stream_reader.h"
 
 namespace tarry {
 namespace {

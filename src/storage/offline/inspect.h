@@ -6,8 +6,8 @@
 #include <utility>
 #include <vector>
 
-#include "storage/ack_events.h"
-#include "storage/record_codec.h"
+#include "storage/format/ack_events.h"
+#include "storage/format/record_codec.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {

@@ -4,7 +4,7 @@
 #include <array>
 #include <utility>
 
-#include "storage/stream_reader.h"
+#include "storage/segment/stream_reader.h"
 
 namespace tarry {
 namespace {

@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "storage/journal_index.h"
-#include "storage/journal_load.h"
+#include "storage/journal/journal_index.h"
+#include "storage/journal/journal_load.h"
 
 namespace tarry {
 

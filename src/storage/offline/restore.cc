@@ -8,14 +8,14 @@
 #include <tuple>
 #include <vector>
 
-#include "storage/ack_events.h"
-#include "storage/inventory.h"
-#include "storage/log_stream.h"
+#include "storage/files/inventory.h"
+#include "storage/format/ack_events.h"
+#include "storage/format/unknown_content.h"
 #include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/offline/salvage.h"
-#include "storage/segment_files.h"
-#include "storage/unknown_content.h"
+#include "storage/segment/log_stream.h"
+#include "storage/segment/segment_files.h"
 #include "tarrymq/storage/replace_file.h"
 
 namespace tarry {

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "storage/ack_events.h"
-#include "storage/segment_index.h"
-#include "storage/unknown_content.h"
+#include "storage/format/ack_events.h"
+#include "storage/format/segment_index.h"
+#include "storage/format/unknown_content.h"
 
 namespace tarry {
 namespace {

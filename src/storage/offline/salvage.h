@@ -4,7 +4,7 @@
 #include <optional>
 #include <vector>
 
-#include "storage/record_codec.h"
+#include "storage/format/record_codec.h"
 
 // These functions find what is whole in the bytes of a log file. They do no I/O.
 

@@ -4,11 +4,11 @@
 
 #include <array>
 
-#include "storage/ack_events.h"
-#include "storage/definition_reader.h"
+#include "storage/format/ack_events.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/record_scanner.h"
-#include "storage/segment_survey.h"
+#include "storage/rocksdb/definition_reader.h"
+#include "storage/segment/record_scanner.h"
+#include "storage/segment/segment_survey.h"
 
 namespace tarry {
 namespace {

@@ -1,6 +1,6 @@
 // A broker on a disk that takes nothing for a while, or loses what was not synced.
-#include "storage/definition_store.h"
-#include "storage/rocks_stores_db.h"
+#include "storage/rocksdb/definition_store.h"
+#include "storage/rocksdb/rocks_stores_db.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
 #include "tarrymq/amqp/route.h"

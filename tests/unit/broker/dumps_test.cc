@@ -1,7 +1,7 @@
 // Definitions of other brokers: what is in them comes over, and what cannot be honoured is named.
 #include <nlohmann/json.hpp>
 
-#include "storage/definition_store.h"
+#include "storage/rocksdb/definition_store.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {

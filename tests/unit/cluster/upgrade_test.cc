@@ -2,8 +2,8 @@
 
 #include <gmock/gmock.h>
 
-#include "storage/definition_reader.h"
-#include "storage/record_codec.h"
+#include "storage/format/record_codec.h"
+#include "storage/rocksdb/definition_reader.h"
 #include "unit/cluster/sim_fixture.h"
 
 namespace tarry::cluster::sim {

@@ -1,7 +1,7 @@
 // What a queue does and keeps while messages wait for a long time or fail many times.
 #include <gtest/gtest.h>
 
-#include "storage/due_store.h"
+#include "storage/due/due_store.h"
 #include "support/queue_world.h"
 
 namespace tarry::test {

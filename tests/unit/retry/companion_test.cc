@@ -7,7 +7,7 @@
 #include <random>
 #include <vector>
 
-#include "storage/due_store.h"
+#include "storage/due/due_store.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {

@@ -1,4 +1,4 @@
-#include "storage/backup_copy.h"
+#include "storage/backup/backup_copy.h"
 
 #include <gtest/gtest.h>
 

@@ -14,8 +14,8 @@
 #include <string>
 #include <thread>
 
-#include "storage/definition_store.h"
-#include "storage/rocks_stores.h"
+#include "storage/rocksdb/definition_store.h"
+#include "storage/rocksdb/rocks_stores.h"
 
 namespace tarry {
 namespace {

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "storage/due_store.h"
-#include "storage/rocks_stores_db.h"
+#include "storage/due/due_store.h"
+#include "storage/rocksdb/rocks_stores_db.h"
 #include "tarrymq/runtime/shard.h"
 #include "unit/storage/due_index_world.h"
 

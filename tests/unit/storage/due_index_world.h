@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "storage/due_store.h"
-#include "storage/read_alarm.h"
+#include "storage/due/due_store.h"
+#include "storage/files/read_alarm.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/due_index.h"
 

@@ -5,9 +5,9 @@
 #include <array>
 #include <filesystem>
 
-#include "storage/journal_reader.h"
-#include "storage/record_codec.h"
-#include "storage/segment_index.h"
+#include "storage/format/record_codec.h"
+#include "storage/format/segment_index.h"
+#include "storage/journal/journal_reader.h"
 #include "storage/store_impl.h"
 #include "tarrymq/storage/file_system.h"
 #include "tarrymq/storage/store.h"

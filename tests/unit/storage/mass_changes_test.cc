@@ -1,9 +1,9 @@
 // Work for many logs, segments or definitions is done in slices, and nobody waits for removals.
 #include <future>
 
-#include "storage/chunk.h"
-#include "storage/journal_index.h"
-#include "storage/rocks_stores.h"
+#include "storage/commit/chunk.h"
+#include "storage/journal/journal_index.h"
+#include "storage/rocksdb/rocks_stores.h"
 #include "unit/storage/log_fixture.h"
 
 namespace tarry {

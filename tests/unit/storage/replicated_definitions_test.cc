@@ -8,7 +8,7 @@
 #include <fstream>
 #include <mutex>
 
-#include "storage/change_codec.h"
+#include "storage/format/change_codec.h"
 #include "storage/offline/store_digest.h"
 #include "storage/store_impl.h"
 #include "tarrymq/storage/replication.h"

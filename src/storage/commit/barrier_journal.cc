@@ -1,0 +1,96 @@
+// Decides what the barrier writes to the journal, and when the journal is cleaned.
+#include <array>
+#include <utility>
+
+#include "storage/commit/barrier.h"
+
+namespace tarry {
+
+Result<LoadedJournal, JournalFailure> Barrier::load_journal(const Inventory& inventory,
+                                                            bool accept_loss) {
+  // The mutex keeps the barrier's thread out of a new round, in which it would look at the journal.
+  std::unique_lock lock(mutex_);
+  round_over_.wait(lock, [this] { return !in_round_; });
+  return journal_.load(inventory, accept_loss);
+}
+
+std::string Barrier::begin_inventory() {
+  std::unique_lock lock(mutex_);
+  round_over_.wait(lock, [this] { return !in_round_; });
+  const FileError error = journal_.begin_inventory();
+  return error ? "cannot remove " + journal_.failed_path() + ": " + error.message() : "";
+}
+
+void Barrier::enable_journal() {
+  (void)run([this] { journal_.enable(); });
+}
+
+void Barrier::begin_cleaning() {
+  (void)run([this] { cleans_ = true; });
+}
+
+void Barrier::repair_in_journal(std::vector<Repairs::JournalStep> steps) {
+  (void)run([this, steps = std::move(steps)] {  // or else the next start makes them
+    for (const Repairs::JournalStep& step : steps) step(journal_);
+  });
+}
+
+void Barrier::note_definitions(std::string change) {
+  (void)run([this, change = std::move(change)] {
+    const ByteSpan payload = as_bytes(change);
+    if (journal_.enabled()) journal_.append({.kind = JournalKind::definitions}, {&payload, 1});
+  });
+}
+
+void Barrier::request_write_back(const SegmentKey& segment) {
+  (void)run([this, segment] { cleaner_.request_write_back(segment); });
+}
+
+bool Barrier::write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
+                               LogStream& stream) {
+  if (!journal_.enabled() || !files->durable || !stream.suits_journal(journal_.sizes().write_bytes))
+    return false;
+  if (!std::exchange(files->journaled, true)) journal_.index().adopt(files);
+  stream.write_to(journal_, files->records().has_durable_file());
+  if (options_.durability == Durability::fsync) mark_unsynced(link);
+  return true;
+}
+
+void Barrier::note_file_write(SegmentFiles& files, bool ack_log, LogStream::Range range) {
+  if (!journal_.enabled() || !files.durable) return;
+  if (journal_.keeps_manifest())
+    return journal_.note_end({files.key(), ack_log},
+                             ack_log ? files.acks().end() : files.records_end);
+  std::array<std::byte, sizeof(uint32_t)> count{};
+  store_le<uint32_t>(count.data(), range.end - range.offset);
+  const ByteSpan payload(count);
+  journal_.append({.kind = JournalKind::in_file,
+                   .segment = files.key(),
+                   .incarnation = files.incarnation(),
+                   .offset = range.offset,
+                   .ack_log = ack_log},
+                  {&payload, 1});
+}
+
+void Barrier::check_journal(const FileError& error) {
+  if (error) failed(journal_link_, journal_.failed_path(), journal_.failed_action(), error);
+}
+
+void Barrier::make_room_for_journal() {
+  for (const auto& files : forgetting_) files->acks().empty_retired();
+  journal_.make_room();
+}
+
+bool Barrier::cleaning_due() const { return cleans_ && !any_failing_ && cleaner_.has_work(); }
+
+void Barrier::clean_journal() {
+  check_journal(journal_.commit());
+  if (!journal_link_.failing) {
+    if (cleaner_.step(journal_link_.directories, !options_.pool->closed.load()))
+      bytes_since_check_ = kBytesPerSpaceCheck;
+    check_journal(journal_.write());
+  }
+  if (journal_.pending() || !journal_link_.directories.empty()) mark_unsynced(journal_link_);
+}
+
+}  // namespace tarry

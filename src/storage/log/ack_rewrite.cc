@@ -1,0 +1,188 @@
+#include "storage/log/ack_rewrite.h"
+
+#include <algorithm>
+#include <array>
+
+#include "storage/replication/change_log.h"
+#include "storage/store_impl.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kStagedPieceBytes = size_t{256} << 10;
+// A larger sync would hold up those of the barrier.
+constexpr uint64_t kStagedSyncBytes = uint64_t{8} << 20;
+
+std::string next_staged_name() {
+  static std::atomic<uint64_t> serial = 0;
+  return "/acks-" + std::to_string(++serial);
+}
+
+}  // namespace
+
+StagedAcks::StagedAcks(FileSystem& files, const std::string& data_dir,
+                       std::shared_ptr<SegmentFiles> segment, ChangeLog* changes)
+    : files_(files),
+      segment_(std::move(segment)),
+      changes_(changes),
+      directory_(data_dir + kSpareDirectory),
+      path_(directory_ + next_staged_name()) {}
+
+StagedAcks::~StagedAcks() {
+  if (exists_) (void)files_.unlink(path_);  // or else the next start does it
+}
+
+FileError StagedAcks::write(ByteSpan bytes, uint64_t offset) {
+  if (!file_) {
+    if (!exists_) (void)files_.make_directory(directory_);  // The open reports a failure.
+    auto file = files_.open(path_, exists_ ? FileSystem::Open::write : FileSystem::Open::create);
+    if (!file) return file.error();
+    file_ = std::move(*file);
+    // A start may have failed to remove an earlier file of this name.
+    if (FileError error = std::exchange(exists_, true) ? FileError{} : file_->truncate(0))
+      return error;
+  }
+  return file_->pwritev({&bytes, 1}, offset);
+}
+
+FileError StagedAcks::append(ByteSpan events, bool may_wait) {
+  if (FileError error = write(events, end_)) return error;
+  if (changes_ != nullptr) changes_->acks_staged(*segment_, end_, events, may_wait);
+  digest_ = extend_digest(digest_, events);
+  end_ += events.size();
+  return end_ - synced_end_ >= kStagedSyncBytes ? sync() : FileError{};
+}
+
+FileError StagedAcks::sync() {
+  synced_end_ = end_;
+  return file_ ? std::exchange(file_, nullptr)->sync_data() : FileError{};
+}
+
+FileError StagedAcks::install(uint64_t offset) {
+  LogStream& stream = segment_->acks();
+  StreamReader old_log = stream.snapshot();
+  for (std::vector<std::byte> piece; offset < stream.end(); offset += piece.size()) {
+    piece.resize(std::min<uint64_t>(kStagedPieceBytes, stream.end() - offset));
+    if (!old_log.read(piece, offset)) return old_log.error();
+    if (FileError error = append(piece)) return error;
+  }
+  FileHeader header = stream.header();
+  header.part = old_log.parts.back().index;
+  std::array<std::byte, kFileHeaderBytes> bytes{};
+  encode_file_header(bytes.data(), header);
+  if (FileError error = write(bytes, 0)) return error;
+  if (FileError error = sync()) return error;
+  if (FileError error = stream.replace_with(path_, end_)) return error;
+  exists_ = false;
+  return {};
+}
+
+AckRewrite::AckRewrite(FileSystem& files, const std::string& data_dir, const Segment& segment,
+                       ChangeLog* changes)
+    : staged(std::make_unique<StagedAcks>(files, data_dir, segment.files, changes)),
+      old_end(segment.events_offset),
+      live_records(segment.count - segment.gone_count),
+      changes_(changes) {
+  // The log does not name the records that were never written, or that a start has dropped.
+  state_->count = segment.count;
+  state_->gone = segment.gone;
+  state_->gone_prefix = segment.gone_prefix;
+}
+
+bool AckRewrite::write() {
+  SegmentFiles& files = *staged->segment();
+  old_log_.emplace(files.acks().snapshot());
+  AckScan scan;
+  scan.on_event = [this](const AckEvent& event, uint64_t at) { replay_.apply(*state_, event, at); };
+  scan.on_damage = [this](uint64_t, uint64_t) { found_damage = true; };
+  scan.is_cancelled = [this] { return cancelled.load(); };
+  if (scan.run(*old_log_, old_end, files.seed())) {
+    found_damage |= scan.whole_end < old_end;
+    for (const OrdinalRun& run : state_->gone_runs()) {
+      put_gone(events_, run);
+      flush(kStagedPieceBytes);
+    }
+    for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) {
+      if (!state_->is_gone(i)) put_record(i);
+    }
+    // The notes follow, because a park event or a raise cancels some of them.
+    put_notes(state_->notes.undelivered, DeliveryNote::undelivered);
+    put_notes(state_->notes.shown, DeliveryNote::shown);
+    put_notes(state_->notes.admitted, DeliveryNote::admitted);
+    put_notes(state_->notes.urgent, DeliveryNote::urgent);
+    for (uint32_t i = 0; (i = replay_.closed_moves.find(i, state_->count, true)) < state_->count;) {
+      put_move_closed(events_, i++);
+      flush(kStagedPieceBytes);
+    }
+    put_delivered(events_, state_->marked);
+    flush(0);
+    if (!error) error = staged->sync();
+  } else {
+    error = make_error_code(boost::system::errc::operation_canceled);
+  }
+  if (old_log_->error()) error = old_log_->error();
+  new_end = staged->end();
+  old_log_.reset();
+  state_.reset();
+  replay_ = {};
+  events_ = std::vector<std::byte>();
+  if (!error) return true;
+  end(error);
+  return false;
+}
+
+void AckRewrite::end(const FileError& failure) {
+  error = failure;
+  if (changes_ != nullptr) changes_->end_rewrite(*staged, !failure, found_damage);
+  staged.reset();
+  ended = true;
+}
+
+ByteSpan AckRewrite::read_old(uint64_t offset, size_t bytes) {
+  read_.resize(bytes);
+  if (bytes > 0 && !old_log_->read_buffered(read_, offset, old_end)) error = old_log_->error();
+  return read_;
+}
+
+/// The last park event stays even when the wait is over, because a ParkedReading may look for it.
+void AckRewrite::put_record(uint32_t ordinal) {
+  const uint64_t park_at = replay_.last_park.get(ordinal);
+  const bool is_dying = replay_.dying.test(ordinal);
+  AckPark park = park_at != 0 ? load_park(read_old(park_at, kParkFixedBytes).data()) : AckPark{};
+  const AckDying dying =
+      is_dying ? load_dying(read_old(replay_.last_dying.get(ordinal), kDyingFixedBytes).data())
+               : AckDying{};
+  const ErrorPlace old_place = state_->errors.place(ordinal);
+  const std::string_view text = as_text(read_old(old_place.offset, old_place.bytes));
+  if (!is_dying) park.error = text;
+  if (park_at != 0) put_park(events_, park);
+  if (is_dying) put_dying(events_, ordinal, dying, text);
+  if (park_at == 0 && !is_dying && !text.empty()) put_error(events_, ordinal, text);
+  if (!text.empty())
+    errors.set(ordinal, {staged->end() + events_.size() - text.size(), old_place.bytes});
+  const uint32_t counter = state_->counters.get(ordinal);
+  if (counter > 0 || (park_at != 0 && !is_dying && !replay_.parked.test(ordinal)))
+    put_raise(events_, {ordinal, 1}, counter);
+  flush(kStagedPieceBytes);
+}
+
+void AckRewrite::put_notes(const Bitmap& ordinals, DeliveryNote note) {
+  bool follows_note = false;
+  for (uint32_t i = state_->gone_prefix;
+       (i = ordinals.find(i, state_->count, true)) < state_->count; ++i) {
+    if (state_->is_gone(i) || (follows_note && extend_delivery_note(events_, i, note))) continue;
+    flush(kStagedPieceBytes);
+    put_delivery_note(events_, i, note);
+    follows_note = true;
+  }
+}
+
+void AckRewrite::flush(size_t bytes_min) {
+  if (events_.size() < bytes_min) return;
+  if (cancelled) error = make_error_code(boost::system::errc::operation_canceled);
+  seal_events(events_, staged->segment()->seed());
+  if (!error) error = staged->append(events_, true);
+  events_.clear();
+}
+
+}  // namespace tarry

@@ -1,0 +1,227 @@
+#include "storage/log/log_bodies.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include "storage/log/log_state.h"
+#include "storage/replication/follower_fetch.h"
+#include "storage/store_impl.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+
+/// Goes through a body in steps, so that other work of the store's thread runs in between.
+class LogBodies::Reading : public LogReading, public std::enable_shared_from_this<Reading> {
+ public:
+  void finish() final {
+    if (!outdated && damage.empty() && done_ < body->size())
+      return log->start_reading(shared_from_this());
+    finished = true;
+    std::erase(log->bodies().running_, shared_from_this());
+    if (log->waker) log->waker();
+  }
+
+  bool finished = false;  // belongs to the shard, which may look at the rest only when it is set
+  std::shared_ptr<StoredBody> body;
+  std::string damage;
+  std::vector<std::byte> front;
+
+ protected:
+  static constexpr size_t kStepBytes = 1u << 20;
+  size_t done_ = 0;
+};
+
+class LogBodies::Check final : public Reading {
+ public:
+  Check(BodyStore& store, std::shared_ptr<StoredBody> checked) : store_(store) {
+    body = std::move(checked);
+  }
+
+  std::string run() override {
+    BodyFile::Read read = body->verify(done_, kStepBytes);
+    if (read.damaged && store_.changes != nullptr && body->reference().persistent()) {
+      if (!mending_)
+        mending_.emplace(store_, *body, static_cast<uint32_t>(done_), uint32_t{kStepBytes});
+      if (std::string failure = mending_->run(read.failure); !failure.empty()) return failure;
+      read = body->verify(done_, kStepBytes);
+      if (read.damaged) store_.changes->gave_up_body(body->reference());
+    }
+    mending_.reset();
+    if (!read.failure.empty() && !read.damaged) return read.failure;
+    damage = read.failure;
+    done_ += kStepBytes;
+    if (damage.empty() && done_ >= body->size()) body->health = StoredBody::Health::sound;
+    return {};
+  }
+
+ private:
+  BodyStore& store_;
+  std::optional<BodyMending> mending_;
+};
+
+class LogBodies::Copy final : public Reading {
+ public:
+  Copy(BodyStore& store, std::shared_ptr<SegmentFiles> files, uint32_t offset,
+       const RecordHead& head)
+      : store_(store), files_(std::move(files)), offset_(offset), head_(head) {}
+
+  std::string run() override {
+    std::string failure = body ? copy_step() : begin();
+    if (!failure.empty()) body.reset();  // the next attempt begins again
+    return failure;
+  }
+
+ private:
+  std::string begin() {
+    front.resize(head_.length - head_.body_bytes());
+    if (std::string failure = read(front, 0); !failure.empty()) return failure;
+    checksum_ = checksum(front.data() + 4, front.size() - 4, files_->seed());
+    done_ = 0;
+    // A dead letter may come to refer to the copy, so it is as durable as the record.
+    const bool persistent = (head_.flags & kFlagPersistent) != 0;
+    body = std::static_pointer_cast<StoredBody>(store_.create(head_.body_bytes(), {persistent}));
+    return copy_step();
+  }
+
+  std::string copy_step() {
+    std::vector<std::byte> piece(std::min<size_t>(kStepBytes, body->size() - done_));
+    if (std::string failure = read(piece, front.size() + done_); !failure.empty()) return failure;
+    if (std::string failure = body->write_now(piece); !failure.empty()) {
+      return "a message in " + files_->records().path(offset_) +
+             " is too large for memory_limit_bytes and cannot be copied to a file: " + failure;
+    }
+    checksum_ = checksum(piece.data(), piece.size(), checksum_);
+    done_ += piece.size();
+    if (done_ == body->size() && checksum_ != load_le<uint32_t>(front.data()))
+      damage = "the record's checksum does not match";
+    return {};
+  }
+
+  /// A record never spans two parts of a stream.
+  std::string read(std::span<std::byte> out, uint64_t within) {
+    const auto got = files_->records().read(out, offset_ + within);
+    return got ? "" : got.error();
+  }
+
+  BodyStore& store_;
+  const std::shared_ptr<SegmentFiles> files_;
+  const uint32_t offset_;
+  const RecordHead head_;
+  uint32_t checksum_ = 0;
+};
+
+LogBodies& LogState::bodies() {
+  if (!bodies_) bodies_ = std::make_unique<LogBodies>(*this);
+  return *bodies_;
+}
+
+LogBodies::LogBodies(LogState& log) : log_(log), store_(*log.shard_.impl().bodies) {}
+
+LogBodies::~LogBodies() {
+  for (const auto& reading : running_) reading->log = nullptr;
+}
+
+Origin LogBodies::pin_of(const Position& position) const {
+  return {QueueId{log_.options.queue_id}, log_.options.lane, position.segment, position.ordinal};
+}
+
+void LogBodies::add(const Position& position, std::shared_ptr<StoredBody> body) {
+  if (log_.options.durable && body->reference().persistent()) store_.pin(pin_of(position), body);
+  disk_bytes_ += body->size();
+  entries_[position].body = std::move(body);
+}
+
+Body LogBodies::body_of(const Position& position, const std::byte* record, const RecordHead& head) {
+  const Entry& entry = entries_[position];
+  if (!head.has_body_file()) return Body(*entry.reading->body);
+  // This record failed its checksum at the start, but not now.
+  if (!entry.body) add(position, store_.open(body_reference(record, head)));
+  return Body(*entry.body);
+}
+
+void LogBodies::start(Entry& entry, const Position& position, std::shared_ptr<Reading> reading) {
+  reading->segment = position.segment;
+  running_.push_back(reading);
+  entry.reading = std::move(reading);
+  log_.start_reading(entry.reading);
+}
+
+Fetch LogBodies::check(const Position& position) {
+  Entry& entry = entries_.at(position);
+  if (!entry.body) return Fetch::ok;  // copy_out() has just looked at it
+  if (entry.reading) {
+    if (!entry.reading->finished) return Fetch::pending;
+    const std::string damage = std::exchange(entry.reading, nullptr)->damage;
+    if (!damage.empty()) {
+      ++log_.damaged;
+      log_for("storage")->error("{}: {}: 1 message skipped", log_.options.label, damage);
+      return Fetch::none;
+    }
+  }
+  if (entry.body->health == StoredBody::Health::sound) return Fetch::ok;
+  start(entry, position, std::make_shared<Check>(store_, entry.body));
+  return Fetch::pending;
+}
+
+Fetch LogBodies::copy_out(const Segment& segment, uint32_t offset, const RecordHead& head,
+                          const std::byte*& front) {
+  const Position position{segment.number, head.ordinal, offset};
+  Entry& entry = entries_[position];
+  if (const auto& copy = entry.reading) {
+    if (!copy->finished) return Fetch::pending;
+    if (!copy->damage.empty()) return Fetch::none;
+    front = copy->front.data();
+    if (copy->body->health == StoredBody::Health::sound) return Fetch::ok;
+    // The copy cannot be read, so a new one is made. The old one may be lent out in this turn.
+    gone_[position] = std::exchange(entry, {});
+    log_.shard_.list_sweep(log_);
+  }
+  start(entry, position, std::make_shared<Copy>(store_, segment.files, offset, head));
+  return Fetch::pending;
+}
+
+void LogBodies::take_gone(const Segment& segment, OrdinalRun run) {
+  const Position end{segment.number, run.first + run.count};
+  for (auto it = entries_.lower_bound({segment.number, run.first});
+       it != entries_.end() && it->first < end;) {
+    const auto entry = it++;
+    if (!segment.is_gone(entry->first.ordinal)) continue;
+    if (entry->second.reading) entry->second.reading->outdated = true;
+    if (entry->second.body) disk_bytes_ -= entry->second.body->size();
+    gone_.insert(entries_.extract(entry));
+    log_.shard_.list_sweep(log_);
+  }
+}
+
+void LogBodies::sweep() {
+  const auto unpin = [store = &store_](std::vector<Origin>& pins) {
+    for (const Origin& pin : std::exchange(pins, {})) store->unpin(pin);
+  };
+  if (!gone_.empty() && log_.options.durable) {
+    const auto pins = releasing_.emplace_back(std::make_shared<std::vector<Origin>>());
+    for (const auto& entry : gone_) pins->push_back(pin_of(entry.first));
+    log_.shard_.when_durable([unpin, pins] { unpin(*pins); });
+    log_.shard_.list_lazy(log_);
+  }
+  gone_.clear();
+  // A full disk may need this space to store the settlements. If the process dies first, the next
+  // start reports the bodies of these settled messages as missing, and nothing is lost.
+  if (log_.shard_.store().refuses_appends()) {
+    for (const auto& pins : releasing_) unpin(*pins);
+  }
+  std::erase_if(releasing_, [](const auto& pins) { return pins->empty(); });
+}
+
+void LogBodies::release_all() {
+  gone_.merge(entries_);
+  for (const auto& entry : std::exchange(gone_, {})) store_.unpin(pin_of(entry.first));
+  disk_bytes_ = 0;
+}
+
+uint64_t LogBodies::memory_bytes() const {
+  constexpr uint64_t kBytesPerBody = 320;  // its object, and the nodes of three maps
+  return sizeof *this + entries_.size() * kBytesPerBody;
+}
+
+}  // namespace tarry

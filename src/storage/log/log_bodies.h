@@ -1,0 +1,67 @@
+#pragma once
+
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "storage/bodies/stored_body.h"
+#include "storage/log/read_request.h"
+#include "tarrymq/storage/message_log.h"
+
+namespace tarry {
+
+class BodyStore;
+struct Segment;
+
+/// The body files of one log's records. A log creates it with its first large message. It belongs
+/// to the log's shard.
+class LogBodies {
+ public:
+  explicit LogBodies(LogState& log);
+  ~LogBodies();
+  LogBodies(const LogBodies&) = delete;
+  LogBodies& operator=(const LogBodies&) = delete;
+
+  /// Notes a record that was appended or recovered.
+  void add(const Position& position, std::shared_ptr<StoredBody> body);
+  /// The body of a record that refers to a file, or that copy_out() has returned.
+  Body body_of(const Position& position, const std::byte* record, const RecordHead& head);
+  /// Makes sure that the body can be delivered. `none` means that it is damaged, which is reported.
+  Fetch check(const Position& position);
+  /// Serves a record that holds its body itself but is too long for memory, as an earlier release
+  /// or a larger machine may have written it. The body is copied to a file, and `front` is set to
+  /// the bytes before it. `none` means that the record is damaged.
+  Fetch copy_out(const Segment& segment, uint32_t offset, const RecordHead& head,
+                 const std::byte*& front);
+
+  /// Takes the bodies of the records in `run` that are gone. They stay valid until sweep().
+  void take_gone(const Segment& segment, OrdinalRun run);
+  /// Releases the taken bodies as soon as their records are durably gone.
+  void sweep();
+  /// Releases all bodies, because the log's files are being removed.
+  void release_all();
+  bool releasing() const { return !releasing_.empty(); }
+
+  uint64_t disk_bytes() const { return disk_bytes_; }
+  uint64_t memory_bytes() const;
+
+ private:
+  class Reading;
+  class Check;
+  class Copy;
+  struct Entry {
+    std::shared_ptr<StoredBody> body;  // null if the record holds its body itself
+    std::shared_ptr<Reading> reading;  // the check of `body`, or else the copy
+  };
+  void start(Entry& entry, const Position& position, std::shared_ptr<Reading> reading);
+  Origin pin_of(const Position& position) const;
+
+  LogState& log_;
+  BodyStore& store_;
+  std::map<Position, Entry> entries_, gone_;
+  std::vector<std::shared_ptr<Reading>> running_;
+  std::vector<std::shared_ptr<std::vector<Origin>>> releasing_;  // pins that wait for the barrier
+  uint64_t disk_bytes_ = 0;
+};
+
+}  // namespace tarry

@@ -1,0 +1,262 @@
+#include "storage/log/log_recovery.h"
+
+#include <algorithm>
+
+#include "storage/format/unknown_content.h"
+#include "storage/replication/change_log.h"
+#include "storage/segment/record_scanner.h"
+#include "storage/segment/segment_survey.h"
+#include "storage/store_impl.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/store_error.h"
+
+namespace tarry {
+
+LogRecovery::LogRecovery(LogState& log, ShardStore& shard)
+    : log_(log),
+      shard_(shard),
+      files_(shard.impl().files),
+      journal_(shard.impl().barrier->journal().index()),
+      inventory_(shard.impl().inventory.of(log.options.directory)) {}
+
+FileError LogState::recover(std::string& why) {
+  LogRecovery recovery(*this, shard_);
+  const FileError error = recovery.run();
+  if (!error) shard_.impl().repair(std::move(recovery.repairs));
+  if (damaged > 0) shard_.impl().bodies->doubt_references();
+  if (damaged > 0 && shard_.impl().changes) shard_.impl().changes->found_damage(options.queue_id);
+  why = recovery.failure;
+  return error;
+}
+
+FileError LogRecovery::cannot_read(const std::string& path, const FileError& error) {
+  failure = read_failure_text(path, error);
+  return error;
+}
+
+FileError LogRecovery::error_of(const Stream& stream) {
+  failure = stream.failure();
+  return stream.error();
+}
+
+FileError LogRecovery::refuse(const std::string& path, uint64_t offset,
+                              const std::string& unknown) {
+  failure = unknown_content_text(path, offset, unknown);
+  return make_error_code(StoreError::wrong_format);
+}
+
+FileError LogRecovery::run() {
+  std::map<uint32_t, Found> found;
+  if (FileError error = list(found)) return error;
+  for (auto& [number, files] : found) {
+    std::sort(files.record_parts.begin(), files.record_parts.end());
+    std::sort(files.ack_parts.begin(), files.ack_parts.end());
+    if (files.retired) {
+      finish_removal(number, files);
+    } else if (FileError error = files.record_parts.empty() && !files.journal.has_records
+                                     ? put_aside_acks(number, files)
+                                     : recover_segment(number, files)) {
+      return error;
+    }
+  }
+  report_lost_ends();
+  if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
+  if (std::ranges::any_of(log_.segments, [this](const auto& one) {
+        return log_.worth_rewriting(*one, true) || log_.worth_compacting(*one, true);
+      }))
+    shard_.list_lazy(log_);
+  shard_.list_resting(log_);
+  return {};
+}
+
+FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
+  Opening opening(files_, segment_base_name(log_.options.directory, number));
+  opening.number = number;
+  const bool journaled = found.journal.incarnation != 0;
+  const auto incarnation =
+      journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
+  if (!incarnation) return incarnation.error();
+  if (FileError error = open_stream(number, false, found, *incarnation, opening.records)) {
+    return error;
+  }
+  if (opening.records.parts.empty()) return quarantine(number, found);
+  // The journal does not say whether its records refer to body files.
+  opening.segment =
+      log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
+  if (FileError error = read_trailer(opening)) return error;
+  // The scan would take a damaged last message for a torn one, and say nothing.
+  if (found.journal.damaged)
+    report_file(opening.records.path(),
+                "has damaged bytes in the journal; a message may be lost or delivered again");
+  const bool vanished = found.journal.has_file && found.record_parts.empty();
+  if (vanished && !size_at_stop(opening.records.path()))
+    report_file(opening.records.path(),
+                "is missing; the messages that the journal still holds are kept");
+  if (opening.sealed && !vanished) {
+    // Seals reach the journal and the files at different times, so only files show their order.
+    if (opening.records.journal.empty()) report_open_ends();
+  } else if (FileError error = scan(opening)) {
+    return error;
+  }
+  Segment& segment = *opening.segment;
+  segment.count = segment.handed_ordinal = opening.summary.count;
+  segment.end = segment.handed_offset = segment.published_offset = opening.summary.footer_offset;
+  segment.sealed = segment.seal_handed = segment.has_files = true;
+  segment.files->records().restore(opening.records.parts, segment.end, false);
+  if (FileError error = read_acks(opening, found)) return error;
+  if (FileError error = take_stock(opening)) return error;
+  if (found.journal.incarnation == opening.records.incarnation) {
+    segment.files->journaled = true;
+    journal_.adopt(segment.files);
+  } else if (journaled) {
+    forget_in_journal(number);  // these events are about another segment with the same number
+  }
+  segment.keep_found_notes();
+  segment.found_ttl = opening.summary.may_have_ttl;
+  log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
+  return shard_.impl().changes && segment.count > 0 ? tell_followers(opening) : FileError{};
+}
+
+FileError LogRecovery::tell_followers(Opening& opening) {
+  const Segment& segment = *opening.segment;
+  SegmentExtent extent{
+      .incarnation = segment.files->incarnation(), .records_end = segment.end, .sealed = true};
+  extent.acks_end = static_cast<uint32_t>(std::min<uint64_t>(segment.events_offset, UINT32_MAX));
+  extent.acks_digest = digest_of_acks(opening.acks, extent.acks_end);
+  if (opening.acks.error()) return error_of(opening.acks);
+  shard_.impl().changes->found_segment(segment.files, extent,
+                                       kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
+  return {};
+}
+
+/// Sets `opening.sealed` if the segment ends with a whole trailer.
+FileError LogRecovery::read_trailer(Opening& opening) {
+  Stream& stream = opening.records;
+  if (stream.size < kFileHeaderBytes + kHeadBytes + kTrailerBytes) return {};
+  std::byte bytes[kTrailerBytes];
+  stream.keep_last_piece();
+  if (!stream.read(bytes, stream.size - kTrailerBytes)) return error_of(stream);
+  auto summary = decode_trailer(bytes, opening.segment->files->seed());
+  if (!summary) return {};
+  uint64_t end =
+      uint64_t{summary->footer_offset} + kHeadBytes + summary->index_bytes + kTrailerBytes;
+  if (end != stream.size || summary->footer_offset < stream.parts.back().start) return {};
+  std::byte head[kHeadBytes];
+  if (!stream.read(head, summary->footer_offset)) return error_of(stream);
+  const RecordHead footer = load_head(head);
+  summary->may_have_ttl = footer.kind != RecordKind::footer || footer.ttl_ms != kNoTtl;
+  opening.summary = *summary;
+  opening.sealed = true;
+  return {};
+}
+
+FileError LogRecovery::scan(Opening& opening) {
+  // What a whole trailer says of count and end stands: ordinals are in use by it.
+  const uint32_t count_max = opening.sealed ? opening.summary.count : UINT32_MAX;
+  const size_t end = opening.sealed ? opening.summary.footer_offset : opening.records.end();
+  RecordScanner scanner(opening.records, end, opening.segment->files->seed());
+  SegmentIndex index;
+  size_t at = kFileHeaderBytes;
+  for (;;) {
+    uint32_t expected = index.summary().count;
+    if (expected == count_max) break;
+    if (const std::string unknown = scanner.unknown_record(at); !unknown.empty())
+      return refuse(opening.records.path(at), at, unknown);
+    auto head = scanner.whole_record(at);
+    if (head && head->kind == RecordKind::footer && head->ordinal == expected)
+      break;  // written again below
+    if (head && head->ordinal == expected && head->kind == RecordKind::record) {
+      index.add(*head, scanner.message_bytes(at, *head));
+      at += head->length;
+      continue;
+    }
+    const size_t skip_end_max = opening.sealed ? end : end - 1;
+    if (head && head->ordinal == expected && head->kind == RecordKind::skip &&
+        head->ttl_ms <= count_max - expected && at + head->header_bytes <= skip_end_max) {
+      index.add_skip(head->ttl_ms, head->header_bytes);
+      at += head->header_bytes;
+      continue;
+    }
+    // Torn, unless a whole record follows: then it is damage.
+    const auto next = scanner.next_whole_record(at, {expected + 1, count_max - expected - 1});
+    if (opening.records.error()) break;
+    if (!next) {
+      if (!opening.sealed) note_open_end(opening, at, end);
+      break;
+    }
+    uint32_t lost = next->ordinal - expected;
+    log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
+    index.add_skip(lost, static_cast<uint32_t>(next->at - at));
+    at = next->at;
+  }
+  if (FileError error = error_of(opening.records)) return error;
+  if (opening.sealed) {
+    if (const uint32_t lost = count_max - index.summary().count; lost > 0) {
+      log_.report_damage(*opening.segment, static_cast<uint32_t>(at), lost);
+      index.add_skip(lost, static_cast<uint32_t>(end - at));
+    }
+    at = end;
+  }
+  seal(opening, index, static_cast<uint32_t>(at));
+  return {};
+}
+
+void LogRecovery::note_open_end(const Opening& opening, size_t from, size_t to) {
+  if (from == to && !opening.records.journal.empty()) return;
+  const std::string path = opening.records.path();
+  if (!size_at_stop(path)) {
+    if (opening.records.journal.empty()) open_ends_.push_back(path);
+  } else if (from < to) {
+    report_file(path, "is damaged from byte " + std::to_string(from) +
+                          " to its end; that part is discarded");
+  }
+}
+
+void LogRecovery::report_open_ends() {
+  for (const std::string& path : open_ends_) {
+    report_file(path,
+                "is truncated, although later segments are complete; its intact records are kept");
+  }
+  open_ends_.clear();
+}
+
+/// Has the tail cut off and the footer written: a recovered segment is never appended to.
+void LogRecovery::seal(Opening& opening, SegmentIndex& index, uint32_t end) {
+  std::vector<std::byte> footer = index.footer(end, opening.segment->files->incarnation());
+  opening.summary = index.summary();
+  opening.index.assign(index.encoded().begin(), index.encoded().end());
+  opening.index_known = true;
+  if (opening.summary.count == 0) return;  // nothing in it: its files go
+  const Stream& records = opening.records;
+  if (records.journal.empty())
+    return repairs.seal({records.path(), end, records.size != end, std::move(footer)});
+  if (records.file_size > end) repairs.truncate(records.path(), end);
+  repairs.in_journal(
+      [files = opening.segment->files, end, footer = std::move(footer)](Journal& journal) mutable {
+        if (files->dropped()) return;
+        LogStream& stream = files->records();
+        stream.add_owned(end, std::move(footer));
+        stream.end_here();
+        stream.write_to(journal, stream.has_durable_file());
+      });
+}
+
+FileError LogRecovery::load_index(Opening& opening) {
+  if (opening.index_known) return {};
+  std::vector<std::byte> footer(kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
+  const uint32_t at = opening.summary.footer_offset, seed = opening.segment->files->seed();
+  if (!opening.records.read(footer, at)) return error_of(opening.records);
+  if (const std::string unknown = unknown_in_record(footer, seed); !unknown.empty())
+    return refuse(opening.records.path(), at, unknown);
+  if (check_record(footer, seed)) {
+    opening.index.assign(footer.begin() + kHeadBytes, footer.end() - kTrailerBytes);
+    opening.index_known = opening.index_written = true;
+    return {};
+  }
+  log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged and will be rebuilt",
+                            log_.options.label, opening.number, log_.options.directory);
+  ++log_.damaged;
+  return scan(opening);
+}
+
+}  // namespace tarry

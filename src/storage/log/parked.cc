@@ -1,0 +1,226 @@
+// Parked records that recovery only counted, read from the ack log when they are asked for.
+#include "storage/log/parked.h"
+
+#include <algorithm>
+#include <array>
+
+#include "storage/log/log_state.h"
+#include "storage/log/read_request.h"
+#include "storage/store_impl.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint32_t kOrdinalsMax = 1u << 22;  // more than a segment has
+
+}  // namespace
+
+// -- Store's thread
+
+std::string ParkedReading::run() {
+  read = {};  // an earlier attempt may have failed halfway
+  unreadable = 0;
+  StreamReader ack_log = kept_.files->acks().snapshot();
+  StreamReader records = kept_.files->records().snapshot();
+  std::vector<Wanted> wanted;
+  if (kept_.live) {
+    wanted = list_live(find_places(ack_log));
+  } else if (kept_.index) {
+    wanted = list_indexed(*kept_.index, find_places(ack_log));
+  } else {
+    std::vector<std::byte> footer(kHeadBytes + kept_.index_bytes + kTrailerBytes);
+    if (!records.read(footer, kept_.records_end)) return records.failure();
+    if (!check_record(footer, kept_.files->seed()))
+      return "the index in " + records.path() + " is damaged; a restart rebuilds it";
+    wanted =
+        list_indexed(ByteSpan(footer).subspan(kHeadBytes, kept_.index_bytes), find_places(ack_log));
+  }
+  if (!ack_log.error()) take_earliest(std::move(wanted), ack_log, records);
+  return ack_log.error() ? ack_log.failure() : records.failure();
+}
+
+/// The last park event of each record that is asked for. What ended a record's wait is no matter:
+/// recovery has looked.
+EventPlaces ParkedReading::find_places(StreamReader& ack_log) const {
+  EventPlaces places;
+  AckScan scan;
+  scan.on_event = [&](const AckEvent& event, uint64_t at) {
+    if (event.kind == AckKind::park && kept_.ordinals.test(event.first))
+      places.set(event.first, at);
+  };
+  (void)scan.run(ack_log, kept_.ack_end, kept_.files->seed());  // The reader keeps any error.
+  return places;
+}
+
+RecoveredPark ParkedReading::describe(const Wanted& wanted, StreamReader& ack_log,
+                                      StreamReader& records) {
+  const auto [place, ordinal, offset, body_bytes] = wanted;
+  IndexRun run{};
+  run.body_bytes = body_bytes;
+  AckPark park;
+  std::array<std::byte, kParkFixedBytes> event{};
+  if (place != 0 && ack_log.read_buffered(event, place, kept_.ack_end)) {
+    park = load_park(event.data());
+    if (kept_.live) {
+      RecoveredPark out = park_of(park, {segment, ordinal, park.offset}, run, UINT64_MAX,
+                                  [](uint32_t, std::span<std::byte>) { return false; });
+      out.body_bytes = park.body_bytes;
+      return out;
+    }
+  } else {
+    // Damaged since it was counted: when it is due is not known any more, but not later than this.
+    ++unreadable;
+    park.due_ms = kept_.last_due_ms;
+    park.no_ttl = true;
+  }
+  return park_of(park, {segment, ordinal, offset}, run, kept_.queue_ttl_ms,
+                 [&](uint32_t at, std::span<std::byte> out) {
+                   return records.read_buffered(out, at, kept_.records_end);
+                 });
+}
+
+std::vector<ParkedReading::Wanted> ParkedReading::list_indexed(ByteSpan index_bytes,
+                                                               const EventPlaces& places) const {
+  std::vector<Wanted> wanted;
+  wanted.reserve(kept_.count);
+  IndexReader index(index_bytes);
+  uint32_t ordinal = 0, offset = kFileHeaderBytes;
+  while (auto run = index.next()) {
+    const uint32_t end = ordinal + run->count;
+    if (!run->skipped) {
+      for (uint32_t i = kept_.ordinals.find(ordinal, end, true); i < end;
+           i = kept_.ordinals.find(i + 1, end, true)) {
+        wanted.push_back({places.get(i), i, offset + (i - ordinal) * run->bytes, run->body_bytes});
+      }
+    }
+    offset += run->skipped ? run->bytes : run->count * run->bytes;
+    ordinal = end;
+  }
+  return wanted;
+}
+
+/// The segment may be open, so that there is no index: offsets are looked up when records are read.
+std::vector<ParkedReading::Wanted> ParkedReading::list_live(const EventPlaces& places) const {
+  std::vector<Wanted> wanted;
+  wanted.reserve(kept_.count);
+  for (uint32_t i = kept_.ordinals.find(0, kOrdinalsMax, true); i < kOrdinalsMax;
+       i = kept_.ordinals.find(i + 1, kOrdinalsMax, true)) {
+    wanted.push_back({places.get(i), i, 0, 0});
+  }
+  return wanted;
+}
+
+void ParkedReading::take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log,
+                                  StreamReader& records) {
+  if (!std::ranges::is_sorted(wanted, {}, &Wanted::place))
+    std::ranges::sort(wanted, {}, &Wanted::place);
+  const size_t taken = std::min(at_most_, wanted.size());
+  std::vector<Found> earliest;
+  const size_t held_max = taken + taken / 2 + 1;
+  earliest.reserve(held_max);
+  std::optional<Found> next;  // the earliest of those that are left for a later read
+  const auto drop_latest = [&] {
+    const auto cut = earliest.begin() + static_cast<ptrdiff_t>(taken);
+    std::nth_element(earliest.begin(), cut, earliest.end());
+    next = *cut;
+    earliest.erase(cut, earliest.end());
+  };
+  for (const Wanted& one : wanted) {
+    const RecoveredPark park = describe(one, ack_log, records);
+    const Found found{kept_.live ? park.due_ms : park.ends_ms(kept_.queue_ttl_ms), park};
+    if (!next || found < *next) earliest.push_back(found);
+    if (earliest.size() == held_max) drop_latest();
+  }
+  if (earliest.size() > taken) drop_latest();
+  std::sort(earliest.begin(), earliest.end());
+  read.records.reserve(taken);
+  for (const Found& found : earliest) read.records.push_back(found.park);
+  if (next) read.next_ms = next->ends_ms;
+  read.left = wanted.size() - taken;
+}
+
+// -- Shard
+
+void ParkedReading::finish() { log->parked_read(*this); }
+
+void ParkedReading::begin_again() {
+  log->forget_reading(*this);
+  log->read_parked(segment, at_most_, std::move(done));
+}
+
+void LogState::forget_reading(const ParkedReading& work) {
+  std::erase_if(parked_readings_, [&](const auto& one) { return one.get() == &work; });
+}
+
+bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
+                           uint64_t last_due_ms) {
+  Segment* segment = find(number);
+  if (!segment || !writes_events() || destroyed) return false;
+  if (segment->parked && !segment->parked->live) return false;
+  if (!segment->parked) {
+    segment->parked = std::make_unique<ParkedKept>();
+    segment->parked->live = true;
+    segment->parked->files = segment->files;
+  }
+  ParkedKept& kept = *segment->parked;
+  kept.last_due_ms = std::max(kept.last_due_ms, last_due_ms);
+  for (const uint32_t ordinal : ordinals) kept.ordinals.set(ordinal);
+  kept.count += static_cast<uint32_t>(ordinals.size());
+  return true;
+}
+
+void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done) {
+  Segment* segment = find(number);
+  if (segment && segment->parked && segment->parked->live)
+    segment->parked->ack_end = segment->files->acks().durable_end();
+  auto work = std::make_shared<ParkedReading>(
+      segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
+  work->log = this;
+  work->segment = number;
+  if (segment) work->ack_replacements = segment->ack_replacements;
+  work->done = std::move(done);
+  parked_readings_.push_back(work);
+  if (segment && segment->parked) return start_reading(work);
+  shard_.shard().post([work] {  // purged meanwhile
+    if (work->log) work->finish();
+  });
+}
+
+void LogState::parked_read(ParkedReading& work) {
+  forget_reading(work);
+  Segment* segment = find(work.segment);
+  ParkedRead read = std::move(work.read);
+  if (!segment || !segment->parked || work.outdated) {
+    read = {};
+    work.unreadable = 0;  // the journal has forgotten a removed segment
+  } else {
+    for (const RecoveredPark& park : read.records) {
+      segment->parked->ordinals.reset(park.position.ordinal);
+    }
+    segment->parked->count = static_cast<uint32_t>(read.left);
+    if (read.left == 0) {
+      segment->parked.reset();
+      if (segment->all_gone()) shard_.list_sweep(*this);
+    }
+  }
+  if (work.unreadable > 0) {
+    ++damaged;
+    log_for("storage")->error(
+        "{}: the ack log of segment {:08x} of {} has become damaged; the due times of {} waiting "
+        "messages are unknown",
+        options.label, work.segment, options.directory, work.unreadable);
+  }
+  work.done(std::move(read));
+}
+
+bool MessageLog::keep_parked(uint32_t segment, std::span<const uint32_t> ordinals,
+                             uint64_t last_due_ms) {
+  return state_->keep_parked(segment, ordinals, last_due_ms);
+}
+void MessageLog::read_parked(uint32_t segment, size_t at_most,
+                             std::function<void(ParkedRead)> done) {
+  state_->read_parked(segment, at_most, std::move(done));
+}
+
+}  // namespace tarry

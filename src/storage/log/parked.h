@@ -1,0 +1,101 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "storage/format/bitmap.h"
+#include "storage/format/segment_index.h"
+#include "storage/log/ack_replay.h"
+#include "storage/log/read_request.h"
+#include "storage/segment/log_stream.h"
+#include "storage/segment/stream_reader.h"
+#include "tarrymq/storage/message_log.h"
+
+namespace tarry {
+
+class LogState;
+
+/// What recovery keeps of a segment's batch of parked records instead of a list. What lies in the
+/// ack log before `ack_end` is durable, and a rewrite keeps each record's last park event, so
+/// that can be read again for as long as the segment is there; the bits say which records are
+/// meant.
+struct ParkedKept {
+  std::shared_ptr<SegmentFiles> files;
+  uint64_t ack_end = 0;
+  uint32_t records_end = 0, index_bytes = 0;
+  /// The index of a segment that recovery had to scan. Its footer may not have reached the disk.
+  std::shared_ptr<const std::vector<std::byte>> index;
+  uint64_t queue_ttl_ms = UINT64_MAX;
+  uint64_t last_due_ms = 0;
+  bool live = false;   // kept while running: the ends are those at the time of a read
+  Bitmap ordinals;     // still to be read
+  uint32_t count = 0;  // of these
+};
+
+/// Reads the first of them.
+class ParkedReading final : public LogReading {
+ public:
+  ParkedReading(const ParkedKept& kept, size_t at_most) : kept_(kept), at_most_(at_most) {}
+  std::string run() override;
+  void finish() override;
+  bool reads_acks() const override { return true; }
+  void begin_again() override;
+
+  ParkedRead read;
+  uint32_t unreadable = 0;  // their events are damaged by now
+  std::function<void(ParkedRead)> done;
+
+ private:
+  /// A record to describe. `place` is that of its park event, or 0 if the event is damaged.
+  struct Wanted {
+    uint64_t place;
+    uint32_t ordinal, offset, body_bytes;
+  };
+  EventPlaces find_places(StreamReader& ack_log) const;
+  std::vector<Wanted> list_indexed(ByteSpan index_bytes, const EventPlaces& places) const;
+  std::vector<Wanted> list_live(const EventPlaces& places) const;
+  void take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log, StreamReader& records);
+  RecoveredPark describe(const Wanted& wanted, StreamReader& ack_log, StreamReader& records);
+
+  const ParkedKept kept_;
+  const size_t at_most_;
+  struct Found {
+    uint64_t ends_ms;
+    RecoveredPark park;
+    bool operator<(const Found& other) const {
+      return ends_ms != other.ends_ms ? ends_ms < other.ends_ms
+                                      : park.position.ordinal < other.park.position.ordinal;
+    }
+  };
+};
+
+/// What a park event says of the record at `offset`, of which the index says `run`. `read_head`
+/// reads the record's head when the event does not say all that is asked for.
+template <class ReadHead>
+RecoveredPark park_of(const AckPark& park, Position position, const IndexRun& run,
+                      uint64_t queue_ttl_ms, ReadHead&& read_head) {
+  RecoveredPark out{};
+  out.position = position;
+  out.due_ms = park.due_ms;
+  out.rejected_ms = park.rejected_ms;
+  out.counter = park.counter;
+  out.delay_ms = park.delay_ms;
+  out.body_bytes = run.body_bytes;
+  out.published_ms = park.published_ms;
+  out.ttl_ms = park.ttl_ms;
+  if (park.shape_known) return out;
+  out.ttl_ms = kNoTtl;
+  if (park.no_ttl && queue_ttl_ms == UINT64_MAX) return out;
+  std::byte bytes[kHeadBytes];
+  if (read_head(position.offset, std::span<std::byte>(bytes))) {
+    const RecordHead head = load_head(bytes);
+    out.published_ms = head.published_ms;
+    out.ttl_ms = head.ttl_ms;
+  }
+  return out;
+}
+
+}  // namespace tarry

@@ -1,0 +1,169 @@
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <unordered_map>
+#include <vector>
+
+#include "storage/commit/chunk.h"
+#include "storage/format/bitmap.h"
+#include "storage/format/delivery_notes.h"
+#include "storage/log/look_ups.h"
+#include "storage/segment/segment_files.h"
+
+namespace tarry {
+
+class AckRewrite;
+class Compaction;
+class LogState;
+struct ParkedKept;
+
+/// Raised counters of records, as runs.
+class CounterMap {
+ public:
+  void set(OrdinalRun run, uint32_t counter);
+  void erase(OrdinalRun run);
+  uint32_t get(uint32_t ordinal) const;  // 0 if none
+  bool empty() const { return runs_.empty(); }
+  size_t memory_bytes() const { return runs_.size() * 64; }
+
+ private:
+  struct Value {
+    uint32_t count, counter;
+  };
+  std::map<uint32_t, Value> runs_;
+};
+
+/// Where an error text begins in the ack log. Its length is also in the 4 bytes before it.
+struct ErrorPlace {
+  uint64_t offset = 0;
+  uint32_t bytes = 0;  // 0 if there is no text
+};
+
+/// Where the last error text of a record is: in the ack log, 8 bytes a record of a segment that has
+/// any, since a million may wait with one. Logs without ack events keep the texts themselves.
+class ErrorPlaces {
+ public:
+  void set(uint32_t ordinal, ErrorPlace place);
+  void keep(uint32_t ordinal, std::string text) { texts_[ordinal] = std::move(text); }
+  void erase(OrdinalRun run);
+  void clear();
+  bool empty() const { return text_bytes_ == 0 && texts_.empty(); }
+  bool has(uint32_t ordinal) const { return place(ordinal).bytes != 0 || texts_.contains(ordinal); }
+  ErrorPlace place(uint32_t ordinal) const {
+    const uint64_t packed = ordinal < at_.size() ? at_[ordinal] : 0;
+    return {packed / kLengths, static_cast<uint32_t>(packed % kLengths)};
+  }
+  /// Returns the sum of the lengths of the texts in the ack log.
+  uint64_t text_bytes() const { return text_bytes_; }
+  const std::string* text(uint32_t ordinal) const;
+  size_t memory_bytes() const { return at_.capacity() * sizeof at_[0] + texts_.size() * 96; }
+
+ private:
+  static constexpr uint64_t kLengths = 2 * kErrorTextBytesMax;
+  std::vector<uint64_t> at_;  // by ordinal: offset * kLengths + bytes
+  uint64_t text_bytes_ = 0;
+  std::unordered_map<uint32_t, std::string> texts_;
+};
+
+/// A segment as its shard knows it: what was appended, handed over, delivered and settled. Bitmaps
+/// are made only when something happens out of order.
+struct Segment {
+  Segment();
+  ~Segment();  // a compaction that is under way comes back to nobody
+  Segment(const Segment&) = delete;
+  Segment& operator=(const Segment&) = delete;
+
+  LogState* log = nullptr;
+  uint32_t number = 0;
+  uint32_t target_bytes = 0;
+  std::shared_ptr<SegmentFiles> files;
+
+  // Appended so far; handed over to the barrier; on disk. What is below published_offset never
+  // changes, so that a window that was read from there may be kept.
+  uint32_t end = kFileHeaderBytes, count = 0;
+  uint32_t handed_offset = kFileHeaderBytes, handed_ordinal = 0;
+  uint32_t published_offset = kFileHeaderBytes;
+  std::vector<Chunk*> chunks;  // ascending; the last one may grow
+  struct {
+    uint32_t offset = 0, bytes = 0;
+    OrdinalRun ordinals;
+  } dead;               // handed over as gone, but the barrier was not told yet
+  bool sealed = false;  // nothing is appended any more
+  bool seal_handed = false;
+  bool takes_body_files = false;  // its header has the version that allows them
+  bool has_files = false;      // the barrier was told to write something
+  uint32_t first_ordinal = 0;  // where a cursor that comes in begins
+  uint32_t first_offset = kFileHeaderBytes;
+  LookUps look_ups;
+  /// Where records are not whole, by offset, and where the next whole one is. Asked for only by who
+  /// comes by there.
+  std::unique_ptr<std::map<uint32_t, LookUps::Place>> gaps;
+  bool removal_deferred = false;  // it was purged, and waits for its turn to be removed
+  bool dirty = false;  // in the log's list of segments to hand over
+
+  // States of records. gone: below the watermark, or in the set.
+  uint32_t gone_prefix = 0, gone_count = 0;
+  Bitmap gone;
+  Bitmap held;                         // waiting or parked
+  std::unique_ptr<ParkedKept> parked;  // what recovery found so and did not list
+  Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
+  uint32_t marked = 0;  // the delivered-up-to mark on disk
+  uint32_t redelivered_below = 0;  // see found_delivered()
+  DeliveryNotes notes;
+  Bitmap found_undelivered, found_shown;  // as the notes were at recovery
+  bool found_ttl = false;     // it was recovered, and some record may have its own time to live
+  CounterMap counters;
+  ErrorPlaces errors;
+
+  // Space given back of what is gone (log_compact.cc).
+  std::shared_ptr<Compaction> compaction;  // under way
+  uint32_t compacted_gone = 0;             // how many were gone the last time
+  uint64_t hole_bytes = 0;
+
+  // The compaction of the ack log (log_compact_acks.cc).
+  static constexpr uint32_t kAckBytesPerRecord = 96;
+  std::shared_ptr<AckRewrite> rewrite;  // under way
+  uint32_t ack_replacements = 0;        // says which log the shard's offsets refer to
+  uint32_t ack_bytes_per_record = kAckBytesPerRecord;  // that a live record needs besides its text
+  uint64_t rewritten_ack_bytes = 0;                    // what the last rewrite has left
+
+  // Records that came from another queue and may not be forgotten yet.
+  uint32_t open_moves = 0;
+  std::vector<uint32_t> unhanded_origins;  // never elided
+
+  // Ack events not handed over yet, and where in the ack log they begin.
+  std::vector<std::byte> events;
+  uint64_t events_offset = kFileHeaderBytes;
+  size_t last_gone = SIZE_MAX;  // the last event in `events`, if it is a gone range
+  size_t last_note_end = 0;     // where the last delivery note in `events` ends
+
+  bool is_gone(uint32_t ordinal) const { return ordinal < gone_prefix || gone.test(ordinal); }
+  bool found_delivered(uint32_t ordinal) const {
+    return ordinal < redelivered_below && !found_undelivered.test(ordinal);
+  }
+  void counter_raised(OrdinalRun run) {
+    notes.counter_raised(run);
+    for (uint32_t i = 0; i < run.count && !found_shown.empty(); ++i)
+      found_shown.reset(run.first + i);
+  }
+  /// Call this when recovery has replayed the ack log.
+  void keep_found_notes();
+  bool all_gone() const { return gone_count == count; }
+  /// Its files may go: nobody asks for anything in it any more.
+  bool done_with() const {
+    return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
+  }
+  /// Marks as gone; returns how many were not yet.
+  uint32_t mark_gone(OrdinalRun run);
+  /// The gone ordinals in [from, to) as runs, without those in unhanded_origins.
+  std::vector<OrdinalRun> elidable(uint32_t from, uint32_t to) const;
+  std::vector<OrdinalRun> gone_runs() const;
+  void put_gone_event(OrdinalRun run);
+  Chunk* find_chunk(uint32_t offset) const;
+  size_t memory_bytes() const;
+};
+
+}  // namespace tarry

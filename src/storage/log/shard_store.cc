@@ -1,0 +1,355 @@
+#include "storage/log/shard_store.h"
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+#include "storage/log/log_state.h"
+#include "storage/store_impl.h"
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+namespace {
+
+constexpr int64_t kHandOverMs = 20;
+constexpr int64_t kLazyMs = 200;
+constexpr size_t kTicksPerTurn = 512;
+constexpr size_t kSpillsAtOnce = 128;
+// Confirms wait while the barrier makes a directory and a file, which takes about 0.2 ms.
+constexpr size_t kNewSpillFilesMax = 8;
+constexpr uint64_t kRestingBytesMin = 32u << 10;
+
+}  // namespace
+
+ShardStore::ShardStore(Store& store, Shard& shard)
+    : store_(store),
+      shard_(shard),
+      alive_(std::make_shared<ShardStore*>(this)),
+      dirty_(&LogState::listed_dirty),
+      spillable_(&LogState::listed_spillable),
+      sweep_(&LogState::listed_sweep),
+      lazy_(&LogState::listed_lazy),
+      age_timer_([this] { on_age_timer(); }),
+      lazy_timer_([this] { on_lazy_timer(); }) {
+  link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
+    shard.post([alive, done = std::move(done)]() mutable {
+      if (*alive) (*alive)->take_back(std::move(done));
+    });
+  };
+  link_.wants_room = [&shard, alive = alive_] {
+    shard.post([alive] {
+      if (*alive) (*alive)->wake_resting();
+    });
+  };
+  impl().barrier->attach(link_);
+  // A new leader may be the only node that has what it finds, so the first ticket covers that.
+  if (impl().changes) submit(true);
+}
+
+ShardStore::~ShardStore() {
+  *alive_ = nullptr;
+  note_behind_with_spills(false);
+  if (!dirty_.empty() || !calls_.empty()) submit(true);
+  impl().barrier->detach(link_);
+  // Reads on their way post to the shard, which may end right after this.
+  impl().store_thread.wait();
+  impl().body_thread.wait();
+  for (Chunk* chunk : orphans_) {
+    chunk->barrier_refs = 0;
+    free_chunk_data(*chunk);
+    delete chunk;
+  }
+}
+
+void ShardStore::when_durable(Task task) {
+  waiters_.push_back({ticket(), std::move(task)});
+  wake();
+}
+
+void ShardStore::list_dirty(LogState& log, bool owes) {
+  owes_ |= owes;
+  if (dirty_.add(log) || log.urgent) wake();
+}
+
+void ShardStore::list_spillable(LogState& log) {
+  if (spillable_.add(log)) list_lazy(log);
+}
+
+void ShardStore::list_sweep(LogState& log) {
+  if (sweep_.add(log)) wake();
+}
+
+void ShardStore::list_lazy(LogState& log) {
+  if (lazy_.add(log)) arm_lazy_timer();
+}
+
+void ShardStore::arm_lazy_timer() {
+  if (!lazy_timer_.scheduled())
+    shard_.timers().schedule(lazy_timer_, shard_.steady_now().plus_ms(kLazyMs));
+}
+
+void ShardStore::list_resting(LogState& log) {
+  if (log.disk_bytes() >= kRestingBytesMin) resting_.insert(&log);
+}
+
+void ShardStore::wake_resting() {
+  for (LogState* log : std::exchange(resting_, {})) list_lazy(*log);
+}
+
+void ShardStore::forget(LogState& log) {
+  resting_.erase(&log);
+  long_reads_.forget(log);
+  for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
+}
+
+void ShardStore::add_call(BarrierCall call, bool durable) {
+  calls_.push_back(std::move(call));
+  calls_durable_ |= durable;
+  wake();
+}
+
+Chunk* ShardStore::new_chunk(uint32_t bytes) {
+  auto* chunk = new Chunk;
+  chunk->capacity = bytes;
+  chunk->data = pool_.take(bytes);
+  TARRY_INVARIANT(chunk->data != nullptr);  // out of memory
+  impl().tail_bytes.fetch_add(bytes, std::memory_order_relaxed);
+  if (memory_short()) wake();
+  return chunk;
+}
+
+void ShardStore::free_chunk_data(Chunk& chunk) {
+  if (!chunk.data) return;
+  TARRY_INVARIANT(chunk.barrier_refs == 0);
+  pool_.give_back(chunk.data, chunk.capacity);
+  impl().tail_bytes.fetch_sub(chunk.capacity, std::memory_order_relaxed);
+  chunk.data = nullptr;
+}
+
+void ShardStore::drop_chunk(Chunk* chunk) {
+  if (chunk->barrier_refs > 0) {
+    chunk->segment = nullptr;
+    orphans_.insert(chunk);
+    return;
+  }
+  free_chunk_data(*chunk);
+  delete chunk;
+}
+
+uint32_t ShardStore::chunk_bytes_max() const {
+  const uint64_t each = process_memory.sizes.open_chunk_bytes / (lazy_.size() + 1);
+  return static_cast<uint32_t>(
+      std::bit_floor(std::clamp<uint64_t>(each, ChunkPool::kSmallest, ChunkPool::kLargest)));
+}
+
+void ShardStore::shed_memory() {
+  pool_.trim();
+  wake();
+}
+
+bool ShardStore::memory_short() const {
+  if (process_memory.reached(MemoryLevel::shedding)) return true;
+  return store_.impl().tail_bytes.load(std::memory_order_relaxed) >
+         std::min(store_.options().tail_memory_bytes / 4 * 3,
+                  store_.impl().barrier->backlog_bytes_max());
+}
+
+bool ShardStore::disk_is_behind() const {
+  const Store::Impl& all = store_.impl();
+  const bool spills_wait = all.shards_behind_with_spills.load(std::memory_order_relaxed) > 0;
+  return (spills_wait ? all.tail_bytes : all.unsynced_bytes).load(std::memory_order_relaxed) >
+         std::min(store_.options().tail_memory_bytes, all.barrier->backlog_bytes_max());
+}
+
+std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
+                                                  uint64_t ack_offset) const {
+  for (const HandedEvents& handed : handed_events_) {
+    if (handed.files != &files || ack_offset < handed.offset) continue;
+    size_t at = ack_offset - handed.offset;
+    if (at >= handed.events->size()) continue;
+    return text_behind_length(ByteSpan(*handed.events).subspan(at));
+  }
+  return {};
+}
+
+bool ShardStore::awaits_events(const SegmentFiles& files, uint64_t ack_offset) const {
+  return std::ranges::any_of(handed_events_, [&](const HandedEvents& handed) {
+    return handed.files == &files && handed.offset < ack_offset;
+  });
+}
+
+void ShardStore::move_events(const SegmentFiles& files, uint64_t from, uint64_t to) {
+  for (HandedEvents& handed : handed_events_) {
+    if (handed.files == &files) handed.offset = handed.offset - from + to;
+  }
+}
+
+void ShardStore::send(std::unique_ptr<Submission> submission) {
+  for (BarrierCall& call : submission->calls) {
+    if (call.kind == BarrierCall::Kind::events) {
+      handed_events_.push_back({call.files.get(), call.events_offset, call.events});
+    }
+  }
+  // Publishers stop at twice this amount, and should not wait for the lazy sync then.
+  submission->sync |= submission->durable && impl().unsynced_bytes.load(std::memory_order_relaxed) >
+                                                 store_.options().tail_memory_bytes / 2;
+  impl().barrier->submit(link_, std::move(submission));
+}
+
+/// Hands over everything that is dirty on this shard; closes the epoch.
+void ShardStore::submit(bool sync) {
+  auto submission = std::make_unique<Submission>();
+  submission->epoch = epoch_;
+  submission->sync = sync;
+  submission->durable = calls_durable_ || owes_ || sync;
+  for (LogState* log : dirty_.take()) submission->durable |= log->hand_over(*submission);
+  std::move(calls_.begin(), calls_.end(), std::back_inserter(submission->calls));
+  calls_.clear();
+  calls_durable_ = false;
+  ++epoch_;
+  owes_ = false;
+  if (sync) {
+    sync_outstanding_ = true;
+    submitted_sync_ = submission->epoch;
+  }
+  send(std::move(submission));
+}
+
+void ShardStore::submit_some(LogState& log, bool new_spill_file) {
+  auto submission = std::make_unique<Submission>();
+  submission->durable = log.hand_over(*submission);
+  if (submission->calls.empty()) return;
+  if (new_spill_file) {
+    submission->new_spill_file = true;
+    // Submissions come back in order, and the next spills must not wait for a lazy sync.
+    submission->sync = ++new_spill_files_ == kNewSpillFilesMax;
+  }
+  send(std::move(submission));
+}
+
+void ShardStore::hand_over_now(LogState& log) { submit_some(log); }
+
+void ShardStore::send_calls() {
+  if (calls_.empty()) return;
+  auto submission = std::make_unique<Submission>();
+  submission->durable = calls_durable_;
+  submission->calls.swap(calls_);
+  calls_durable_ = false;
+  send(std::move(submission));
+}
+
+void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
+  for (auto& submission : done) {
+    for (BarrierCall& call : submission->calls) {
+      if (call.kind == BarrierCall::Kind::events) handed_events_.pop_front();
+      Chunk* chunk = call.chunk;
+      if (!chunk) continue;
+      --chunk->barrier_refs;
+      impl().unsynced_bytes.fetch_sub(call.bytes.size(), std::memory_order_relaxed);
+      if (chunk->segment) {
+        uint32_t end = call.offset + static_cast<uint32_t>(call.bytes.size());
+        chunk->published = end - chunk->start;
+        uint32_t& published = chunk->segment->published_offset;
+        published = std::max(published, call.final_end);
+        list_sweep(*chunk->segment->log);
+      } else if (chunk->barrier_refs == 0) {
+        orphans_.erase(chunk);
+        drop_chunk(chunk);
+      }
+    }
+    passed_ = std::max(passed_, submission->epoch);
+    if (submission->new_spill_file) --new_spill_files_;
+  }
+  if (sync_outstanding_ && passed_ >= submitted_sync_) sync_outstanding_ = false;
+  run_waiters();
+  if (!waiters_.empty() || behind_with_spills_) wake();
+}
+
+void ShardStore::run_waiters() {
+  while (!waiters_.empty() && passed(waiters_.front().ticket)) {
+    Task task = std::move(waiters_.front().task);
+    waiters_.pop_front();
+    task();
+  }
+}
+
+void ShardStore::sweep_logs() {
+  for (LogState* log : sweep_.take()) log->sweep();
+}
+
+/// Writes out what may stay in memory only while there is plenty of it.
+void ShardStore::relieve_memory() {
+  const size_t count = std::min(spillable_.size(), kSpillsAtOnce);
+  for (size_t n = 0; n < count && new_spill_files_ < kNewSpillFilesMax; ++n) {
+    LogState& log = *spillable_.take(1).front();
+    submit_some(log,
+                !log.options.durable && !log.segments.empty() && !log.segments.back()->has_files);
+    list_sweep(log);
+  }
+}
+
+void ShardStore::note_behind_with_spills(bool behind) {
+  if (std::exchange(behind_with_spills_, behind) == behind) return;
+  behind ? ++impl().shards_behind_with_spills : --impl().shards_behind_with_spills;
+}
+
+void ShardStore::on_turn_end() {
+  run_waiters();
+  // First, since the removal of a segment stands for the events about it that are not written any
+  // more.
+  sweep_logs();
+  for (LogState* log : std::vector<LogState*>(dirty_.waiting())) {
+    if (log->urgent) submit_some(*log);
+  }
+  // The sweeps that follow each slice bring this function back for the next one.
+  const bool spills = !spillable_.empty() && memory_short();
+  if (spills) relieve_memory();
+  note_behind_with_spills(spills && !spillable_.empty() && new_spill_files_ >= kNewSpillFilesMax);
+  age_due_ |= memory_short();  // disk_is_behind() counts only what was handed over
+  bool waited_for = !waiters_.empty() && !sync_outstanding_;
+  if (waited_for || (age_due_ && (!dirty_.empty() || !calls_.empty()))) submit(waited_for);
+  age_due_ = false;
+  arm_timers();
+}
+
+void ShardStore::arm_timers() {
+  if ((!dirty_.empty() || !calls_.empty()) && !age_timer_.scheduled()) {
+    shard_.timers().schedule(age_timer_, shard_.steady_now().plus_ms(kHandOverMs));
+  }
+}
+
+void ShardStore::on_age_timer() {
+  age_due_ = true;  // done at this turn's end, when nothing is lent out
+  wake();
+}
+
+void ShardStore::on_lazy_timer() {
+  for (LogState* log : lazy_.take(kTicksPerTurn)) {
+    const bool alarm = store_.disk_alarm();  // if so, the tick gives back all that it can
+    if (log->lazy_tick()) {
+      list_lazy(*log);
+    } else if (!alarm) {
+      list_resting(*log);
+    }
+  }
+  if (lazy_.empty()) {
+    pool_.trim();
+  } else if (lazy_.in_pass()) {
+    shard_.timers().schedule(lazy_timer_, shard_.steady_now());
+  } else {
+    arm_lazy_timer();
+  }
+}
+
+StoreShard::StoreShard(Store& store, Shard& shard)
+    : state_(std::make_unique<State>(store, shard)) {}
+StoreShard::~StoreShard() = default;
+Shard& StoreShard::shard() { return state_->shard(); }
+Store& StoreShard::store() { return state_->store(); }
+Ticket StoreShard::ticket() const { return state_->ticket(); }
+bool StoreShard::passed(Ticket ticket) const { return state_->passed(ticket); }
+void StoreShard::when_durable(Task task) { state_->when_durable(std::move(task)); }
+void StoreShard::shed_memory() { state_->shed_memory(); }
+bool StoreShard::disk_is_behind() const { return state_->disk_is_behind(); }
+
+}  // namespace tarry

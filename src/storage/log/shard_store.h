@@ -1,0 +1,130 @@
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <unordered_set>
+#include <vector>
+
+#include "storage/commit/barrier.h"
+#include "storage/commit/chunk.h"
+#include "storage/log/log_list.h"
+#include "storage/log/long_reads.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/store.h"
+#include "tarrymq/storage/store_shard.h"
+
+namespace tarry {
+
+class LogState;
+
+/// What is behind a StoreShard: the logs with something to write, the tickets, the chunk memory.
+/// Own shard only, but for what `link.done` posts.
+class ShardStore : public TurnHook {
+ public:
+  ShardStore(Store& store, Shard& shard);
+  ~ShardStore() override;
+
+  Ticket ticket() const { return owes_ ? epoch_ : epoch_ - 1; }
+  bool passed(Ticket ticket) const { return ticket <= passed_; }
+  void when_durable(Task task);
+  void on_turn_end() override;
+
+  // -- For logs
+
+  /// The log has something to write. `owes`: somebody may wait for it.
+  void list_dirty(LogState& log, bool owes);
+  /// The log has nothing that owes durability, but memory that could be written out if it is short.
+  void list_spillable(LogState& log);
+  /// The log wants to be swept at this turn's end / looked at when it is idle.
+  void list_sweep(LogState& log);
+  void list_lazy(LogState& log);
+  /// The log is idle. If its files are large enough to matter, a disk alarm wakes it.
+  void list_resting(LogState& log);
+  void hand_over_now(LogState& log);
+  /// Makes the next ticket cover all that was handed over, even what nobody has waited for.
+  void owe_durability() { owes_ = true; }
+  /// Sends the calls added so far at once.
+  void send_calls();
+  void forget(LogState& log);
+  /// Submits calls that are due at once (removals), without an epoch.
+  void add_call(BarrierCall call, bool durable);
+
+  /// Events that were handed over and are not back yet: a piece of their text.
+  std::optional<std::string> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Reports whether some of those events lie before `ack_offset`.
+  bool awaits_events(const SegmentFiles& files, uint64_t ack_offset) const;
+  /// Says that the events from the offset `from` on now begin at `to`.
+  void move_events(const SegmentFiles& files, uint64_t from, uint64_t to);
+
+  Chunk* new_chunk(uint32_t bytes);
+  void free_chunk_data(Chunk& chunk);
+  /// Frees it, or leaves it until the barrier is done with it.
+  void drop_chunk(Chunk* chunk);
+  /// Chunks are smaller while many logs are active, since each of them has one partly filled.
+  uint32_t chunk_bytes_max() const;
+  void shed_memory();
+  bool memory_short() const;
+  bool disk_is_behind() const;
+
+  LongReads& long_reads() { return long_reads_; }
+  Shard& shard() { return shard_; }
+  Store& store() { return store_; }
+  Store::Impl& impl() { return store_.impl(); }
+
+ private:
+  friend struct ShardStoreTest;
+  void wake() { shard_.at_turn_end(TurnStage::storage, *this); }
+  void submit(bool sync);
+  void submit_some(LogState& log, bool new_spill_file = false);
+  void send(std::unique_ptr<Submission> submission);
+  void take_back(std::vector<std::unique_ptr<Submission>> done);
+  void run_waiters();
+  void sweep_logs();
+  void relieve_memory();
+  void note_behind_with_spills(bool behind);
+  void on_age_timer();
+  void on_lazy_timer();
+  void arm_timers();
+  void arm_lazy_timer();
+  void wake_resting();
+
+  Store& store_;
+  Shard& shard_;
+  BarrierLink link_;
+  std::shared_ptr<ShardStore*> alive_;  // null pointee: destroyed
+  ChunkPool pool_;
+  LongReads long_reads_{shard_};
+  std::unordered_set<Chunk*> orphans_;
+  struct HandedEvents {
+    const SegmentFiles* files;
+    uint64_t offset;
+    std::shared_ptr<std::vector<std::byte>> events;
+  };
+  std::deque<HandedEvents> handed_events_;  // they come back in this order
+
+  LogList dirty_, spillable_, sweep_, lazy_;
+  std::unordered_set<LogState*> resting_;
+  std::vector<BarrierCall> calls_;  // removals and the like
+  bool calls_durable_ = false;
+  size_t new_spill_files_ = 0;  // that the barrier has not given back yet
+  bool behind_with_spills_ = false;
+
+  Ticket epoch_ = 1, passed_ = 0, submitted_sync_ = 0;
+  bool owes_ = false;
+  bool sync_outstanding_ = false;
+  bool age_due_ = false;
+  struct Waiter {
+    Ticket ticket;
+    Task task;
+  };
+  std::deque<Waiter> waiters_;
+  Timer age_timer_, lazy_timer_;
+};
+
+struct StoreShard::State : ShardStore {
+  using ShardStore::ShardStore;
+};
+
+}  // namespace tarry

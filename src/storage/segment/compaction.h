@@ -1,0 +1,45 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "storage/segment/segment_files.h"
+#include "tarrymq/runtime/result.h"
+#include "tarrymq/storage/store_shard.h"
+
+namespace tarry {
+
+class Journal;
+class LogState;
+
+/// Gives back the disk space of a sealed segment's gone records (log_compact.cc). Made by the
+/// shard, run once by the store's thread, back at the shard then; `log` is the shard's (null: the
+/// log is gone).
+class Compaction {
+ public:
+  explicit Compaction(FileSystem& files_of_store) : store_files(files_of_store) {}
+  void aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_end);
+  /// At durability `os`, a power cut could forget the events that say "gone", but keep the holes.
+  void sync_events_first(const Journal& journal);
+  /// Bytes given back; 0 if it was not worth it. Store's thread.
+  Result<uint64_t> punch();
+
+  FileSystem& store_files;
+  LogState* log = nullptr;
+  std::shared_ptr<SegmentFiles> files;
+  uint32_t segment = 0;
+  uint32_t end = 0;   // where the records end
+  Ticket ticket = 0;  // with it, what says "gone" is durable
+  bool running = false;
+  bool lacks_footer = false;  // set by punch()
+  bool was_being_copied = false;
+  std::string path;
+  std::vector<std::string> sync_first;  // files that hold the events that say "gone"
+  std::vector<OrdinalRun> gone;         // ascending; punch() leaves those that hold a block
+  uint32_t passed = UINT32_MAX;  // The cursor is at this ordinal, and must not meet a hole.
+  uint32_t gone_count = 0;       // of the segment, also from `passed` on
+};
+
+}  // namespace tarry

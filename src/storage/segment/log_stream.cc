@@ -1,0 +1,333 @@
+#include "storage/segment/log_stream.h"
+
+#include <algorithm>
+
+#include "storage/journal/journal_index.h"
+#include "storage/segment/stream_reader.h"
+
+namespace tarry {
+
+LogStream::LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files,
+                     const JournalIndex& journal, std::string base,
+                     // cppcheck-suppress passedByValue  // a handful of numbers, kept
+                     FileHeader header)
+    : files_(files),
+      journal_(journal),
+      cached_(std::move(open_files)),
+      base_(std::move(base)),
+      header_(header) {}
+
+std::string LogStream::part_name(const std::string& base, bool ack_log, uint32_t part) {
+  std::string name = base;
+  if (part) name += "." + std::to_string(part);
+  return name + (ack_log ? ".ack" : ".seg");
+}
+
+void LogStream::restore(std::vector<Part> parts, uint64_t clean_end, bool cut) {
+  parts_ = std::move(parts);
+  end_ = durable_end_ = clean_end;
+  on_disk_ = has_durable_file_ = std::ranges::any_of(parts_, &Part::on_disk);
+  part_created_ = parts_.back().on_disk;
+  in_journal_ = journal_.holds(key(), header_.ack_log);
+  if (cut) start_new_part();
+}
+
+void LogStream::add(uint64_t offset, ByteSpan bytes) {
+  if (bytes.empty()) return;
+  end_ = offset + bytes.size();
+  if (unwritten()) {
+    Piece& last = pieces_.back();
+    if (last.owned.empty() && last.data + last.bytes == bytes.data() &&
+        last.offset + last.bytes == offset) {
+      last.bytes += bytes.size();
+      return;
+    }
+  }
+  pieces_.push_back({offset, bytes.data(), bytes.size(), {}});
+}
+
+void LogStream::add_owned(uint64_t offset, std::vector<std::byte> bytes) {
+  end_ = offset + bytes.size();
+  pieces_.push_back({offset, nullptr, bytes.size(), std::move(bytes)});
+}
+
+Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
+  if (writing_) return writing_;
+  const Part part = parts_.back();
+  if (auto open = cached_.get(part.index); open.writable && part_created_) return open.file;
+  std::string path = part_name(base_, header_.ack_log, part.index);
+  if (!part_created_ && pool_ && part.index == 0 && !written_over_) {
+    written_over_ = pool_->take(path);
+    if (written_over_) blocks_bytes_ = pool_->written_min();
+  }
+  const bool there = part_created_ || written_over_;
+  auto file = files_.open(path, there ? FileSystem::Open::write : FileSystem::Open::create);
+  if (!file) {
+    // Whoever removed the directory took it along: the next try makes a new one.
+    if (file.error() == boost::system::errc::no_such_file_or_directory) written_over_ = false;
+    return file.error();
+  }
+  std::shared_ptr<File> opened = std::move(*file);
+  if (!part_created_) {
+    if (FileError error = write_header(*opened, part)) return error;
+    on_disk_ = true;
+    part_created_ = true;
+    std::lock_guard lock(mutex_);
+    parts_.back().on_disk = true;
+    created = true;
+    writing_ = opened;
+    unsynced_ = true;
+  }
+  cached_.put({opened, part.index, true});
+  return opened;
+}
+
+FileError LogStream::write_header(File& file, const Part& part) const {
+  FileHeader header = header_;
+  header.written_over = written_over_ && part.index == 0;
+  header.part = part.index;
+  header.start = part.start;
+  std::byte bytes[kFileHeaderBytes];
+  encode_file_header(bytes, header);
+  ByteSpan piece(bytes);
+  return file.pwritev({&piece, 1}, 0);
+}
+
+FileError LogStream::write(bool& created) {
+  if (!unwritten()) return {};
+  const auto file = open_part(created);
+  if (!file) return file.error();
+  std::vector<ByteSpan> group;
+  size_t next = unwritten_from_;
+  while (next < pieces_.size()) {
+    uint64_t start = pieces_[next].offset, at = start;
+    group.clear();
+    size_t i = next;
+    for (; i < pieces_.size() && pieces_[i].offset == at; ++i) {
+      const Piece& p = pieces_[i];
+      group.push_back({p.owned.empty() ? p.data : p.owned.data(), p.bytes});
+      at += p.bytes;
+    }
+    if (FileError error = (*file)->pwritev(group, start)) return error;
+    writing_ = *file;
+    unsynced_ = true;
+    blocks_bytes_ += at - start;
+    unwritten_from_ = next = i;
+  }
+  return written_over_ ? write_end() : FileError{};
+}
+
+/// Of a file that was longer before.
+FileError LogStream::write_end() {
+  const std::string path = part_name(base_, header_.ack_log, 0);
+  const Piece& last = pieces_.back();
+  const uint64_t end = last.offset + last.bytes;
+  pool_->note_end(path, end);
+  if (!ends_here_) return {};
+  if (FileError error = writing_->truncate(end)) return error;
+  pool_->forget_end(path);
+  written_over_ = false;
+  return {};
+}
+
+uint64_t LogStream::unsynced_bytes() const {
+  uint64_t bytes = 0;
+  for (size_t i = 0; i < unwritten_from_; ++i) bytes += pieces_[i].bytes;
+  return bytes;
+}
+
+std::optional<std::string> LogStream::give_to_pool() {
+  if (!pool_ || !part_created_ || !single_part() || blocks_bytes_ < pool_->written_min()) return {};
+  return pool_->put(part_name(base_, header_.ack_log, 0));
+}
+
+void LogStream::clear_durable() {
+  if (unwritten_from_) {
+    durable_end_ = pieces_[unwritten_from_ - 1].offset + pieces_[unwritten_from_ - 1].bytes;
+    has_durable_file_ = true;
+  }
+  pieces_.erase(pieces_.begin(), pieces_.begin() + static_cast<ptrdiff_t>(unwritten_from_));
+  unwritten_from_ = 0;
+  writing_.reset();
+  unsynced_ = false;
+}
+
+/// Without giving the space back, each attempt would leave a copy behind and fill the disk.
+void LogStream::leave_failed_file() {
+  if (part_created_) {
+    const Part& part = parts_.back();
+    const std::string name = part_name(base_, header_.ack_log, part.index);
+    // Part 0 always stays, because an ack log without it would look like a lost segment.
+    if (part.index > 0 && part.start == durable_end_ && !files_.unlink(name)) {
+      part_created_ = false;  // it held nothing durable, so a new file takes its number
+    } else if (auto file = files_.open(name, FileSystem::Open::write)) {
+      (void)(*file)->truncate(durable_end_);  // if this fails, the next part overrules the rest
+    }
+  }
+  start_new_part();
+}
+
+void LogStream::start_new_part() {
+  cached_.clear();
+  std::lock_guard lock(mutex_);
+  if (part_created_) {
+    if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
+    written_over_ = false;
+    parts_.push_back({parts_.back().index + 1, durable_end_});
+  }
+  parts_.back().on_disk = false;
+  part_created_ = false;
+  writing_.reset();
+  unsynced_ = false;
+  unwritten_from_ = 0;
+}
+
+void LogStream::drop_pieces() {
+  cached_.clear();  // an open descriptor would keep the space of the unlinked file
+  pieces_.clear();
+  unwritten_from_ = 0;
+  writing_.reset();
+  unsynced_ = false;
+}
+
+FileError LogStream::replace_with(const std::string& path, uint64_t end) {
+  const uint32_t index = parts_.back().index;
+  const std::string name = part_name(base_, header_.ack_log, index);
+  // Freeing the old file's blocks takes long, and this descriptor keeps that out of the rename.
+  auto old_file = files_.open(name, FileSystem::Open::read);
+  const std::lock_guard lock(mutex_);
+  if (FileError error = files_.rename(path, name)) return error;
+  if (old_file) replaced_ = std::move(*old_file);
+  cached_.clear();
+  parts_ = {{index}};
+  ++replacements_;
+  end_ = durable_end_ = end;
+  on_disk_ = has_durable_file_ = part_created_ = true;
+  return {};
+}
+
+void LogStream::drop_replaced(SegmentPool& pool) {
+  pool.close_later(std::move(replaced_));
+  for (uint32_t part = 0; part < parts_.back().index; ++part)
+    (void)files_.unlink(part_name(base_, header_.ack_log, part));  // A start ignores it.
+}
+
+FileError LogStream::retire() {
+  uint32_t last;
+  {
+    std::lock_guard lock(mutex_);
+    last = parts_.back().index;
+  }
+  for (uint32_t part = 0; part <= last; ++part) {
+    FileError error = files_.rename(part_name(base_, true, part), retired_name(base_));
+    if (error != boost::system::errc::no_such_file_or_directory) return error;
+  }
+  const FileError error = files_.open(retired_name(base_), FileSystem::Open::create).error();
+  return error == boost::system::errc::no_such_file_or_directory ? FileError{} : error;
+}
+
+void LogStream::empty_retired() {
+  if (const auto file = files_.open(retired_name(base_), FileSystem::Open::write))
+    (void)(*file)->truncate(0);  // it is unlinked later in any case
+}
+
+FileError LogStream::unlink_all(SegmentPool* discard_to) {
+  cached_.clear();
+  FileError first_error;
+  if (written_over_) pool_->forget_end(part_name(base_, header_.ack_log, 0));
+  // All numbers up to the last: a part that failed or was superseded may lie there too.
+  const auto unlink = [&](const std::string& path) {
+    if (discard_to && discard_to->discard(path)) return;
+    FileError error = files_.unlink(path);
+    if (error && error != boost::system::errc::no_such_file_or_directory && !first_error)
+      first_error = error;
+  };
+  for (uint32_t part = 0; part <= parts_.back().index; ++part)
+    unlink(part_name(base_, header_.ack_log, part));
+  if (header_.ack_log && !first_error) unlink(retired_name(base_));
+  return first_error;
+}
+
+void LogStream::unlink_later(SegmentPool& pool) {
+  cached_.clear();
+  for (uint32_t part = 0; part <= parts_.back().index; ++part)
+    pool.unlink_later(part_name(base_, header_.ack_log, part));
+}
+
+LogStream::Reader LogStream::reader(uint64_t offset) {
+  std::lock_guard lock(mutex_);
+  size_t i = parts_.size() - 1;
+  while (i > 0 && parts_[i].start > offset) --i;
+  return {cached_.get(parts_[i].index).file, parts_[i],
+          i + 1 < parts_.size() ? parts_[i + 1].start : UINT64_MAX, replacements_};
+}
+
+std::string LogStream::path(uint64_t offset) {
+  return part_name(base_, header_.ack_log, reader(offset).part.index);
+}
+
+Result<size_t> LogStream::read_file(Reader from, std::span<std::byte> out, uint64_t offset,
+                                    Blocking blocking) {
+  if (blocking == Blocking::no) {
+    if (from.file) return from.file->pread_nowait(out, offset);
+    return make_error_code(boost::system::errc::resource_unavailable_try_again);
+  }
+  if (!from.file) {
+    // Opening it for reading works even after the file system has become read-only.
+    auto file =
+        files_.open(part_name(base_, header_.ack_log, from.part.index), FileSystem::Open::read);
+    if (!file) return file.error();
+    from.file = std::move(*file);
+    const std::lock_guard lock(mutex_);
+    if (from.replacements == replacements_) cached_.put({from.file, from.part.index, false});
+  }
+  auto bytes = from.file->pread(out, offset);
+  if (!bytes) cached_.clear();  // the descriptor may be stale, so the next attempt opens a new one
+  return bytes;
+}
+
+Result<size_t, std::string> LogStream::read(std::span<std::byte> out, uint64_t offset) {
+  std::string failed_path;
+  const auto bytes = read(out, offset, Blocking::yes, &failed_path);
+  if (bytes) return *bytes;
+  return read_failure_text(failed_path.empty() ? path(offset) : failed_path, bytes.error());
+}
+
+Result<size_t> LogStream::read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
+                               std::string* failed_journal_path) {
+  constexpr size_t kPiecesWithoutBlockingMax = 128;  // each takes a system call on the shard
+  if (!in_journal()) return read_file(reader(offset), out, offset, blocking);
+  const JournalSlice slice = journal_.slice(key(), header_.ack_log, offset, offset + out.size());
+  const Reader from = reader(offset);
+  // The journal forgets a segment that was removed, and the missing file reports that.
+  if (!slice.known || (slice.empty() && from.part.on_disk))
+    return read_file(from, out, offset, blocking);
+  const size_t journal_bytes = slice.empty() ? 0 : std::min(slice.end() - offset, out.size());
+  size_t bytes = 0;
+  if (from.part.on_disk && !slice.covers(offset, out.size())) {
+    auto got = read_file(from, out, offset, blocking);
+    if (got) bytes = *got;
+    if (!got && blocking == Blocking::yes) return got;
+  }
+  if (blocking == Blocking::no) {
+    // What the file did not give may just not be in memory, so zeros cannot stand in for it.
+    const bool complete = !from.part.on_disk || bytes >= journal_bytes ||
+                          slice.covers(offset + bytes, journal_bytes - bytes);
+    if (!complete || slice.pieces.size() > kPiecesWithoutBlockingMax)
+      return make_error_code(boost::system::errc::resource_unavailable_try_again);
+  }
+  if (bytes < journal_bytes && !slice.covers(offset + bytes, journal_bytes - bytes))
+    std::ranges::fill(out.subspan(bytes, journal_bytes - bytes), std::byte{0});
+  if (FileError error = slice.overlay(out, offset, blocking, failed_journal_path)) return error;
+  return std::max(bytes, journal_bytes);
+}
+
+StreamReader LogStream::snapshot() {
+  StreamReader snapshot(files_, base_, header_.ack_log);
+  if (in_journal()) snapshot.journal = journal_.slice(key(), header_.ack_log);
+  std::lock_guard lock(mutex_);
+  snapshot.parts = parts_;
+  return snapshot;
+}
+
+}  // namespace tarry

@@ -1,0 +1,218 @@
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+#include "storage/files/open_files.h"
+#include "storage/files/segment_pool.h"
+#include "storage/format/record_codec.h"
+#include "storage/journal/journal_slice.h"
+#include "tarrymq/storage/file_system.h"
+
+namespace tarry {
+
+class Journal;
+class JournalIndex;
+class StreamReader;
+
+/// One append-only byte stream of a segment (its records, or its ack events) in one file or, after
+/// failed writes or syncs, in several: a *part* holds the bytes from its start offset on, at the
+/// same offsets, and what an earlier part holds from there on is void. So a position stays what it
+/// is when its bytes move. Small writes go to the journal instead, whose bytes overrule all parts
+/// until they are written back. Any thread may read; the rest is for the barrier's thread.
+class LogStream {
+ public:
+  struct Part {
+    uint32_t index = 0;
+    uint64_t start = kFileHeaderBytes;
+    bool on_disk = true;  // false while it has no file
+  };
+  LogStream(FileSystem& files, std::shared_ptr<OpenFiles> open_files, const JournalIndex& journal,
+            std::string base, FileHeader header);
+  LogStream(const LogStream&) = delete;
+  LogStream& operator=(const LogStream&) = delete;
+
+  /// Takes over a stream that is already on disk. Call it before any other use. `parts` are the
+  /// valid parts, and `clean_end` is where the stream continues. With `cut`, other bytes follow
+  /// there, so the stream continues in a new part.
+  void restore(std::vector<Part> parts, uint64_t clean_end, bool cut);
+
+  /// Its file may be one that was written before, and go to the pool in the end. Before use.
+  void use_pool(std::shared_ptr<SegmentPool> pool) { pool_ = std::move(pool); }
+  bool uses_pool() const { return pool_ != nullptr; }
+  const FileHeader& header() const { return header_; }
+
+  // -- Writing
+
+  /// `bytes` must live until they are durable (clear_durable) or dropped.
+  void add(uint64_t offset, ByteSpan bytes);
+  void add_owned(uint64_t offset, std::vector<std::byte> bytes);
+  /// Calls `visit(offset, bytes, owned)` for what was added from `from` on and is not written yet.
+  template <class Visit>
+  void visit_added(uint64_t from, Visit visit) const {
+    size_t i = pieces_.size();
+    while (i > unwritten_from_ && pieces_[i - 1].offset + pieces_[i - 1].bytes > from) --i;
+    for (; i < pieces_.size(); ++i) {
+      const Piece& piece = pieces_[i];
+      const bool owned = !piece.owned.empty();
+      const uint64_t known = from > piece.offset ? from - piece.offset : 0;
+      const ByteSpan bytes(owned ? piece.owned.data() : piece.data, piece.bytes);
+      visit(piece.offset + known, bytes.subspan(known), owned);
+    }
+  }
+  bool unwritten() const { return unwritten_from_ < pieces_.size(); }
+  bool unsynced() const { return unsynced_; }
+  /// Writes what was added. `created` is set if a file was made.
+  [[nodiscard]] FileError write(bool& created);
+  /// The offsets between which write() would write.
+  struct Range {
+    uint32_t offset = 0, end = 0;
+  };
+  Range unwritten_range() const;
+  /// Reports whether what was added is less than `bytes_max`, and the file needs no sync anyway.
+  bool suits_journal(uint32_t bytes_max) const;
+  /// Appends what was added to the journal, which is responsible for it from then on.
+  void write_to(Journal& journal, bool segment_has_file);
+  /// Makes the journal forget the bytes from the stream's end on.
+  void cut_in(Journal& journal);
+  // A follower corrects its copy with the next two. They require that all that was added is
+  // durable.
+  /// Replaces bytes with one journal record, so that a crash leaves the old ones or the new ones.
+  void overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes);
+  /// Ends the stream at `offset`. The files are cut durably, and the journal with its next commit.
+  [[nodiscard]] FileError cut(uint64_t offset, Journal& journal);
+  /// Renames a complete and durable file over the last part, which then is the only one. Requires
+  /// that all that was added is durable, and that the journal holds nothing of the stream.
+  [[nodiscard]] FileError replace_with(const std::string& path, uint64_t end);
+  /// Removes what replace_with() has made void. Requires that its rename is durable.
+  void drop_replaced(SegmentPool& pool);
+  /// Writes the journal's bytes to the files, and adds those to `written` for their sync. `created`
+  /// is set if their directory needs a sync too. Requires that nothing else waits for a sync.
+  [[nodiscard]] FileError write_back(const JournalSlice& slice, std::vector<std::byte>& buffer,
+                                     std::vector<std::shared_ptr<File>>& written, bool& created);
+  /// Says that what write_back() wrote is durable, names included.
+  void written_back();
+  /// Reports whether the files may lack bytes that only the journal has. Any thread.
+  bool in_journal() const { return in_journal_.load(std::memory_order_acquire); }
+  /// Reports whether some bytes are durable in a file.
+  bool has_durable_file() const { return has_durable_file_; }
+  /// The file that was written. It stays open until its sync or release_file(), because the kernel
+  /// may forget the write errors of a closed file.
+  const std::shared_ptr<File>& unsynced_file() const { return writing_; }
+  /// After this, only syncfs can make the stream durable.
+  void release_file() { writing_.reset(); }
+  /// What was written is durable at the level that counts: the memory is no longer needed.
+  void clear_durable();
+  /// After a failed write or sync: what is not durable goes to a new file, and the failed one gives
+  /// its space back.
+  void leave_failed_file();
+  void drop_pieces();
+  /// Nothing follows what was added: the file is cut behind it, if it is longer.
+  void end_here() { ends_here_ = true; }
+  /// Written, but perhaps not on the disk.
+  uint64_t unsynced_bytes() const;
+  /// Gives the file to the pool, if it is one that is worth it. The name it has there.
+  std::optional<std::string> give_to_pool();
+  /// Of an ack log: renames one of its parts to `.gone`, which says that the segment is being
+  /// removed. If the ack log has no file, it makes an empty one of that name.
+  [[nodiscard]] FileError retire();
+  /// Gives back the space of what retire() renamed.
+  void empty_retired();
+  /// Unlinks all parts, last what retire() renamed. Missing ones are fine. `discard_to` may
+  /// take the files and unlink them later.
+  [[nodiscard]] FileError unlink_all(SegmentPool* discard_to = nullptr);
+  /// Leaves all parts to SegmentPool::unlink_later().
+  void unlink_later(SegmentPool& pool);
+  bool on_disk() const { return on_disk_; }
+  /// Any thread, as reading.
+  bool single_part() {
+    std::lock_guard lock(mutex_);
+    return parts_.size() == 1 && parts_[0].index == 0;
+  }
+  uint64_t end() const { return end_; }  // of what was added
+
+  // -- Reading, any thread
+
+  /// Counts the calls of replace_with(). If it is the same after a read, the read saw only one
+  /// file.
+  uint32_t replacements() { return reader(kFileHeaderBytes).replacements; }
+  /// Returns where the part that rules at `offset` ceases to.
+  uint64_t part_end(uint64_t offset) { return reader(offset).end; }
+  /// Reports whether read_nowait() has a chance at `offset`.
+  bool is_open(uint64_t offset) { return in_journal() || reader(offset).file != nullptr; }
+  /// Reads from the part that rules at `offset` and from the journal, and opens files as needed.
+  /// Returns fewer bytes only at the end of the stream. The error names the file and the cause.
+  Result<size_t, std::string> read(std::span<std::byte> out, uint64_t offset);
+  /// Reads only what is in memory, which may be fewer bytes or none.
+  Result<size_t> read_nowait(std::span<std::byte> out, uint64_t offset) {
+    return read(out, offset, Blocking::no, nullptr);
+  }
+  /// Returns a reader of all that is durable now, which does not use the cache of open files.
+  StreamReader snapshot();
+  /// The file that rules at `offset`; by default the one that is written.
+  std::string path(uint64_t offset = UINT64_MAX);
+  uint64_t durable_end() const { return durable_end_; }
+
+  static std::string part_name(const std::string& base, bool ack_log, uint32_t part);
+  static std::string retired_name(const std::string& base) { return base + ".gone"; }
+
+ private:
+  struct Piece {
+    uint64_t offset;
+    const std::byte* data;
+    size_t bytes;
+    std::vector<std::byte> owned;
+  };
+  struct Reader {
+    std::shared_ptr<File> file;  // null if it is not open; holding it keeps a descriptor in use
+    Part part;
+    uint64_t end = UINT64_MAX;  // where the part ceases to rule
+    uint32_t replacements = 0;
+  };
+  Reader reader(uint64_t offset);
+  Result<size_t> read(std::span<std::byte> out, uint64_t offset, Blocking blocking,
+                      std::string* failed_journal_path);
+  Result<size_t> read_file(Reader from, std::span<std::byte> out, uint64_t offset,
+                           Blocking blocking);
+  SegmentKey key() const { return {header_.queue_id, header_.lane, header_.number}; }
+  JournalRecord journal_record(uint64_t offset) const;
+  Result<std::shared_ptr<File>> open_part(bool& created);
+  [[nodiscard]] FileError write_header(File& file, const Part& part) const;
+  [[nodiscard]] FileError write_back_part(size_t index, const JournalSlice& slice,
+                                          std::vector<std::byte>& buffer,
+                                          std::vector<std::shared_ptr<File>>& written,
+                                          bool& created);
+  [[nodiscard]] FileError write_end();
+  void start_new_part();
+
+  FileSystem& files_;
+  const JournalIndex& journal_;
+  OpenFiles::Slot cached_;
+  const std::string base_;
+  const FileHeader header_;
+  std::shared_ptr<SegmentPool> pool_;  // null: it has nothing to do with it
+  bool written_over_ = false;          // part 0 may go on behind what was written
+  bool ends_here_ = false;
+  uint64_t blocks_bytes_ = 0;  // of part 0 that were written at some time
+  std::vector<Piece> pieces_;  // not durable yet
+  size_t unwritten_from_ = 0;
+  bool unsynced_ = false;
+  std::shared_ptr<File> writing_;
+  std::atomic<bool> on_disk_ = false, in_journal_ = false;
+  bool has_durable_file_ = false;
+  std::vector<size_t> parts_written_back_;  // by the last write_back()
+  std::unique_ptr<File> replaced_;          // between replace_with() and drop_replaced()
+  bool part_created_ = false;
+  uint64_t end_ = kFileHeaderBytes;
+  std::atomic<uint64_t> durable_end_ = kFileHeaderBytes;
+
+  std::mutex mutex_;  // the rest; taken once a batch or read window
+  std::vector<Part> parts_{Part{.on_disk = false}};
+  uint32_t replacements_ = 0;
+};
+
+}  // namespace tarry
