@@ -3,13 +3,13 @@
 #include <atomic>
 #include <chrono>
 
-#include "broker/access.h"
+#include "broker/auth/access.h"
 #include "broker/core.h"
-#include "broker/definitions.h"
-#include "broker/definitions_import.h"
-#include "broker/management_face.h"
-#include "broker/recovery.h"
-#include "broker/redrives.h"
+#include "broker/definitions/definitions.h"
+#include "broker/definitions/definitions_import.h"
+#include "broker/management/management_face.h"
+#include "broker/moves/redrives.h"
+#include "broker/stored/recovery.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"

@@ -11,12 +11,12 @@
 #include <unordered_map>
 #include <vector>
 
-#include "broker/login_book.h"
-#include "broker/open_logins.h"
-#include "broker/registry.h"
-#include "broker/sliced_work.h"
-#include "broker/slow_hashes.h"
-#include "broker/unstored_keys.h"
+#include "broker/auth/login_book.h"
+#include "broker/auth/open_logins.h"
+#include "broker/auth/slow_hashes.h"
+#include "broker/registry/registry.h"
+#include "broker/registry/sliced_work.h"
+#include "broker/stored/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/login_guard.h"
 #include "tarrymq/queue/queue_shard.h"

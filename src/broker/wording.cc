@@ -1,6 +1,6 @@
 #include "broker/wording.h"
 
-#include "broker/holding.h"
+#include "broker/vhost/holding.h"
 
 namespace tarry {
 

@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "broker/definition_codec.h"
+#include "broker/stored/definition_codec.h"
 #include "sim/sim_machine.h"
 #include "tarrymq/runtime/log.h"
 

@@ -1,6 +1,6 @@
 #include <algorithm>
 
-#include "broker/login_book.h"
+#include "broker/auth/login_book.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
 

@@ -1,4 +1,4 @@
-#include "broker/declare.h"
+#include "broker/vhost/declare.h"
 
 #include <gtest/gtest.h>
 

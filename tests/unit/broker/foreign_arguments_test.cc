@@ -1,6 +1,6 @@
 // Arguments for another broker's placement and storage: what RabbitMQ refuses is refused, the rest
 // has no effect.
-#include "broker/foreign_arguments.h"
+#include "broker/vhost/foreign_arguments.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // Limits, topic permissions, default queue types, slow hashes: what HTTP sets and sessions feel.
-#include "broker/passwords.h"
+#include "broker/auth/passwords.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {

@@ -4,7 +4,7 @@
 #include <random>
 #include <set>
 
-#include "broker/registry.h"
+#include "broker/registry/registry.h"
 #include "broker_fixture.h"
 
 namespace tarry {

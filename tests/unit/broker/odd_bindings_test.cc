@@ -2,7 +2,7 @@
 #include <random>
 #include <set>
 
-#include "broker/definition_codec.h"
+#include "broker/stored/definition_codec.h"
 #include "support/odd_tables.h"
 #include "tarrymq/broker/json_values.h"
 #include "unit/broker/broker_fixture.h"

@@ -1,5 +1,5 @@
 // Queues that earlier versions could store, and that this version would not create.
-#include "broker/definition_codec.h"
+#include "broker/stored/definition_codec.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {

@@ -1,4 +1,4 @@
-#include "broker/passwords.h"
+#include "broker/auth/passwords.h"
 
 #include <gtest/gtest.h>
 

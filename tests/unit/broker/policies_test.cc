@@ -1,4 +1,4 @@
-#include "broker/policies.h"
+#include "broker/policy/policies.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "broker/rule_set.h"
+#include "broker/patterns/rule_set.h"
 
 #include <gtest/gtest.h>
 
@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "broker/retry_rule.h"
+#include "broker/policy/retry_rule.h"
 
 namespace tarry {
 namespace {

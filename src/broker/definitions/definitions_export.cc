@@ -1,0 +1,344 @@
+#include <algorithm>
+#include <compare>
+#include <deque>
+#include <map>
+#include <nlohmann/json.hpp>
+#include <tuple>
+
+#include "broker/management/management_face.h"
+#include "broker/registry/registry_reader.h"
+#include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/retry_override_json.h"
+#include "tarrymq/retry/retry_arguments.h"
+
+namespace tarry {
+namespace {
+
+using nlohmann::json;
+
+json user_json(const UserInfo& user) {
+  return {{"name", user.name},
+          {"password_hash", user.password_hash},
+          {"hashing_algorithm", user.hashing_algorithm},
+          {"tags", user.tags},
+          {"limits", user.limits}};
+}
+
+json permission_json(const PermissionInfo& p) {
+  return {{"user", p.user},
+          {"vhost", p.vhost},
+          {"configure", p.configure},
+          {"write", p.write},
+          {"read", p.read}};
+}
+
+json vhost_json(const VhostInfo& about) {
+  json metadata = {{"description", about.description}, {"tags", about.tags}};
+  if (!about.default_queue_type.empty()) metadata["default_queue_type"] = about.default_queue_type;
+  if (about.protected_from_deletion) metadata["protected_from_deletion"] = true;
+  // RabbitMQ reads the metadata. The same fields beside it are for programs that expect them there.
+  json out = metadata;
+  out["name"] = about.name;
+  out["metadata"] = std::move(metadata);
+  return out;
+}
+
+json policy_value_json(const PolicyInfo& policy) {
+  return {{"pattern", policy.pattern},
+          {"apply-to", policy.apply_to},
+          {"priority", policy.priority},
+          {"definition", to_json(policy.definition)}};
+}
+
+/// An exclusive queue belongs to its connection. A transient queue with a name of the server's is
+/// of no use elsewhere either, and RabbitMQ refuses a file that has a binding to one.
+bool is_exported(const QueueEntry& queue) {
+  const QueueIdentity& identity = queue.identity();
+  if (identity.exclusive || identity.type == QueueType::holding) return false;
+  return identity.durable || !is_reserved_name(identity.name);
+}
+
+struct ExportedQueue {
+  std::string name;
+  bool durable, auto_delete;
+  FieldTable arguments;
+  RetryOverride retry_override;
+};
+
+/// A classic queue that is older than its vhost's default type needs x-queue-type, because an
+/// import would otherwise give it the default.
+json queue_arguments_json(const VhostInfo& vhost, const ExportedQueue& queue) {
+  json arguments = to_json(queue.arguments);
+  if (declarable_queue_type(vhost.default_queue_type) == QueueType::quorum)
+    arguments.emplace("x-queue-type", "classic");
+  return arguments;
+}
+
+template <class Named>
+bool has_name(const std::vector<Named>& sorted, const std::string& name) {
+  return std::ranges::binary_search(sorted, name, {}, &Named::name);
+}
+
+/// Formats a value that stands `depth` levels deep in an export.
+std::string export_text(const json& value, size_t depth) {
+  std::string text;
+  for (const char c : value.dump(2, ' ', false, json::error_handler_t::replace)) {
+    text += c;
+    if (c == '\n') text.append(2 * depth, ' ');
+  }
+  return text;
+}
+
+/// Keeps the entries of an export as text, because a JSON tree takes several times as much memory.
+class ExportText {
+ public:
+  void set(const std::string& key, const json& value) {
+    parts_[key] = {{export_text(value, 1)}, false};
+  }
+  void add_section(const std::string& section) { parts_[section]; }
+  /// The entry may be filled until the next call.
+  json& add(const std::string& section) {
+    close_entry();
+    open_ = &parts_[section];
+    return entry_;
+  }
+
+  std::string text() && {
+    close_entry();
+    size_t bytes = 0;
+    each_text([&](std::string_view text) { bytes += text.size(); });
+    std::string whole;
+    whole.reserve(bytes);
+    each_text([&](std::string_view text) { whole += text; });
+    return whole;
+  }
+
+ private:
+  struct Part {
+    std::deque<std::string> texts;
+    bool is_section = true;
+  };
+
+  void close_entry() {
+    if (open_ == nullptr) return;
+    open_->texts.push_back(export_text(std::exchange(entry_, json()), 2));
+    open_->texts.back().shrink_to_fit();
+  }
+
+  void each_text(const std::function<void(std::string_view)>& take) const {
+    const char* before = "{\n  \"";
+    for (const auto& [key, part] : parts_) {
+      take(std::exchange(before, ",\n  \"") + key + (part.is_section ? "\": [" : "\": "));
+      for (const std::string& text : part.texts) {
+        if (part.is_section) take(&text == &part.texts.front() ? "\n    " : ",\n    ");
+        take(text);
+      }
+      if (part.is_section) take(part.texts.empty() ? "]" : "\n  ]");
+    }
+    take("\n}");
+  }
+
+  std::map<std::string, Part> parts_;
+  Part* open_ = nullptr;
+  json entry_;
+};
+
+/// Builds the sections of an export from listings, which are in the order of their names. Two
+/// exports of the same things are therefore the same text.
+///
+/// The broker may change between two listings. So that the file can always be imported, an entry is
+/// left out if it refers to something that the export does not have.
+class Export {
+ public:
+  /// An export of one vhost does not name it in its entries.
+  Export(const Core& core, Management& broker, bool with_vhost)
+      : core_(core), broker_(broker), with_vhost_(with_vhost) {
+    for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
+                                "exchanges", "queues", "bindings"})
+      out_.add_section(section);
+    out_.set("product_name", "TarryMQ");
+    out_.set("product_version", TARRYMQ_VERSION);
+    out_.set("rabbit_version", "4.0.0");
+    out_.set("rabbitmq_version", "4.0.0");
+  }
+
+  std::string of_broker() && {
+    for (const char* section :
+         {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
+      out_.add_section(section);
+    const std::vector<UserInfo> users = broker_.users();
+    for (const UserInfo& user : users) out_.add("users") = user_json(user);
+    const std::vector<VhostInfo> vhosts = broker_.vhosts_without_totals();
+    for (const VhostInfo& vhost : vhosts) {
+      out_.add("vhosts") = vhost_json(vhost);
+      add_permissions(vhost.name, users);
+      add_content(vhost);
+    }
+    for (const ParameterInfo& parameter : broker_.parameters()) {
+      if (parameter.component.empty() || has_name(vhosts, parameter.vhost))
+        add_parameter(parameter);
+    }
+    return std::move(out_).text();
+  }
+
+  std::string of_vhost(const VhostInfo& vhost) && {
+    add_content(vhost);
+    for (const ParameterInfo& parameter : broker_.parameters()) {
+      if (!parameter.component.empty() && parameter.vhost == vhost.name) add_parameter(parameter);
+    }
+    out_.set("description", vhost.description);
+    out_.set("metadata", vhost_json(vhost)["metadata"]);
+    return std::move(out_).text();
+  }
+
+ private:
+  json& add_entry(const char* section, const std::string& vhost, const std::string& name) {
+    json& entry = out_.add(section);
+    entry["name"] = name;
+    if (with_vhost_) entry["vhost"] = vhost;
+    return entry;
+  }
+
+  void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
+    for (const PermissionInfo& p : broker_.permissions({vhost})) {
+      if (has_name(users, p.user)) out_.add("permissions") = permission_json(p);
+    }
+    for (const TopicPermissionInfo& p : broker_.topic_permissions({vhost})) {
+      if (!has_name(users, p.user)) continue;
+      out_.add("topic_permissions") = {{"user", p.user},
+                                       {"vhost", p.vhost},
+                                       {"exchange", p.exchange},
+                                       {"write", p.write},
+                                       {"read", p.read}};
+    }
+  }
+
+  void add_parameter(const ParameterInfo& parameter) {
+    json value = json::parse(parameter.value_json, nullptr, false);
+    if (parameter.component.empty())
+      out_.add("global_parameters") = {{"name", parameter.name}, {"value", std::move(value)}};
+    else
+      add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value));
+  }
+
+  void add_parameter(const std::string& component, const std::string& vhost,
+                     const std::string& name, json value) {
+    json& entry = add_entry("parameters", vhost, name);
+    entry["component"] = component;
+    entry["value"] = std::move(value);
+  }
+
+  void add_content(const VhostInfo& vhost) {
+    // RabbitMQ keeps the limits in a parameter.
+    if (!vhost.limits.empty()) add_parameter("vhost-limits", vhost.name, "limits", vhost.limits);
+    add_policies(vhost.name);
+    add_retry_rules(vhost.name);
+    const std::vector<ExchangeInfo> exchanges = broker_.exchanges({vhost.name});
+    for (const ExchangeInfo& exchange : exchanges) add_exchange(exchange);
+    const std::vector<ExportedQueue> queues = exported_queues(vhost.name);
+    for (const ExportedQueue& queue : queues) add_queue(vhost, queue);
+    std::vector<BindingInfo> bindings = broker_.bindings({vhost.name});
+    std::erase_if(bindings, [&](const BindingInfo& binding) {
+      return binding.source.empty() || !has_name(exchanges, binding.source) ||
+             !(binding.destination_is_queue ? has_name(queues, binding.destination)
+                                            : has_name(exchanges, binding.destination));
+    });
+    add_bindings(bindings);
+  }
+
+  void add_policies(const std::string& vhost) {
+    for (const PolicyInfo& policy : broker_.policies({vhost}, false))
+      add_entry("policies", vhost, policy.name).update(policy_value_json(policy));
+    for (const PolicyInfo& policy : broker_.policies({vhost}, true)) {
+      // Other brokers read the parameter. The section is for programs that expect it there.
+      add_parameter("operator_policy", vhost, policy.name, policy_value_json(policy));
+      add_entry("operator_policies", vhost, policy.name).update(policy_value_json(policy));
+    }
+  }
+
+  void add_retry_rules(const std::string& vhost_name) {
+    const auto read = [&](RegistryReader& reader, std::vector<SharedRetryRule>& out) {
+      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+        reader.each(vhost.retry_rules, [&](const auto& named) { out.push_back(named.second); });
+      });
+    };
+    for (const SharedRetryRule& rule : gather<SharedRetryRule>(core_, read)) {
+      json& entry = add_entry("retry_rules", vhost_name, rule->info.name);
+      entry["pattern"] = rule->info.pattern;
+      entry["priority"] = rule->info.priority;
+      entry.update(to_json(rule->info.settings));
+    }
+  }
+
+  void add_exchange(const ExchangeInfo& exchange) {
+    if (is_system_exchange(exchange.name)) return;
+    json& entry = add_entry("exchanges", exchange.vhost, exchange.name);
+    entry["type"] = exchange.type;
+    entry["durable"] = exchange.durable;
+    entry["auto_delete"] = exchange.auto_delete;
+    entry["internal"] = exchange.internal;
+    entry["arguments"] = to_json(exchange.arguments);
+  }
+
+  std::vector<ExportedQueue> exported_queues(const std::string& vhost_name) const {
+    const auto read = [&](RegistryReader& reader, std::vector<ExportedQueue>& out) {
+      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+        reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
+          if (!is_exported(queue)) return;
+          out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
+                         queue.arguments, queue.retry_override});
+        });
+      });
+    };
+    return gather<ExportedQueue>(core_, read);
+  }
+
+  void add_queue(const VhostInfo& vhost, const ExportedQueue& queue) {
+    json& entry = add_entry("queues", vhost.name, queue.name);
+    entry["durable"] = queue.durable;
+    entry["auto_delete"] = queue.auto_delete;
+    entry["arguments"] = queue_arguments_json(vhost, queue);
+    if (!queue.retry_override.empty()) entry["retry_override"] = to_json(queue.retry_override);
+  }
+
+  void add_bindings(const std::vector<BindingInfo>& bindings) {
+    using Row = std::pair<const BindingInfo*, json>;  // with its arguments
+    std::vector<Row> rows;
+    rows.reserve(bindings.size());
+    for (const BindingInfo& binding : bindings)
+      rows.emplace_back(&binding, to_json(binding.arguments));
+    const auto ends = [](const Row& row) {
+      const BindingInfo& b = *row.first;
+      return std::tie(b.source, b.destination_is_queue, b.destination, b.routing_key);
+    };
+    std::sort(rows.begin(), rows.end(), [&](const Row& a, const Row& b) {
+      const auto order = ends(a) <=> ends(b);
+      return std::is_eq(order) ? a.second < b.second : std::is_lt(order);
+    });
+    for (auto& [binding, arguments] : rows) {
+      json& entry = out_.add("bindings");
+      entry["source"] = binding->source;
+      entry["destination"] = binding->destination;
+      entry["destination_type"] = binding->destination_is_queue ? "queue" : "exchange";
+      entry["routing_key"] = binding->routing_key;
+      entry["arguments"] = std::move(arguments);
+      if (with_vhost_) entry["vhost"] = binding->vhost;
+    }
+  }
+
+  const Core& core_;
+  Management& broker_;
+  const bool with_vhost_;
+  ExportText out_;
+};
+
+}  // namespace
+
+Result<std::string, PeerError> ManagementFace::export_definitions(const std::string& vhost_name) {
+  if (vhost_name.empty()) return Export(core_, *this, true).of_broker();
+  const std::vector<VhostInfo> found = vhosts_without_totals({vhost_name});
+  if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
+  return Export(core_, *this, false).of_vhost(found.front());
+}
+
+}  // namespace tarry

@@ -1,0 +1,408 @@
+#include "broker/definitions/definitions_import.h"
+
+#include <functional>
+#include <map>
+#include <utility>
+#include <vector>
+
+#include "broker/auth/access.h"
+#include "broker/auth/passwords.h"
+#include "broker/definitions/definitions.h"
+#include "broker/management/management_face.h"
+#include "broker/management/retry_overrides.h"
+#include "broker/moves/desk.h"
+#include "broker/policy/rule_changes.h"
+#include "broker/registry/in_force.h"
+#include "broker/registry/meant_names.h"
+#include "broker/vhost/declare.h"
+#include "broker/vhost/foreign_arguments.h"
+#include "broker/vhost/holding.h"
+#include "broker/vhost/misspelt_arguments.h"
+#include "broker/vhost/vhost_face.h"
+#include "tarrymq/runtime/shard.h"
+
+namespace tarry {
+namespace {
+
+/// Arguments of queues that mean something to another broker and nothing to this one.
+constexpr std::string_view kWithoutEffect[] = {"x-queue-mode",
+                                               "x-queue-version",
+                                               "x-queue-leader-locator",
+                                               "x-queue-master-locator",
+                                               "x-quorum-initial-group-size",
+                                               "x-quorum-target-group-size",
+                                               "x-max-in-memory-length",
+                                               "x-max-in-memory-bytes",
+                                               "x-consumer-disconnected-timeout"};
+
+constexpr const char* kLeftOut = " left out";
+constexpr const char* kKeepsItsSettings = " already exists and keeps its current settings";
+
+VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
+  info.description = about.description.value_or(info.description);
+  info.tags = about.tags.value_or(info.tags);
+  info.default_queue_type = about.default_queue_type.value_or(info.default_queue_type);
+  info.protected_from_deletion =
+      about.protected_from_deletion.value_or(info.protected_from_deletion);
+  info.tracing = about.tracing.value_or(info.tracing);
+  return info;
+}
+
+/// An import pauses while this many of its steps wait for the disk, so that their answers do not
+/// all arrive in one turn.
+constexpr size_t kOpenStepsMax = 256;
+
+template <class Rule>
+using PreparedRules = std::vector<Defined<Result<std::shared_ptr<const Rule>, PeerError>>>;
+
+template <class Rule, class Info, class Prepare>
+PreparedRules<Rule> prepare_rules(std::vector<Defined<Info>> rules, Prepare prepare) {
+  PreparedRules<Rule> prepared;
+  prepared.reserve(rules.size());
+  for (Defined<Info>& rule : rules)
+    prepared.push_back({std::move(rule.label), rule.vhost, prepare(std::move(rule.value))});
+  return prepared;
+}
+
+/// One import. It runs in slices on the first shard, with one step for each object.
+class Import : public std::enable_shared_from_this<Import> {
+ public:
+  /// Compiles the rules on the calling thread.
+  Import(Core& core, ManagementFace& management, std::shared_ptr<Definitions> definitions,
+         Answer<ImportReport> answer)
+      : core_(core),
+        management_(management),
+        all_(std::move(definitions)),
+        answer_(std::move(answer)),
+        report_{std::move(all_->notes)},
+        policies_(prepare_rules<Policy>(
+            std::move(all_->policies),
+            [&](PolicyInfo info) { return prepare_policy(core, std::move(info), false); })),
+        operator_policies_(prepare_rules<Policy>(
+            std::move(all_->operator_policies),
+            [&](PolicyInfo info) { return prepare_policy(core, std::move(info), true); })),
+        retry_rules_(prepare_rules<RetryRule>(
+            std::move(all_->retry_rules),
+            [&](RetryRuleInfo info) { return prepare_retry_rule(core, std::move(info)); })) {
+    if (all_->source_vhost) compare_vhost(*all_->source_vhost);
+    plan_access();
+    plan_rules();
+    plan_topology();
+  }
+
+  void resume() {
+    core_.sliced.add([self = shared_from_this()](Slice& slice) { return self->run_slice(slice); });
+  }
+
+ private:
+  /// A stage starts the step for its next object. It returns false if it has none left.
+  struct Stage {
+    std::function<bool()> next;
+    size_t cost = 0;
+    bool after_open_steps = false;
+  };
+
+  /// Each object is destroyed after its step, because destroying all at once would take too long.
+  template <class T, class Start>
+  void add_stage(std::vector<T>& objects, size_t cost, Start start) {
+    stages_.push_back({[&objects, start, at = size_t{0}]() mutable {
+                         if (at == objects.size()) return false;
+                         T object = std::move(objects[at++]);
+                         start(object);
+                         return true;
+                       },
+                       cost});
+  }
+  template <class Key, class T, class Start>
+  void add_stage(std::map<Key, T>& objects, size_t cost, Start start) {
+    stages_.push_back({[&objects, start] {
+                         if (objects.empty()) return false;
+                         auto object = objects.extract(objects.begin());
+                         start(object.key(), object.mapped());
+                         return true;
+                       },
+                       cost});
+  }
+  /// The stages after this one need the objects of those before, which may have had to wait for a
+  /// reserved name or a queue id.
+  void add_wait() {
+    stages_.push_back({[] { return false; }, 0, true});
+  }
+
+  /// Importing a broker's own export again is no attempt to change its protected users.
+  bool is_protected_as_is(const UserDefinition& wanted) const {
+    const auto user = management_.user(wanted.info.name);
+    if (!user || !user->has_tag(kProtectedTag) || user->tags != wanted.info.tags) return false;
+    if (!wanted.password) return user->password_hash == wanted.info.password_hash;
+    return !is_slow_algorithm(user->hashing_algorithm) &&
+           password_matches(user->password_hash, user->hashing_algorithm, *wanted.password);
+  }
+
+  void plan_access() {
+    constexpr size_t kCost = Slice::kStepsOfQueue;
+    add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
+      management_.put_vhost(with_definition(current_vhost(vhost.vhost), vhost.value),
+                            step<bool>(vhost.label));
+    });
+    add_wait();
+    add_stage(all_->users, kCost, [this](const auto& user) {
+      if (is_protected_as_is(user.value)) return;
+      management_.store_user(user.value.info, user.value.password, all_->replaces_protected_users,
+                             step<bool>(user.label));
+    });
+    add_stage(all_->user_limits, kCost, [this](const auto& key, const auto& limit) {
+      management_.put_user_limit(key.first, key.second, limit.value, step<void>(limit.label));
+    });
+    add_stage(all_->vhost_limits, kCost, [this](const auto& key, const auto& limit) {
+      management_.put_vhost_limit(key.first, key.second, limit.value, step<void>(limit.label));
+    });
+    add_stage(all_->permissions, kCost, [this](const auto& rights) {
+      management_.put_permission(rights.value, step<bool>(rights.label));
+    });
+    add_stage(all_->topic_permissions, kCost, [this](const auto& rights) {
+      management_.put_topic_permission(rights.value, step<bool>(rights.label));
+    });
+    add_stage(all_->global_parameters, kCost, [this](const auto& parameter) {
+      management_.put_parameter(parameter.value, step<bool>(parameter.label));
+    });
+  }
+
+  void plan_rules() {
+    const auto gather_into = [this](auto list) {
+      return [this, list](const auto& rule) {
+        if (!rule.value) return note(rule.label + kLeftOut + ": " + rule.value.error().text);
+        if (vhost_of(rule)) (rules_[rule.vhost].*list).push_back(*rule.value);
+      };
+    };
+    add_stage(policies_, 1, gather_into(&NewRules::policies));
+    add_stage(operator_policies_, 1, gather_into(&NewRules::operator_policies));
+    add_stage(retry_rules_, 1, gather_into(&NewRules::retry_rules));
+    add_stage(rules_, Slice::kStepsOfQueue,
+              [this](const std::string& vhost, const NewRules& rules) {
+                auto changed = store_rules(core_, vhost, rules);
+                if (!changed)
+                  return note("policies and retry rules left out: " + changed.error().text);
+                changed_rules_.push_back(std::move(*changed));
+              });
+  }
+
+  void plan_topology() {
+    add_stage(all_->exchanges, Slice::kStepsOfQueue / 2, [this](auto& entry) { exchange(entry); });
+    add_stage(all_->queues, Slice::kStepsOfQueue, [this](auto& entry) { queue(entry); });
+    add_wait();
+    add_stage(all_->bindings, 4, [this](auto& entry) { binding(entry); });
+    // A new limit can dead-letter messages at once, so the existing queues get it only when the
+    // exchanges and bindings for those letters are there.
+    add_stage(changed_rules_, Slice::kStepsOfQueue, [this](ChangedRules& changed) {
+      spread_rules(core_, std::move(changed), step<void>("policies and retry rules"));
+    });
+    add_wait();
+  }
+
+  /// Returns true if the import has ended, or has paused until its open steps have ended.
+  bool run_slice(Slice& slice) {
+    while (stage_ < stages_.size()) {
+      const Stage& stage = stages_[stage_];
+      paused_ = open_steps_ >= (stage.after_open_steps ? 1 : kOpenStepsMax);
+      if (paused_) return true;
+      if (!slice.has_room()) return false;
+      if (stage.next())
+        slice.spend(stage.cost);
+      else
+        ++stage_;
+    }
+    core_.when_durable([self = shared_from_this()] { self->answer_(std::move(self->report_)); });
+    return true;
+  }
+
+  void note(std::string line) { report_.skipped.push_back(std::move(line)); }
+
+  /// Returns the answer for one step. A failure goes into the report, and the import continues.
+  template <class T>
+  Answer<T> step(std::string label, const char* on_failure = kLeftOut) {
+    ++open_steps_;
+    return [self = shared_from_this(), label = std::move(label),
+            on_failure](const Result<T, PeerError>& result) {
+      if (!result) self->note(label + on_failure + ": " + result.error().text);
+      if (--self->open_steps_ == 0 && std::exchange(self->paused_, false)) self->resume();
+    };
+  }
+
+  /// A declaration's step ends as soon as it is in effect. The import waits for the disk at its
+  /// end.
+  template <class T>
+  static VhostAnswer<T> when_in_effect(Answer<T> answer) {
+    return [answer = std::move(answer)](Result<T, PeerError> result, Stored) {
+      answer(std::move(result));
+    };
+  }
+
+  /// Returns the entry's vhost, or null after a line in the report.
+  template <class T>
+  std::shared_ptr<Vhost> vhost_of(const Defined<T>& entry) {
+    std::shared_lock lock(core_.registry.mutex);
+    auto found = core_.registry.find_vhost(entry.vhost);
+    if (!found) note(entry.label + " left out: no vhost '" + entry.vhost + "'");
+    return found;
+  }
+
+  /// Only an administrator can import, so no permissions are checked.
+  Actor actor() { return {nullptr, ConnectionId{}, core_.desks[0]->me()}; }
+
+  VhostInfo current_vhost(const std::string& name) {
+    std::shared_lock lock(core_.registry.mutex);
+    const auto found = core_.registry.find_vhost(name);
+    VhostInfo info = found ? found->about : VhostInfo();
+    info.name = name;
+    return info;
+  }
+
+  /// As in RabbitMQ, an import into one vhost does not change the vhost itself.
+  void compare_vhost(const Defined<VhostDefinition>& source) {
+    const VhostInfo current = current_vhost(source.vhost);
+    const VhostInfo wanted = with_definition(current, source.value);
+    const auto note_if = [&](bool differs, const char* what) {
+      if (differs) note(what + source.label + " left out: the vhost keeps its current value");
+    };
+    const auto type = [](const VhostInfo& info) {
+      return info.default_queue_type.empty() ? "classic" : info.default_queue_type;
+    };
+    note_if(wanted.description != current.description, "description of ");
+    note_if(wanted.tags != current.tags, "tags of ");
+    note_if(type(wanted) != type(current), "default queue type of ");
+    note_if(wanted.protected_from_deletion != current.protected_from_deletion,
+            "deletion protection of ");
+  }
+
+  void exchange(Defined<ExchangeDeclare>& entry) {
+    const auto vhost = vhost_of(entry);
+    if (!vhost) return;
+    const bool exists = management_.exchange(entry.vhost, entry.value.name).has_value();
+    if (exists && is_system_exchange(entry.value.name)) return;
+    // A declaration of an existing exchange changes nothing, and its error names the difference.
+    VhostFace(core_, vhost)
+        .declare_exchange(
+            actor(), std::move(entry.value),
+            when_in_effect(step<void>(entry.label, exists ? kKeepsItsSettings : kLeftOut)));
+  }
+
+  void queue(Defined<QueueDefinition>& entry) {
+    QueueDeclare& declare = entry.value.declare;
+    declare.name = meant_queue(core_.registry, entry.vhost, declare.name);
+    if (declare.name.empty()) return note(entry.label + " left out: it has no name");
+    if (is_internal_queue_name(declare.name)) {
+      return note(entry.label +
+                  " left out: it is an internal queue, which is created with the queue or exchange "
+                  "that owns it");
+    }
+    const auto vhost = vhost_of(entry);
+    if (!vhost || compare_if_exists(*vhost, entry)) return;
+    leave_out_refused(declare.arguments, entry.label);
+    for (const auto& [argument, value] : declare.arguments.entries) {
+      if (std::ranges::find(kWithoutEffect, argument) != std::end(kWithoutEffect))
+        note(entry.label + ": argument " + argument + " is kept but has no effect on this broker");
+    }
+    QueueDeclare checked = std::move(declare);
+    // The override's step begins before the queue's step ends, so the import cannot end between
+    // them.
+    Answer<QueueDeclared> declared = [this, entry, done = step<QueueDeclared>(entry.label)](
+                                         const Result<QueueDeclared, PeerError>& result) {
+      if (result) finish_queue(entry, result->name);
+      done(result);
+    };
+    VhostFace(core_, vhost)
+        .declare_queue_unchecked(actor(), std::move(checked), when_in_effect(std::move(declared)));
+  }
+
+  /// An invalid argument that would have no effect is no reason to lose the queue. LavinMQ and
+  /// older versions of RabbitMQ store any argument.
+  void leave_out_refused(FieldTable& arguments, const std::string& label) {
+    if (asks_for_stream(arguments)) return;  // The whole queue is refused.
+    const QueueType type = queue_type_of(arguments);
+    std::erase_if(arguments.entries, [&](const auto& entry) {
+      auto complaint = foreign_complaint(entry.first, entry.second, type);
+      if (const auto hint = spelling_hint(entry.first)) complaint = ": " + *hint;
+      if (complaint)
+        note(label + ": argument " + entry.first + " left out: not a valid argument" + *complaint);
+      return complaint.has_value();
+    });
+  }
+
+  void finish_queue(const Defined<QueueDefinition>& entry, const std::string& name) {
+    const QueueDefinition& wanted = entry.value;
+    const auto made = wanted.type.empty() ? std::nullopt : management_.queue(entry.vhost, name);
+    if (made && declarable_queue_type(wanted.type) != made->type) {
+      note(entry.label + ": type " + wanted.type +
+           " is ignored: only the argument x-queue-type sets the type of a queue");
+    }
+    if (wanted.retry_override && !wanted.retry_override->empty()) {
+      change_retry_override(core_, nullptr, entry.vhost, name, *wanted.retry_override,
+                            step<void>(entry.label + ": retry_override"));
+    }
+  }
+
+  /// Returns whether the queue exists, and reports how it differs from the file. The queue is not
+  /// declared again, because that would count as a use and put off its expiry.
+  bool compare_if_exists(const Vhost& vhost, Defined<QueueDefinition>& entry) {
+    QueueDeclare& declare = entry.value.declare;
+    std::shared_lock lock(core_.registry.mutex);
+    const auto existing = vhost.find_queue(declare.name);
+    if (!existing) return false;
+    // The queue may have its type from the vhost's default.
+    const FieldValue* type = existing->arguments.find("x-queue-type");
+    if (type && !vhost.about.default_queue_type.empty() && !declare.arguments.find("x-queue-type"))
+      declare.arguments.set("x-queue-type", *type);
+    const auto same = check_queue_equivalent(
+        vhost.name, declare,
+        {existing->durable, existing->identity().auto_delete, existing->arguments});
+    if (existing->identity().exclusive)
+      note(entry.label + kKeepsItsSettings + ": it is exclusive to a connection");
+    else if (!same)
+      note(entry.label + kKeepsItsSettings + ": " + same.error().text);
+    const auto& wanted_override = entry.value.retry_override;
+    if (wanted_override && *wanted_override != existing->retry_override)
+      note(entry.label + ": retry_override left out: the queue" + kKeepsItsSettings);
+    return true;
+  }
+
+  void binding(Defined<BindingSpec>& entry) {
+    if (entry.value.destination_is_queue && is_internal_queue_name(entry.value.destination))
+      return note(entry.label + " left out: its destination is an internal queue");
+    const auto vhost = vhost_of(entry);
+    if (!vhost) return;
+    VhostFace(core_, vhost)
+        .bind(actor(), std::move(entry.value), when_in_effect(step<void>(std::move(entry.label))));
+  }
+
+  Core& core_;
+  ManagementFace& management_;
+  const std::shared_ptr<Definitions> all_;
+  Answer<ImportReport> answer_;
+  ImportReport report_;
+  PreparedRules<Policy> policies_, operator_policies_;
+  PreparedRules<RetryRule> retry_rules_;
+  std::map<std::string, NewRules> rules_;  // by vhost
+  std::vector<ChangedRules> changed_rules_;
+  std::vector<Stage> stages_;
+  size_t stage_ = 0, open_steps_ = 0;
+  bool paused_ = false;
+};
+
+}  // namespace
+
+void apply_definitions(Core& core, ManagementFace& management,
+                       std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer) {
+  std::make_shared<Import>(core, management, std::move(definitions),
+                           once_in_force(core, std::move(answer)))
+      ->resume();
+}
+
+void ManagementFace::import_definitions(const std::string& vhost, std::string text,
+                                        Answer<ImportReport> answer) {
+  auto definitions = std::make_shared<Definitions>();
+  if (auto parsed = parse_definitions(text, vhost, "", *definitions); !parsed)
+    return answer(PeerError::soft(400, parsed.error()));
+  apply_definitions(core_, *this, std::move(definitions), std::move(answer));
+}
+
+}  // namespace tarry

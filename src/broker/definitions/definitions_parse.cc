@@ -1,0 +1,489 @@
+// Turns the text of a definitions file into Definitions. Nothing here looks at the broker's state.
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <nlohmann/json.hpp>
+
+#include "broker/auth/passwords.h"
+#include "broker/definitions/definitions.h"
+#include "broker/definitions/definitions_entry.h"
+#include "broker/policy/policies.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/broker/definition_files.h"
+#include "tarrymq/broker/json_conversions.h"
+#include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/broker/policy_keys.h"
+#include "tarrymq/broker/retry_override_json.h"
+#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/utf16.h"
+
+namespace tarry {
+namespace {
+
+using nlohmann::json;
+
+/// Arguments lie three levels down: in an entry of a section of the file.
+constexpr int kDumpDepthMax = kTableDepthMax + 3;
+
+bool nested_deeper_than(const json& value, int levels) {
+  if (!value.is_structured()) return false;
+  return levels == 0 || std::any_of(value.begin(), value.end(), [levels](const json& inner) {
+           return nested_deeper_than(inner, levels - 1);
+         });
+}
+
+/// Returns the broker's name for an algorithm, which LavinMQ also writes as SHA256 or Bcrypt. Old
+/// files name none. The length of the hash then decides, because no other algorithm could match it.
+std::string algorithm_of_hash(const std::string& stated, const std::string& hash) {
+  constexpr size_t kMd5Bytes = 4 + 16, kSha512Bytes = 4 + 64;  // The first four are the salt.
+  const std::string prefix = "rabbit_password_hashing_";
+  if (hash.starts_with("$2")) return "bcrypt";
+  if (const std::string word = in_lower_case(stated); !word.empty())
+    return word == "md5" || word == "sha256" || word == "sha512" ? prefix + word : stated;
+  std::string bytes;
+  if (!base64_decode(hash, bytes)) bytes.clear();
+  if (bytes.size() == kMd5Bytes) return prefix + "md5";
+  return prefix + (bytes.size() == kSha512Bytes ? "sha512" : "sha256");
+}
+
+/// RabbitMQ also writes the name of a queue type's module, and "undefined" for no type.
+std::string plain_queue_type(const std::string& type) {
+  if (type == "rabbit_classic_queue") return "classic";
+  if (type == "rabbit_quorum_queue") return "quorum";
+  if (type == "rabbit_stream_queue") return "stream";
+  return type == "undefined" ? "" : type;
+}
+
+/// rabbitmqctl writes the limits of a vhost as [["max-queues", 5]]. Any other list gives null.
+json object_of_pairs(const json& pairs) {
+  json object = json::object();
+  for (const json& pair : pairs) {
+    if (!pair.is_array() || pair.size() != 2 || !pair.front().is_string()) return nullptr;
+    object[pair.front().get<std::string>()] = pair.back();
+  }
+  return object;
+}
+
+VhostDefinition vhost_fields(EntryReader& in) {
+  VhostDefinition out{in.text("description"), in.text("default_queue_type"), in.words("tags"),
+                      in.flag("protected_from_deletion")};
+  if (out.default_queue_type) out.default_queue_type = plain_queue_type(*out.default_queue_type);
+  return out;
+}
+
+bool same_policy(const PolicyInfo& a, const PolicyInfo& b) {
+  return a.pattern == b.pattern && a.apply_to == b.apply_to && a.priority == b.priority &&
+         a.definition == b.definition;
+}
+
+class DefinitionsParser {
+ public:
+  DefinitionsParser(const std::string& vhost, const std::string& prefix, Definitions& out)
+      : only_vhost_(vhost), prefix_(prefix), out_(out) {}
+
+  Result<void, std::string> parse(std::string_view text) {
+    const JsonSyntax syntax(text);
+    if (!syntax.error().empty()) return "the definitions are not valid JSON: " + syntax.error();
+    const json file = json::parse(text, nullptr, false);
+    if (!file.is_object()) return std::string("expected a JSON object");
+    if (nested_deeper_than(file, kDumpDepthMax)) {
+      return "the definitions are nested more than " + std::to_string(kDumpDepthMax) +
+             " levels deep";
+    }
+    for (const std::string& key : syntax.repeated_keys())
+      note_on_file("an object has the key '" + key + "' twice, and only the last value is used");
+    note_unused_sections(file);
+    if (!only_vhost_.empty()) source_vhost(file);
+    for (const Section& section : kSections) {
+      const auto list = file.find(section.name);
+      if (list == file.end() || is_blank_json(*list) || !uses(section)) continue;
+      if (auto read = read_section(section, *list); !read)
+        return std::string(section.name) + ": " + read.error();
+    }
+    return {};
+  }
+
+ private:
+  struct Section {
+    const char* name;
+    void (DefinitionsParser::*read)(EntryReader&);
+    bool entries_have_vhost, in_export_of_vhost;
+  };
+  static const std::array<Section, 12> kSections;
+
+  bool uses(const Section& section) const {
+    return only_vhost_.empty() || section.in_export_of_vhost;
+  }
+
+  void note_unused_sections(const json& file) {
+    for (const auto& item : file.items()) {
+      const std::string& name = item.key();
+      const bool describes_vhost =
+          name == "metadata" || name == "tags" || (name == "limits" && !only_vhost_.empty());
+      if (!item.value().is_structured() || item.value().empty() || describes_vhost) continue;
+      const auto* section =
+          std::ranges::find_if(kSections, [&](const Section& known) { return name == known.name; });
+      if (section == kSections.end())
+        note_on_file("section '" + name + "' left out: this broker does not know it");
+      else if (!uses(*section))
+        note_on_file("section '" + name + "' left out: it does not belong to one vhost");
+    }
+  }
+
+  Result<void, std::string> read_section(const Section& section, const json& list) {
+    if (!list.is_array()) return std::string("expected a list");
+    size_t number = 0;
+    for (const json& entry : list) {
+      if (!entry.is_object()) return std::string("expected a list of objects");
+      const std::string place = "entry " + std::to_string(++number);
+      label_ = prefix_ + place + " of '" + section.name + "'";
+      EntryReader in(entry);
+      vhost_ = only_vhost_;
+      if (vhost_.empty() && section.entries_have_vhost) {
+        vhost_ = in.text("vhost").value_or("");
+        if (vhost_.empty()) {
+          const auto name = in.text("name");
+          return (name ? "'" + *name + "'" : place) +
+                 " has no vhost: expected its name as a string";
+        }
+      }
+      (this->*section.read)(in);
+      if (in.error()) leave_out(*in.error());
+      for (const std::string& sentence : in.suspect_fields()) note(sentence);
+    }
+    return {};
+  }
+
+  void note_on_file(const std::string& text) { out_.notes.push_back(prefix_ + text); }
+  void note(const std::string& text) { out_.notes.push_back(label_ + ": " + text); }
+  void leave_out(const std::string& why) { out_.notes.push_back(label_ + " left out: " + why); }
+
+  /// Reads the entry's name and puts it into the label. An entry without one keeps its position as
+  /// its label.
+  std::string read_name(EntryReader& in, const std::string& kind) {
+    std::string name = in.name("name");
+    if (!name.empty())
+      label_ = prefix_ + (vhost_.empty() ? kind + " '" + name + "'" : named(kind, name, vhost_));
+    return name;
+  }
+
+  template <class T>
+  void add(const EntryReader& in, std::vector<Defined<T>>& list, T value) {
+    if (!in.error()) list.push_back({label_, vhost_, std::move(value)});
+  }
+
+  void limits(const json* values, const std::string& owner, DefinedLimits& list) {
+    if (!values || is_blank_json(*values)) return;
+    const json by_name = values->is_array() ? object_of_pairs(*values) : *values;
+    if (!by_name.is_object()) return note("limits left out: they must be an object");
+    for (const auto& item : by_name.items()) {
+      const std::string limit = "limit " + item.key();
+      if (const auto number = integer_from_json(item.value()))
+        list[{owner, item.key()}] = {label_ + ": " + limit, "", *number};
+      else
+        note(limit + " left out: the value is not an integer");
+    }
+  }
+
+  void source_vhost(const json& file) {
+    label_ = prefix_ + "vhost '" + only_vhost_ + "'";
+    EntryReader in(file);
+    EntryReader metadata(in.object("metadata"));
+    out_.source_vhost = {label_, only_vhost_, vhost_fields(metadata)};
+    in.adopt_error("metadata", metadata);
+    if (in.error()) note(*in.error());
+    limits(in.find("limits"), only_vhost_, out_.vhost_limits);
+  }
+
+  void vhost(EntryReader& in) {
+    vhost_ = read_name(in, "vhost");
+    const VhostDefinition outer = vhost_fields(in);
+    EntryReader metadata(in.object("metadata"));
+    VhostDefinition about = vhost_fields(metadata);
+    in.adopt_error("metadata", metadata);
+    about.tracing = in.flag("tracing");
+    const json* its_limits = in.find("limits");
+    if (in.error()) return;
+    for (const std::string& sentence : metadata.suspect_fields()) note(sentence);
+    // As in RabbitMQ, the metadata goes before the fields beside it.
+    const auto merge = [this](const std::string& key, auto& value, const auto& beside) {
+      if (!value)
+        value = beside;
+      else if (beside && *value != *beside)
+        note("'" + key + "' has another value in 'metadata', which is used");
+    };
+    merge("description", about.description, outer.description);
+    merge("default_queue_type", about.default_queue_type, outer.default_queue_type);
+    merge("tags", about.tags, outer.tags);
+    merge("protected_from_deletion", about.protected_from_deletion, outer.protected_from_deletion);
+    const std::string type = about.default_queue_type.value_or("");
+    if (!type.empty() && !declarable_queue_type(type)) {
+      note("default queue type " + type + " left out: this broker supports classic and quorum");
+      about.default_queue_type.reset();
+    }
+    if (about.tracing == true) note("tracing has no effect: this broker does not trace messages");
+    limits(its_limits, vhost_, out_.vhost_limits);
+    add(in, out_.vhosts, std::move(about));
+  }
+
+  void user(EntryReader& in) {
+    UserDefinition user;
+    UserInfo& info = user.info;
+    info.name = read_name(in, "user");
+    info.password_hash = in.text("password_hash").value_or("");
+    // The base64 program wraps its output.
+    std::erase_if(info.password_hash, [](unsigned char c) { return std::isspace(c) != 0; });
+    info.hashing_algorithm =
+        algorithm_of_hash(in.text("hashing_algorithm").value_or(""), info.password_hash);
+    info.tags = in.words("tags").value_or(std::vector<std::string>());
+    std::string password = in.text("password").value_or("");
+    const json* its_limits = in.find("limits");
+    if (in.error()) return;
+    if (info.password_hash.empty()) {
+      if (!password.empty()) user.password = std::move(password);
+      // A new hash uses SHA-512 or the default.
+      if (info.hashing_algorithm != "rabbit_password_hashing_sha512")
+        info.hashing_algorithm = UserInfo().hashing_algorithm;
+    } else if (!password.empty()) {
+      note("'password' left out: the user also has a 'password_hash', which is used");
+    }
+    limits(its_limits, info.name, out_.user_limits);
+    add(in, out_.users, std::move(user));
+  }
+
+  std::string read_user_of(EntryReader& in, const std::string& kind) {
+    std::string user = in.name("user");
+    if (!user.empty()) label_ = prefix_ + named(kind + " of user", user, vhost_);
+    return user;
+  }
+
+  std::string right(EntryReader& in, const char* key) {
+    auto pattern = in.text(key);
+    if (!pattern && !in.error())
+      note("'" + std::string(key) + "' is missing, so that right is not granted");
+    return pattern.value_or("");
+  }
+
+  void permission(EntryReader& in) {
+    PermissionInfo info{read_user_of(in, "permissions"), vhost_, right(in, "configure"),
+                        right(in, "write"), right(in, "read")};
+    add(in, out_.permissions, std::move(info));
+  }
+
+  void topic_permission(EntryReader& in) {
+    TopicPermissionInfo info{read_user_of(in, "topic permissions"), vhost_,
+                             in.required_text("exchange"), right(in, "write"), right(in, "read")};
+    add(in, out_.topic_permissions, std::move(info));
+  }
+
+  void global_parameter(EntryReader& in) {
+    ParameterInfo info{"", "", read_name(in, "parameter"), ""};
+    const json* value = in.find("value");
+    if (!in.has("value")) in.fail("'value' is missing");  // Null is a value here.
+    info.value_json = value ? value->dump() : "null";
+    add(in, out_.global_parameters, std::move(info));
+  }
+
+  /// RabbitMQ keeps vhost limits and operator policies as parameters. This broker has none of the
+  /// other components.
+  void parameter(EntryReader& in) {
+    const std::string component = in.name("component");
+    if (component == "operator_policy") {
+      const std::string name = read_name(in, "operator policy");
+      EntryReader value(in.object("value"));
+      PolicyInfo info = policy_fields(value, name, "queues");
+      in.adopt_error("value", value);
+      for (const std::string& sentence : value.suspect_fields()) note(sentence);
+      if (!in.error()) add_operator_policy(std::move(info), true);
+      return;
+    }
+    const std::string name = in.text("name").value_or("");
+    const json* value = in.require("value");
+    if (component.empty()) return;
+    label_ = prefix_ + named("parameter '" + name + "' of component", component, vhost_);
+    if (in.error()) return;
+    if (component == "vhost-limits")
+      limits(value, vhost_, out_.vhost_limits);
+    else if (component == "shovel" || component.starts_with("federation"))
+      leave_out("this broker does not support permanent shovels or federation");
+    else
+      leave_out("this broker has no such component");
+  }
+
+  PolicyInfo policy_fields(EntryReader& in, const std::string& name, const char* default_apply_to) {
+    PolicyInfo info{vhost_,
+                    name,
+                    in.required_text("pattern"),
+                    in.text("apply-to").value_or(default_apply_to),
+                    in.integer("priority").value_or(0),
+                    in.settings("definition", "")};
+    // RabbitMQ takes any negative number for no limit, and this broker takes -1.
+    FieldValue* limit = info.definition.find("delivery-limit");
+    if (limit && limit->integer().value_or(0) < 0) *limit = FieldValue::int32(-1);
+    if (info.definition.empty()) in.fail("'definition' is missing or empty");
+    return info;
+  }
+
+  void policy(EntryReader& in) {
+    PolicyInfo info = policy_fields(in, read_name(in, "policy"), "all");
+    if (!in.error()) add_policy(std::move(info), false);
+  }
+
+  void operator_policy(EntryReader& in) {
+    PolicyInfo info = policy_fields(in, read_name(in, "operator policy"), "queues");
+    if (!in.error()) add_operator_policy(std::move(info), false);
+  }
+
+  /// An export of this broker has each operator policy in two sections. The parameter counts,
+  /// because that is the one that other brokers read.
+  void add_operator_policy(PolicyInfo info, bool is_parameter) {
+    std::pair key{info.vhost, info.name};
+    if (is_parameter) {
+      policy_parameters_[std::move(key)] = info;
+    } else if (const auto twin = policy_parameters_.find(key); twin != policy_parameters_.end()) {
+      if (!same_policy(info, twin->second))
+        note("'operator_policies' and 'parameters' differ, and the one in 'parameters' is used");
+      return;
+    }
+    add_policy(std::move(info), true);
+  }
+
+  void add_policy(PolicyInfo info, bool for_operators) {
+    // retry-rules 7: the policy is kept without what cannot come from one.
+    for (const RemovedKey& removed : remove_unknown_keys(info, for_operators))
+      note(removed.key + " left out: " + removed.reason);
+    if (info.definition.empty()) return leave_out("none of its settings is supported");
+    for (const std::string& key : policy_keys_without_effect(info.definition))
+      note(key + " is kept but has no effect on this broker");
+    (for_operators ? out_.operator_policies : out_.policies)
+        .push_back({label_, vhost_, std::move(info)});
+  }
+
+  void retry_rule(EntryReader& in) {
+    RetryRuleInfo rule{vhost_,
+                       read_name(in, "retry rule"),
+                       in.required_text("pattern"),
+                       in.integer("priority").value_or(0),
+                       {}};
+    for (const RetryKey& key : kRetryKeys) {
+      const auto number = in.integer(key.name);
+      if (!number) continue;
+      if (auto set = set_retry_value(rule.settings, key.name, *number); !set) in.fail(set.error());
+    }
+    if (in.find("type"))
+      note("'type' left out: only the queue argument x-delayed-retry-type sets the retry type");
+    add(in, out_.retry_rules, std::move(rule));
+  }
+
+  void exchange(EntryReader& in) {
+    // Some files list the default exchange, or the exchanges of RabbitMQ's log and trace.
+    const auto name = in.text("name");
+    if (name && (name->empty() || *name == "amq.default" || name->starts_with("amq.rabbitmq.")))
+      return;
+    ExchangeDeclare declare;
+    declare.name = read_name(in, "exchange");
+    declare.type = in.name("type");
+    declare.durable = in.flag("durable").value_or(true);
+    declare.auto_delete = in.flag("auto_delete").value_or(false);
+    declare.internal = in.flag("internal").value_or(false);
+    declare.arguments = in.settings("arguments", "x-");
+    // LavinMQ writes an exchange that delays with a type name or a flag of its own.
+    if (declare.type == "x-delayed-exchange") declare.type = "x-delayed-message";
+    if (in.flag("delayed").value_or(false) && declare.type != "x-delayed-message" &&
+        !declare.arguments.find("x-delayed-exchange")) {
+      declare.arguments.set("x-delayed-exchange", FieldValue::boolean(true));
+    }
+    add(in, out_.exchanges, std::move(declare));
+  }
+
+  void queue(EntryReader& in) {
+    QueueDefinition queue;
+    queue.declare.name = read_name(in, "queue");
+    queue.declare.durable = in.flag("durable").value_or(true);
+    queue.declare.auto_delete = in.flag("auto_delete").value_or(false);
+    queue.declare.arguments = in.settings("arguments", "x-");
+    // Some versions of RabbitMQ export this word for a queue that was declared without a type.
+    const FieldValue* type = queue.declare.arguments.find("x-queue-type");
+    if (type && *type == FieldValue::text("undefined"))
+      queue.declare.arguments.erase("x-queue-type");
+    queue.type = plain_queue_type(in.text("type").value_or(""));
+    if (in.flag("exclusive").value_or(false))
+      note("'exclusive' is ignored: an imported queue belongs to no connection");
+    if (const json* values = in.find("retry_override"))
+      queue.retry_override = read_retry_override(*values);
+    add(in, out_.queues, std::move(queue));
+  }
+
+  std::optional<RetryOverride> read_retry_override(json values) {
+    if (is_blank_json(values)) return RetryOverride();
+    for (json& value : values) {
+      if (const auto number = integer_from_json(value)) value = *number;
+    }
+    auto changes = retry_override_from_json(values);
+    if (changes) return *changes;
+    note("retry_override left out: " + changes.error());
+    return std::nullopt;
+  }
+
+  void binding(EntryReader& in) {
+    BindingSpec spec;
+    spec.source = in.required_text("source");
+    spec.destination = in.required_text("destination");
+    if (!in.error())
+      label_ = prefix_ + named("binding from '" + spec.source + "' to", spec.destination, vhost_);
+    spec.routing_key = in.text("routing_key").value_or("");
+    spec.arguments = in.table("arguments");
+    const std::string type = in_lower_case(in.text("destination_type").value_or("queue"));
+    spec.destination_is_queue = type == "queue" || type == "q";
+    if (!spec.destination_is_queue && type != "exchange" && type != "e")
+      in.fail("'destination_type' must be queue or exchange, got '" + type + "'");
+    // Some files list the binding that each queue has to the default exchange.
+    const bool implicit = spec.source.empty() && spec.destination_is_queue &&
+                          (spec.routing_key.empty() || spec.routing_key == spec.destination);
+    if (!implicit) add(in, out_.bindings, std::move(spec));
+  }
+
+  const std::string& only_vhost_;
+  const std::string& prefix_;
+  Definitions& out_;
+  std::string label_, vhost_;  // of the entry that is being read
+  std::map<std::pair<std::string, std::string>, PolicyInfo> policy_parameters_;
+};
+
+// The parameters must come before the operator policies.
+const std::array<DefinitionsParser::Section, 12> DefinitionsParser::kSections{{
+    {"vhosts", &DefinitionsParser::vhost, false, false},
+    {"users", &DefinitionsParser::user, false, false},
+    {"permissions", &DefinitionsParser::permission, true, false},
+    {"topic_permissions", &DefinitionsParser::topic_permission, true, false},
+    {"global_parameters", &DefinitionsParser::global_parameter, false, false},
+    {"parameters", &DefinitionsParser::parameter, true, true},
+    {"policies", &DefinitionsParser::policy, true, true},
+    {"operator_policies", &DefinitionsParser::operator_policy, true, true},
+    {"retry_rules", &DefinitionsParser::retry_rule, true, true},
+    {"exchanges", &DefinitionsParser::exchange, true, true},
+    {"queues", &DefinitionsParser::queue, true, true},
+    {"bindings", &DefinitionsParser::binding, true, true},
+}};
+
+}  // namespace
+
+Result<void, std::string> parse_definitions(std::string_view text, const std::string& vhost,
+                                            const std::string& prefix, Definitions& out) {
+  const auto converted = utf8_from_utf16(text);
+  return DefinitionsParser(vhost, prefix, out).parse(converted ? *converted : text);
+}
+
+Result<std::shared_ptr<Definitions>, std::string> parse_definition_files(
+    const std::vector<DefinitionFile>& files) {
+  auto definitions = std::make_shared<Definitions>();
+  for (const DefinitionFile& file : files) {
+    const std::string prefix = file.path + ": ";
+    if (auto parsed = parse_definitions(file.text, "", prefix, *definitions); !parsed)
+      return prefix + parsed.error();
+  }
+  return definitions;
+}
+
+}  // namespace tarry

@@ -1,0 +1,28 @@
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "broker/vhost/vhost_face.h"
+#include "tarrymq/amqp/properties.h"
+
+namespace tarry {
+
+/// A message that a user hands in over HTTP. It borrows its parts.
+struct HttpMessage {
+  std::string_view exchange, routing_key, header, body;
+};
+
+struct CheckedMessage {
+  PropertiesView view;         // It borrows the header that was handed in.
+  std::string visible_header;  // what consumers may see
+  uint32_t ttl_ms = kNoTtl;
+};
+
+/// Makes the checks that a session makes of a publish: the user's rights for the exchange and the
+/// routing key, the sizes and the properties. Any thread may call it.
+Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& options, VhostFace& vhost,
+                                                     const Login& login,
+                                                     const HttpMessage& message);
+
+}  // namespace tarry

@@ -1,0 +1,109 @@
+#include "broker/patterns/backtracking_regex.h"
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+
+#include <algorithm>
+#include <array>
+
+namespace tarry {
+namespace {
+
+constexpr size_t kRegexBytesMax = 32'768;
+constexpr size_t kEscapedHyphensMax = 256;  // each one costs another compilation
+// PCRE2 counts steps separately for each position at which it starts a match, so the steps of a
+// whole match are divided among those positions.
+constexpr size_t kStepsOfMatch = 1'000'000;
+constexpr size_t kStepsOfStartMin = 1'000;
+constexpr size_t kStepsOfStartMax = 250'000;
+constexpr uint32_t kMatchHeapKib = 4'096;
+
+template <class T>
+using Pcre2Ptr = std::unique_ptr<T, void (*)(T*)>;
+
+PCRE2_SPTR code_units(std::string_view text) {
+  return reinterpret_cast<PCRE2_SPTR>(text.empty() ? "" : text.data());
+}
+
+std::string pcre2_message(int error) {
+  std::array<PCRE2_UCHAR, 256> buffer{};
+  pcre2_get_error_message(error, buffer.data(), buffer.size());
+  return reinterpret_cast<const char*>(buffer.data());
+}
+
+/// It is 0 before PCRE2 10.45 and 1 from then on. The library that runs may be newer than the one
+/// that the broker was built with, so it has to be asked.
+size_t error_offset_past_hyphen() {
+  constexpr std::string_view kExample = R"([\w-.])";
+  int error = 0;
+  PCRE2_SIZE offset = 0;
+  pcre2_code_free(
+      pcre2_compile(code_units(kExample), kExample.size(), 0, &error, &offset, nullptr));
+  return offset - kExample.find('-');
+}
+
+}  // namespace
+
+Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string text,
+                                                                  Options options) {
+  if (text.size() > kRegexBytesMax) return pcre2_message(PCRE2_ERROR_PATTERN_TOO_LARGE);
+  const Pcre2Ptr<pcre2_compile_context> context(pcre2_compile_context_create(nullptr),
+                                                pcre2_compile_context_free);
+  if (!context) return pcre2_message(PCRE2_ERROR_NOMEMORY);
+  // RabbitMQ's PCRE reads an unknown escape such as \y as the letter.
+  pcre2_set_compile_extra_options(context.get(), PCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL);
+  // As in RE2, `$` does not match before a final line end.
+  const uint32_t flags = PCRE2_DOLLAR_ENDONLY | (options.ignore_case ? PCRE2_CASELESS : 0) |
+                         (options.utf8 ? PCRE2_UTF | PCRE2_MATCH_INVALID_UTF : 0);
+  for (size_t inserted = 0;; ++inserted) {
+    int error = 0;
+    PCRE2_SIZE offset = 0;
+    pcre2_code* code =
+        pcre2_compile(code_units(text), text.size(), flags, &error, &offset, context.get());
+    if (code != nullptr) return BacktrackingRegex(code);
+    // RabbitMQ's PCRE also reads the hyphen in [\w-.] as a hyphen, whereas PCRE2 needs an escape.
+    static const size_t past_hyphen = error_offset_past_hyphen();
+    const size_t at = offset - past_hyphen;
+    const bool hyphen =
+        error == PCRE2_ERROR_CLASS_INVALID_RANGE && at < text.size() && text[at] == '-';
+    if (!hyphen || inserted == kEscapedHyphensMax)
+      return pcre2_message(error) + " at offset " + std::to_string(offset - inserted);
+    text.insert(at, 1, '\\');
+  }
+}
+
+BacktrackingRegex::BacktrackingRegex(pcre2_code* code) : code_(code, pcre2_code_free) {
+  constexpr uint32_t kStartOfLine = 2;
+  uint32_t flags = 0, first = 0;
+  pcre2_pattern_info(code, PCRE2_INFO_ALLOPTIONS, &flags);
+  pcre2_pattern_info(code, PCRE2_INFO_FIRSTCODETYPE, &first);
+  anchored_ = (flags & PCRE2_ANCHORED) != 0;
+  starts_at_lines_ = first == kStartOfLine;
+}
+
+uint32_t BacktrackingRegex::steps_for_each_start(std::string_view name) const {
+  size_t starts = 1;
+  if (!anchored_)
+    starts += starts_at_lines_ ? static_cast<size_t>(std::ranges::count(name, '\n')) : name.size();
+  return static_cast<uint32_t>(
+      std::clamp(kStepsOfMatch / starts, kStepsOfStartMin, kStepsOfStartMax));
+}
+
+BacktrackingRegex::Match BacktrackingRegex::match(std::string_view name) const {
+  // Each thread reuses these two, so a match usually allocates nothing.
+  thread_local Pcre2Ptr<pcre2_match_data> data(nullptr, pcre2_match_data_free);
+  thread_local Pcre2Ptr<pcre2_match_context> context(nullptr, pcre2_match_context_free);
+  if (!data) data.reset(pcre2_match_data_create(1, nullptr));
+  if (!context) context.reset(pcre2_match_context_create(nullptr));
+  if (!data || !context) return Match::out_of_steps;
+  pcre2_set_heap_limit(context.get(), kMatchHeapKib);
+  pcre2_set_match_limit(context.get(), steps_for_each_start(name));
+  const int result =
+      pcre2_match(code_.get(), code_units(name), name.size(), 0, 0, data.get(), context.get());
+  if (result >= 0) return Match::yes;
+  // An expression that starts with (*UTF) fails on a name that is not UTF-8.
+  const bool bad_utf8 = result <= PCRE2_ERROR_UTF8_ERR1 && result >= PCRE2_ERROR_UTF8_ERR21;
+  return result == PCRE2_ERROR_NOMATCH || bad_utf8 ? Match::no : Match::out_of_steps;
+}
+
+}  // namespace tarry

@@ -1,0 +1,160 @@
+#include "tarrymq/broker/pattern.h"
+
+#include <re2/re2.h>
+
+#include <algorithm>
+#include <atomic>
+#include <bit>
+#include <ctime>
+#include <optional>
+
+#include "broker/patterns/backtracking_regex.h"
+#include "broker/patterns/pattern_literals.h"
+#include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry {
+namespace {
+
+// A scan may use the first of these times once, and the second for each name.
+constexpr std::chrono::milliseconds kScanTime{250};
+constexpr std::chrono::microseconds kScanTimeOfName{20};
+constexpr int64_t kNamesBetweenClockReads = 16;
+
+/// RabbitMQ matches bytes. That would break a class such as [а-я] or \p{L}, so an expression that
+/// mentions such characters matches characters.
+bool mentions_unicode(const std::string& text) {
+  const bool ascii = std::ranges::all_of(text, [](unsigned char c) { return c < 0x80; });
+  if (!ascii) return is_utf8(text);
+  return text.find("\\p") != std::string::npos || text.find("\\P") != std::string::npos;
+}
+
+/// Returns null if RE2 does not support the expression.
+std::unique_ptr<const RE2> compile_linear(const std::string& text, bool utf8, bool ignore_case) {
+  RE2::Options options(RE2::Quiet);
+  options.set_encoding(utf8 ? RE2::Options::EncodingUTF8 : RE2::Options::EncodingLatin1);
+  options.set_case_sensitive(!ignore_case);
+  auto compiled = std::make_unique<const RE2>(text, options);
+  if (!compiled->ok()) compiled.reset();
+  return compiled;
+}
+
+std::string quote_expression(const std::string& text) {
+  constexpr size_t kShownBytesMax = 500;
+  const std::string shown(utf8_prefix(text, kShownBytesMax));
+  return "'" + shown + (shown.size() < text.size() ? "...'" : "'");
+}
+
+/// Unlike the time on a clock, this does not depend on the machine's load.
+std::chrono::nanoseconds cpu_time_of_thread() {
+  timespec time{};
+  ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
+}
+
+}  // namespace
+
+/// Exactly one of `linear` and `backtracking` is set.
+struct Pattern::Compiled {
+  std::unique_ptr<const RE2> linear;
+  std::optional<BacktrackingRegex> backtracking;
+  std::string quoted, prefix;
+  std::string relaxed;  // of a backtracking expression: the same without lookarounds
+  bool utf8 = false, ignore_case = false;
+  mutable std::atomic<uint64_t> times_out_of_steps{0};
+};
+
+Result<Pattern, std::string> Pattern::compile(const std::string& text, Case letters) {
+  Pattern pattern;
+  pattern.everything_ = text.empty() || text == ".*" || text == "^.*$" || text == "^.*";
+  if (pattern.everything_) return pattern;
+  const bool utf8 = mentions_unicode(text), ignore_case = letters == Case::ignored;
+  auto compiled = std::make_shared<Compiled>();
+  compiled->linear = compile_linear(text, utf8, ignore_case);
+  // An escape such as \x{100} does not fit into a byte.
+  if (!compiled->linear && !utf8) compiled->linear = compile_linear(text, true, ignore_case);
+  if (!compiled->linear) {
+    compiled->quoted = quote_expression(text);
+    auto regex = BacktrackingRegex::compile(text, {utf8, ignore_case});
+    if (!regex) return "invalid regular expression " + compiled->quoted + ": " + regex.error();
+    compiled->backtracking = std::move(*regex);
+    compiled->relaxed = without_lookarounds(text);
+    compiled->utf8 = utf8;
+    compiled->ignore_case = ignore_case;
+  }
+  if (!ignore_case)
+    compiled->prefix = literal_prefix(compiled->relaxed.empty() ? text : compiled->relaxed);
+  pattern.compiled_ = std::move(compiled);
+  return pattern;
+}
+
+Result<Pattern, std::string> Pattern::compile_permission(const std::string& text) {
+  if (text.empty()) return Pattern();
+  return compile(text);
+}
+
+std::string Pattern::literal(const std::string& text) { return RE2::QuoteMeta(text); }
+
+bool Pattern::matches(std::string_view name) const {
+  if (!compiled_) return everything_;
+  if (!compiled_->backtracking)
+    return RE2::PartialMatch(re2::StringPiece(name.data(), name.size()), *compiled_->linear);
+  const BacktrackingRegex::Match match = compiled_->backtracking->match(name);
+  if (match != BacktrackingRegex::Match::out_of_steps)
+    return match == BacktrackingRegex::Match::yes;
+  count_limit_hit(Limit::pattern_steps);
+  // A client can repeat this at will, so the lines get rarer.
+  const uint64_t times = ++compiled_->times_out_of_steps;
+  if (std::has_single_bit(times)) {
+    log_for("broker")->warn(
+        "the regular expression {} took too long on '{}' and counts as not matching it "
+        "(occurrence {}); avoid nested repetitions such as (a+)+",
+        compiled_->quoted, utf8_prefix(name, 255), times);
+  }
+  return false;
+}
+
+bool Pattern::backtracks() const { return compiled_ && compiled_->backtracking; }
+
+std::string_view Pattern::prefix() const {
+  return compiled_ ? compiled_->prefix : std::string_view();
+}
+
+std::vector<Pattern::Clue> Pattern::clues() const {
+  if (!compiled_) return {};
+  std::vector<Clue> found;
+  if (compiled_->linear) {
+    found = required_literals(*compiled_->linear);
+  } else if (const auto relaxed =
+                 compile_linear(compiled_->relaxed, compiled_->utf8, compiled_->ignore_case)) {
+    found = required_literals(*relaxed);
+  }
+  if (!prefix().empty()) found.push_back({as_in_clues(prefix())});
+  return found;
+}
+
+std::string Pattern::as_in_clues(std::string_view name) {
+  std::string lower(name);
+  for (char& c : lower) {
+    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
+  }
+  return lower;
+}
+
+bool PatternScan::matches(std::string_view name) {
+  if (!gave_up_ && pattern_.backtracks() && names_++ % kNamesBetweenClockReads == 0) {
+    const std::chrono::nanoseconds now = cpu_time_of_thread();
+    if (names_ == 1) began_ = now;
+    gave_up_ = now - began_ > kScanTime + names_ * kScanTimeOfName;
+    if (gave_up_) count_limit_hit(Limit::pattern_steps);
+  }
+  return !gave_up_ && pattern_.matches(name);
+}
+
+std::string PatternScan::too_slow(const std::string& text) {
+  return "the regular expression " + quote_expression(text) +
+         " takes too long on the existing names; avoid nested repetitions such as (a+)+";
+}
+
+}  // namespace tarry

@@ -1,0 +1,47 @@
+#pragma once
+
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "broker/patterns/rule_set.h"
+#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/pattern.h"
+#include "tarrymq/queue/queue_settings.h"
+
+namespace tarry {
+
+/// A checked policy. It never changes.
+struct Policy {
+  PolicyInfo info;
+  Pattern pattern;
+  std::vector<Pattern::Clue> clues;
+};
+using SharedPolicy = std::shared_ptr<const Policy>;
+using PolicySet = RuleSet<Policy>;
+
+/// Checks pattern, apply-to and every key (retry-rules 7). Errors: 400 with the reason to show.
+Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
+
+struct RemovedKey {
+  std::string key, reason;
+};
+/// Removes the keys that an imported policy can do without: unknown ones, and those without effect
+/// that have a bad value.
+std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
+
+enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue };
+/// The policy that rules an object: the highest priority that matches, then the first by name. Null
+/// if none does.
+const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target);
+
+/// Both definitions in one: the operator's numbers win where they are lower, its texts always.
+FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
+/// Arguments and policies together: numbers: the lower wins; dead-letter exchange and key,
+/// overflow: the argument wins. The default delivery limit is filled in where retries are on and
+/// nobody said one (retry-rules 7).
+QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
+                                 const FieldTable& definition);
+
+}  // namespace tarry

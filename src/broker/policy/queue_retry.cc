@@ -1,0 +1,157 @@
+#include "broker/policy/queue_retry.h"
+
+#include <algorithm>
+
+#include "broker/vhost/walk.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry {
+namespace {
+
+std::string_view declared_retry_type(const QueueEntry& entry) {
+  const FieldValue* type = entry.arguments.find("x-delayed-retry-type");
+  return type && type->text() ? std::string_view(*type->text()) : std::string_view();
+}
+
+RetryOverride declared_retry_settings(const QueueEntry& entry) {
+  const RetrySettings& retry = entry.declared.retry;
+  RetryOverride out;
+  if (entry.arguments.find("x-delayed-retry-min")) out.min_ms = retry.min_ms;
+  if (entry.arguments.find("x-delayed-retry-jitter")) out.jitter_percent = retry.jitter_percent;
+  out.multiplier = retry.multiplier;
+  out.max_ms = retry.max_ms;
+  out.max_age_ms = retry.max_age_ms;
+  out.limit = entry.declared.delivery_limit;
+  return out;
+}
+
+const std::string* argument_or_policy(const std::optional<std::string>& declared,
+                                      const QueueEntry& entry, std::string_view policy_key) {
+  if (declared) return &*declared;
+  const FieldValue* of_policy = entry.definition.find(policy_key);
+  return of_policy ? of_policy->text() : nullptr;
+}
+
+const std::string* dead_letter_key_of(const QueueEntry& entry) {
+  return argument_or_policy(entry.declared.dead_letter_routing_key, entry,
+                            "dead-letter-routing-key");
+}
+
+}  // namespace
+
+std::string_view retry_obstacle(const QueueIdentity& identity) {
+  static_assert(kRetryQueueNameBytesMax == 245);
+  if (identity.type == QueueType::holding) return "it is internal";
+  if (identity.deduplication) return "it uses message deduplication (x-message-deduplication)";
+  if (identity.name.size() > kRetryQueueNameBytesMax)
+    return "its name is longer than 245 bytes, so the name amq.retry-<queue> would be too long";
+  return {};
+}
+
+std::string_view retry_rule_obstacle(const QueueIdentity& identity, const QueueEntry& entry) {
+  if (declared_retry_type(entry) == "disabled")
+    return "it is declared with x-delayed-retry-type: disabled";
+  return retry_obstacle(identity);
+}
+
+const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEntry& entry) {
+  if (!entry.retry_rule || !retry_rule_obstacle(identity, entry).empty()) return nullptr;
+  return entry.retry_rule.get();
+}
+
+bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
+                 const RetryOverride& changes) {
+  return entry.declared.retry_enabled || (changes.min_ms && retry_obstacle(identity).empty()) ||
+         ruling_retry_rule(identity, entry) != nullptr;
+}
+
+void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,
+                          QueueSettings& settings) {
+  settings.retry_enabled = has_retries(identity, entry, entry.retry_override);
+  if (!settings.retry_enabled) {
+    // With the type `disabled`, the declaration may have settings that must not count.
+    settings.retry = {};
+    return;
+  }
+  RetryOverride merged = with_fallback(entry.retry_override, declared_retry_settings(entry));
+  if (const RetryRule* rule = ruling_retry_rule(identity, entry))
+    merged = with_fallback(merged, rule->info.settings);
+  settings.retry = with_override(settings.retry, merged);
+  settings.delivery_limit = merged.limit;
+}
+
+RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
+  const QueueIdentity& identity = entry.identity();
+  QueueSettings own = entry.declared;
+  merge_retry_settings(identity, entry, own);
+  const QueueSettings effective = registry.effective(identity, entry);
+  RetryInfo info;
+  info.enabled = effective.retry_enabled;
+  info.obstacle = retry_obstacle(identity);
+  info.declared = declared_retry_settings(entry);
+  info.type = declared_retry_type(entry);
+  info.changes = entry.retry_override;
+  if (const RetryRule* rule = ruling_retry_rule(identity, entry)) {
+    info.rule = rule->info.name;
+    info.rule_settings = rule->info.settings;
+  }
+  info.effective = effective.retry;
+  info.effective_limit = effective.delivery_limit;
+  const FieldValue* of_policy = entry.definition.find("delivery-limit");
+  info.limit_from_policy = of_policy && of_policy->integer().value_or(-1) >= 0 &&
+                           effective.delivery_limit != own.delivery_limit;
+  info.dead_letter_exchange = effective.dead_letter_exchange;
+  return info;
+}
+
+const std::string* dead_letter_exchange_of(const QueueEntry& entry) {
+  return argument_or_policy(entry.declared.dead_letter_exchange, entry, "dead-letter-exchange");
+}
+
+std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry) {
+  const std::string* named_exchange = dead_letter_exchange_of(entry);
+  if (!named_exchange) return {};
+  const std::string name = without_line_ends(*named_exchange);
+  if (name.empty()) {
+    const std::string* key = dead_letter_key_of(entry);
+    if (!key || vhost.queues.contains(*key)) return {};
+    return "its dead-letter queue '" + *key + "' does not exist";
+  }
+  const Exchange* exchange = vhost.find_exchange(name);
+  if (exchange && (!exchange->empty() || exchange->alternate())) return {};
+  return "its dead-letter exchange '" + name +
+         (exchange ? "' has no bindings" : "' does not exist");
+}
+
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry) {
+  const std::string* name = dead_letter_exchange_of(entry);
+  if (!name || (!name->empty() && entry.sources.empty())) return false;
+  const std::string* key = dead_letter_key_of(entry);
+  const auto self = Destination::to_queue(entry.handle->id, entry.identity().name);
+  VhostWalk lookup(vhost);
+  const Exchange* exchange = name->empty() ? nullptr : lookup.find_exchange(*name);
+  const bool any_binding_counts = exchange && (!key || exchange->type() == ExchangeType::fanout);
+  if (any_binding_counts && exchange->has_bindings_to(self)) return true;
+  RouteResult route;
+  walk_route(lookup, {*name, key ? *key : self.name, {}, {}}, route);
+  return std::ranges::binary_search(route.queues, self.queue);
+}
+
+bool asks_for_no_limit(const QueueEntry& entry) {
+  const FieldValue* limit = entry.arguments.find("x-delivery-limit");
+  if (!limit) limit = entry.definition.find("delivery-limit");
+  return limit && limit->integer() == -1;
+}
+
+void log_if_rule_skips(const QueueEntry& entry) {
+  if (!entry.retry_rule) return;
+  const QueueIdentity& identity = entry.identity();
+  const std::string_view obstacle = retry_rule_obstacle(identity, entry);
+  if (obstacle.empty()) return;
+  log_for("broker")->warn("retry rule '{}' skips {} because {}", entry.retry_rule->info.name,
+                          queue_named(identity.name, identity.vhost), obstacle);
+}
+
+}  // namespace tarry

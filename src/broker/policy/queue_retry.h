@@ -1,0 +1,40 @@
+#pragma once
+
+// Merges the override, the arguments and the retry rule of a queue (retry-rules 43). These
+// functions need the registry's lock, and a shared one is enough.
+
+#include <string>
+#include <string_view>
+
+#include "broker/registry/registry.h"
+
+namespace tarry {
+
+/// Returns why the queue cannot have retries, or "".
+std::string_view retry_obstacle(const QueueIdentity& identity);
+/// Returns why a rule leaves the queue alone, or "".
+std::string_view retry_rule_obstacle(const QueueIdentity& identity, const QueueEntry& entry);
+/// Returns the rule from which the queue takes settings, or null.
+const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEntry& entry);
+/// Returns true if the queue has retries with this override.
+bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
+                 const RetryOverride& changes);
+/// Puts the queue's retry settings and its own delivery limit into a copy of `entry.declared`.
+void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,
+                          QueueSettings& settings);
+
+RetryInfo retry_info(const Registry& registry, const QueueEntry& entry);
+/// Returns the name that the arguments or the policies give, or null.
+const std::string* dead_letter_exchange_of(const QueueEntry& entry);
+/// Returns why no dead letter of the queue can reach a queue, although it names an exchange.
+/// Returns "" if its dead letters may reach one.
+std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry);
+/// Returns true if the queue's dead letters come back to it. Without a routing key for them, that
+/// depends on the message, and this returns true if they may.
+bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry);
+/// Returns true if the queue's argument, or else its policy, has the delivery limit -1.
+bool asks_for_no_limit(const QueueEntry& entry);
+/// Logs a warning if the queue matches a rule that has to leave it alone (retry-rules 44).
+void log_if_rule_skips(const QueueEntry& entry);
+
+}  // namespace tarry

@@ -1,0 +1,24 @@
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "broker/patterns/rule_set.h"
+#include "tarrymq/broker/pattern.h"
+#include "tarrymq/broker/retry_rules.h"
+
+namespace tarry {
+
+/// A checked retry rule. It never changes, so queues can share it.
+struct RetryRule {
+  RetryRuleInfo info;
+  Pattern pattern;
+  std::vector<Pattern::Clue> clues;
+};
+using SharedRetryRule = std::shared_ptr<const RetryRule>;
+using RetryRuleSet = RuleSet<RetryRule>;
+
+/// The error is a 400.
+Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info);
+
+}  // namespace tarry

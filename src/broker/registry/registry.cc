@@ -1,0 +1,265 @@
+#include "broker/registry/registry.h"
+
+#include <array>
+
+#include "broker/policy/queue_retry.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/success.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/table_memory.h"
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+namespace {
+
+struct SystemExchange {
+  std::string_view name;
+  ExchangeType type;
+};
+constexpr std::array kSystemExchanges = {
+    SystemExchange{"amq.direct", ExchangeType::direct},
+    SystemExchange{"amq.fanout", ExchangeType::fanout},
+    SystemExchange{"amq.topic", ExchangeType::topic},
+    SystemExchange{"amq.headers", ExchangeType::headers},
+    SystemExchange{"amq.match", ExchangeType::headers},
+    SystemExchange{kRetryExchange, ExchangeType::retry},
+};
+
+}  // namespace
+
+bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
+
+bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
+
+Exchange* Vhost::find_exchange(std::string_view name_) const {
+  auto it = exchanges.find(name_);
+  return it == exchanges.end() || deleted ? nullptr : it->second.get();
+}
+
+std::shared_ptr<QueueEntry> Vhost::find_queue(std::string_view name_) const {
+  auto it = queues.find(name_);
+  return it == queues.end() || deleted || is_abandoned(*it->second) ? nullptr : it->second;
+}
+
+bool Vhost::is_abandoned(const QueueEntry& entry) const {
+  return abandoned_queues > 0 && entry.exclusive_owner != ConnectionId{} &&
+         exclusive.at(entry.exclusive_owner).abandoned;
+}
+
+void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
+  entry->claim.set(kQueueClaimBytes + claim_of_arguments(entry->arguments));
+  by_id[entry->handle->id] = entry->handle;
+  if (entry->exclusive_owner != ConnectionId{}) {
+    ExclusiveQueues& owned = exclusive[entry->exclusive_owner];
+    entry->position_in_owner = static_cast<uint32_t>(owned.queues.size());
+    owned.queues.push_back(entry.get());
+    if (owned.abandoned) ++abandoned_queues;
+  }
+  if (entry->identity().type == QueueType::holding) ++holding_queues;
+  entry->position = queue_index.add(*entry, *entry->handle);
+  const std::string& queue = entry->identity().name;
+  queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
+  queues[queue] = std::move(entry);
+  ++version;
+}
+
+void Vhost::drop_queue(const QueueEntry& entry) {
+  // A walk must not get later figures than `past`, or the next totals could be lower than its own.
+  queue_index.remove(entry.position).position = entry.position;
+  past.add_counters(entry.handle->figures().read());
+  by_id.erase(entry.handle->id);
+  if (const auto owned = exclusive.find(entry.exclusive_owner); owned != exclusive.end()) {
+    std::vector<QueueEntry*>& of_owner = owned->second.queues;
+    of_owner.back()->position_in_owner = entry.position_in_owner;
+    of_owner[entry.position_in_owner] = of_owner.back();
+    of_owner.pop_back();
+    if (owned->second.abandoned) --abandoned_queues;
+    if (of_owner.empty()) exclusive.erase(owned);
+  }
+  if (entry.identity().type == QueueType::holding) --holding_queues;
+  queues_by_name.erase(entry.identity().name);
+  queues.erase(queues.find(entry.identity().name));
+  ++version;
+}
+
+void Vhost::abandon_queues_of(ConnectionId owner) {
+  const auto owned = exclusive.find(owner);
+  if (owned == exclusive.end() || std::exchange(owned->second.abandoned, true)) return;
+  abandoned_queues += owned->second.queues.size();
+  ++version;
+}
+
+void Vhost::add_exchange(std::unique_ptr<Exchange> exchange) {
+  const std::string& own_name = exchange->name();
+  exchanges_by_name.emplace(own_name, exchange.get());
+  exchanges.emplace(own_name, std::move(exchange));
+  ++version;
+}
+
+std::unique_ptr<Exchange> Vhost::take_exchange(std::string_view name_) {
+  const auto found = exchanges.find(name_);
+  if (found == exchanges.end()) return nullptr;
+  std::unique_ptr<Exchange> taken = std::move(found->second);
+  exchanges.erase(found);
+  exchanges_by_name.erase(taken->name());
+  ++version;
+  return taken;
+}
+
+void Vhost::forget_source(const Destination& destination, const std::string& source) {
+  if (destination.is_queue()) {
+    const auto queue = queues.find(destination.name);
+    if (queue != queues.end()) queue->second->sources.erase(source);
+  } else if (const auto bound = exchange_sources.find(destination.name);
+             bound != exchange_sources.end()) {
+    bound->second.erase(source);
+    if (bound->second.empty()) exchange_sources.erase(bound);
+  }
+}
+
+int64_t limit_in(const std::map<std::string, int64_t>& limits, std::string_view what) {
+  for (const auto& [name, value] : limits) {
+    if (name == what) return value;
+  }
+  return -1;
+}
+
+int64_t Vhost::limit(std::string_view what) const { return limit_in(about.limits, what); }
+
+std::shared_ptr<Vhost> Registry::find_vhost(std::string_view name) const {
+  auto it = vhosts.find(name);
+  return it == vhosts.end() ? nullptr : it->second;
+}
+
+std::shared_ptr<Vhost> Registry::find_present_or_leaving_vhost(std::string_view name) const {
+  const auto leaving = leaving_vhosts.find(name);
+  return leaving == leaving_vhosts.end() ? find_vhost(name) : leaving->second;
+}
+
+std::shared_ptr<Vhost> Registry::add_vhost(const std::string& name) {
+  auto vhost = std::make_shared<Vhost>(name);
+  for (const SystemExchange& system : kSystemExchanges) {
+    ExchangeSpec spec;
+    spec.name = system.name;
+    spec.type = system.type;
+    spec.durable = true;
+    auto exchange = Exchange::create(std::move(spec));
+    TARRY_INVARIANT(exchange.has_value());
+    vhost->add_exchange(std::move(*exchange));
+  }
+  vhosts[name] = vhost;
+  return vhost;
+}
+
+void Registry::rights_changed(Vhost& vhost, const std::string& user) {
+  ++vhost.version;
+  std::set<std::string>& names = vhosts_of_user[user];
+  if (vhost.rights.contains(user) || vhost.topic_rights.contains(user))
+    names.insert(vhost.name);
+  else
+    names.erase(vhost.name);
+  if (names.empty()) vhosts_of_user.erase(user);
+}
+
+std::optional<Destination> Registry::destination_of(const Vhost& vhost, const BindingSpec& spec,
+                                                    bool& stored) const {
+  if (spec.destination_is_queue) {
+    auto queue = vhost.find_queue(spec.destination);
+    if (!queue) return std::nullopt;
+    stored = queue->stored();
+    return Destination::to_queue(queue->handle->id, spec.destination);
+  }
+  Exchange* exchange = vhost.find_exchange(spec.destination);
+  if (!exchange) return std::nullopt;
+  stored = exchange->spec().durable;
+  return Destination::to_exchange(spec.destination);
+}
+
+Result<bool, PeerError> Registry::bind(Vhost& vhost, const BindingSpec& spec,
+                                       DefinitionBatch& batch) {
+  Exchange* exchange = vhost.find_exchange(spec.source);
+  if (!exchange) return no_exchange(spec.source, vhost.name);
+  bool stored = false;
+  auto destination = destination_of(vhost, spec, stored);
+  if (!destination) {
+    return spec.destination_is_queue ? no_queue(spec.destination, vhost.name)
+                                     : no_exchange(spec.destination, vhost.name);
+  }
+  auto added = exchange->bind(*destination, spec.routing_key, spec.arguments);
+  if (!added || !*added) return added;
+  if (spec.destination_is_queue) vhost.find_queue(spec.destination)->sources.insert(spec.source);
+  else
+    vhost.exchange_sources[spec.destination].insert(spec.source);
+  if (stored && exchange->spec().durable) {
+    batch.puts.emplace_back(definition::binding_key(vhost.name, spec.source, *destination,
+                                                    spec.routing_key, spec.arguments),
+                            definition::binding_value(spec));
+  }
+  ++vhost.version;
+  return success(true);
+}
+
+bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch) {
+  Exchange* exchange = vhost.find_exchange(spec.source);
+  bool stored = false;
+  auto destination = destination_of(vhost, spec, stored);
+  if (!exchange || !destination) return false;
+  // The arguments as they were stored: those of the request may be in another order or width.
+  const auto arguments = exchange->bound_arguments(*destination, spec.routing_key, spec.arguments);
+  if (!arguments) return false;
+  exchange->unbind(*destination, spec.routing_key, *arguments);
+  if (!exchange->has_bindings_to(*destination)) vhost.forget_source(*destination, spec.source);
+  if (stored && exchange->spec().durable) {
+    batch.erases.push_back(definition::binding_key(vhost.name, spec.source, *destination,
+                                                   spec.routing_key, *arguments));
+  }
+  ++vhost.version;
+  return true;
+}
+
+bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
+                              QueueEntry& entry) {
+  if (identity.type == QueueType::holding) return false;
+  PolicyTarget target =
+      identity.type == QueueType::quorum ? PolicyTarget::quorum_queue : PolicyTarget::classic_queue;
+  const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
+  const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
+  entry.policy = policy ? policy->info.name : std::string();
+  entry.operator_policy = operator_policy ? operator_policy->info.name : std::string();
+  FieldTable merged = merge_definitions(policy, operator_policy);
+  if (merged == entry.definition) return false;
+  entry.definition = std::move(merged);
+  ++entry.revision;
+  return true;
+}
+
+bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
+                                  QueueEntry& entry) {
+  if (identity.type == QueueType::holding) return false;
+  SharedRetryRule rule = vhost.retry_rules.winner(identity.name);
+  if (rule == entry.retry_rule) return false;
+  entry.retry_rule = std::move(rule);
+  ++entry.revision;
+  return true;
+}
+
+void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
+  const Policy* policy = ruling_policy(vhost.policies, exchange.name(), PolicyTarget::exchange);
+  const FieldValue* alternate =
+      policy ? policy->info.definition.find("alternate-exchange") : nullptr;
+  exchange.set_policy_alternate(alternate && alternate->text() ? std::optional(*alternate->text())
+                                                               : std::nullopt);
+}
+
+QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
+  QueueSettings own = entry.declared;
+  own.revision = entry.revision;
+  merge_retry_settings(identity, entry, own);
+  const FieldValue* strategy = entry.definition.find("dead-letter-strategy");
+  if (strategy && strategy->text() && !entry.arguments.find("x-dead-letter-strategy")) {
+    own.dead_letter_at_least_once = *strategy->text() == "at-least-once";
+  }
+  return effective_settings(own, entry.overflow_declared, entry.definition);
+}
+
+}  // namespace tarry

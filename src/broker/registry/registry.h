@@ -1,0 +1,191 @@
+#pragma once
+
+#include <atomic>
+#include <boost/unordered/unordered_flat_map.hpp>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <shared_mutex>
+#include <string>
+#include <string_view>
+#include <tuple>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "broker/policy/policies.h"
+#include "broker/policy/retry_rule.h"
+#include "broker/registry/queue_index.h"
+#include "broker/registry/reservations.h"
+#include "tarrymq/broker/management.h"
+#include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/routing/exchange.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/storage/definition_store.h"
+
+namespace tarry {
+
+/// Look-up by string_view in maps with string keys.
+struct NameHash {
+  using is_transparent = void;
+  // Without noexcept the map stores each hash, and so it grows without reading the names.
+  size_t operator()(std::string_view s) const { return std::hash<std::string_view>{}(s); }
+};
+template <class T>
+using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
+/// Its elements move when it grows. That takes a tenth of the time of a map with nodes, whose
+/// growth at 100,000 elements is felt by every client that waits for the lock.
+template <class T>
+using FlatByName = boost::unordered_flat_map<std::string, T, NameHash, std::equal_to<>>;
+
+struct QueueEntry {
+  std::shared_ptr<QueueHandle> handle;
+  bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
+  bool overflow_declared = false;
+  uint32_t position = 0;         // in Vhost::queue_index
+  uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
+  FieldTable arguments;          // as declared
+  QueueSettings declared;        // by the arguments alone
+  RetryOverride retry_override;  // retry-rules 36
+  SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
+  uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
+  ConnectionId exclusive_owner;  // 0: not exclusive
+  /// retries_scheduled when an operator deleted the companion: it is back with the next one
+  /// (retry-rules 18).
+  std::optional<uint64_t> companion_gone_at;
+  std::string policy, operator_policy;
+  FieldTable definition;          // of both policies, merged
+  std::set<std::string> sources;  // exchanges with a binding to it
+  MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
+
+  const QueueIdentity& identity() const { return handle->identity; }
+  bool stored() const { return handle->identity.durable; }  // it has a definition on disk
+};
+
+/// What a user may do in one vhost.
+struct Rights {
+  PermissionInfo info;
+  Pattern configure, write, read;
+};
+enum class Right : uint8_t { configure, write, read };
+/// Which keys of one topic exchange a user may publish and bind with. The expressions are the
+/// user's own: {username} and {vhost} in them have been replaced.
+struct TopicRights {
+  TopicPermissionInfo info;
+  Pattern write, read;
+};
+
+/// The exclusive queues of one connection.
+struct ExclusiveQueues {
+  std::vector<QueueEntry*> queues;
+  bool abandoned = false;  // The connection has ended, and the queues await their removal.
+};
+
+struct Vhost {
+  explicit Vhost(std::string n) : name(std::move(n)) {}
+  const std::string name;
+  VhostInfo about;  // what is set by hand; the numbers in it are not kept up
+  bool deleted = false;  // Its content may still await removal, but no lookup finds it.
+  QueueNumbers past;  // counters of queues that are gone
+  const std::shared_ptr<ExchangeFigures> default_exchange = std::make_shared<ExchangeFigures>();
+  FlatByName<std::unique_ptr<Exchange>> exchanges;  // without the default one
+  std::map<std::string_view, Exchange*> exchanges_by_name;
+  /// For each exchange that is the destination of bindings, the exchanges that they come from.
+  ByName<std::set<std::string>> exchange_sources;
+  FlatByName<std::shared_ptr<QueueEntry>> queues;
+  std::map<std::string_view, QueueEntry*> queues_by_name;
+  QueueIndex queue_index;
+  boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
+  std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
+  /// The open connections whose declaration of an exclusive queue waits for a reserved name.
+  std::multiset<ConnectionId> waiting_owners;
+  size_t holding_queues = 0, abandoned_queues = 0;
+  Reservations reserved_queue_names, reserved_exchange_names;
+  std::map<std::string, Rights, std::less<>> rights;  // by user
+  std::map<std::string, std::map<std::string, TopicRights, std::less<>>, std::less<>>
+      topic_rights;  // by user, exchange
+  PolicySet policies, operator_policies;
+  RetryRuleSet retry_rules;
+  std::atomic<uint64_t> version{1};
+
+  Exchange* find_exchange(std::string_view name_) const;
+  /// Does not find abandoned queues.
+  std::shared_ptr<QueueEntry> find_queue(std::string_view name_) const;
+  /// Returns true for an exclusive queue whose connection has ended.
+  bool is_abandoned(const QueueEntry& entry) const;
+  /// Below 0: none.
+  int64_t limit(std::string_view what) const;
+
+  void add_queue(std::shared_ptr<QueueEntry> entry);
+  void add_exchange(std::unique_ptr<Exchange> exchange);
+  void abandon_queues_of(ConnectionId owner);
+  /// These two leave the bindings and the stored definition to the caller (removal.h). The first
+  /// may destroy `entry`, and the second returns null if there is no such exchange.
+  void drop_queue(const QueueEntry& entry);
+  std::unique_ptr<Exchange> take_exchange(std::string_view name_);
+  /// Notes that the exchange `source` no longer has bindings to `destination`.
+  void forget_source(const Destination& destination, const std::string& source);
+};
+/// Returns the expression with {username} and {vhost} filled in, taken literally.
+std::string topic_expression(std::string expression, const TopicPermissionInfo& info);
+/// 400: no regular expression. The error names which.
+Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info);
+/// A limit of a user or vhost; -1 if there is none.
+int64_t limit_in(const std::map<std::string, int64_t>& limits, std::string_view what);
+
+/// Component, vhost, name.
+using ParameterKey = std::tuple<std::string, std::string, std::string>;
+
+/// All names of the broker. Everything in it is guarded by `mutex`: shared to look, exclusive to
+/// change. Declarations are rare, routes are cached by the sessions, so one lock is enough. The
+/// functions below need it held exclusively; what they change durably they add to `batch`, which is
+/// to be handed to the DefinitionStore under the same hold of the lock, so that the order on disk
+/// is the order in memory.
+class Registry {
+ public:
+  mutable std::shared_mutex mutex;
+  std::map<std::string, std::shared_ptr<Vhost>, std::less<>> vhosts;
+  /// Deleted vhosts whose content is still being removed. Their names are reserved.
+  std::map<std::string, std::shared_ptr<Vhost>, std::less<>> leaving_vhosts;
+  Reservations reserved_vhost_names;
+  std::map<std::string, UserInfo, std::less<>> users;
+  /// For each user, the vhosts in which it has permissions or topic permissions. Leaving vhosts may
+  /// be among them.
+  ByName<std::set<std::string>> vhosts_of_user;
+  std::map<ParameterKey, ParameterInfo> parameters;
+  QueueNumbers past;  // counters of vhosts that are gone
+
+  std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
+  std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;
+
+  /// With its pre-declared exchanges, which are in no definition.
+  std::shared_ptr<Vhost> add_vhost(const std::string& name);
+  /// Call this after every change of the user's permissions or topic permissions in the vhost.
+  void rights_changed(Vhost& vhost, const std::string& user);
+  Result<bool, PeerError> bind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch);
+  /// Returns true if there was one. The caller removes an auto-delete exchange that is left empty.
+  bool unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch);
+
+  /// Computes what policies say about the queue; true if that changed since. The settings are then
+  /// to be applied.
+  static bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
+  static void refresh_policy(const Vhost& vhost, Exchange& exchange);
+  /// The same for the retry rules.
+  static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
+                                 QueueEntry& entry);
+  QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;
+
+ private:
+  std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
+                                            bool& stored) const;
+};
+
+/// Names that a client may not declare: `amq.`.
+bool is_reserved_name(std::string_view name);
+/// The pre-declared exchanges of a vhost.
+bool is_system_exchange(std::string_view name);
+
+}  // namespace tarry

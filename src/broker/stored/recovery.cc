@@ -1,0 +1,560 @@
+#include "broker/stored/recovery.h"
+
+#include <sys/mman.h>
+
+#include <algorithm>
+#include <latch>
+#include <map>
+#include <memory>
+#include <new>
+#include <set>
+
+#include "broker/auth/passwords.h"
+#include "broker/moves/desk.h"
+#include "broker/moves/redrives.h"
+#include "broker/registry/removal.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/stored/definition_schema.h"
+#include "broker/vhost/declare.h"
+#include "broker/vhost/holding.h"
+#include "broker/vhost/misspelt_arguments.h"
+#include "broker/wording.h"
+#include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/replication.h"
+#include "tarrymq/storage/store.h"
+#include "tarrymq/storage/store_shard.h"
+
+namespace tarry {
+namespace {
+
+using definition::Kind;
+
+constexpr std::string_view kQueueKeyPrefix("queue\0", 6);
+
+using RawDefinition = std::pair<std::string, std::string>;  // its key and its value
+
+struct StoredDefinition {
+  std::vector<std::string> parts;
+  FieldTable table;
+  std::string key;
+};
+
+/// A queue to be brought back.
+struct Returning {
+  Vhost* vhost = nullptr;
+  QueueId id;
+  QueueIdentity identity;  // The queue takes it when it is opened.
+  std::shared_ptr<QueueEntry> entry;  // The vhost takes it.
+};
+
+/// glibc extends the heap of a thread with a system call for each page, and each page then causes a
+/// fault. Taking, filling and returning one large block does both in one step.
+void grow_thread_heap() {
+  constexpr size_t kStepBytes = size_t{512} << 10, kPageBytes = 4096;
+  void* volatile block = ::operator new(kStepBytes, std::nothrow);
+  void* pages = block;
+  size_t bytes = kStepBytes;
+  // The call fails before Linux 5.14 and with larger pages, which only costs time.
+  if (pages != nullptr && std::align(kPageBytes, kPageBytes, pages, bytes) != nullptr)
+    (void)::madvise(pages, bytes - bytes % kPageBytes, MADV_POPULATE_WRITE);
+  ::operator delete(block);
+}
+
+/// A newer library may refuse an expression that was stored. That must not stop the start, because
+/// only a running broker can replace it. `what` names its definition.
+Pattern or_nothing(Result<Pattern, std::string> compiled, const std::string& what) {
+  if (compiled) return std::move(*compiled);
+  log_for("broker")->error("{} matches nothing until it is replaced: {}", what, compiled.error());
+  return {};
+}
+
+/// Does the same for a policy or a retry rule that has not passed its check.
+template <class Rule, class Info>
+void keep_if_invalid_pattern(Result<std::shared_ptr<const Rule>, PeerError>& rule, const Info& info,
+                             std::string_view kind) {
+  if (rule) return;
+  const auto compiled = Pattern::compile(info.pattern);
+  if (compiled) return;
+  rule = std::make_shared<const Rule>(
+      Rule{info, or_nothing(compiled, named(kind, info.name, info.vhost)), {}});
+}
+
+class Recovery {
+ public:
+  explicit Recovery(Core& core) : core_(core) {}
+
+  Result<void, std::string> run() {
+    auto everything = core_.definitions.read_all();
+    const auto listed = core_.store.queue_directories();
+    if (!listed)
+      return "cannot read " + core_.store.options().data_dir +
+             "/queues: " + listed.error().message();
+    const std::vector<QueueId>& directories = *listed;
+    if (everything.empty()) {
+      if (!directories.empty()) {
+        return "the definitions are empty, but the data of " + std::to_string(directories.size()) +
+               " queues exists; refusing to start an empty broker on existing data";
+      }
+      if (std::string refusal = decide(); !refusal.empty()) return refusal;
+      begin_anew();
+      return {};
+    }
+    // Queues come last, because they need their vhosts and policies.
+    std::vector<const RawDefinition*> queues;
+    for (const RawDefinition& one : everything) {
+      if (one.first.starts_with(kQueueKeyPrefix)) {
+        queues.push_back(&one);
+      } else if (auto read = sort_in(one); !read) {
+        return read;
+      }
+    }
+    if (auto made = make_names(); !made) return made;
+    if (auto made = make_queues(queues); !made) return made;
+    find_rest_of_deleted_vhosts();
+    bring_queues_back();
+    if (!refusal_.empty()) return refusal_;
+    clear_directories(directories);
+    remove_unused_exchanges();
+    return {};
+  }
+
+ private:
+  /// Says why the start cannot go on; "" if it can. Any thread.
+  std::string obstacle() const;
+  /// Lets the store change files from here on, or says why the start is refused.
+  std::string decide();
+  void begin_anew();
+  Result<void, std::string> sort_in(const RawDefinition& raw);
+  Result<void, std::string> make_names();
+  Result<void, std::string> make_retry_rules();
+  Result<void, std::string> make_queues(const std::vector<const RawDefinition*>& queues);
+  /// Returns "" or an error. It leaves a definition to sort_in(), and `r` empty, if that cannot be
+  /// decoded or its vhost is gone. Any thread.
+  std::string make_queue(const RawDefinition& raw, Returning& r) const;
+  void on_each_shard(const std::function<void(size_t)>& work) const;
+  void find_rest_of_deleted_vhosts();
+  void bring_queues_back();
+  /// The three steps of it: on that shard, then once, then on that shard.
+  void open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins);
+  void make_queues_known(const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins);
+  void add_queues();
+  void make_bindings();
+  void remove_unused_exchanges();
+  /// On that shard.
+  void finish_moves_from(size_t shard) const;
+  void clear_directories(const std::vector<QueueId>& directories);
+
+  Core& core_;
+  std::string refusal_;  // set before the third step
+  std::map<Kind, std::vector<StoredDefinition>> stored_;
+  std::vector<Returning> returning_;
+  std::set<uint64_t> tombstones_;
+  /// The vhosts and names of the exchanges that had bindings to deleted destinations.
+  std::set<std::pair<std::string, std::string>> unbound_;
+  DefinitionBatch cleanup_;  // It finishes the deletions that a crash or stop has interrupted.
+  std::map<Origin, std::vector<QueueId>> holders_;
+  std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> handles_;
+};
+
+std::string Recovery::obstacle() const {
+  if (core_.options.interrupted && core_.options.interrupted()) return "the start was interrupted";
+  const std::string unopened = core_.store.unopened_log();
+  return unopened.empty() ? "" : "refusing to start, and no file was changed: " + unopened;
+}
+
+std::string Recovery::decide() {
+  const std::string found = obstacle();
+  return found.empty() ? core_.store.begin_writing() : found;
+}
+
+void Recovery::begin_anew() {
+  Registry& registry = core_.registry;
+  const BrokerOptions& options = core_.options;
+  auto vhost = registry.add_vhost(options.default_vhost);
+  vhost->about.description = "Default virtual host";
+  DefinitionBatch batch;
+  batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::vhost_value(*vhost));
+  if (!options.default_user.empty()) {
+    UserInfo user;
+    user.name = options.default_user;
+    user.password_hash = hash_password(options.default_password);
+    user.tags = {"administrator"};
+    PermissionInfo all{user.name, vhost->name, ".*", ".*", ".*"};
+    Rights rights{all, *Pattern::compile(".*"), *Pattern::compile(".*"), *Pattern::compile(".*")};
+    batch.puts.emplace_back(definition::user_key(user.name), definition::user_value(user));
+    batch.puts.emplace_back(definition::permission_key(vhost->name, user.name),
+                            definition::permission_value(all));
+    vhost->rights.emplace(user.name, std::move(rights));
+    registry.rights_changed(*vhost, user.name);
+    registry.users.emplace(user.name, std::move(user));
+  }
+  core_.definitions.write_and_wait(std::move(batch));
+}
+
+Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
+  const auto& [key, value] = raw;
+  auto decoded = definition::decode(key, value);
+  if (!decoded) {
+    return "refusing to start: " + core_.store.options().data_dir +
+           "/definitions-and-index: " + decoded.error();
+  }
+  auto& [parsed, table] = *decoded;
+  if (parsed.kind == Kind::tombstone) {
+    tombstones_.insert(std::stoull(parsed.parts[0]));
+    return {};
+  }
+  stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
+  return {};
+}
+
+Result<void, std::string> Recovery::make_names() {
+  Registry& registry = core_.registry;
+  for (const StoredDefinition& s : stored_[Kind::vhost]) {
+    registry.add_vhost(s.parts[0])->about = definition::vhost_from(s.parts[0], s.table);
+  }
+  for (const StoredDefinition& s : stored_[Kind::user])
+    registry.users[s.parts[0]] = definition::user_from(s.parts[0], s.table);
+  for (const auto& [name, user] : registry.users)
+    core_.slow_hashes.note_user(user.hashing_algorithm, user.password_hash);
+  for (const StoredDefinition& s : stored_[Kind::parameter]) {
+    registry.parameters[{s.parts[0], s.parts[1], s.parts[2]}] =
+        definition::parameter_from(s.parts, s.table);
+  }
+  for (const StoredDefinition& s : stored_[Kind::permission]) {
+    auto vhost = registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    PermissionInfo info = definition::permission_from(s.parts[0], s.parts[1], s.table);
+    const auto compile = [&](const std::string& right, const std::string& text) {
+      return or_nothing(Pattern::compile_permission(text),
+                        named("the " + right + " permission of user", info.user, info.vhost));
+    };
+    vhost->rights[info.user] = Rights{info, compile("configure", info.configure),
+                                      compile("write", info.write), compile("read", info.read)};
+    registry.rights_changed(*vhost, info.user);
+  }
+  for (const StoredDefinition& s : stored_[Kind::topic_permission]) {
+    auto vhost = registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    const TopicPermissionInfo info = definition::topic_permission_from(s.parts, s.table);
+    const auto compile = [&](const std::string& right, const std::string& text) {
+      return or_nothing(Pattern::compile_permission(topic_expression(text, info)),
+                        "the topic " + right + " permission of user '" + info.user + "' for " +
+                            named("exchange", info.exchange, info.vhost));
+    };
+    vhost->topic_rights[s.parts[1]].insert_or_assign(
+        s.parts[2], TopicRights{.info = info,
+                                .write = compile("write", info.write),
+                                .read = compile("read", info.read)});
+    registry.rights_changed(*vhost, s.parts[1]);
+  }
+  for (bool operators : {false, true}) {
+    for (const StoredDefinition& s : stored_[operators ? Kind::operator_policy : Kind::policy]) {
+      auto vhost = registry.find_vhost(s.parts[0]);
+      if (!vhost) continue;
+      const PolicyInfo info = definition::policy_from(s.parts[0], s.parts[1], s.table);
+      auto policy = check_policy(info, operators);
+      keep_if_invalid_pattern(policy, info, operators ? "operator policy" : "policy");
+      if (!policy)
+        return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
+      if ((*policy)->info.pattern.empty()) {
+        // Early releases applied it to nothing, so this line explains what an upgrade changed.
+        log_for("broker")->warn(
+            "{} '{}' in vhost '{}' has an empty pattern and applies to every name; write .* if "
+            "that is intended",
+            operators ? "operator policy" : "policy", s.parts[1], s.parts[0]);
+      }
+      (operators ? vhost->operator_policies : vhost->policies).put(*policy);
+    }
+  }
+  if (auto made = make_retry_rules(); !made) return made;
+  for (const StoredDefinition& s : stored_[Kind::exchange]) {
+    auto vhost = registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    ExchangeDeclare d = definition::exchange_from(s.parts[1], s.table);
+    saturate_amounts(d.arguments);
+    auto type = exchange_type_of(d.type);
+    if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
+    auto exchange =
+        Exchange::create({d.name, *type, true, d.auto_delete, d.internal, std::move(d.arguments)});
+    if (!exchange) return "exchange '" + d.name + "': " + exchange.error().text;
+    vhost->add_exchange(std::move(*exchange));
+  }
+  for (const StoredDefinition& s : stored_[Kind::redrive]) {
+    if (auto restored = core_.redrives->restore(s.parts[0], s.table); !restored) return restored;
+  }
+  return {};
+}
+
+Result<void, std::string> Recovery::make_retry_rules() {
+  for (const StoredDefinition& s : stored_[Kind::retry_rule]) {
+    auto vhost = core_.registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    const RetryRuleInfo info = definition::retry_rule_from(s.parts[0], s.parts[1], s.table);
+    auto rule = check_retry_rule(info);
+    keep_if_invalid_pattern(rule, info, "retry rule");
+    if (!rule) return named("retry rule", s.parts[1], s.parts[0]) + ": " + rule.error().text;
+    vhost->retry_rules.put(*rule);
+  }
+  return {};
+}
+
+/// There may be very many queues, so each shard checks a share of them.
+Result<void, std::string> Recovery::make_queues(const std::vector<const RawDefinition*>& queues) {
+  constexpr size_t kEntriesPerHeapStep = 512;
+  const size_t count = core_.shards.size();
+  returning_.resize(queues.size());
+  std::vector<std::string> errors(count);
+  on_each_shard([&](size_t shard) {
+    const size_t end = queues.size() * (shard + 1) / count;
+    for (size_t i = queues.size() * shard / count; i < end && errors[shard].empty(); ++i) {
+      if ((i + 1) % kEntriesPerHeapStep == 0) grow_thread_heap();
+      errors[shard] = make_queue(*queues[i], returning_[i]);
+    }
+  });
+  for (const std::string& error : errors) {
+    if (!error.empty()) return error;
+  }
+  for (size_t i = 0; i < queues.size(); ++i) {
+    if (returning_[i].entry) continue;
+    if (auto read = sort_in(*queues[i]); !read) return read;
+  }
+  std::erase_if(returning_, [](const Returning& r) { return !r.entry; });
+  return {};
+}
+
+std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
+  const auto decoded = definition::decode(raw.first, raw.second);
+  Vhost* vhost = decoded ? core_.registry.find_vhost(decoded->key.parts[0]).get() : nullptr;
+  if (vhost == nullptr) return {};
+  const std::string& name = decoded->key.parts[1];
+  definition::StoredQueue stored = definition::queue_from(name, decoded->table);
+  auto checked = check_queue(vhost->name, stored.declare);
+  if (!checked) {
+    saturate_amounts(stored.declare.arguments);
+    checked = check_queue(vhost->name, stored.declare);
+  }
+  if (!checked)
+    return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
+  if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)
+    log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
+  r = {vhost, stored.id, std::move(checked->identity), std::make_shared<QueueEntry>()};
+  r.entry->durable = true;
+  r.entry->overflow_declared = stored.declare.arguments.find("x-overflow") != nullptr;
+  r.entry->arguments = std::move(stored.declare.arguments);
+  r.entry->declared = std::move(checked->settings);
+  r.entry->retry_override = stored.retry_override;
+  Registry::refresh_policy(*vhost, r.identity, *r.entry);
+  Registry::refresh_retry_rule(*vhost, r.identity, *r.entry);
+  return {};
+}
+
+/// The definition of a vhost is the first that its deletion erases (vhost_deletion.cc).
+void Recovery::find_rest_of_deleted_vhosts() {
+  for (const auto& [kind, definitions] : stored_) {
+    if (kind == Kind::user || kind == Kind::redrive) continue;
+    for (const StoredDefinition& s : definitions) {
+      const bool is_parameter = kind == Kind::parameter;
+      if (is_parameter && s.parts[0].empty()) continue;  // It is global.
+      if (core_.registry.vhosts.contains(s.parts[is_parameter ? 1 : 0])) continue;
+      cleanup_.erases.push_back(s.key);
+      if (is_parameter) core_.registry.parameters.erase({s.parts[0], s.parts[1], s.parts[2]});
+      if (kind != Kind::queue) continue;
+      const QueueId id = definition::queue_from(s.parts[1], s.table).id;
+      cleanup_.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
+      tombstones_.insert(id.value);
+    }
+  }
+}
+
+void Recovery::on_each_shard(const std::function<void(size_t)>& work) const {
+  const size_t count = core_.shards.size();
+  if (core_.options.shards_share_thread) {
+    for (size_t i = 0; i < count; ++i) run_as_shard(*core_.shards[i], [&] { work(i); });
+    return;
+  }
+  // It is shared, because the last shard may still be counting down when the wait has ended.
+  const auto done = std::make_shared<std::latch>(static_cast<ptrdiff_t>(count));
+  for (size_t i = 0; i < count; ++i) {
+    core_.shards[i]->post([&work, i, done] {
+      work(i);
+      done->count_down();
+    });
+  }
+  done->wait();
+}
+
+void Recovery::bring_queues_back() {
+  size_t count = core_.shards.size();
+  std::vector<std::vector<std::pair<Origin, QueueId>>> origins(count);
+  if (core_.options.shards_share_thread) {
+    on_each_shard([&](size_t i) { open_queues_of(i, origins[i]); });
+    make_queues_known(origins);
+    return on_each_shard([&](size_t i) { finish_moves_from(i); });
+  }
+  std::latch recovered(static_cast<ptrdiff_t>(count)), names_known(1),
+      done(static_cast<ptrdiff_t>(count));
+  for (size_t i = 0; i < count; ++i) {
+    core_.shards[i]->post([&, i] {
+      open_queues_of(i, origins[i]);
+      recovered.count_down();
+      // Within this task, so that no queue acts before: what expired meanwhile must find its
+      // dead-letter targets, and a half-done move must be known as one.
+      names_known.wait();
+      finish_moves_from(i);
+      done.count_down();
+    });
+  }
+  recovered.wait();
+  make_queues_known(origins);
+  names_known.count_down();
+  done.wait();
+}
+
+void Recovery::open_queues_of(size_t shard, std::vector<std::pair<Origin, QueueId>>& origins) {
+  constexpr size_t kQueuesPerCheck = 64;  // A check costs a system call.
+  // The store keeps everything in the order of the ids, so that order misses the cache least.
+  std::vector<std::pair<uint64_t, Returning*>> by_id;
+  for (Returning& r : returning_) {
+    if (core_.shard_index_of(r.id) == shard) by_id.emplace_back(r.id.value, &r);
+  }
+  std::ranges::sort(by_id);
+  for (size_t i = 0; i < by_id.size(); ++i) {
+    if (i % kQueuesPerCheck == 0) {
+      if (!obstacle().empty()) return;
+      if (i > 0) grow_thread_heap();
+    }
+    Returning& r = *by_id[i].second;
+    QueueSettings settings = core_.registry.effective(r.identity, *r.entry);
+    r.entry->handle = core_.queue_shards[shard]->recover(r.id, std::move(r.identity),
+                                                         std::move(settings), origins);
+  }
+}
+
+void Recovery::make_queues_known(
+    const std::vector<std::vector<std::pair<Origin, QueueId>>>& origins) {
+  refusal_ = decide();
+  if (!refusal_.empty()) return;
+  for (const auto& found : origins) {
+    for (const auto& [origin, holder] : found) holders_[origin].push_back(holder);
+  }
+  if (!holders_.empty()) {
+    for (const Returning& r : returning_) handles_[r.id] = r.entry->handle;
+  }
+  std::unique_lock lock(core_.registry.mutex);
+  add_queues();
+  make_bindings();
+  if (!cleanup_.empty()) core_.definitions.write(std::move(cleanup_), [] {});
+  for (auto& [name, vhost] : core_.registry.vhosts) {
+    link_holding_queues(*vhost);
+    // make_queue() has applied the policies to the queues.
+    for (auto& named : vhost->exchanges) Registry::refresh_policy(*vhost, *named.second);
+  }
+}
+
+void Recovery::add_queues() {
+  std::map<Vhost*, size_t> counts;
+  for (const Returning& r : returning_) ++counts[r.vhost];
+  for (const auto& [vhost, count] : counts) {
+    vhost->queues.reserve(count);
+    vhost->by_id.reserve(count);
+  }
+  for (size_t i = 0; i < returning_.size(); ++i) {
+    // Each of these three misses the cache, and has the address of the next.
+    if (i + 12 < returning_.size()) {
+      __builtin_prefetch(returning_[i + 12].entry.get());
+      __builtin_prefetch(&returning_[i + 12].entry->claim);
+      __builtin_prefetch(returning_[i + 8].entry->handle.get());
+      __builtin_prefetch(&returning_[i + 4].entry->identity().name);
+    }
+    returning_[i].vhost->add_queue(std::move(returning_[i].entry));
+  }
+}
+
+void Recovery::make_bindings() {
+  for (const StoredDefinition& s : stored_[Kind::binding]) {
+    auto vhost = core_.registry.find_vhost(s.parts[0]);
+    if (!vhost) continue;
+    DefinitionBatch nothing_new;
+    BindingSpec spec = definition::binding_from(s.table);
+    auto bound = core_.registry.bind(*vhost, spec, nothing_new);
+    if (!bound && bound.error().code == 404) {
+      // One of its ends was deleted, and the removal of the bindings was interrupted (removal.h).
+      cleanup_.erases.push_back(s.key);
+      unbound_.emplace(vhost->name, spec.source);
+    } else if (!bound) {
+      log_for("broker")->error("binding from '{}' to '{}' in vhost '{}' left out: {}", spec.source,
+                               spec.destination, s.parts[0], bound.error().text);
+    } else if (!*bound) {
+      // Commit b09eec7 stored equivalent bindings twice if they held a NaN. An unbind erases only
+      // the record that was loaded, so this one would bring the binding back.
+      cleanup_.erases.push_back(s.key);
+    }
+  }
+}
+
+void Recovery::remove_unused_exchanges() {
+  for (const auto& [vhost_name, name] : unbound_) {
+    Removal::Lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(vhost_name);
+    const Exchange* exchange = vhost->find_exchange(name);
+    if (exchange == nullptr) continue;
+    Removal removal(core_, vhost);
+    removal.remove_if_unused(*exchange);
+    Slice whole;
+    whole.grant_at_least(SIZE_MAX);
+    removal.proceed(whole);
+    removal.commit(lock);
+  }
+}
+
+void Recovery::finish_moves_from(size_t shard) const {
+  if (!refusal_.empty()) return core_.queue_shards[shard]->close_queues();
+  for (const auto& [origin, in] : holders_) {
+    auto source = handles_.find(origin.queue);
+    bool known = source != handles_.end();
+    // A source that was deleted has nothing to drop; the first shard tells its holders.
+    if (shard != (known ? core_.shard_index_of(origin.queue) : 0)) continue;
+    if (known && source->second->finish_move(origin, in)) continue;
+    QueueShard& home = *core_.queue_shards[shard];
+    std::vector<std::shared_ptr<QueueHandle>> holders;
+    for (QueueId holder : in) holders.push_back(handles_.at(holder));
+    // The source may have dropped its copy just now, for want of a dead-letter exchange: after a
+    // power cut it would be back, and nothing would say any more that the holders have it.
+    home.store().when_durable([origin = origin, holders = std::move(holders)] {
+      for (const auto& holder : holders) holder->close_move(origin);
+    });
+  }
+}
+
+void Recovery::clear_directories(const std::vector<QueueId>& directories) {
+  std::vector<uint64_t> known;
+  for (const Returning& r : returning_) known.push_back(r.id.value);
+  std::ranges::sort(known);
+  bool unknown_queues = false;
+  for (QueueId id : directories) {
+    if (std::ranges::binary_search(known, id.value) || tombstones_.contains(id.value)) continue;
+    unknown_queues = true;
+    log_for("broker")->warn(
+        "data in {} or in the journal does not belong to any defined queue; it is left untouched",
+        core_.store.queue_directory(id));
+  }
+  core_.store.remove_unused_bodies(unknown_queues);
+  for (uint64_t id : tombstones_) {
+    const auto remove = [&core = core_, id] { core.remove_stored_queue(QueueId{id}); };
+    if (!is_replicated(core_.store)) {
+      remove();
+      continue;
+    }
+    // A follower that lacks the tombstone must keep the messages until it has got it.
+    if (core_.store.refuses_appends()) core_.store.remove_queue_directory(QueueId{id}, [] {});
+    core_.when_durable(remove);
+  }
+}
+
+}  // namespace
+
+Result<void, std::string> recover_broker(Core& core) { return Recovery(core).run(); }
+
+}  // namespace tarry

@@ -1,0 +1,53 @@
+#include "broker/vhost/holding.h"
+
+#include "broker/core.h"
+#include "broker/moves/desk.h"
+#include "broker/stored/definition_codec.h"
+#include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
+
+namespace tarry {
+
+void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
+                       DefinitionBatch& batch) {
+  auto entry = std::make_shared<QueueEntry>();
+  entry->durable = exchange.spec().durable;
+  QueueIdentity identity;
+  identity.vhost = vhost.name;
+  identity.name = holding_name(exchange.name());
+  identity.durable = entry->durable;
+  identity.type = QueueType::holding;
+  identity.holds_for = exchange.name();
+  QueueShard& home = *core.queue_shards[core.shard_index_of(id)];
+  entry->handle = home.create(id, identity, QueueSettings{});
+  if (entry->stored()) {
+    batch.puts.emplace_back(definition::queue_key(vhost.name, identity.name),
+                            definition::queue_value(*entry));
+  }
+  exchange.set_holding_queue(id);
+  vhost.add_queue(std::move(entry));
+}
+
+void end_holding_queue(Core& core, std::shared_ptr<QueueHandle> queue) {
+  Shard& home = queue->shard();
+  home.post([&core, queue = std::move(queue)] {
+    ShardDesk* desk = core.desk();
+    TARRY_INVARIANT(desk != nullptr);
+    queue->remove(false, false, desk->me(), desk->expect([queue](const QueueReply&) {}));
+  });
+}
+
+void link_holding_queues(Vhost& vhost) {
+  for (const auto& [name, exchange] : vhost.exchanges) {
+    if (!exchange->delays()) continue;
+    if (auto entry = vhost.find_queue(holding_name(name)))
+      exchange->set_holding_queue(entry->handle->id);
+    else
+      log_for("broker")->error(
+          "exchange '{}' in vhost '{}' has lost its holding queue and cannot delay messages", name,
+          vhost.name);
+  }
+}
+
+}  // namespace tarry

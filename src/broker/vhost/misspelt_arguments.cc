@@ -1,0 +1,95 @@
+#include "broker/vhost/misspelt_arguments.h"
+
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <set>
+#include <utility>
+
+#include "broker/wording.h"
+#include "tarrymq/runtime/edit_distance.h"
+
+namespace tarry {
+namespace {
+
+constexpr std::array<std::string_view, 6> kRetryArgumentNames{
+    "x-delayed-retry-min",    "x-delayed-retry-max",  "x-delayed-retry-multiplier",
+    "x-delayed-retry-jitter", "x-delayed-retry-type", "x-delayed-retry-max-age"};
+
+/// Removes the differences of case, of separators and of a missing "x-".
+std::string in_usual_spelling(std::string_view argument) {
+  std::string name;
+  for (const char c : argument) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (std::isalnum(byte))
+      name += static_cast<char>(std::tolower(byte));
+    else if (!name.empty() && name.back() != '-')
+      name += '-';
+  }
+  if (name.ends_with('-')) name.pop_back();
+  return name.starts_with('x') ? name : "x-" + name;
+}
+
+bool looks_like_retry_argument(std::string_view name) {
+  constexpr size_t kMistakesMax = 3;
+  if (name.starts_with("x-delayed-retry") || name.starts_with("x-delay-retry")) return true;
+  return std::ranges::any_of(kRetryArgumentNames, [name](std::string_view known) {
+    return name.size() <= known.size() + kMistakesMax &&
+           known.size() <= name.size() + kMistakesMax && edit_distance(name, known) <= kMistakesMax;
+  });
+}
+
+std::string_view nearest_retry_argument(std::string_view name) {
+  // Other retry libraries use these words, whose spelling is closer to the wrong argument.
+  constexpr std::pair<std::string_view, std::string_view> kSynonyms[] = {
+      {"-factor", "x-delayed-retry-multiplier"}, {"-backoff", "x-delayed-retry-multiplier"},
+      {"-age", "x-delayed-retry-max-age"},       {"-ttl", "x-delayed-retry-max-age"},
+      {"-timeout", "x-delayed-retry-max-age"},   {"-cap", "x-delayed-retry-max"},
+      {"-max-delay", "x-delayed-retry-max"},     {"-max-interval", "x-delayed-retry-max"},
+      {"-delay", "x-delayed-retry-min"},         {"-interval", "x-delayed-retry-min"},
+      {"-initial", "x-delayed-retry-min"},       {"-base", "x-delayed-retry-min"}};
+  for (const auto& [ending, meant] : kSynonyms) {
+    if (name.ends_with(ending)) return meant;
+  }
+  return std::ranges::min(kRetryArgumentNames, {}, [name](std::string_view known) {
+    // An abbreviation such as "mult" counts as a single mistake.
+    if (name != known && known.starts_with(name)) return size_t{1};
+    return edit_distance(name, known);
+  });
+}
+
+bool asks_for_attempts(std::string_view name) {
+  return std::ranges::any_of(std::array{"limit", "attempt", "retries", "count"},
+                             [name](const char* word) { return name.find(word) != name.npos; });
+}
+
+}  // namespace
+
+std::optional<std::string> spelling_hint(std::string_view argument) {
+  if (std::ranges::find(kRetryArgumentNames, argument) != kRetryArgumentNames.end())
+    return std::nullopt;
+  const std::string name = in_usual_spelling(argument);
+  if (!looks_like_retry_argument(name)) return std::nullopt;
+  std::string hint = "unknown retry argument; did you mean ";
+  hint.append(nearest_retry_argument(name)).append("?");
+  if (asks_for_attempts(name)) hint += " The number of retries is set by x-delivery-limit.";
+  return hint;
+}
+
+Result<void, PeerError> check_spelling(const std::string& vhost, const QueueDeclare& declare,
+                                       const FieldTable& stored) {
+  std::set<std::string_view> stored_names;
+  for (const auto& [argument, value] : declare.arguments.entries) {
+    const auto hint = spelling_hint(argument);
+    if (!hint) continue;
+    if (stored_names.empty()) {
+      for (const auto& entry : stored.entries) stored_names.insert(entry.first);
+    }
+    if (stored_names.contains(argument)) continue;
+    return PeerError::precondition_failed("invalid arg '" + argument + "' for " +
+                                          queue_named(declare.name, vhost) + ": " + *hint);
+  }
+  return {};
+}
+
+}  // namespace tarry

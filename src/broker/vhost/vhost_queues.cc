@@ -1,0 +1,378 @@
+#include <algorithm>
+
+#include "broker/auth/passwords.h"
+#include "broker/moves/desk.h"
+#include "broker/policy/queue_retry.h"
+#include "broker/registry/definition_memory.h"
+#include "broker/registry/meant_names.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/success.h"
+#include "broker/vhost/declare.h"
+#include "broker/vhost/exclusive_queues.h"
+#include "broker/vhost/foreign_arguments.h"
+#include "broker/vhost/holding.h"
+#include "broker/vhost/kept_actor.h"
+#include "broker/vhost/misspelt_arguments.h"
+#include "broker/vhost/vhost_face.h"
+#include "broker/wording.h"
+#include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kGeneratedNameChars = 22;
+
+PeerError reserved_queue_name(std::string_view name) {
+  return PeerError::access_refused("queue name '" + std::string(name) +
+                                   "' contains reserved prefix 'amq.*'");
+}
+
+/// What a name of the server's begins with: `x-name-prefix` (RabbitMQ), or else the usual.
+Result<std::string, PeerError> name_prefix(const std::string& vhost, const FieldTable& arguments) {
+  constexpr size_t kPrefixBytesMax = 64;
+  const FieldValue* value = arguments.find("x-name-prefix");
+  if (!value) return std::string("amq.gen-");
+  const std::string text = value->text() ? without_line_ends(*value->text()) : "";
+  if (!text.empty() && text.size() <= kPrefixBytesMax && !is_reserved_name(text)) return text;
+  return PeerError::precondition_failed(
+      "invalid arg 'x-name-prefix' for " + queue_named("", vhost) + ": expected 1 to " +
+      std::to_string(kPrefixBytesMax) + " bytes that do not begin with 'amq.', got " +
+      value_in_words(value));
+}
+
+}  // namespace
+
+Result<std::shared_ptr<QueueEntry>, PeerError> VhostFace::usable_queue(
+    const Actor& actor, Right right, std::string_view queue) const {
+  if (is_internal_queue_name(queue)) return internal_queue(queue, name());
+  if (auto right_there = check(actor, right, "queue", queue); !right_there)
+    return right_there.error();
+  auto entry = vhost_->find_queue(queue);
+  if (!entry) return no_queue(queue, name());
+  if (locked_for(*entry, actor)) return locked_queue(queue, name());
+  return entry;
+}
+
+Result<std::shared_ptr<QueueHandle>, PeerError> VhostFace::open_queue(const Actor& actor,
+                                                                      std::string_view queue) {
+  std::shared_lock lock(core_.registry.mutex);
+  auto entry = has_line_end(queue) ? usable_queue(actor, Right::read, meant_queue(*vhost_, queue))
+                                   : usable_queue(actor, Right::read, queue);
+  if (!entry) return entry.error();
+  return (*entry)->handle;
+}
+
+std::shared_ptr<QueueHandle> VhostFace::find_queue(std::string_view queue) {
+  std::shared_lock lock(core_.registry.mutex);
+  auto entry = vhost_->find_queue(queue);
+  return entry ? entry->handle : nullptr;
+}
+
+// -- Declaring
+
+void VhostFace::declare_queue(const Actor& actor, QueueDeclare declare,
+                              VhostAnswer<QueueDeclared> answer) {
+  declare.name = meant_queue(core_.registry, name(), declare.name);
+  if (is_internal_queue_name(declare.name)) {
+    answer(internal_queue(declare.name, name()));
+    return;
+  }
+  if (declare.passive) {
+    declare_passive(actor, declare.name, std::move(answer));
+    return;
+  }
+  if (declare.name.empty()) {
+    auto prefix = name_prefix(name(), declare.arguments);
+    if (!prefix) return answer(prefix.error());
+    declare.name = *prefix + random_name(kGeneratedNameChars);
+  } else if (is_reserved_name(declare.name)) {
+    answer(reserved_queue_name(declare.name));
+    return;
+  }
+  declare_queue_unchecked(actor, std::move(declare), std::move(answer));
+}
+
+void VhostFace::declare_queue_unchecked(const Actor& actor, QueueDeclare declare,
+                                        VhostAnswer<QueueDeclared> answer) {
+  std::shared_lock lock(core_.registry.mutex);
+  if (auto right = check(actor, Right::configure, "queue", declare.name); !right) {
+    lock.unlock();
+    answer(right.error());
+    return;
+  }
+  auto entry = vhost_->find_queue(declare.name);
+  give_default_type(declare, entry.get());
+  lock.unlock();
+  if (entry)
+    redeclare_queue(actor, std::move(declare), std::move(entry), std::move(answer));
+  else
+    create_queue(actor, std::move(declare), std::move(answer));
+}
+
+/// A vhost may say of what type those queues are whose declaration does not. One that is there
+/// keeps its own.
+void VhostFace::give_default_type(QueueDeclare& declare, const QueueEntry* existing) const {
+  if (vhost_->about.default_queue_type.empty() || declare.arguments.find("x-queue-type")) return;
+  if (!declare.durable || declare.exclusive || declare.auto_delete) return;
+  if (existing) {
+    if (const FieldValue* type = existing->arguments.find("x-queue-type"))
+      declare.arguments.set("x-queue-type", *type);
+  } else if (declarable_queue_type(vhost_->about.default_queue_type) != QueueType::classic) {
+    declare.arguments.set("x-queue-type", FieldValue::text(vhost_->about.default_queue_type));
+  }
+}
+
+void VhostFace::declare_passive(const Actor& actor, const std::string& queue,
+                                VhostAnswer<QueueDeclared> answer) {
+  std::shared_ptr<QueueEntry> entry;
+  std::optional<PeerError> error;
+  {
+    std::shared_lock lock(core_.registry.mutex);
+    entry = vhost_->find_queue(queue);
+    if (!entry)
+      error = no_queue(queue, name());
+    else if (locked_for(*entry, actor))
+      error = locked_queue(queue, name());
+  }
+  if (error) {
+    answer(*error);
+    return;
+  }
+  auto gone = [answer, error = no_queue(queue, name())] { answer(error); };
+  answer_counts(entry->handle, true, answer, std::move(gone));  // somebody asks for it: a use
+}
+
+void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
+                                std::shared_ptr<QueueEntry> entry,
+                                VhostAnswer<QueueDeclared> answer) {
+  if (locked_for(*entry, actor) || declare.exclusive != entry->identity().exclusive) {
+    answer(locked_queue(declare.name, name()));
+    return;
+  }
+  if (auto spelt = check_spelling(name(), declare, entry->arguments); !spelt)
+    return answer(spelt.error());
+  saturate_amounts(declare.arguments, &entry->arguments);
+  ExistingQueue existing{entry->durable, entry->identity().auto_delete, entry->arguments};
+  if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
+    answer(same.error());
+    return;
+  }
+  // What was not compared must still be valid, such as 10.0 in place of 10.
+  if (!(declare.arguments == entry->arguments)) {
+    if (auto checked = check_queue(name(), declare); !checked) {
+      answer(checked.error());
+      return;
+    }
+    if (auto checked = check_foreign_arguments(name(), declare); !checked)
+      return answer(checked.error());
+  }
+  auto self = core_.face(vhost_);
+  auto again = [self, kept = KeptActor(actor), declare, answer] {
+    self->declare_queue(kept.actor(), declare, answer);
+  };
+  // It may have been declared a moment ago, and its definition be still on its way to the disk.
+  const Stored stored =
+      entry->stored() ? core_.stored(definition::queue_key(name(), declare.name)) : Stored::yes;
+  auto counted = [self, stored, answer](Result<QueueDeclared, PeerError> result) {
+    const bool good = result.has_value();
+    if (good) self->core_.queues_redeclared.fetch_add(1, std::memory_order_relaxed);
+    self->tell(answer, std::move(result), good ? stored : Stored::yes);
+  };
+  answer_counts(entry->handle, true, std::move(counted), std::move(again));
+}
+
+void VhostFace::answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
+                              VhostAnswer<QueueDeclared> answer, std::function<void()> again) {
+  ShardDesk* desk = core_.desk();
+  TARRY_INVARIANT(desk != nullptr);
+  uint64_t token = desk->expect([core = &core_, handle, answer = std::move(answer),
+                                 again = std::move(again)](const QueueReply& reply) {
+    if (!reply.error) {
+      answer(QueueDeclared{handle->identity.name, reply.message_count, reply.consumer_count});
+      return;
+    }
+    if (reply.error->code != 404) {
+      answer(*reply.error);
+      return;
+    }
+    core->forget_queue(*handle);
+    again();
+  });
+  handle->stat(is_use, desk->me(), token);
+}
+
+Result<void, PeerError> VhostFace::check_dead_letter_rights(const Actor& actor,
+                                                            const QueueDeclare& declare) const {
+  const FieldValue* dlx = declare.arguments.find("x-dead-letter-exchange");
+  if (!dlx || !dlx->text()) return {};
+  if (auto right = check(actor, Right::read, "queue", declare.name); !right) return right;
+  return check(actor, Right::write, "exchange", without_line_ends(*dlx->text()));
+}
+
+void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
+                             VhostAnswer<QueueDeclared> answer) {
+  if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
+  auto checked = check_queue(name(), declare);
+  if (!checked) {
+    answer(checked.error());
+    return;
+  }
+  if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
+    return answer(foreign.error());
+  const auto again = [&]() -> Task {
+    return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
+      self->declare_queue_unchecked(kept.actor(), declare, answer);
+    };
+  };
+  const auto id = core_.next_queue_id(checked->identity.durable);
+  if (!id) return core_.when_queue_id(again());
+  Lock lock(core_.registry.mutex);
+  if (auto right = check_dead_letter_rights(actor, declare); !right) {
+    lock.unlock();
+    answer(right.error());
+    return;
+  }
+  if (vhost_->deleted) {
+    lock.unlock();
+    answer(PeerError::not_found("no vhost '" + name() + "'"));
+    return;
+  }
+  if (auto other = vhost_->find_queue(declare.name)) {
+    lock.unlock();
+    redeclare_queue(actor, std::move(declare), std::move(other), std::move(answer));
+    return;
+  }
+  if (const auto abandoned = vhost_->queues.find(declare.name); abandoned != vhost_->queues.end()) {
+    remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);
+    return declare_queue_unchecked(actor, std::move(declare), std::move(answer));
+  }
+  if (vhost_->reserved_queue_names.contains(declare.name)) {
+    Task retry = again();
+    if (declare.exclusive) {
+      retry =
+          unless_owner_ends(core_, vhost_, actor.connection, std::move(retry),
+                            [answer, error = no_queue(declare.name, name())] { answer(error); });
+    }
+    return vhost_->reserved_queue_names.wait_for(declare.name,
+                                                 back_on_this_shard(std::move(retry)));
+  }
+  const int64_t limit = vhost_->limit("max-queues");
+  const size_t counted = vhost_->queues.size() - vhost_->holding_queues - vhost_->abandoned_queues;
+  if (limit >= 0 && counted >= static_cast<uint64_t>(limit)) {
+    lock.unlock();
+    answer(PeerError::precondition_failed("cannot declare " + queue_named(declare.name, name()) +
+                                          ": queue limit in vhost '" + name() + "' (" +
+                                          std::to_string(limit) + ") is reached"));
+    return;
+  }
+  if (!definitions_may_grow()) {
+    lock.unlock();
+    return answer(no_memory_for(queue_named(declare.name, name())));
+  }
+  auto entry = std::make_shared<QueueEntry>();
+  entry->durable = declare.durable;
+  entry->overflow_declared = declare.arguments.find("x-overflow") != nullptr;
+  entry->arguments = std::move(declare.arguments);
+  entry->declared = checked->settings;
+  if (declare.exclusive) entry->exclusive_owner = actor.connection;
+  QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
+  Registry::refresh_policy(*vhost_, checked->identity, *entry);
+  Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
+  entry->handle =
+      home.create(*id, checked->identity, core_.registry.effective(checked->identity, *entry));
+  vhost_->add_queue(entry);
+  log_if_rule_skips(*entry);
+  core_.queues_created.fetch_add(1, std::memory_order_relaxed);
+  DefinitionBatch batch;
+  if (entry->stored()) {
+    batch.puts.emplace_back(definition::queue_key(name(), declare.name),
+                            definition::queue_value(*entry));
+    core_.commit(lock, std::move(batch));
+    return tell(answer, QueueDeclared{std::move(declare.name), 0, 0}, Stored::not_yet);
+  }
+  lock.unlock();
+  answer(QueueDeclared{declare.name, 0, 0});
+}
+
+// -- Deleting and emptying
+
+void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unused, bool if_empty,
+                             VhostAnswer<uint64_t> answer) {
+  std::shared_lock lock(core_.registry.mutex);
+  queue = meant_queue(*vhost_, queue);
+  auto entry = usable_queue(actor, Right::configure, queue);
+  // The answer waits for changes to these definitions. They include an earlier deletion of this
+  // name, and the auto-delete exchanges that even a transient queue can take with it.
+  // With many exchanges it waits for all changes instead.
+  constexpr size_t kSourcesCheckedMax = 32;
+  std::optional<std::vector<std::string>> keys;
+  if (!entry || (*entry)->sources.size() <= kSourcesCheckedMax)
+    keys.emplace().push_back(definition::queue_key(name(), queue));
+  if (entry && keys) {
+    for (const std::string& source : (*entry)->sources)
+      keys->push_back(definition::exchange_key(name(), source));
+  }
+  lock.unlock();
+  if (!entry) {
+    // Deleting what is not there is no error (docs/protocol-decisions.md).
+    if (entry.error().code == 404)
+      answer_deleted(queue, 0, keys, answer);
+    else
+      answer(entry.error());
+    return;
+  }
+  ShardDesk* desk = core_.desk();
+  TARRY_INVARIANT(desk != nullptr);
+  std::shared_ptr<QueueHandle> handle = (*entry)->handle;
+  uint64_t token = desk->expect([self = core_.face(vhost_), handle, keys = std::move(keys),
+                                 answer](const QueueReply& reply) {
+    if (reply.error && reply.error->code != 404) {
+      answer(*reply.error);
+      return;
+    }
+    self->core_.forget_queue(*handle);
+    self->answer_deleted(handle->identity.name, reply.error ? 0 : reply.message_count, keys,
+                         answer);
+  });
+  handle->remove(if_unused, if_empty, desk->me(), token);
+}
+
+void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
+                               const std::optional<std::vector<std::string>>& keys,
+                               const VhostAnswer<uint64_t>& answer) {
+  Lock lock(core_.registry.mutex);
+  if (vhost_->reserved_queue_names.contains(queue))
+    return tell_when_released(lock, vhost_->reserved_queue_names, queue, answer, success(messages));
+  lock.unlock();
+  const bool unstored = !keys || std::ranges::any_of(*keys, [&](const std::string& key) {
+    return core_.stored(key) == Stored::not_yet;
+  });
+  tell(answer, success(messages), unstored ? Stored::not_yet : Stored::yes);
+}
+
+void VhostFace::purge_queue(const Actor& actor, std::string queue, VhostAnswer<uint64_t> answer) {
+  auto handle = open_queue(actor, queue);
+  if (!handle) {
+    answer(handle.error());
+    return;
+  }
+  ShardDesk* desk = core_.desk();
+  TARRY_INVARIANT(desk != nullptr);
+  uint64_t token = desk->expect([handle = *handle, answer](const QueueReply& reply) {
+    if (reply.error)
+      answer(*reply.error);
+    else
+      answer(success(reply.message_count));
+  });
+  (*handle)->purge(desk->me(), token);
+}
+
+void VhostFace::connection_closed(ConnectionId connection) {
+  // Without a shard the process is ending, and nothing of an exclusive queue outlives it.
+  if (connection != ConnectionId{} && core_.desk())
+    abandon_exclusive_queues(core_, vhost_, connection);
+}
+
+}  // namespace tarry
