@@ -1,7 +1,7 @@
 #include "tarrymq/http/management_server.h"
 
-#include "http/api.h"
-#include "http/transport.h"
+#include "http/api/api.h"
+#include "http/server/transport.h"
 #include "tarrymq/broker/broker.h"
 
 namespace tarry {

@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <set>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

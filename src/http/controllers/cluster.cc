@@ -1,8 +1,8 @@
 // The status of a cluster, and the commands of its operators.
 #include "http/controllers/cluster.h"
 
-#include "http/cluster_view.h"
-#include "http/controllers/common.h"
+#include "http/api/common.h"
+#include "http/json/cluster_view.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {

@@ -1,6 +1,6 @@
 #pragma once
 
-#include "http/router.h"
+#include "http/server/router.h"
 #include "tarrymq/runtime/cluster_control.h"
 
 namespace tarry::http {

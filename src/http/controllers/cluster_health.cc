@@ -1,8 +1,8 @@
 // The health checks of a cluster and its members.
 #include <algorithm>
 
-#include "http/cluster_view.h"
 #include "http/controllers/health.h"
+#include "http/json/cluster_view.h"
 
 namespace tarry::http {
 namespace {

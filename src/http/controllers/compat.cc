@@ -1,5 +1,5 @@
 // Routes that RabbitMQ's tools call and that have trivial answers here.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

@@ -1,8 +1,8 @@
 // Connections and their channels.
 #include <charconv>
 
-#include "http/controllers/common.h"
-#include "http/controllers/consumer_json.h"
+#include "http/api/common.h"
+#include "http/json/consumer_json.h"
 
 namespace tarry::http {
 namespace {

@@ -4,8 +4,8 @@
 #include <optional>
 #include <unordered_set>
 
-#include "http/controllers/common.h"
-#include "http/controllers/consumer_json.h"
+#include "http/api/common.h"
+#include "http/json/consumer_json.h"
 
 namespace tarry::http {
 namespace {

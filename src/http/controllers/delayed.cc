@@ -2,9 +2,9 @@
 // 37).
 #include <charconv>
 
-#include "http/controllers/common.h"
-#include "http/controllers/message_json.h"
-#include "http/controllers/retry_json.h"
+#include "http/api/common.h"
+#include "http/json/message_json.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/retry_operations.h"
 

@@ -1,5 +1,5 @@
 // Exchanges.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

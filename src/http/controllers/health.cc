@@ -3,7 +3,7 @@
 
 #include <charconv>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 

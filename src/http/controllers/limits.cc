@@ -1,5 +1,5 @@
 // Limits of vhosts and users.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

@@ -1,5 +1,5 @@
 // Counts of login attempts.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "http/controllers/nodes.h"
 
 namespace tarry::http {

@@ -2,7 +2,7 @@
 #include <charconv>
 #include <set>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {

@@ -1,6 +1,6 @@
 // Publishing and getting over HTTP.
-#include "http/controllers/common.h"
-#include "http/controllers/message_json.h"
+#include "http/api/common.h"
+#include "http/json/message_json.h"
 
 namespace tarry::http {
 namespace {

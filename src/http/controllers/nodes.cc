@@ -5,10 +5,10 @@
 
 #include <thread>
 
-#include "http/cluster_view.h"
-#include "http/controllers/common.h"
-#include "http/controllers/exchange_types.h"
-#include "http/node_figures.h"
+#include "http/api/common.h"
+#include "http/api/node_figures.h"
+#include "http/json/cluster_view.h"
+#include "http/json/exchange_types.h"
 
 namespace tarry::http {
 namespace {

@@ -2,7 +2,7 @@
 
 #include <string>
 
-#include "http/api.h"
+#include "http/api/api.h"
 
 namespace tarry::http {
 

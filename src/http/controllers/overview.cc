@@ -1,8 +1,8 @@
 // The broker as a whole.
-#include "http/controllers/cluster_name.h"
-#include "http/controllers/common.h"
-#include "http/controllers/exchange_types.h"
-#include "http/controllers/queue_json.h"
+#include "http/api/common.h"
+#include "http/json/cluster_name.h"
+#include "http/json/exchange_types.h"
+#include "http/json/queue_json.h"
 
 namespace tarry::http {
 namespace {

@@ -2,8 +2,8 @@
 // program.
 #include <algorithm>
 
-#include "http/assets.h"
-#include "http/controllers/common.h"
+#include "http/api/common.h"
+#include "http/controllers/assets.h"
 
 namespace tarry::http {
 namespace {

@@ -1,9 +1,9 @@
 // Runtime parameters. Global ones are kept, shown and exported. Those of a
 // component need one that takes them, and here there is none but for one use of shovels: moving the
 // messages of a queue. What an older version kept is still shown and may be deleted.
-#include "http/controllers/common.h"
-#include "http/controllers/retry_json.h"
+#include "http/api/common.h"
 #include "http/controllers/shovel_move.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/broker/retry_operations.h"
 
 namespace tarry::http {

@@ -1,5 +1,5 @@
 // Permissions.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

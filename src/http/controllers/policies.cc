@@ -1,5 +1,5 @@
 // Policies and operator policies.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/runtime/log.h"
 

@@ -1,6 +1,6 @@
 // What belongs to the process: backup of the live store, and taking leave of the clients before a
 // stop.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "tarrymq/broker/process_operations.h"
 
 namespace tarry::http {

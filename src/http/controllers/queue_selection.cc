@@ -5,7 +5,7 @@
 #include <memory_resource>
 #include <optional>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

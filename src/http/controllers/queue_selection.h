@@ -3,8 +3,8 @@
 #include <string>
 #include <vector>
 
-#include "http/api.h"
-#include "http/listing.h"
+#include "http/api/api.h"
+#include "http/api/listing.h"
 
 namespace tarry::http {
 

@@ -1,10 +1,10 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include <charconv>
 
-#include "http/controllers/common.h"
-#include "http/controllers/consumer_json.h"
-#include "http/controllers/queue_json.h"
+#include "http/api/common.h"
 #include "http/controllers/queue_selection.h"
+#include "http/json/consumer_json.h"
+#include "http/json/queue_json.h"
 
 namespace tarry::http {
 namespace {

@@ -1,6 +1,6 @@
 // Redrives: dead letters back to where they died, or elsewhere (retry-rules 38).
-#include "http/controllers/common.h"
-#include "http/controllers/retry_json.h"
+#include "http/api/common.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/broker/retry_operations.h"
 
 namespace tarry::http {

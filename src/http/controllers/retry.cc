@@ -2,8 +2,8 @@
 // section 8).
 #include <charconv>
 
-#include "http/controllers/common.h"
-#include "http/controllers/retry_json.h"
+#include "http/api/common.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {

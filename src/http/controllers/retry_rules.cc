@@ -1,8 +1,8 @@
 // Retry rules (retry-rules 43 to 45 and section 8).
 #include "tarrymq/broker/retry_rules.h"
 
-#include "http/controllers/common.h"
-#include "http/controllers/retry_json.h"
+#include "http/api/common.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {

@@ -7,8 +7,8 @@
 #include <string_view>
 #include <vector>
 
-#include "http/message.h"
-#include "http/url.h"
+#include "http/server/message.h"
+#include "http/server/url.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry::http {

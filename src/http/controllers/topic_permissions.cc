@@ -1,5 +1,5 @@
 // Topic permissions.
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

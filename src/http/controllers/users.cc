@@ -3,7 +3,7 @@
 #include <atomic>
 #include <set>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 
 namespace tarry::http {
 namespace {

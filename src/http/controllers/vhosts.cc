@@ -1,8 +1,8 @@
 // Virtual hosts.
-#include "http/cluster_view.h"
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "http/controllers/nodes.h"
-#include "http/controllers/queue_json.h"
+#include "http/json/cluster_view.h"
+#include "http/json/queue_json.h"
 
 namespace tarry::http {
 namespace {

@@ -8,8 +8,8 @@
 #include <functional>
 #include <mutex>
 
-#include "http/handshake_turns.h"
-#include "http/transport.h"
+#include "http/server/handshake_turns.h"
+#include "http/server/transport.h"
 #include "support/tls_client.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "test_client.h"

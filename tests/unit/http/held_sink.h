@@ -4,7 +4,7 @@
 #include <optional>
 #include <vector>
 
-#include "http/message.h"
+#include "http/server/message.h"
 
 namespace tarry::http_test {
 

@@ -1,4 +1,4 @@
-#include "http/history.h"
+#include "http/api/history.h"
 
 #include <gtest/gtest.h>
 

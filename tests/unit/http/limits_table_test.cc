@@ -4,7 +4,7 @@
 #include <map>
 #include <sstream>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "support/source_tree.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_view.h"

@@ -1,4 +1,4 @@
-#include "http/listing.h"
+#include "http/api/listing.h"
 
 #include <gtest/gtest.h>
 

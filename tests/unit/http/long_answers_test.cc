@@ -4,10 +4,10 @@
 #include <atomic>
 #include <future>
 
-#include "http/controllers/message_json.h"
-#include "http/places.h"
-#include "http/transport.h"
-#include "http/worker_pool.h"
+#include "http/json/message_json.h"
+#include "http/server/places.h"
+#include "http/server/transport.h"
+#include "http/server/worker_pool.h"
 #include "test_client.h"
 
 namespace tarry::http {

@@ -1,6 +1,6 @@
 #include <gtest/gtest.h>
 
-#include "http/controllers/common.h"
+#include "http/api/common.h"
 #include "management_world.h"
 #include "tarrymq/amqp/properties.h"
 

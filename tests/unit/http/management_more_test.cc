@@ -5,10 +5,10 @@
 #include <set>
 
 #include "held_sink.h"
-#include "http/api.h"
+#include "http/api/api.h"
+#include "http/controllers/openapi.h"
 #include "http/controllers/shovel_move.h"
-#include "http/metrics_series.h"
-#include "http/openapi.h"
+#include "http/metrics/metrics_series.h"
 #include "management_world.h"
 #include "tarrymq/runtime/log.h"
 

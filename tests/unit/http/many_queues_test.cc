@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "http/metrics_series.h"
-#include "http/metrics_text.h"
+#include "http/metrics/metrics_series.h"
+#include "http/metrics/metrics_text.h"
 #include "management_world.h"
 
 namespace tarry::http_test {

@@ -1,4 +1,4 @@
-#include "http/assets.h"
+#include "http/controllers/assets.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "http/transport.h"
+#include "http/server/transport.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "http/url.h"
+#include "http/server/url.h"
 
 #include <gtest/gtest.h>
 

@@ -1,0 +1,286 @@
+#include "http/api/api.h"
+
+#include <boost/beast/core/string.hpp>
+#include <ctime>
+
+#include "http/api/common.h"
+#include "http/api/proven_answer.h"
+#include "http/api/secret_login.h"
+#include "http/controllers/cluster.h"
+#include "http/json/cluster_view.h"
+#include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/log.h"
+
+namespace tarry::http {
+namespace {
+
+/// With the challenge that clients wait for, but not for a script of our own pages: a browser would
+/// open its own dialog and remember what is typed there.
+Response unauthorised(const Request& head) {
+  Response response = Response::error(401, "not_authorised", "Login failed");
+  if (head.fetch_site == "same-origin") return response;
+  // RabbitMQ's realm: libraries (Perl's LWP) keep a password for that name.
+  response.headers.emplace_back("WWW-Authenticate",
+                                "Basic realm=\"RabbitMQ Management\", charset=\"UTF-8\"");
+  return response;
+}
+
+/// User and password of a Basic authorization field; none if it is another scheme or malformed.
+std::optional<std::pair<std::string, std::string>> basic_credentials(std::string_view field) {
+  constexpr std::string_view kScheme = "basic ";
+  if (field.size() < kScheme.size() ||
+      !boost::beast::iequals(field.substr(0, kScheme.size()), kScheme)) {
+    return std::nullopt;
+  }
+  field.remove_prefix(kScheme.size());
+  while (!field.empty() && field.front() == ' ') field.remove_prefix(1);
+  auto decoded = base64_decode(field);
+  if (!decoded) return std::nullopt;
+  const size_t colon = decoded->find(':');
+  if (colon == std::string::npos) return std::nullopt;
+  return std::pair(decoded->substr(0, colon), decoded->substr(colon + 1));
+}
+
+/// A browser that was told to by another site: it sends Origin (or Sec-Fetch-Site), and maybe
+/// remembered credentials.
+bool comes_from_another_site(const Request& head) {
+  if (head.method == Method::get) return false;
+  if (head.fetch_site == "cross-site" || head.fetch_site == "same-site") return true;
+  if (head.origin.empty()) return false;
+  const size_t scheme_end = head.origin.find("://");
+  if (scheme_end == std::string::npos) return true;  // "null" and the like
+  return !boost::beast::iequals(std::string_view(head.origin).substr(scheme_end + 3), head.host);
+}
+
+bool allowed(Access access, const Caller& caller) {
+  switch (access) {
+    case Access::anyone:
+      return true;
+    case Access::any_tag:
+    case Access::management:
+      return caller.any_tag();
+    case Access::monitoring:
+      return caller.monitoring();
+    case Access::policymaker:
+      return caller.policymaker();
+    case Access::administrator:
+      return caller.administrator();
+  }
+  return false;
+}
+
+/// A user without permissions in the path's vhost gets no further, so that no answer tells what is
+/// there or what is wrong with the request. The controllers check an administrator's permissions
+/// where the operation needs them.
+std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
+                                          const std::string& vhost, const Caller& caller) {
+  const bool checked = route.access == Access::management || route.access == Access::policymaker;
+  if (!checked || caller.administrator() || !vhost_exists(context, vhost) ||
+      context.broker.may_access(caller.user, vhost))
+    return std::nullopt;
+  return vhost_forbidden(caller, vhost);
+}
+
+}  // namespace
+
+Context::Context(Management& management, const HttpSettings& settings)
+    : broker(management),
+      node(settings.cluster == nullptr ? management.node_overview().node
+                                       : api_node_name(settings.cluster->status().node)),
+      process(settings.process),
+      cluster(settings.cluster) {}
+
+ManagementApi::~ManagementApi() = default;
+
+ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
+    : context_(broker, settings),
+      local_names_(settings.allowed_hosts),
+      lists_(settings.listings_max),
+      scrapes_(settings.listings_max),
+      gets_(settings.listings_max),
+      connections_max_(settings.connections_max),
+      lead_check_(settings.lead_check) {
+  if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
+  add_page_routes(router_, context_);
+  add_overview_routes(router_, context_);
+  add_node_routes(router_, context_);
+  add_cluster_routes(router_, context_.cluster);
+  add_health_routes(router_, context_);
+  add_vhost_routes(router_, context_);
+  add_exchange_routes(router_, context_);
+  add_queue_routes(router_, context_);
+  add_message_routes(router_, context_);
+  add_delayed_routes(router_, context_);
+  add_redrive_routes(router_, context_);
+  add_retry_routes(router_, context_);
+  add_retry_rule_routes(router_, context_);
+  add_binding_routes(router_, context_);
+  add_connection_routes(router_, context_);
+  add_consumer_routes(router_, context_);
+  add_definition_routes(router_, context_);
+  add_policy_routes(router_, context_);
+  add_parameter_routes(router_, context_);
+  add_user_routes(router_, context_);
+  add_login_attempt_routes(router_, context_);
+  add_permission_routes(router_, context_);
+  add_topic_permission_routes(router_, context_);
+  add_limit_routes(router_, context_);
+  add_log_routes(router_, context_);
+  add_metrics_routes(router_, context_, Access::monitoring);
+  add_process_routes(router_, context_);
+  add_compat_routes(router_, context_);
+  add_openapi_routes(router_, context_);
+}
+
+void ManagementApi::admit(Request& head, Admitted done) {
+  auto match = router_.match(head.method, head.segments);
+  if (match.allow.empty()) return done(Response::not_found(), {});
+  if (match.route == nullptr) {
+    const bool options = head.method_text == "OPTIONS";
+    Response response =
+        options
+            ? Response::no_content()
+            : Response::error(405, "method_not_allowed",
+                              head.method_text +
+                                  " is not allowed for this path; allowed methods: " + match.allow);
+    response.headers.emplace_back("Allow", match.allow + ", OPTIONS");
+    return done(std::move(response), {});
+  }
+  head.captures = std::move(match.captures);
+  head.may_be_large = match.route->body == Body::large;
+  if (comes_from_another_site(head)) {
+    return done(
+        Response::forbidden("refused: the request comes from another site (" + head.origin + ")"),
+        {});
+  }
+  const Access access = match.route->access;
+  if (access == Access::anyone) return done(std::nullopt, {});
+  if (secret_login_ && is_cluster_route(*match.route) && has_bearer_token(head))
+    return secret_login_->admit(head, done);
+  auto credentials = basic_credentials(head.authorization);
+  if (!credentials) {
+    // Many clients send credentials only after a challenge, so a missing header is no failure.
+    if (!head.authorization.empty()) {
+      log_for("http")->warn(
+          "login from {} refused: the Authorization header is not of the form "
+          "Basic base64(user:password)",
+          head.peer_host);
+    }
+    return done(unauthorised(head), {});
+  }
+  const LoginOrigin from{head.peer_host, head.peer_loopback,
+                         local_names_.contains(head.host, head.via_node) ? "" : head.host};
+  std::optional<std::string> vhost;
+  if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
+  Response refusal = unauthorised(head);
+  context_.broker.log_in(
+      std::move(credentials->first), std::move(credentials->second), from,
+      [this, done = std::move(done), route = match.route, vhost = std::move(vhost), from,
+       refusal = std::move(refusal)](std::optional<UserInfo> user) {
+        if (!user) return done(refusal, {});
+        Caller caller{user->name, user->tags, from.loopback};
+        if (!caller.any_tag()) {
+          log_for("http")->warn(
+              "login of user '{}' from {} refused: the user has no tag for the HTTP API",
+              caller.user, from.address);
+        }
+        if (!allowed(route->access, caller)) {
+          return done(
+              Response::forbidden(caller.any_tag()
+                                      ? "the user does not have the tag required for this operation"
+                                      : "Not management user"),
+              {});
+        }
+        if (vhost) {
+          if (auto stranger = stranger_to_vhost(context_, *route, *vhost, caller))
+            return done(std::move(stranger), {});
+        }
+        done(std::nullopt, std::move(caller));
+      });
+}
+
+void ManagementApi::sample() {
+  constexpr int64_t kPauseFactor = 100;
+  // A round also waits for other readers and for writers, which is no reason for a longer pause.
+  const auto cpu_ns = [] {
+    timespec time{};
+    ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return int64_t{time.tv_sec} * 1'000'000'000 + time.tv_nsec;
+  };
+  const SteadyTime began = stats_now();
+  const int64_t cpu_before_ns = cpu_ns();
+  sample_everything(context_, began);
+  next_sample_ns_ = began.ns + kPauseFactor * (cpu_ns() - cpu_before_ns);
+}
+
+void ManagementApi::sample_in_background() {
+  if (stats_now().ns < next_sample_ns_) return;
+  next_sample_ns_ = INT64_MAX;  // Rounds must not overlap.
+  listing_workers_.post([this] {
+    try {
+      sample();
+    } catch (const std::exception&) {
+      next_sample_ns_ = 0;
+      throw;
+    }
+  });
+}
+
+void ManagementApi::stop_workers() {
+  listing_workers_.stop();
+  bulk_worker_.stop();
+}
+
+Places* ManagementApi::places_for(Work work) {
+  switch (work) {
+    case Work::listing:
+      return &lists_;
+    case Work::monitoring:
+      return &scrapes_;
+    case Work::taking:
+      return &gets_;
+    case Work::exporting:
+      return &exports_;
+    default:
+      return nullptr;
+  }
+}
+
+/// A change that waits for the disk keeps its connection, so readers need some that changes cannot
+/// take. Deletions get a further share, because they make room on the disk.
+bool ManagementApi::count_change(Request& request) {
+  const size_t most = connections_max_ * (request.method == Method::del ? 7 : 6) / 8;
+  if (static_cast<size_t>(changes_.use_count()) > std::max<size_t>(most, 1)) return false;
+  request.held.push_back(changes_);
+  return true;
+}
+
+void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
+  constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
+  const Route* route = router_.match(request->method, request->segments).route;
+  const bool large = request->body.size() > kQuickBodyBytesMax;
+  Work work = route->work;
+  if (work == Work::taking && !large && get_only_looks(*request)) work = Work::listing;
+  const bool is_change = request->method != Method::get && work != Work::listing;
+  if (is_change && !count_change(*request)) {
+    count_limit_hit(Limit::http_connections);
+    return responder.send(Response::error(
+        503, "busy", "too many changes are waiting, probably for the disk; try again later"));
+  }
+  if (is_change && lead_check_ != nullptr)
+    responder = prove_lead_first(*lead_check_, request, std::move(responder));
+  if (work == Work::quick && !large)
+    return route->handler(std::move(request), std::move(responder));
+  const bool bulky = large || work == Work::bulk || work == Work::exporting;
+  responder = (bulky ? bulk_worker_ : listing_workers_).adopt(std::move(responder));
+  const auto begin = [route, work, request, responder](std::shared_ptr<void> place) {
+    // The broker keeps the messages in memory until their removal is stored.
+    if (work == Work::taking) request->held.push_back(std::move(place));
+    route->handler(request, responder);
+  };
+  if (Places* places = places_for(work)) return places->ask(responder, begin);
+  responder.go_on_later([begin] { begin(nullptr); });
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,103 @@
+#pragma once
+
+#include <atomic>
+#include <string>
+#include <string_view>
+
+#include "http/api/history.h"
+#include "http/server/local_names.h"
+#include "http/server/message.h"
+#include "http/server/places.h"
+#include "http/server/router.h"
+#include "http/server/worker_pool.h"
+#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/process_operations.h"
+
+namespace tarry {
+class ClusterControl;
+class LeadCheck;
+struct HttpSettings;
+}  // namespace tarry
+
+namespace tarry::http {
+
+class SecretLogin;
+
+/// What every controller has at hand. The server's thread and the workers share it.
+struct Context {
+  Context(Management& management, const HttpSettings& settings);
+
+  Management& broker;
+  HistoryBook history;
+  std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
+  ProcessOperations* process = nullptr;  // null: there is none around the broker
+  ClusterControl* cluster = nullptr;     // null on a single node
+};
+
+/// The management API: the table of routes, and who may pass.
+class ManagementApi final : public Api {
+ public:
+  ManagementApi(Management& broker, const HttpSettings& settings);
+  ~ManagementApi() override;
+  void admit(Request& head, Admitted done) override;
+  void serve(std::shared_ptr<Request> request, Responder responder) override;
+  /// Records a round of the history.
+  void sample();
+  /// Has a worker call sample(), unless sampling would then take more than a hundredth of the time.
+  void sample_in_background();
+  /// Waits for the work that is running, and drops the rest.
+  void stop_workers();
+  const std::vector<Route>& routes() const { return router_.routes(); }
+
+ private:
+  Places* places_for(Work work);
+  /// Counts a change until it is answered. It returns false if too many are waiting.
+  bool count_change(Request& request);
+
+  Context context_;
+  const LocalNames local_names_;
+  Router router_;
+  std::unique_ptr<SecretLogin> secret_login_;  // null on a single node
+  std::atomic<int64_t> next_sample_ns_{0};
+  Places lists_, scrapes_, gets_, exports_{1};
+  const size_t connections_max_;
+  LeadCheck* const lead_check_;                                     // null on a single node
+  const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
+  WorkerPool listing_workers_{2},
+      bulk_worker_{1};  // They use the members above, so they end first.
+};
+
+/// Reports whether the body of a get asks only to look at the messages.
+bool get_only_looks(const Request& request);
+
+// One controller a resource; each adds its routes. `context` outlives the router.
+void add_overview_routes(Router& router, Context& context);
+void add_node_routes(Router& router, Context& context);
+void add_health_routes(Router& router, Context& context);
+void add_vhost_routes(Router& router, Context& context);
+void add_exchange_routes(Router& router, Context& context);
+void add_queue_routes(Router& router, Context& context);
+void add_message_routes(Router& router, Context& context);
+void add_delayed_routes(Router& router, Context& context);
+void add_redrive_routes(Router& router, Context& context);
+void add_retry_routes(Router& router, Context& context);
+void add_retry_rule_routes(Router& router, Context& context);
+void add_binding_routes(Router& router, Context& context);
+void add_connection_routes(Router& router, Context& context);
+void add_consumer_routes(Router& router, Context& context);
+void add_definition_routes(Router& router, Context& context);
+void add_policy_routes(Router& router, Context& context);
+void add_parameter_routes(Router& router, Context& context);
+void add_user_routes(Router& router, Context& context);
+void add_login_attempt_routes(Router& router, Context& context);
+void add_permission_routes(Router& router, Context& context);
+void add_limit_routes(Router& router, Context& context);
+void add_topic_permission_routes(Router& router, Context& context);
+void add_log_routes(Router& router, Context& context);
+void add_metrics_routes(Router& router, Context& context, Access access);
+void add_process_routes(Router& router, Context& context);
+void add_compat_routes(Router& router, Context& context);
+void add_openapi_routes(Router& router, Context& context);
+void add_page_routes(Router& router, Context& context);
+
+}  // namespace tarry::http

@@ -1,0 +1,258 @@
+#include "http/api/common.h"
+
+#include <ctime>
+
+#include "tarrymq/broker/json_conversions.h"
+#include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/utf16.h"
+
+namespace tarry::http {
+namespace {
+
+constexpr size_t kJsonDepthMax = 64;
+
+/// Counts brackets and commas outside of strings, so that the parser gets nothing that is too deep
+/// for the stack or too large for the memory.
+std::optional<Response> refuse_shape(std::string_view text) {
+  size_t depth = 0, values = 0;
+  bool in_string = false;
+  for (size_t i = 0; i < text.size(); ++i) {
+    const char c = text[i];
+    if (in_string) {
+      if (c == '\\') ++i;
+      in_string = c != '"';
+    } else if (c == '"') {
+      in_string = true;
+    } else if (c == '{' || c == '[') {
+      ++values;
+      if (++depth > kJsonDepthMax) {
+        return Response::bad_request("the body is nested more than " +
+                                     std::to_string(kJsonDepthMax) + " levels deep");
+      }
+    } else if (c == ',') {
+      ++values;
+    } else if ((c == '}' || c == ']') && depth > 0) {
+      --depth;
+    }
+  }
+  // A parsed value takes up to fifty times the memory of its text.
+  const uint64_t values_max = process_memory.sizes.http_json_values;
+  if (values <= values_max) return std::nullopt;
+  return Response::error(413, "body_too_large",
+                         "the body has more than " + std::to_string(values_max) +
+                             " JSON values, the most that memory_limit_bytes allows");
+}
+
+}  // namespace
+
+std::string utc_text(int64_t ms) {
+  const auto seconds = static_cast<time_t>(ms / 1000);
+  tm parts{};
+  gmtime_r(&seconds, &parts);
+  char text[40];
+  const size_t size = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts);
+  const std::string fraction = std::to_string(1000 + ms % 1000);
+  return std::string(text, size) + "." + fraction.substr(1);
+}
+
+void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
+  constexpr int64_t kBusyNs = 1'000'000'000;
+  if (active_at_ns == 0 || context.broker.now().ns - active_at_ns < kBusyNs) return;
+  out.lazy("idle_since", [&] {
+    const uint64_t ms =
+        context.broker.time_of_day().from_broker_ms(WallTime{active_at_ns}.floor_ms());
+    return utc_text(static_cast<int64_t>(ms)) + "+00:00";
+  });
+}
+
+Login login_of(const Request& request) { return {request.caller.user}; }
+
+std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost) {
+  if (vhost.empty()) return std::nullopt;  // As a scope, it would mean all vhosts.
+  std::vector<VhostInfo> found = context.broker.vhosts_without_totals({vhost});
+  if (found.empty() || found.front().name != vhost) return std::nullopt;
+  return std::move(found.front());
+}
+
+bool vhost_exists(Context& context, const std::string& vhost) {
+  return !vhost.empty() && context.broker.exchange(vhost, "").has_value();
+}
+
+std::optional<Response> vhost_refusal(Context& context, const Request& request,
+                                      const std::string& vhost, bool sees_all) {
+  if (!vhost_exists(context, vhost)) return Response::not_found();
+  if (sees_all || context.broker.may_access(request.caller.user, vhost)) return std::nullopt;
+  return vhost_forbidden(request.caller, vhost);
+}
+
+Response vhost_forbidden(const Caller& caller, const std::string& vhost) {
+  return Response::forbidden("access to vhost '" + vhost + "' refused for user '" + caller.user +
+                             "'");
+}
+
+Result<std::string, Response> listed_vhost(Context& context, const Request& request,
+                                           bool sees_all) {
+  if (request.captures.empty() && request.scope_vhost.empty()) return std::string();
+  const std::string& vhost = request.captures.empty() ? request.scope_vhost : request.capture(0);
+  if (auto refusal = vhost_refusal(context, request, vhost, sees_all)) return std::move(*refusal);
+  return vhost;
+}
+
+VhostFilter VhostFilter::for_totals(Context& context, const Caller& caller) {
+  VhostFilter filter(context, caller);
+  filter.sees_all_ = caller.monitoring();
+  return filter;
+}
+
+bool VhostFilter::operator()(const std::string& vhost) {
+  if (sees_all_) return true;
+  if (!last_answer_ || last_ != vhost) {
+    last_ = vhost;
+    last_answer_ = context_.broker.may_access(caller_.user, vhost);
+  }
+  return *last_answer_;
+}
+
+Scope VhostFilter::scope(std::string vhost) const {
+  return {std::move(vhost), sees_all_ ? std::nullopt : std::optional(caller_.user)};
+}
+
+void add_list(Router& router, Context& context, std::string_view pattern, Access access,
+              MakeListing make) {
+  router.add(
+      Method::get, pattern, access, Work::listing,
+      [&context, make = std::move(make)](std::shared_ptr<Request> request, Responder responder) {
+        auto listing = make(context, *request);
+        if (!listing) return responder.send(listing.error());
+        send_list(std::move(request), std::move(responder), std::move(*listing));
+      });
+}
+
+Response error_response(const PeerError& error) {
+  switch (error.code) {
+    case 403:
+      return Response::forbidden(error.text);
+    case 404:
+      return Response::error(404, "Object Not Found", error.text);
+    case 412:
+      return Response::error(412, "precondition_failed", error.text);
+    case 409:
+      return Response::error(409, "conflict", error.text);
+    case 507:
+      return Response::error(503, "alarm", error.text);
+    default:
+      break;
+  }
+  if (error.code == 541 || error.code == 506)
+    return Response::error(500, "internal_error", error.text);
+  return Response::bad_request(error.text);
+}
+
+Answer<void> no_content(Responder responder) {
+  return [responder = std::move(responder)](Result<void, PeerError> result) {
+    responder.send(result ? Response::no_content() : error_response(result.error()));
+  };
+}
+
+Answer<bool> created_or_updated(Responder responder) {
+  return [responder = std::move(responder)](Result<bool, PeerError> result) {
+    if (!result) return responder.send(error_response(result.error()));
+    responder.send(*result ? Response::created() : Response::no_content());
+  };
+}
+
+Answer<bool> updated(Responder responder) {
+  return [responder = std::move(responder)](Result<bool, PeerError> result) {
+    responder.send(result ? Response::no_content() : error_response(result.error()));
+  };
+}
+
+Result<Json, Response> body_object(const Request& request) {
+  const auto value = [](Json body) { return Result<Json, Response>(kAsValue, std::move(body)); };
+  if (request.body.empty()) return value(Json::object());
+  const auto converted = utf8_from_utf16(request.body);
+  const std::string& text = converted ? *converted : request.body;
+  if (auto refusal = refuse_shape(text)) return std::move(*refusal);
+  Json body = Json::parse(text, nullptr, false);
+  if (body.is_discarded())
+    return Response::bad_request("the body is not valid JSON: " + JsonSyntax(text).error());
+  if (!body.is_object()) return Response::bad_request("the body must be a JSON object");
+  return value(std::move(body));
+}
+
+const Json* BodyReader::find(const char* key) const {
+  const auto found = body_.find(key);
+  return found == body_.end() || found->is_null() ? nullptr : &*found;
+}
+
+std::optional<std::string> BodyReader::optional_text(const char* key) {
+  const Json* value = find(key);
+  if (value == nullptr) return std::nullopt;
+  if (value->is_string()) return value->get<std::string>();
+  fail("'" + std::string(key) + "' must be a string");
+  return std::nullopt;
+}
+
+std::string BodyReader::text(const char* key, std::string fallback) {
+  auto value = optional_text(key);
+  return value ? std::move(*value) : std::move(fallback);
+}
+
+std::string BodyReader::required_text(const char* key) {
+  if (find(key) == nullptr) fail("'" + std::string(key) + "' is missing");
+  return text(key);
+}
+
+bool BodyReader::flag(const char* key, bool fallback) {
+  const Json* value = find(key);
+  if (value == nullptr) return fallback;
+  if (const auto on = flag_from_json(*value)) return *on;
+  fail("'" + std::string(key) + "' must be true or false");
+  return fallback;
+}
+
+int64_t BodyReader::integer(const char* key, int64_t fallback, int64_t min, int64_t max) {
+  const Json* value = find(key);
+  if (value == nullptr) return fallback;
+  const auto number = integer_from_json(*value);
+  if (number && *number >= min && *number <= max) return *number;
+  fail("'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
+       std::to_string(max));
+  return fallback;
+}
+
+FieldTable BodyReader::table(const char* key) {
+  const Json* value = find(key);
+  if (value == nullptr) return {};
+  if (value->is_array() && value->empty()) return {};  // PHP clients write an empty object so
+  if (!value->is_object()) {
+    fail("'" + std::string(key) + "' must be an object");
+    return {};
+  }
+  auto table = table_from_json(*value);
+  if (!table) {
+    fail("'" + std::string(key) + "': " + table.error());
+    return {};
+  }
+  if (table->encode().size() > kArgumentBytesMax) {
+    fail("'" + std::string(key) + "' must have at most " + std::to_string(kArgumentBytesMax) +
+         " bytes when encoded as an AMQP table");
+    return {};
+  }
+  return std::move(*table);
+}
+
+std::vector<std::string> read_words(const Json& body, const char* key, BodyReader& reader) {
+  const auto found = body.find(key);
+  if (found == body.end()) {
+    reader.fail("'" + std::string(key) + "' is missing");
+  } else if (auto words = words_from_json(*found)) {
+    return std::move(*words);
+  } else if (!found->is_null()) {
+    reader.fail("'" + std::string(key) + "' must be a list of strings or a comma-separated string");
+  }
+  return {};
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,292 @@
+#include "http/api/listing.h"
+
+#include <algorithm>
+#include <charconv>
+
+namespace tarry::http {
+namespace {
+
+constexpr uint64_t kPageSizeMax = 10'000;
+
+Result<uint64_t, std::string> positive(std::string_view what, const std::string& text,
+                                       uint64_t max) {
+  uint64_t value = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  if (error != std::errc{} || end != text.data() + text.size() || value < 1 || value > max) {
+    return "invalid " + std::string(what) + " '" + text + "': must be an integer from 1 to " +
+           std::to_string(max);
+  }
+  return value;
+}
+
+std::vector<std::string> split_commas(std::string_view text) {
+  std::vector<std::string> out;
+  while (!text.empty()) {
+    const size_t comma = text.find(',');
+    if (comma != 0) out.emplace_back(text.substr(0, comma));
+    if (comma == std::string_view::npos) break;
+    text = text.substr(comma + 1);
+  }
+  return out;
+}
+
+const Json* at_path(const Json& object, std::string_view path) {
+  const Json* here = &object;
+  while (true) {
+    if (!here->is_object()) return nullptr;
+    const size_t dot = path.find('.');
+    const auto found = here->find(std::string(path.substr(0, dot)));
+    if (found == here->end()) return nullptr;
+    here = &*found;
+    if (dot == std::string_view::npos) return here;
+    path = path.substr(dot + 1);
+  }
+}
+
+void copy_path(const Json& from, Json& to, std::string_view path) {
+  const size_t dot = path.find('.');
+  const std::string key(path.substr(0, dot));
+  const auto found = from.find(key);
+  if (found == from.end()) return;
+  if (dot == std::string_view::npos) {
+    to[key] = *found;
+  } else if (found->is_object()) {
+    Json& below = to[key];
+    if (!below.is_object()) below = Json::object();
+    copy_path(*found, below, path.substr(dot + 1));
+  }
+}
+
+/// What is not there sorts first, then by kind, then by value.
+bool sorts_before(const Json& a, const Json& b) { return a < b; }
+
+// A row of a list of queues takes some 50 us, one field of it a few.
+constexpr size_t kRowsPerSlice = 64;
+constexpr size_t kKeysPerSlice = 1024;
+
+/// Works on a list, slice by slice, to its answer.
+class ListWriter {
+ public:
+  ListWriter(const Request& request, const Listing& listing)
+      : request_(request), listing_(listing) {}
+  /// Does a slice of the filtering and sorting. It returns true once write() can begin, or there is
+  /// a refusal.
+  bool prepare();
+  /// The refusal, or the answer up to its first row.
+  Response take() { return std::move(response_); }
+  /// A BodyWriter.
+  bool write(std::string& text);
+
+ private:
+  bool refuse(Response response) {
+    response_ = std::move(response);
+    return true;
+  }
+  bool start();
+  void make_keys();
+  void sort();
+  bool cut();
+  void finish(std::string& text) const;
+  size_t off_page() const { return listing_.omitted.before_page + listing_.omitted.after_page; }
+
+  const Request& request_;
+  const Listing& listing_;
+  bool started_ = false, sorted_ = false;
+  ListQuery query_;
+  Fields fields_;
+  std::vector<size_t> rows_;
+  std::vector<std::pair<Json, size_t>> keyed_;
+  size_t at_ = 0, begin_ = 0, end_ = 0;
+  uint64_t pages_ = 1;
+  Response response_;
+};
+
+bool ListWriter::prepare() {
+  if (!std::exchange(started_, true) && start()) return true;
+  if (sorted_) return cut();
+  make_keys();
+  return false;
+}
+
+bool ListWriter::start() {
+  auto query = ListQuery::parse(request_);
+  if (!query) return refuse(Response::bad_request(query.error()));
+  query_ = std::move(*query);
+  rows_.reserve(listing_.count);
+  for (size_t i = 0; i < listing_.count; ++i) {
+    if (!query_.filter || query_.filter->matches(listing_.name(i))) rows_.push_back(i);
+  }
+  if (const auto failure = query_.filter_failure()) return refuse(Response::bad_request(*failure));
+  fields_ = Fields(query_.columns);
+  sorted_ = query_.sort.empty();
+  return false;
+}
+
+void ListWriter::make_keys() {
+  const Fields only({query_.sort});
+  keyed_.reserve(rows_.size());
+  const size_t until = std::min(rows_.size(), keyed_.size() + kKeysPerSlice);
+  for (size_t i = keyed_.size(); i < until; ++i) {
+    const Json object = listing_.render(rows_[i], only);
+    const Json* key = at_path(object, query_.sort);
+    keyed_.emplace_back(key ? *key : Json(), rows_[i]);
+  }
+  if (keyed_.size() == rows_.size()) sort();
+}
+
+void ListWriter::sort() {
+  std::stable_sort(keyed_.begin(), keyed_.end(), [&](const auto& a, const auto& b) {
+    return query_.sort_reverse ? sorts_before(b.first, a.first) : sorts_before(a.first, b.first);
+  });
+  for (size_t i = 0; i < rows_.size(); ++i) rows_[i] = keyed_[i].second;
+  keyed_ = {};
+  sorted_ = true;
+}
+
+bool ListWriter::cut() {
+  end_ = rows_.size();
+  pages_ =
+      std::max<uint64_t>(1, (rows_.size() + off_page() + query_.page_size - 1) / query_.page_size);
+  if (query_.page) {
+    if (*query_.page > pages_) {
+      return refuse(Response::error(400, "page_out_of_range",
+                                    "page out of range: page " + std::to_string(*query_.page) +
+                                        " of " + std::to_string(pages_)));
+    }
+    begin_ =
+        static_cast<size_t>((*query_.page - 1) * query_.page_size) - listing_.omitted.before_page;
+    end_ = std::min<size_t>(rows_.size(), begin_ + static_cast<size_t>(query_.page_size));
+  }
+  at_ = begin_;
+  response_.body = query_.page ? "{\"items\":[" : "[";
+  return true;
+}
+
+bool ListWriter::write(std::string& text) {
+  const size_t until = std::min(end_, at_ + kRowsPerSlice), full = text.size() + kPieceBytes / 4;
+  for (; at_ < until && text.size() < full; ++at_) {
+    if (at_ > begin_) text += ',';
+    text += json_text(fields_.cut(listing_.render(rows_[at_], fields_)));
+  }
+  if (at_ == end_) finish(text);
+  return at_ < end_;
+}
+
+void ListWriter::finish(std::string& text) const {
+  text += ']';
+  if (!query_.page) return;
+  const size_t total = listing_.count + listing_.omitted.unmatched + off_page();
+  const Json about{{"item_count", end_ - begin_}, {"filtered_count", rows_.size() + off_page()},
+                   {"total_count", total},        {"page", *query_.page},
+                   {"page_count", pages_},        {"page_size", query_.page_size}};
+  text += ',';
+  text += json_text(about).substr(1);
+}
+
+/// A writer with what it works on.
+struct ListTask : std::enable_shared_from_this<ListTask> {
+  ListTask(std::shared_ptr<const Request> r, Listing l)
+      : request(std::move(r)), listing(std::move(l)) {}
+  void go_on(const Responder& responder) {
+    const auto self = shared_from_this();
+    if (!writer.prepare()) return responder.go_on_later([=] { self->go_on(responder); });
+    Response start = writer.take();
+    if (start.status != 200) return responder.send(std::move(start));
+    send_in_pieces(responder, std::move(start),
+                   [self](std::string& text) { return self->writer.write(text); });
+  }
+
+  const std::shared_ptr<const Request> request;
+  const Listing listing;
+  ListWriter writer{*request, listing};
+};
+
+}  // namespace
+
+bool Fields::wants(std::string_view top_level) const {
+  if (paths_.empty()) return true;
+  return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
+    return path.substr(0, path.find('.')) == top_level;
+  });
+}
+
+bool Fields::wants(std::string_view top_level, std::string_view key) const {
+  if (paths_.empty()) return true;
+  return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
+    const size_t dot = path.find('.');
+    if (path.substr(0, dot) != top_level) return false;
+    return dot == std::string_view::npos ||
+           path.substr(dot + 1, path.find('.', dot + 1) - dot - 1) == key;
+  });
+}
+
+Json Fields::cut(const Json& object) const {
+  if (paths_.empty() || !object.is_object()) return object;
+  Json out = Json::object();
+  for (const auto& path : paths_) copy_path(object, out, path);
+  return out;
+}
+
+Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
+  ListQuery query;
+  const std::string* page = request.query_value("page");
+  if (page != nullptr && !page->empty()) {
+    auto value = positive("page", *page, UINT32_MAX);
+    if (!value) return value.error();
+    query.page = *value;
+  }
+  if (const std::string* size = request.query_value("page_size");
+      size != nullptr && !size->empty()) {
+    auto value = positive("page_size", *size, kPageSizeMax);
+    if (!value) return value.error();
+    query.page_size = *value;
+  }
+  if (const std::string* name = request.query_value("name"); name != nullptr && !name->empty()) {
+    auto filter = NameFilter::parse(*name, request.query_flag("use_regex"));
+    if (!filter) return filter.error();
+    query.filter = std::move(*filter);
+  }
+  if (const std::string* sort = request.query_value("sort")) query.sort = *sort;
+  if (const std::string* columns = request.query_value("columns"))
+    query.columns = split_commas(*columns);
+  query.sort_reverse = request.query_flag("sort_reverse");
+  return query;
+}
+
+Response list_response(const Request& request, const Listing& listing) {
+  ListWriter writer(request, listing);
+  while (!writer.prepare()) {
+  }
+  Response response = writer.take();
+  while (response.status == 200 && writer.write(response.body)) {
+  }
+  return response;
+}
+
+void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing) {
+  const auto task = std::make_shared<ListTask>(std::move(request), std::move(listing));
+  task->go_on(responder);
+}
+
+Response list_response(const Request& request, const std::vector<Json>& objects,
+                       const char* name_key) {
+  static const std::string kNone;
+  Listing listing;
+  listing.count = objects.size();
+  listing.name = [&](size_t i) -> std::string_view {
+    const auto found = objects[i].find(name_key);
+    return found != objects[i].end() && found->is_string() ? found->get_ref<const std::string&>()
+                                                           : kNone;
+  };
+  listing.render = [&](size_t i, const Fields&) { return objects[i]; };
+  return list_response(request, listing);
+}
+
+Response object_response(const Request& request, const std::function<Json(const Fields&)>& render) {
+  auto query = ListQuery::parse(request);
+  if (!query) return Response::bad_request(query.error());
+  const Fields fields(query->columns);
+  return Response::json(fields.cut(render(fields)));
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,113 @@
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "http/api/name_filter.h"
+#include "http/server/message.h"
+#include "tarrymq/runtime/result.h"
+
+namespace tarry::http {
+
+/// Which fields of an object are worth making: all, or those that `columns` and `sort` name (dotted
+/// paths). A renderer asks for its top-level fields, so that sorting 10,000
+/// queues by one number costs one number each.
+class Fields {
+ public:
+  Fields() = default;  // all
+  explicit Fields(std::vector<std::string> paths) : paths_(std::move(paths)) {}
+  bool all() const { return paths_.empty(); }
+  bool wants(std::string_view top_level) const;
+  /// Of an object below: whether `key` in it is wanted.
+  bool wants(std::string_view top_level, std::string_view key) const;
+  /// Keeps what the paths name, at any depth.
+  Json cut(const Json& object) const;
+
+ private:
+  std::vector<std::string> paths_;
+};
+
+/// Builds an object field by field, the unwanted ones left out without being computed.
+class ObjectWriter {
+ public:
+  explicit ObjectWriter(const Fields& fields) : fields_(fields) {}
+  template <class Make>
+  void lazy(std::string_view name, Make make) {
+    if (fields_.wants(name)) object_[std::string(name)] = make();
+  }
+  template <class Value>
+  void put(const char* name, Value&& value) {
+    if (fields_.wants(name)) object_[name] = std::forward<Value>(value);
+  }
+  /// Null for "": RabbitMQ's way of saying "none".
+  void put_name_or_null(const char* name, const std::string& value) {
+    if (fields_.wants(name)) object_[name] = value.empty() ? Json() : Json(value);
+  }
+  Json take() { return std::move(object_); }
+
+ private:
+  const Fields& fields_;
+  Json object_ = Json::object();
+};
+
+/// The query of a list: filter, sort, columns, page.
+struct ListQuery {
+  std::optional<uint64_t> page;  // from 1; none: everything, as a bare array
+  uint64_t page_size = 100;      // 1..10000
+  std::optional<NameFilter> filter;
+  std::string sort;  // dotted path
+  bool sort_reverse = false;
+  std::vector<std::string> columns;
+
+  /// The error is the reason for a 400.
+  static Result<ListQuery, std::string> parse(const Request& request);
+  /// Returns the reason for a 400 if the filter gave up.
+  std::optional<std::string> filter_failure() const {
+    return filter ? filter->failure() : std::nullopt;
+  }
+};
+
+/// Counts the things that a Listing leaves out because it has applied part of the query itself.
+struct Omitted {
+  size_t unmatched = 0;  // by the name filter
+  size_t before_page = 0, after_page = 0;
+};
+
+/// What is listed: `count` things, each with a name and as an object. For send_list the functions
+/// hold what they refer to.
+struct Listing {
+  size_t count = 0;
+  std::function<std::string_view(size_t)> name;
+  std::function<Json(size_t, const Fields&)> render;
+  Omitted omitted;
+};
+
+/// Makes a Listing that owns `rows`. `name` takes a row, and may be a pointer to a member. `render`
+/// takes a row and the Fields.
+template <class Row, class Name, class Render>
+Listing listing_of(std::vector<Row> rows, Name name, Render render) {
+  const auto kept = std::make_shared<const std::vector<Row>>(std::move(rows));
+  return {kept->size(),
+          [kept, name](size_t i) -> std::string_view { return std::invoke(name, (*kept)[i]); },
+          [kept, render](size_t i, const Fields& fields) { return render((*kept)[i], fields); },
+          {}};
+}
+
+/// The whole answer: filters by name, sorts, cuts the page, renders what is on it.
+/// For example 250 things, page=3: {"items": 50, "item_count": 50, "page_count": 3,
+/// "filtered_count": 250, ...}.
+Response list_response(const Request& request, const Listing& listing);
+/// The same for what may be long: worked on and written in slices of some milliseconds, so that
+/// other requests are served in between.
+void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing);
+/// The same over objects that are there already. `name_key`: what the name filter looks at.
+Response list_response(const Request& request, const std::vector<Json>& objects,
+                       const char* name_key = "name");
+/// One object, with `columns` applied.
+Response object_response(const Request& request, const std::function<Json(const Fields&)>& render);
+
+}  // namespace tarry::http

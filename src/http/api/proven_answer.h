@@ -1,0 +1,17 @@
+#pragma once
+
+#include <memory>
+
+#include "http/server/message.h"
+
+namespace tarry {
+class LeadCheck;
+}
+
+namespace tarry::http {
+
+/// Returns a responder that holds the success of a change back until this node has proved that it
+/// still led its cluster after this call (docs/answers.md).
+Responder prove_lead_first(LeadCheck& check, std::shared_ptr<Request> request, Responder responder);
+
+}  // namespace tarry::http

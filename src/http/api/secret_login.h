@@ -1,0 +1,30 @@
+#pragma once
+
+#include <cstdint>
+
+#include "http/server/message.h"
+#include "tarrymq/broker/login_guard.h"
+#include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/clock.h"
+
+namespace tarry::http {
+
+bool has_bearer_token(const Request& head);
+
+/// Admits callers who send the cluster's secret as a bearer token. It delays and limits wrong
+/// guesses like failed logins. Only the server's thread uses it.
+class SecretLogin {
+ public:
+  /// `settings.cluster` must be set.
+  explicit SecretLogin(const HttpSettings& settings);
+  /// The request must have a bearer token. `done` runs before this returns.
+  void admit(const Request& head, const Api::Admitted& done);
+
+ private:
+  const ClusterControl& cluster_;
+  const uint32_t failure_delay_ms_;
+  const SystemClock clock_;
+  LoginGuard guard_;
+};
+
+}  // namespace tarry::http

@@ -1,0 +1,109 @@
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <string>
+#include <string_view>
+
+#include "http/api/history.h"
+#include "http/api/listing.h"
+#include "http/server/message.h"
+#include "tarrymq/broker/management.h"
+#include "tarrymq/queue/queue_figures.h"
+#include "tarrymq/runtime/result.h"
+
+namespace tarry::http {
+
+struct Context;
+
+/// HistoryBook keeps the figures that the API shows with `_details`.
+constexpr bool has_history(const FigureRow& row) {
+  return row.details || !row.message_stat.empty();
+}
+inline constexpr size_t kQueueValues = std::ranges::count_if(kFigureTable, has_history);
+/// The figures with a history of a queue, a vhost or all queues, in the order of the table.
+using QueueValues = std::array<int64_t, kQueueValues>;
+QueueValues queue_values(const QueueNumbers& numbers);
+/// An internal queue lists its waiting messages as ready, but the history has them as delayed,
+/// because a companion shares the history of its owner.
+QueueValues internal_queue_values(QueueNumbers numbers);
+/// Returns where a figure with a history is in QueueValues.
+size_t history_position(Figure figure);
+
+/// What the broker as a whole has besides (its own thing in the book: these behind the queue's).
+enum OverviewValue : size_t {
+  kReturned = kQueueValues,
+  kUnroutableDropped,
+  kBytesIn,
+  kBytesOut,
+  kConnectionsOpened,
+  kConnectionsClosed,
+  kChannelsOpened,
+  kChannelsClosed,
+  kQueuesDeclared,
+  kQueuesCreated,
+  kQueuesDeleted,
+  kOverviewValues
+};
+std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info);
+
+enum ConnectionValue : size_t { kRecvOct, kSendOct, kConnectionValues };
+std::array<int64_t, kConnectionValues> connection_values(const ConnectionFigures& connection);
+
+enum ChannelValue : size_t {
+  kChannelPublish,
+  kChannelConfirm,
+  kChannelReturned,
+  kChannelUnroutable,
+  kChannelDeliver,
+  kChannelDeliverNoAck,
+  kChannelGet,
+  kChannelGetNoAck,
+  kChannelGetEmpty,
+  kChannelDeliverGet,
+  kChannelRedeliver,
+  kChannelAck,
+  kChannelReject,
+  kChannelValues
+};
+std::array<int64_t, kChannelValues> channel_values(const ChannelFigures& channel);
+
+enum ExchangeValue : size_t { kPublishIn, kPublishOut, kExchangeValues };
+std::array<int64_t, kExchangeValues> exchange_values(const ExchangeInfo& exchange);
+
+// Names of things in the book.
+inline const std::string kOverviewThing = "o";
+inline const std::string kNodeThing = "n";
+std::string tenant_thing(
+    std::string_view user);  // what a user who does not see all sees; known while he looks
+std::string vhost_thing(std::string_view vhost);
+std::string connection_thing(const ConnectionFigures& connection);
+std::string channel_thing(const ConnectionFigures& connection, uint16_t number);
+std::string exchange_thing(std::string_view vhost, std::string_view name);
+
+/// What a request wants of the past: lengths_age and lengths_incr, msg_rates_...,
+/// data_rates_..., node_stats_..., in seconds. Nothing said: only rates.
+struct StatsRange {
+  HistoryRange lengths, msg_rates, data_rates, node_stats;
+  /// The error is the reason for a 400.
+  static Result<StatsRange, std::string> parse(const Request& request);
+};
+
+/// `{"rate": 2.0}`, and with a range `samples` (newest first: {"sample", "timestamp"} with ms since
+/// 1970), `avg`, `avg_rate`.
+Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range);
+/// Returns the details of a queue figure that has a history.
+Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range);
+/// Returns "<field>_details".
+std::string details_name(std::string_view field);
+/// Returns the wanted part of message_stats of a queue, a vhost or all queues. An `internal` queue
+/// has only the counters of a companion.
+Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& view,
+                        HistoryRange range, const Fields& fields = {}, bool internal = false);
+/// The time by which rates are reckoned.
+SteadyTime stats_now();
+
+/// One round of sampling over everything there is: what charts and rates are made of.
+void sample_everything(Context& context, SteadyTime now);
+
+}  // namespace tarry::http

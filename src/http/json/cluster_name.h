@@ -1,0 +1,28 @@
+#pragma once
+
+#include <nlohmann/json.hpp>
+#include <string>
+
+#include "http/api/api.h"
+#include "tarrymq/runtime/cluster_control.h"
+
+namespace tarry::http {
+
+/// The global parameter in which PUT /api/cluster-name keeps the name, as RabbitMQ does.
+inline constexpr const char* kClusterNameParameter = "cluster_name";
+
+/// It stays the same when another node takes the lead.
+inline std::string default_cluster_name(const Context& context, const OverviewInfo& info) {
+  return context.cluster == nullptr ? info.cluster_name : context.cluster->status().cluster;
+}
+
+/// Returns the name that an operator has given the cluster, or else the default name.
+inline std::string cluster_name(Context& context, const OverviewInfo& info) {
+  if (const auto parameter = context.broker.parameter("", "", kClusterNameParameter)) {
+    const auto value = nlohmann::json::parse(parameter->value_json, nullptr, false);
+    if (value.is_string()) return value.get<std::string>();
+  }
+  return default_cluster_name(context, info);
+}
+
+}  // namespace tarry::http

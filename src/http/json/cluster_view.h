@@ -1,0 +1,32 @@
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "http/metrics/metrics_text.h"
+#include "http/server/message.h"
+#include "tarrymq/runtime/cluster_control.h"
+
+// How the API and the metrics show the status of a cluster.
+namespace tarry::http {
+
+/// Returns a member's name in the form that RabbitMQ's tools expect, such as "tarrymq@a" for "a".
+std::string api_node_name(std::string_view member);
+/// Returns the member's own name for "a", "tarrymq@a" or "rabbit@a".
+std::string member_name(std::string_view name);
+/// Takes any name that member_name() takes. The result points into `status`, or is null.
+const ClusterMember* find_member(const ClusterStatus& status, std::string_view name);
+/// Returns the API names of all members, or only of those that are running.
+Json member_names_json(const ClusterStatus& status, bool only_running);
+const char* role_name(NodeRole role);
+
+/// Returns a sentence that says why this node cannot confirm messages, or "" if it can.
+std::string why_not_confirming(const ClusterStatus& status);
+
+Json cluster_json(const ClusterStatus& status);
+void put_cluster_metrics(MetricsText& out, const ClusterStatus& status);
+/// Writes the two metrics whose labels give the version and the names of the node and the cluster.
+void put_own_identity(MetricsText& out, std::string_view version, std::string_view node,
+                      std::string_view cluster);
+
+}  // namespace tarry::http

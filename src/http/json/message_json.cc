@@ -1,0 +1,139 @@
+#include "http/json/message_json.h"
+
+#include "http/api/common.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry::http {
+namespace {
+
+std::optional<std::string> short_text(BodyReader& reader, const char* key) {
+  auto value = reader.optional_text(key);
+  if (value && value->size() > 255)
+    reader.fail("property '" + std::string(key) + "' must have at most 255 bytes");
+  return value;
+}
+
+}  // namespace
+
+Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes) {
+  using Answer = Result<std::string, std::string>;
+  static const Json kNone = Json::object();
+  const Json& from = properties.is_array() && properties.empty() ? kNone : properties;
+  if (!from.is_object()) return Answer(kAsError, "'properties' must be an object");
+  BodyReader reader(from);
+  PropertiesBuilder builder;
+  builder.content_type = short_text(reader, "content_type");
+  builder.content_encoding = short_text(reader, "content_encoding");
+  builder.correlation_id = short_text(reader, "correlation_id");
+  builder.reply_to = short_text(reader, "reply_to");
+  builder.message_id = short_text(reader, "message_id");
+  builder.type = short_text(reader, "type");
+  builder.user_id = short_text(reader, "user_id");
+  builder.app_id = short_text(reader, "app_id");
+  builder.cluster_id = short_text(reader, "cluster_id");
+  if (const auto e = from.find("expiration"); e != from.end() && e->is_number_unsigned()) {
+    builder.expiration = std::to_string(e->get<uint64_t>());  // meant well by many a script
+  } else {
+    builder.expiration = short_text(reader, "expiration");
+  }
+  const auto has = [&](const char* key) { return from.contains(key) && !from[key].is_null(); };
+  if (has("delivery_mode"))
+    builder.delivery_mode = static_cast<uint8_t>(reader.integer("delivery_mode", 1, 0, 255));
+  if (has("priority"))
+    builder.priority = static_cast<uint8_t>(reader.integer("priority", 0, 0, 255));
+  if (has("timestamp")) {
+    const Json& timestamp = from["timestamp"];
+    builder.timestamp = timestamp.is_number_unsigned()
+                            ? timestamp.get<uint64_t>()
+                            : static_cast<uint64_t>(reader.integer("timestamp", 0, 0, INT64_MAX));
+  }
+  if (has("headers")) builder.headers = reader.table("headers");
+  if (reader.reason()) return Answer(kAsError, "properties: " + *reader.reason());
+  return Answer(kAsValue, builder.build(body_bytes));
+}
+
+Json properties_json(std::string_view header) {
+  Json out = Json::object();
+  const auto view = PropertiesView::parse(as_bytes(header));
+  if (!view) return out;  // what is stored was checked at publish; show the message all the same
+  const auto put = [&](const char* key, const std::optional<std::string_view>& value) {
+    if (value) out[key] = *value;
+  };
+  put("content_type", view->content_type);
+  put("content_encoding", view->content_encoding);
+  put("correlation_id", view->correlation_id);
+  put("reply_to", view->reply_to);
+  put("expiration", view->expiration);
+  put("message_id", view->message_id);
+  put("type", view->type);
+  put("user_id", view->user_id);
+  put("app_id", view->app_id);
+  put("cluster_id", view->cluster_id);
+  if (view->timestamp) out["timestamp"] = *view->timestamp;
+  if (view->flags & property_flag::delivery_mode) out["delivery_mode"] = view->delivery_mode;
+  if (view->flags & property_flag::priority) out["priority"] = view->priority;
+  if (view->flags & property_flag::headers) {
+    if (const auto table = FieldTable::decode(view->headers)) out["headers"] = to_json(*table);
+  }
+  return out;
+}
+
+ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64_t> truncate) {
+  const uint64_t bytes = message.body.size() + message.omitted_bytes;
+  if (truncate && message.body.size() > *truncate) message.body.resize(*truncate);
+  const bool as_text = !base64 && is_utf8(message.body);
+  return {Json{{"payload_bytes", bytes},
+               {"redelivered", message.redelivered},
+               {"exchange", message.exchange},
+               {"routing_key", message.routing_key},
+               {"message_count", message.message_count},
+               {"properties", properties_json(message.header)},
+               {"payload_encoding", as_text ? "string" : "base64"}},
+          std::move(message.body), as_text};
+}
+
+void drop_cut_character(std::string& text) {
+  size_t at = text.size();
+  for (size_t back = 0; back < 4 && at > 0; ++back) {
+    const auto byte = static_cast<unsigned char>(text[--at]);
+    if ((byte & 0xC0) == 0x80) continue;
+    const size_t length = byte >= 0xF0 ? 4 : byte >= 0xE0 ? 3 : byte >= 0xC0 ? 2 : 1;
+    if (at + length > text.size()) text.resize(at);
+    return;
+  }
+}
+
+BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show,
+                           std::string end) {
+  // JSON may take six times as much. Base64 needs a multiple of three.
+  constexpr size_t kPayloadBytesPerStep = 24 << 10;
+  return [count, show = std::move(show), end = std::move(end), next = size_t{0}, at = size_t{0},
+          message = std::optional<ShownMessage>()](std::string& text) mutable {
+    for (const size_t full = text.size() + kPieceBytes / 8; text.size() < full;) {
+      if (!message && next == count) {
+        text += end;
+        return false;
+      }
+      if (!message) {
+        if (next > 0) text += ',';
+        message = show(next++);
+        at = 0;
+        text += json_text(std::exchange(message->fields, Json()));
+        text.back() = ',';
+        text += R"("payload":")";
+      }
+      std::string part = message->payload.substr(at, kPayloadBytesPerStep);
+      if (message->as_text) drop_cut_character(part);
+      at += part.size();
+      const std::string quoted = json_text(message->as_text ? part : base64_encode(part));
+      text.append(quoted, 1, quoted.size() - 2);
+      if (at < message->payload.size()) continue;
+      text += "\"}";
+      message.reset();
+    }
+    return true;
+  };
+}
+
+}  // namespace tarry::http

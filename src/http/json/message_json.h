@@ -1,0 +1,31 @@
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "http/server/message.h"
+#include "tarrymq/broker/management.h"
+
+namespace tarry::http {
+
+/// {"delivery_mode": 2, "headers": {...}, ...} to a content header payload. [] counts as {} (PHP).
+/// The error names the property and what it may be.
+Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes);
+/// Back, only what is there.
+Json properties_json(std::string_view header);
+
+/// A message for an answer. Its payload may be too long to encode at once, so it is kept apart.
+struct ShownMessage {
+  Json fields;
+  std::string payload;
+  bool as_text = false;  // or else in base64
+};
+/// A message as POST .../get shows it. `base64`: always, else only what is no UTF-8. `truncate`:
+/// bytes of payload shown.
+ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64_t> truncate);
+/// Writes `count` messages with commas between them, and then `end`. It asks for each one once.
+BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> show, std::string end);
+/// A cut through the middle of a UTF-8 sequence is moved before it, so that cut text stays text.
+void drop_cut_character(std::string& text);
+
+}  // namespace tarry::http

@@ -1,0 +1,200 @@
+#include "http/metrics/client_metrics.h"
+
+#include <algorithm>
+#include <array>
+#include <iterator>
+#include <string>
+
+#include "http/api/stats.h"
+#include "http/metrics/object_snapshot.h"
+
+namespace tarry::http {
+namespace {
+
+using prometheus::MetricType;
+
+template <auto Member, class Figures>
+uint64_t read_atomic(const Figures& figures) {
+  return (figures.*Member).load(std::memory_order_relaxed);
+}
+
+/// Reads the same number that the channel's message_stats show as `ack`.
+uint64_t read_channel_acks(const ChannelFigures& channel) {
+  return static_cast<uint64_t>(channel_values(channel)[kChannelAck]);
+}
+
+constexpr MetricGroups kEachConnection =
+    metric_group::kConnectionPackets | metric_group::kPerObject;
+
+// /metrics/per-object has the byte counters as totals, so it cannot have them for each connection.
+constexpr auto kConnectionMetrics = std::to_array<ObjectMetric<ConnectionFigures>>({
+    {metric_group::kConnectionBytes, "connection_incoming_bytes_total",
+     "Bytes received on the connection", MetricType::Counter,
+     read_atomic<&ConnectionFigures::bytes_in>},
+    {metric_group::kConnectionBytes, "connection_outgoing_bytes_total",
+     "Bytes sent on the connection", MetricType::Counter,
+     read_atomic<&ConnectionFigures::bytes_out>},
+    {metric_group::kConnectionBytes | metric_group::kPerObject, "connection_channels",
+     "Open channels on the connection", MetricType::Gauge,
+     read_atomic<&ConnectionFigures::channel_count>},
+    {kEachConnection, "connection_incoming_packets_total", "Reads from the connection's socket",
+     MetricType::Counter, read_atomic<&ConnectionFigures::receives>},
+    {kEachConnection, "connection_outgoing_packets_total", "Writes to the connection's socket",
+     MetricType::Counter, read_atomic<&ConnectionFigures::sends>},
+    {kEachConnection, "connection_pending_packets", "Bytes that wait to be sent on the connection",
+     MetricType::Gauge, read_atomic<&ConnectionFigures::unsent_bytes>},
+});
+
+constexpr MetricGroups kChannelGauges = metric_group::kChannelState | metric_group::kPerObject;
+constexpr MetricGroups kChannelInput = metric_group::kChannelPublishes | metric_group::kPerObject;
+constexpr MetricGroups kChannelOutput = metric_group::kChannelDeliveries | metric_group::kPerObject;
+
+constexpr auto kChannelMetrics = std::to_array<ObjectMetric<ChannelFigures>>({
+    {kChannelGauges, "channel_consumers", "Consumers on the channel", MetricType::Gauge,
+     read_atomic<&ChannelFigures::consumers>},
+    {kChannelGauges, "channel_messages_unacked", "Deliveries that are not yet acknowledged",
+     MetricType::Gauge, read_atomic<&ChannelFigures::unacked>},
+    {kChannelGauges, "channel_messages_unconfirmed", "Publishes that are not yet confirmed",
+     MetricType::Gauge, read_atomic<&ChannelFigures::unconfirmed>},
+    {kChannelGauges, "channel_messages_uncommitted", "Publishes that wait for tx.commit",
+     MetricType::Gauge, read_atomic<&ChannelFigures::uncommitted>},
+    {kChannelGauges, "channel_acks_uncommitted",
+     "Acknowledgements and rejections that wait for tx.commit", MetricType::Gauge,
+     read_atomic<&ChannelFigures::uncommitted_acks>},
+    {kChannelGauges, "consumer_prefetch", "The prefetch limit of new consumers, or 0 for none",
+     MetricType::Gauge, read_atomic<&ChannelFigures::prefetch>},
+    {kChannelGauges, "channel_prefetch", "The prefetch limit of the whole channel, or 0 for none",
+     MetricType::Gauge, read_atomic<&ChannelFigures::global_prefetch>},
+
+    {kChannelInput, "channel_messages_published_total", "Messages published on the channel",
+     MetricType::Counter, read_atomic<&ChannelFigures::published>},
+    {kChannelInput, "channel_messages_confirmed_total", "Messages confirmed on the channel",
+     MetricType::Counter, read_atomic<&ChannelFigures::confirmed>},
+    {kChannelInput, "channel_messages_unroutable_returned_total",
+     "Unroutable messages that were returned to their publisher", MetricType::Counter,
+     read_atomic<&ChannelFigures::returned>},
+    {kChannelInput, "channel_messages_unroutable_dropped_total",
+     "Unroutable messages that were dropped", MetricType::Counter,
+     read_atomic<&ChannelFigures::unroutable>},
+
+    {kChannelOutput, "channel_messages_delivered_ack_total",
+     "Messages delivered to consumers with manual acknowledgement", MetricType::Counter,
+     read_atomic<&ChannelFigures::delivered>},
+    {kChannelOutput, "channel_messages_delivered_total",
+     "Messages delivered to consumers with automatic acknowledgement", MetricType::Counter,
+     read_atomic<&ChannelFigures::delivered_no_ack>},
+    {kChannelOutput, "channel_get_ack_total",
+     "Messages fetched by basic.get with manual acknowledgement", MetricType::Counter,
+     read_atomic<&ChannelFigures::got>},
+    {kChannelOutput, "channel_get_total",
+     "Messages fetched by basic.get with automatic acknowledgement", MetricType::Counter,
+     read_atomic<&ChannelFigures::got_no_ack>},
+    {kChannelOutput, "channel_get_empty_total", "Calls of basic.get that found no message",
+     MetricType::Counter, read_atomic<&ChannelFigures::got_empty>},
+    {kChannelOutput, "channel_messages_redelivered_total",
+     "Deliveries that had the redelivered flag set", MetricType::Counter,
+     read_atomic<&ChannelFigures::redelivered>},
+    {kChannelOutput, "channel_messages_acked_total", "Messages acknowledged by consumers",
+     MetricType::Counter, read_channel_acks},
+});
+
+/// Adds up the gauges of the objects that exist. It skips the counters, because their totals must
+/// not fall when an object goes away.
+template <class Object, size_t Size>
+class GaugeSums {
+ public:
+  explicit GaugeSums(const std::array<ObjectMetric<Object>, Size>& metrics) : metrics_(metrics) {}
+
+  void add(const Object& object) {
+    for (size_t i = 0; i < Size; ++i) {
+      if (metrics_[i].type == MetricType::Gauge) sums_[i] += metrics_[i].read(object);
+    }
+  }
+
+  void put(MetricsText& out) const {
+    for (size_t i = 0; i < Size; ++i) {
+      if (metrics_[i].type != MetricType::Gauge) continue;
+      out.gauge(std::string("rabbitmq_") + metrics_[i].name, metrics_[i].help, as_double(sums_[i]));
+    }
+  }
+
+ private:
+  const std::array<ObjectMetric<Object>, Size>& metrics_;
+  std::array<uint64_t, Size> sums_{};
+};
+
+/// RabbitMQ counts the same publishes once by channel and once by exchange.
+void put_publish_sums(MetricsText& out, const OverviewInfo& info) {
+  for (const std::string stem : {"rabbitmq_channel_messages_", "rabbitmq_exchange_messages_"}) {
+    out.counter(stem + "published_total", "Messages received from publishers",
+                as_double(info.received));
+    out.counter(stem + "confirmed_total", "Messages confirmed to publishers",
+                as_double(info.received_confirmed));
+    out.counter(stem + "unroutable_returned_total",
+                "Unroutable messages that were returned to their publisher",
+                as_double(info.unroutable_returned));
+    out.counter(stem + "unroutable_dropped_total", "Unroutable messages that were dropped",
+                as_double(info.unroutable_dropped));
+  }
+}
+
+}  // namespace
+
+uint64_t count_publishers(Management& broker) {
+  uint64_t publishers = 0;
+  for (const auto& connection : broker.connections({})) {
+    for (const auto& channel : connection->channels()) {
+      if (channel->published.load(std::memory_order_relaxed) > 0 ||
+          channel->uncommitted.load(std::memory_order_relaxed) > 0)
+        ++publishers;
+    }
+  }
+  return publishers;
+}
+
+void put_client_sums(MetricsText& out, Management& broker, const OverviewInfo& info) {
+  GaugeSums connections(kConnectionMetrics);
+  GaugeSums channels(kChannelMetrics);
+  for (const auto& connection : broker.connections({})) {
+    connections.add(*connection);
+    for (const auto& channel : connection->channels()) channels.add(*channel);
+  }
+  connections.put(out);
+  channels.put(out);
+  out.counter("rabbitmq_connection_incoming_packets_total", "Reads from clients' sockets",
+              as_double(info.receives));
+  out.counter("rabbitmq_connection_outgoing_packets_total", "Writes to clients' sockets",
+              as_double(info.sends));
+  put_publish_sums(out, info);
+}
+
+void add_client_series(Management& broker, const MetricSelection& selection,
+                       std::vector<MetricSeries>& out) {
+  ObjectSnapshot<ConnectionFigures> connections(kConnectionMetrics, selection);
+  ObjectSnapshot<ChannelFigures> channels(kChannelMetrics, selection);
+  if (!connections.wanted() && !channels.wanted()) return;
+  std::vector<std::shared_ptr<const ConnectionFigures>> selected;
+  for (const Scope& scope : selection.scopes())
+    std::ranges::move(broker.connections(scope), std::back_inserter(selected));
+  for (const auto& connection : selected) {
+    const ConnectionInfo& info = connection->info;
+    if (connections.wanted()) {
+      // RabbitMQ tells connections apart by a label that it calls "channel".
+      connections.add(metric_labels({{"connection", info.name},
+                                     {"vhost", info.vhost},
+                                     {"user", info.user},
+                                     {"channel", info.name}}),
+                      *connection);
+    }
+    if (!channels.wanted()) continue;
+    for (const auto& channel : connection->channels()) {
+      const std::string name = info.name + " (" + std::to_string(channel->number) + ")";
+      channels.add(metric_labels({{"channel", name}, {"vhost", info.vhost}, {"user", info.user}}),
+                   *channel);
+    }
+  }
+  connections.append_series(selection.rabbitmq_prefix(), out);
+  channels.append_series(selection.rabbitmq_prefix(), out);
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,96 @@
+// The Prometheus routes (retry-rules section 8). Metrics have our own names, and also RabbitMQ's
+// where dashboards and alert rules rely on those.
+#include <algorithm>
+
+#include "http/api/common.h"
+#include "http/metrics/broker_metrics.h"
+#include "http/metrics/client_metrics.h"
+#include "http/metrics/queue_metrics.h"
+#include "http/metrics/topology_metrics.h"
+#include "tarrymq/broker/pattern.h"
+
+namespace tarry::http {
+namespace {
+
+Response aggregated_metrics(Context& context, const Request&) {
+  MetricsText out;
+  const OverviewInfo info = context.broker.overview({});
+  put_broker_metrics(out, context, info, {metric_group::kAggregated});
+  put_client_sums(out, context.broker, info);
+  put_queue_sums(out, info.totals);
+  return metrics_response(out.text());
+}
+
+/// Sends the selected metrics of the whole broker, followed by those of single objects.
+void send_selected_metrics(Context& context, const OverviewInfo& info,
+                           const MetricSelection& selection, Responder responder) {
+  MetricsText head;
+  put_broker_metrics(head, context, info, selection);
+  std::vector<MetricSeries> series;
+  add_queue_series(context.broker, selection, series);
+  add_topology_series(context.broker, selection, series);
+  add_client_series(context.broker, selection, series);
+  add_login_source_series(context.broker, selection, series);
+  send_metrics(std::move(responder), head.text(), std::move(series));
+}
+
+void per_object_metrics(Context& context, std::shared_ptr<Request>, Responder responder) {
+  send_selected_metrics(context, context.broker.overview({}), {metric_group::kPerObject},
+                        std::move(responder));
+}
+
+/// Reads the parameters `family` and `vhost`. Unknown names select nothing, as in RabbitMQ.
+MetricSelection detailed_selection(const Request& request) {
+  MetricSelection selection;
+  for (const auto& [name, value] : request.query) {
+    if (name == "vhost") selection.vhosts.insert(value);
+    if (name != "family") continue;
+    const auto family = std::ranges::find(metric_group::kFamilies, std::string_view(value),
+                                          &metric_group::Family::name);
+    if (family != metric_group::kFamilies.end()) selection.groups |= family->groups;
+  }
+  // People sometimes type a password as their user name, so metrics_port does not show the names.
+  if (!request.caller.monitoring()) selection.groups &= ~metric_group::kLoginSources;
+  return selection;
+}
+
+/// Applies the parameter `queue`, which is a regular expression as in RabbitMQ.
+Result<void, std::string> select_queues(Management& broker, const Request& request,
+                                        MetricSelection& selection) {
+  const auto is_queue = [](const auto& parameter) { return parameter.first == "queue"; };
+  if (std::ranges::count_if(request.query, is_queue) > 1)
+    return std::string("only one such parameter is allowed; join the patterns with |");
+  const std::string* text = request.query_value("queue");
+  if (!text || text->empty()) return {};
+  auto pattern = Pattern::compile(*text);
+  if (!pattern) return pattern.error();
+  // The names are copied first, so that the pattern is tried under no lock.
+  auto& names = selection.queue_names.emplace();
+  for (const Scope& scope : selection.scopes())
+    broker.each_queue(scope, [&](const QueueSummary& queue) { names.emplace(queue.name); });
+  PatternScan scan(std::move(*pattern));
+  std::erase_if(names, [&](const std::string& name) { return !scan.matches(name); });
+  if (scan.gave_up()) return PatternScan::too_slow(*text);
+  return {};
+}
+
+void detailed_metrics(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  MetricSelection selection = detailed_selection(*request);
+  if (const auto selected = select_queues(context.broker, *request, selection); !selected)
+    return responder.send(Response::bad_request("queue: " + selected.error()));
+  send_selected_metrics(context, context.broker.overview_without_totals(), selection,
+                        std::move(responder));
+}
+
+}  // namespace
+
+void add_metrics_routes(Router& router, Context& context, Access access) {
+  router.add_direct(Method::get, "/metrics", access, Work::survey,
+                    bound(context, aggregated_metrics));
+  router.add(Method::get, "/metrics/per-object", access, Work::monitoring,
+             bound(context, per_object_metrics));
+  router.add(Method::get, "/metrics/detailed", access, Work::monitoring,
+             bound(context, detailed_metrics));
+}
+
+}  // namespace tarry::http

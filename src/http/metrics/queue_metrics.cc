@@ -1,0 +1,237 @@
+#include "http/metrics/queue_metrics.h"
+
+#include <deque>
+#include <memory>
+
+#include "tarrymq/queue/figure_table.h"
+
+namespace tarry::http {
+namespace {
+
+/// Returns the names of a figure's selected metrics, except for its global_metric.
+std::vector<std::string> metric_names(const FigureRow& row, const MetricSelection& selection) {
+  std::vector<std::string> names;
+  const auto add = [&](MetricGroups groups, const std::string& prefix, std::string_view name) {
+    if (!name.empty() && selection.wants(metric_group::kWholeBroker | groups))
+      names.push_back(prefix + std::string(name));
+  };
+  const std::string rabbitmq = selection.rabbitmq_prefix() + "queue_";
+  const bool is_published = row.figure == Figure::published;
+  add(metric_group::kQueueState, selection.own_prefix() + "queue_", row.metric);
+  add(metric_group::kQueueState | (is_published ? metric_group::kChannelQueueExchange : 0),
+      rabbitmq, row.rabbitmq_metric);
+  add(metric_group::kQueueState, "", row.retry_metric);
+  add(metric_group::kQueueDeliveries, rabbitmq, row.delivery_metric);
+  if (is_published) add(metric_group::kQueueExchange, rabbitmq + "exchange_", row.rabbitmq_metric);
+  return names;
+}
+
+prometheus::MetricType metric_type(const FigureRow& row) {
+  if (row.shape == FigureShape::histogram) return prometheus::MetricType::Histogram;
+  return row.kind == FigureKind::counter ? prometheus::MetricType::Counter
+                                         : prometheus::MetricType::Gauge;
+}
+
+/// Prometheus expects durations in seconds.
+double metric_value(const FigureRow& row, uint64_t value) {
+  return row.unit == FigureUnit::duration_ms ? as_double(value) / 1000 : as_double(value);
+}
+
+const std::vector<double>& histogram_bounds_s() {
+  static const std::vector<double> kBounds = [] {
+    std::vector<double> seconds;
+    for (const uint64_t ms : kHistogramBoundsMs) seconds.push_back(as_double(ms) / 1000);
+    return seconds;
+  }();
+  return kBounds;
+}
+
+std::vector<uint64_t> bucket_counts(const QueueNumbers& numbers, Figure histogram) {
+  const auto buckets = numbers.buckets(histogram);
+  return {buckets.begin(), buckets.end()};
+}
+
+/// Other queues are left out of the retry metrics, which keeps a scrape of many queues small.
+bool has_retry_metrics(const QueueSummary& queue) {
+  return queue.retry_enabled || queue.numbers[Figure::retries_scheduled] > 0 ||
+         queue.numbers[Figure::retries_redelivered] > 0 ||
+         queue.numbers[Figure::dead_lettered] > 0 || queue.numbers[Figure::dropped] > 0 ||
+         queue.numbers[Figure::copies_dropped] > 0 || queue.numbers[Figure::duplicates_dropped] > 0;
+}
+
+constexpr bool has_plain_metric(const FigureRow& row) {
+  return !row.metric.empty() || !row.rabbitmq_metric.empty() || !row.delivery_metric.empty();
+}
+
+static_assert(std::ranges::none_of(kFigureTable,
+                                   [](const FigureRow& row) {
+                                     return has_plain_metric(row) &&
+                                            (row.shape == FigureShape::by_reason ||
+                                             row.shape == FigureShape::histogram);
+                                   }),
+              "QueueSnapshot keeps one number for a metric that is not a retry_metric");
+
+/// What the metrics show of the queues, copied at one time. A scrape holds it until it is sent.
+struct QueueSnapshot {
+  struct Column {
+    const FigureRow* row;
+    std::vector<double> values;  // one for each of `labels`
+  };
+  struct Retrying {
+    std::string labels;
+    QueueNumbers numbers;
+  };
+
+  QueueSnapshot(Management& broker, const MetricSelection& selection)
+      : with_state(selection.wants(metric_group::kPerObject | metric_group::kQueueState)),
+        now_ns(broker.now().ns) {
+    const size_t expected = selection.vhosts.empty() && !selection.queue_names
+                                ? broker.overview_without_totals().queues
+                                : 0;
+    labels.reserve(expected);
+    for (const FigureRow& row : kFigureTable) {
+      if (has_plain_metric(row) && !metric_names(row, selection).empty())
+        columns.emplace_back(Column{&row, {}}).values.reserve(expected);
+    }
+    for (const Scope& scope : selection.scopes()) add(broker, scope, selection);
+  }
+
+  void add(Management& broker, const Scope& scope, const MetricSelection& selection) {
+    broker.each_queue(scope, [&](const QueueSummary& queue) {
+      if (queue.internal && queue.type != QueueType::holding) return;
+      if (selection.queue_names && !selection.queue_names->contains(queue.name)) return;
+      std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
+      if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
+      if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.
+      labels.push_back(std::move(own));
+      types.push_back(queue.type);
+      for (Column& column : columns) {
+        const FigureRow& row = *column.row;
+        column.values.push_back(row.shape == FigureShape::consumer_use
+                                    ? queue.numbers.consumer_capacity(now_ns)
+                                    : metric_value(row, queue.numbers[row.figure]));
+      }
+    });
+  }
+
+  bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
+  int64_t now_ns;
+  std::vector<std::string> labels;
+  std::vector<QueueType> types;
+  std::vector<Column> columns;
+  std::deque<Retrying> retrying;
+};
+
+void write_retry_samples(const FigureRow& row, const std::string& labels,
+                         const QueueNumbers& numbers, SampleWriter& out) {
+  if (row.shape == FigureShape::by_reason) {
+    for (const DeathReason reason : kDeathReasons) {
+      const uint64_t count = numbers.of_reason(row.figure, reason);
+      if (count == 0) continue;
+      out.sample(metric_labels({{"reason", death_reason_name(reason)}}) + ',' + labels,
+                 as_double(count));
+    }
+  } else if (row.shape == FigureShape::histogram) {
+    out.histogram(labels, histogram_bounds_s(), numbers.buckets(row.figure),
+                  metric_value(row, numbers.sum_ms(row.figure)));
+  } else {
+    out.sample(labels, metric_value(row, numbers[row.figure]));
+  }
+}
+
+MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const FigureRow& row,
+                       const std::string& name) {
+  if (name == row.retry_metric) {
+    return {name, row.help, metric_type(row), queues->retrying.size(),
+            [queues, &row](size_t i, SampleWriter& out) {
+              const QueueSnapshot::Retrying& queue = queues->retrying[i];
+              write_retry_samples(row, queue.labels, queue.numbers, out);
+            }};
+  }
+  const auto column = std::ranges::find(queues->columns, &row, &QueueSnapshot::Column::row);
+  return {name, row.help, metric_type(row), queues->labels.size(),
+          [queues, column](size_t i, SampleWriter& out) {
+            out.sample(queues->labels[i], column->values[i]);
+          }};
+}
+
+/// The node that serves clients leads every queue.
+MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queues,
+                               const MetricSelection& selection) {
+  return {selection.rabbitmq_prefix() + "queue_info", "The type of the queue, as a label",
+          prometheus::MetricType::Gauge, queues->labels.size(),
+          [queues](size_t i, SampleWriter& out) {
+            const char* type = queues->types[i] == QueueType::quorum
+                                   ? R"(,queue_type="rabbit_quorum_queue",membership="leader")"
+                                   : R"(,queue_type="rabbit_classic_queue",membership="leader")";
+            out.sample(queues->labels[i] + type, 1);
+          }};
+}
+
+void put_queue_sum(MetricsText& out, const std::string& name, const FigureRow& row,
+                   const QueueNumbers& sums) {
+  if (row.shape == FigureShape::by_reason) {
+    for (const DeathReason reason : kDeathReasons) {
+      out.counter(name, row.help, as_double(sums.of_reason(row.figure, reason)),
+                  {{"reason", death_reason_name(reason)}});
+    }
+  } else if (row.shape == FigureShape::histogram) {
+    out.histogram(name, row.help, histogram_bounds_s(), bucket_counts(sums, row.figure),
+                  metric_value(row, sums.sum_ms(row.figure)));
+  } else if (row.kind == FigureKind::counter) {
+    out.counter(name, row.help, metric_value(row, sums[row.figure]));
+  } else {
+    out.gauge(name, row.help, metric_value(row, sums[row.figure]));
+  }
+}
+
+}  // namespace
+
+void put_queue_sums(MetricsText& out, const QueueNumbers& sums) {
+  const MetricSelection selection{metric_group::kAggregated};
+  for (const FigureRow& row : kFigureTable) {
+    if (row.shape == FigureShape::consumer_use) continue;  // A sum of shares has no meaning.
+    for (const std::string& name : metric_names(row, selection))
+      put_queue_sum(out, name, row, sums);
+    if (!row.delivery_metric.empty())
+      put_queue_sum(out, std::string("rabbitmq_channel_").append(row.delivery_metric), row, sums);
+  }
+}
+
+void put_global_queue_counters(MetricsText& out, const QueueNumbers& sums) {
+  for (const FigureRow& row : kFigureTable) {
+    if (row.global_metric.empty()) continue;
+    const std::string stem = std::string("rabbitmq_global_messages_").append(row.global_metric);
+    if (row.shape != FigureShape::by_reason) {
+      out.counter(stem + "_total", row.help, as_double(sums[row.figure]),
+                  {{"protocol", "amqp091"}});
+      continue;
+    }
+    // RabbitMQ has one metric for each of its reasons, and max_age is not among them.
+    for (const DeathReason reason : kDeathReasons) {
+      if (reason == DeathReason::max_age) continue;
+      for (const auto& [figure, strategy] :
+           {std::pair{row.figure, "at_most_once"}, std::pair{Figure::dropped, "disabled"}}) {
+        out.counter(stem + "_" + death_reason_name(reason) + "_total", row.help,
+                    as_double(sums.of_reason(figure, reason)),
+                    {{"queue_type", "rabbit_classic_queue"}, {"dead_letter_strategy", strategy}});
+      }
+    }
+  }
+}
+
+void add_queue_series(Management& broker, const MetricSelection& selection,
+                      std::vector<MetricSeries>& out) {
+  if (!selection.wants(metric_group::kPerObject | metric_group::kQueueState |
+                       metric_group::kQueueDeliveries | metric_group::kQueueExchange |
+                       metric_group::kChannelQueueExchange))
+    return;
+  const auto queues = std::make_shared<const QueueSnapshot>(broker, selection);
+  for (const FigureRow& row : kFigureTable) {
+    for (const std::string& name : metric_names(row, selection))
+      out.push_back(series_of(queues, row, name));
+  }
+  if (queues->with_state) out.push_back(queue_info_series(queues, selection));
+}
+
+}  // namespace tarry::http

@@ -1,0 +1,155 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <nlohmann/json.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "http/server/url.h"
+
+namespace tarry::http {
+
+using Json = nlohmann::json;
+
+enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as get
+
+/// Who asks, once logged in. Tags as RabbitMQ has them.
+struct Caller {
+  std::string user;
+  std::vector<std::string> tags;
+  bool from_loopback = false;
+
+  bool has_tag(std::string_view tag) const;
+  bool administrator() const { return has_tag("administrator"); }
+  bool monitoring() const { return administrator() || has_tag("monitoring"); }
+  bool policymaker() const { return administrator() || has_tag("policymaker"); }
+  bool any_tag() const { return monitoring() || policymaker() || has_tag("management"); }
+};
+
+/// A request, taken apart. Made by the server, filled further by the router; owned by whoever
+/// answers.
+struct Request {
+  Method method = Method::get;
+  std::string method_text;
+  std::vector<std::string> segments;  // decoded path
+  std::string last_segment_as_sent;   // before it was decoded
+  QueryPairs query;                   // decoded
+  std::vector<std::string> captures;  // values of the pattern's {}, in order
+  std::string host, origin, fetch_site, authorization, content_type, close_reason,
+      scope_vhost;  // header fields: ..., X-Reason, X-Vhost
+  std::string peer_host;
+  bool peer_loopback = false;
+  std::string via_node;       // the follower that passed the connection on, or ""
+  bool may_be_large = false;  // its route's word: the body may have body_bytes_max
+  Caller caller;
+  std::string body;
+  /// What the request uses up until it is answered, even if its client has left.
+  std::vector<std::shared_ptr<void>> held;
+
+  const std::string& capture(size_t i) const { return captures.at(i); }
+  /// The first query parameter of that name.
+  const std::string* query_value(std::string_view name) const;
+  /// True for "true" (RabbitMQ's way of switching things in a query).
+  bool query_flag(std::string_view name) const;
+};
+
+class Responder;
+
+/// An answer, not yet bytes.
+struct Response {
+  int status = 200;
+  std::string content_type = "application/json";
+  std::string body;
+  std::vector<std::pair<std::string, std::string>> headers;
+  /// If it is set, `body` is only a piece, and this is called once the socket has taken it. The
+  /// answer to it is the next piece. One with a status other than 200 breaks the connection.
+  std::function<void(Responder)> rest{};
+  uint32_t delay_ms = 0;  // The connection waits this long before it sends the answer.
+
+  static Response json(const Json& value, int status = 200);
+  static Response no_content() { return {204, "", "", {}}; }
+  static Response created() { return {201, "", "", {}}; }
+  /// {"error": ..., "reason": ...}, the shape of every error.
+  static Response error(int status, std::string_view error, std::string_view reason);
+  static Response bad_request(std::string_view reason) { return error(400, "bad_request", reason); }
+  static Response not_found() { return error(404, "Object Not Found", "Not Found"); }
+  static Response forbidden(std::string_view reason) {
+    return error(403, "not_authorised", reason);
+  }
+};
+
+/// As it goes out: names and headers come from clients, and what is no UTF-8 of them shows as
+/// U+FFFD.
+std::string json_text(const Json& value);
+
+/// Where an answer goes. May be called from any thread, once; a copy that is dropped is nothing,
+/// the last one dropped without an answer is a 500. An answer to a connection that is gone goes
+/// nowhere.
+class Responder {
+ public:
+  struct Sink {
+    virtual ~Sink() = default;
+    // Any thread may call these.
+    virtual void deliver(Response response) = 0;
+    virtual void run_later(std::function<void()> work) = 0;
+    virtual bool abandoned() const { return false; }
+    // Only Api::serve may call this.
+    virtual void hold(std::shared_ptr<void>) {}
+  };
+  explicit Responder(std::shared_ptr<Sink> sink)
+      : state_(std::make_shared<State>(std::move(sink))) {}
+
+  void send(Response response) const { state_->send(std::move(response)); }
+  /// Runs `make` like go_on_later(), and sends what it returns. It is for answers that are too
+  /// costly to write on a shard.
+  void send_later(std::function<Response()> make) const;
+  /// Runs `work` where the request is served, on the server's thread or on a worker, after the work
+  /// that is already waiting there. The work of an abandoned request is dropped.
+  void go_on_later(std::function<void()> work) const;
+  /// Keeps `place` until the whole answer is written, or until the client leaves and so abandons
+  /// the request. Only Api::serve may call it.
+  void hold(std::shared_ptr<void> place) const { state_->sink->hold(std::move(place)); }
+  bool abandoned() const { return state_->sink && state_->sink->abandoned(); }
+
+ private:
+  struct State {
+    explicit State(std::shared_ptr<Sink> s) : sink(std::move(s)) {}
+    ~State() {
+      if (sink) send(Response::error(500, "internal_error", "the request was dropped"));
+    }
+    void send(Response response) {
+      if (auto to = std::move(sink)) to->deliver(std::move(response));
+      sink = nullptr;
+    }
+    std::shared_ptr<Sink> sink;
+  };
+  std::shared_ptr<State> state_;
+};
+
+/// A long answer is sent in pieces of about this size, and only one of them is in memory.
+inline constexpr size_t kPieceBytes = 512 << 10;
+/// Appends a slice of a body, which takes a few milliseconds at most. It returns false after the
+/// last one. It may be copied between two calls.
+using BodyWriter = std::function<bool(std::string&)>;
+/// Sends `start`, with what `write` makes after its body, and then `start.rest` if it has one.
+/// Other requests are served between two slices.
+void send_in_pieces(const Responder& responder, Response start, BodyWriter write);
+
+/// What the transport asks of the API. All calls on the server's thread.
+class Api {
+ public:
+  virtual ~Api() = default;
+  /// After the header, before the body: finds the route and logs in. `done` (any thread, once) with
+  /// an answer that refuses, or with the caller.
+  using Admitted = std::function<void(std::optional<Response> refusal, Caller caller)>;
+  virtual void admit(Request& head, Admitted done) = 0;
+  /// A whole request of an admitted caller.
+  virtual void serve(std::shared_ptr<Request> request, Responder responder) = 0;
+};
+
+}  // namespace tarry::http

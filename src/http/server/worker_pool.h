@@ -1,0 +1,38 @@
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <thread>
+#include <vector>
+
+#include "http/server/message.h"
+
+namespace tarry::http {
+
+/// Threads that serve long requests, so that the server's thread stays free for the quick ones.
+/// Work starts in the order in which it was posted. Only the owner may call stop(), and any thread
+/// may call the other functions.
+class WorkerPool {
+ public:
+  explicit WorkerPool(size_t threads);
+  ~WorkerPool();  // stops
+  WorkerPool(const WorkerPool&) = delete;
+  WorkerPool& operator=(const WorkerPool&) = delete;
+
+  void post(std::function<void()> work);
+  /// Returns a responder that answers through `responder` and runs its later work in this pool. It
+  /// may outlive the pool.
+  Responder adopt(Responder responder);
+  /// Waits for the work that is running. Work that has not started, or comes later, is dropped.
+  void stop();
+
+ private:
+  class Backlog;
+  class PoolSink;
+
+  const std::shared_ptr<Backlog> backlog_;
+  std::vector<std::thread> threads_;
+};
+
+}  // namespace tarry::http
