@@ -2,7 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "cluster/transport/etcd_inspector.h"
+#include "cluster/etcd/etcd_inspector.h"
 
 namespace tarry::transport {
 namespace {

@@ -4,7 +4,7 @@
 
 #include <fstream>
 
-#include "cluster/transport/etcd_endpoint.h"
+#include "cluster/etcd/etcd_endpoint.h"
 #include "tarrymq/cluster/etcd.h"
 #include "unit/cluster/transport_support.h"
 

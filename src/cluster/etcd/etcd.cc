@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <map>
 
-#include "cluster/transport/etcd_call.h"
-#include "cluster/transport/etcd_inspector.h"
-#include "cluster/transport/etcd_watch.h"
+#include "cluster/etcd/etcd_call.h"
+#include "cluster/etcd/etcd_inspector.h"
+#include "cluster/etcd/etcd_watch.h"
 
 namespace tarry::transport {
 namespace {

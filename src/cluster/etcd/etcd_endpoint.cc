@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_endpoint.h"
+#include "cluster/etcd/etcd_endpoint.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_members.h"
+#include "cluster/etcd/etcd_members.h"
 
 #include <algorithm>
 

@@ -4,8 +4,8 @@
 #include <memory>
 #include <vector>
 
-#include "cluster/transport/etcd_connection.h"
-#include "cluster/transport/etcd_login.h"
+#include "cluster/etcd/etcd_connection.h"
+#include "cluster/etcd/etcd_login.h"
 #include "tarrymq/cluster/etcd.h"
 
 namespace tarry::transport {

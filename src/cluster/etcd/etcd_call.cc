@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_call.h"
+#include "cluster/etcd/etcd_call.h"
 
 #include <algorithm>
 

@@ -3,7 +3,7 @@
 #include <functional>
 #include <optional>
 
-#include "cluster/transport/etcd_request.h"
+#include "cluster/etcd/etcd_request.h"
 
 namespace tarry::transport {
 

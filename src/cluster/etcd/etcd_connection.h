@@ -5,9 +5,9 @@
 #include <optional>
 #include <string>
 
+#include "cluster/etcd/etcd_endpoint.h"
+#include "cluster/etcd/etcd_json.h"
 #include "cluster/transport/connector.h"
-#include "cluster/transport/etcd_endpoint.h"
-#include "cluster/transport/etcd_json.h"
 #include "cluster/transport/socket_stream.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/runtime/tls.h"

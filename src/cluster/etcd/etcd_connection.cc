@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_connection.h"
+#include "cluster/etcd/etcd_connection.h"
 
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>

@@ -4,8 +4,8 @@
 #include <memory>
 #include <string>
 
-#include "cluster/transport/etcd_json.h"
-#include "cluster/transport/etcd_members.h"
+#include "cluster/etcd/etcd_json.h"
+#include "cluster/etcd/etcd_members.h"
 
 namespace tarry::transport {
 

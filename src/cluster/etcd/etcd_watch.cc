@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_watch.h"
+#include "cluster/etcd/etcd_watch.h"
 
 #include <algorithm>
 

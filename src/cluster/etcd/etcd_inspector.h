@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "cluster/transport/etcd_request.h"
+#include "cluster/etcd/etcd_request.h"
 
 namespace tarry::transport {
 

@@ -1,8 +1,8 @@
-#include "cluster/transport/etcd_login.h"
+#include "cluster/etcd/etcd_login.h"
 
 #include <algorithm>
 
-#include "cluster/transport/etcd_members.h"
+#include "cluster/etcd/etcd_members.h"
 
 namespace tarry::transport {
 namespace {

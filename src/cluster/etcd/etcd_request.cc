@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_request.h"
+#include "cluster/etcd/etcd_request.h"
 
 namespace tarry::transport {
 namespace {

@@ -5,7 +5,7 @@
 #include <optional>
 #include <vector>
 
-#include "cluster/transport/etcd_request.h"
+#include "cluster/etcd/etcd_request.h"
 
 namespace tarry::transport {
 

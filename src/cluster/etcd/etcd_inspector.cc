@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_inspector.h"
+#include "cluster/etcd/etcd_inspector.h"
 
 #include <algorithm>
 #include <set>

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "cluster/transport/etcd_connection.h"
+#include "cluster/etcd/etcd_connection.h"
 
 namespace tarry::transport {
 

@@ -1,4 +1,4 @@
-#include "cluster/transport/etcd_json.h"
+#include "cluster/etcd/etcd_json.h"
 
 #include <openssl/evp.h>
 
