@@ -3,9 +3,7 @@
 #include <malloc.h>
 
 #include <algorithm>
-#include <condition_variable>
 #include <ctime>
-#include <mutex>
 #include <utility>
 
 #include "tarrymq/runtime/log.h"
@@ -40,16 +38,12 @@ MemoryWatch::MemoryWatch(const MemoryBudget& budget, Hooks hooks)
 
 void MemoryWatch::start() {
   trimmed_at_ = Time::clock::now();  // The first clients should not wait for a routine trim.
-  const auto first_pause = check(trimmed_at_);
-  thread_ = std::jthread([this, first_pause](const std::stop_token& stop) {
-    std::mutex mutex;
-    std::condition_variable_any wake;
-    // cppcheck-suppress localMutex  // it guards nothing, but the interruptible wait needs one
-    std::unique_lock lock(mutex);
-    auto pause = first_pause;
-    while (!wake.wait_for(lock, stop, pause, [&] { return stop.stop_requested(); }))
-      pause = check(Time::clock::now());
-  });
+  thread_.emplace(WorkerThread::AtStop::drop);
+  keep_checking();
+}
+
+void MemoryWatch::keep_checking() {
+  thread_->run_after(check(Time::clock::now()), [this] { keep_checking(); });
 }
 
 std::chrono::milliseconds MemoryWatch::check(Time now) {

@@ -3,9 +3,10 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
-#include <thread>
+#include <optional>
 
 #include "main/memory_budget.h"
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry {
 
@@ -26,6 +27,9 @@ class MemoryWatch {
   };
 
   MemoryWatch(const MemoryBudget& budget, Hooks hooks);
+  ~MemoryWatch() {
+    if (thread_) thread_->stop();
+  }
 
   /// Checks once, and then keeps checking until the watch is destroyed.
   void start();
@@ -33,6 +37,7 @@ class MemoryWatch {
   std::chrono::milliseconds check(Time now);
 
  private:
+  void keep_checking();
   bool trim_is_due(uint64_t used, Time now) const;
   void update_alarm(uint64_t used);
 
@@ -42,7 +47,7 @@ class MemoryWatch {
   Time trimmed_at_, shed_at_;
   std::chrono::nanoseconds trim_cost_{0};
   uint64_t used_after_trim_ = 0;
-  std::jthread thread_;  // last, so that it ends first
+  std::optional<WorkerThread> thread_;
 };
 
 }  // namespace tarry

@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <system_error>
 
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/start_thread.h"
 #include "tarrymq/runtime/log_file.h"
 
 namespace tarry {
@@ -18,31 +18,23 @@ bool stop_requested() {
 }
 
 StartWatch::StartWatch() {
-  // If the system refuses this thread, it refuses the next one too, and the start reports that.
-  if (auto started = start_thread([this] { watch(); })) thread_ = std::move(*started);
-}
-
-StartWatch::~StartWatch() {
-  {
-    std::lock_guard lock(mutex_);
-    over_ = true;
+  try {
+    thread_.emplace(WorkerThread::AtStop::drop);
+  } catch (const std::system_error&) {
+    return;  // The system refuses the next thread too, and the start reports that.
   }
-  changed_.notify_one();
-  if (thread_.joinable()) thread_.join();
+  watch();
 }
 
 void StartWatch::watch() {
   constexpr std::chrono::milliseconds kPoll(50), kGrace(2000);
-  const auto over = [this] { return over_; };
-  std::unique_lock lock(mutex_);
-  while (!stop_requested()) {
-    if (changed_.wait_for(lock, kPoll, over)) return;
-  }
-  if (changed_.wait_for(lock, kGrace, over)) return;
-  log_for("main")->info(
-      "the start was interrupted by a signal; exiting without waiting for its current step");
-  flush_logs();
-  ::_exit(0);
+  if (!stop_requested()) return thread_->run_after(kPoll, [this] { watch(); });
+  thread_->run_after(kGrace, [] {
+    log_for("main")->info(
+        "the start was interrupted by a signal; exiting without waiting for its current step");
+    flush_logs();
+    ::_exit(0);
+  });
 }
 
 }  // namespace tarry

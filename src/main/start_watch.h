@@ -1,8 +1,8 @@
 #pragma once
 
-#include <condition_variable>
-#include <mutex>
-#include <thread>
+#include <optional>
+
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry {
 
@@ -17,15 +17,14 @@ bool stop_requested();
 class StartWatch {
  public:
   StartWatch();
-  ~StartWatch();
+  ~StartWatch() {
+    if (thread_) thread_->stop();
+  }
 
  private:
   void watch();
 
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  bool over_ = false;
-  std::thread thread_;
+  std::optional<WorkerThread> thread_;
 };
 
 }  // namespace tarry

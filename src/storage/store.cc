@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <future>
 
 #include "storage/backup/backup_target.h"
 #include "storage/replication/change_log.h"
@@ -17,78 +16,6 @@
 
 namespace tarry {
 
-StoreThread::StoreThread(bool manual) {
-  if (!manual) thread_ = std::thread([this] { thread_main(); });
-}
-
-void StoreThread::run(Task task) {
-  {
-    std::lock_guard lock(mutex_);
-    if (stopping_) return;
-    queue_.push_back(std::move(task));
-  }
-  wake_.notify_one();
-}
-
-void StoreThread::run_after(std::chrono::milliseconds pause, Task task) {
-  std::lock_guard lock(mutex_);
-  later_.emplace(std::chrono::steady_clock::now() + pause, std::move(task));
-  wake_.notify_one();
-}
-
-void StoreThread::stop() {
-  {
-    std::lock_guard lock(mutex_);
-    stopping_ = true;
-  }
-  wake_.notify_one();
-  if (thread_.joinable()) {
-    thread_.join();
-  } else {
-    run_queued();
-  }
-}
-
-void StoreThread::wait() {
-  if (!thread_.joinable()) {
-    run_queued();
-    return;
-  }
-  std::promise<void> reached;
-  // cppcheck-suppress danglingLifetime  // it has run when the wait ends
-  run([&reached] { reached.set_value(); });
-  reached.get_future().wait();
-}
-
-bool StoreThread::run_queued() {
-  std::vector<Task> tasks;
-  {
-    std::lock_guard lock(mutex_);
-    tasks.swap(queue_);
-  }
-  for (Task& task : tasks) task();
-  return !tasks.empty();
-}
-
-void StoreThread::thread_main() {
-  for (;;) {
-    {
-      std::unique_lock lock(mutex_);
-      while (!stopping_ && !later_.empty() &&
-             later_.begin()->first <= std::chrono::steady_clock::now())
-        queue_.push_back(std::move(later_.extract(later_.begin()).mapped()));
-      if (queue_.empty()) {
-        if (stopping_) return;
-        if (later_.empty())
-          wake_.wait(lock);
-        else
-          wake_.wait_until(lock, later_.begin()->first);
-      }
-    }
-    run_queued();
-  }
-}
-
 namespace {
 
 constexpr char kTransient[] = "/transient";
@@ -99,9 +26,9 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
     : options(std::move(o)),
       files(f),
       manual(is_manual),
-      store_thread(is_manual),
-      body_thread(is_manual),
-      removal_thread(is_manual),
+      store_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
+      body_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
+      removal_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
       remover(f, std::bind_front(&Impl::on_removal_thread, this)) {
   pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory, segment_bytes_max,
                                        std::bind_front(&Impl::on_removal_thread, this));
@@ -111,8 +38,8 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
           .data_dir = options.data_dir,
           .syncs = options.durability == Durability::fsync,
           .disk_free_min_bytes = options.disk_free_min_bytes,
-          .on_writer = std::bind_front(&StoreThread::run, manual ? &store_thread : &body_thread),
-          .on_reader = std::bind_front(&StoreThread::run, &store_thread),
+          .on_writer = std::bind_front(&WorkerThread::run, manual ? &store_thread : &body_thread),
+          .on_reader = std::bind_front(&WorkerThread::run, &store_thread),
           .on_remover = std::bind_front(&Impl::on_removal_thread, this),
           .on_space_changed = [this] { barrier->check_free_space_soon(); },
           .disk_alarm = [this] { return barrier->disk_alarm(); },
@@ -243,8 +170,8 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .durability = impl.options.durability,
       .files_max = impl.options.database_files_max,
       .fingerprint = impl.inventory.definitions(),
-      .run = std::bind_front(&StoreThread::run, &impl.store_thread),
-      .run_after = std::bind_front(&StoreThread::run_after, &impl.store_thread),
+      .run = std::bind_front(&WorkerThread::run, &impl.store_thread),
+      .run_after = std::bind_front(&WorkerThread::run_after, &impl.store_thread),
       .read_alarm = &impl.read_alarm,
       .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
       .on_current_format = std::bind_front(&Barrier::enable_journal, impl.barrier.get()),

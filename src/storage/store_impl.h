@@ -1,12 +1,8 @@
 #pragma once
 
 #include <atomic>
-#include <chrono>
-#include <condition_variable>
-#include <map>
 #include <mutex>
 #include <optional>
-#include <thread>
 #include <vector>
 
 #include "storage/bodies/body_store.h"
@@ -16,6 +12,7 @@
 #include "storage/files/read_alarm.h"
 #include "storage/files/repairs.h"
 #include "storage/rocksdb/rocks_stores.h"
+#include "tarrymq/runtime/worker_thread.h"
 #include "tarrymq/storage/definition_store.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/file_system.h"
@@ -27,28 +24,6 @@ class ChangeLog;
 
 inline constexpr uint32_t kSegmentBytesMax = 16u << 20;
 inline constexpr const char* kSpareDirectory = "/spare";
-
-/// A thread that may block. Its tasks run in the order of the calls.
-class StoreThread {
- public:
-  explicit StoreThread(bool manual);
-  ~StoreThread() { stop(); }
-  void run(Task task);  // any thread; dropped after stop()
-  void stop();          // runs what is queued, then joins
-  void wait();          // until all that was queued before the call has run; not from a task
-  bool run_queued();    // manual mode: on the test's thread
-  /// Queues the task after a pause. It is dropped at stop(), and never runs in manual mode.
-  void run_after(std::chrono::milliseconds pause, Task task);
-
- private:
-  void thread_main();
-  std::mutex mutex_;
-  std::condition_variable wake_;
-  std::vector<Task> queue_;
-  std::multimap<std::chrono::steady_clock::time_point, Task> later_;
-  bool stopping_ = false;
-  std::thread thread_;
-};
 
 struct Store::Impl {
   Impl(StoreOptions o, FileSystem& f, bool manual);
@@ -70,13 +45,13 @@ struct Store::Impl {
   const bool manual;
   std::unique_ptr<FileLock> lock;
   ReadAlarm read_alarm;
-  StoreThread store_thread;
+  WorkerThread store_thread;
   /// Writes body files, so that their syncs hold up neither reads nor confirms. A manual store uses
   /// store_thread instead.
-  StoreThread body_thread;
+  WorkerThread body_thread;
   /// Unlinks files, removes directories and rewrites ack logs. That can take seconds, and no client
   /// waits for it. A manual store uses store_thread instead.
-  StoreThread removal_thread;
+  WorkerThread removal_thread;
   std::shared_ptr<BodyStore> bodies;
   DirectoryRemover remover;
   /// The first segments of a log, and the largest, whose files are written over when they are

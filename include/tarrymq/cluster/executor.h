@@ -1,12 +1,10 @@
 #pragma once
 
 #include <chrono>
-#include <condition_variable>
 #include <cstdint>
 #include <functional>
-#include <map>
-#include <mutex>
-#include <thread>
+
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry::cluster {
 
@@ -22,20 +20,14 @@ class Executor {
 /// An executor with a thread of its own.
 class ThreadExecutor final : public Executor {
  public:
-  ThreadExecutor();
-  ~ThreadExecutor() override { stop(); }
-  void post_after(int64_t delay_ms, std::function<void()> task) override;
+  void post_after(int64_t delay_ms, std::function<void()> task) override {
+    thread_.run_after(std::chrono::milliseconds(delay_ms), std::move(task));
+  }
   /// Waits for the task that is running. No other task runs after it.
-  void stop();
+  void stop() { thread_.stop(); }
 
  private:
-  void run();
-
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::multimap<std::chrono::steady_clock::time_point, std::function<void()>> tasks_;
-  bool stopped_ = false;
-  std::thread thread_;
+  WorkerThread thread_{WorkerThread::AtStop::drop};
 };
 
 }  // namespace tarry::cluster

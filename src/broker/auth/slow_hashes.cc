@@ -5,11 +5,11 @@
 
 #include <algorithm>
 #include <chrono>
+#include <system_error>
 
 #include "broker/auth/passwords.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/start_thread.h"
 
 namespace tarry {
 namespace {
@@ -25,10 +25,8 @@ SlowHashes::~SlowHashes() {
   {
     std::lock_guard lock(mutex_);
     stopping_ = true;
-    wake_.notify_all();
   }
-  if (thread_.joinable()) thread_.join();
-  for (Job& job : jobs_) job.answer(false);
+  if (thread_) thread_->stop();
 }
 
 std::string SlowHashes::fingerprint(std::string_view hash, std::string_view password) const {
@@ -59,10 +57,9 @@ void SlowHashes::check(const std::string& hash, const std::string& password,
     std::lock_guard lock(mutex_);
     auto known = right_.find(hash);
     const bool remembered = known != right_.end() && known->second == fingerprint(hash, password);
-    if (!remembered && !stopping_ && jobs_.size() < kJobsMax && ensure_thread()) {
-      jobs_.push_back({hash, password, std::move(answer)});
-      wake_.notify_one();
-      return;
+    if (!remembered && !stopping_ && waiting_ < kJobsMax && ensure_thread()) {
+      ++waiting_;
+      return thread_->run([this, hash, password, answer] { answer(matches(hash, password)); });
     }
     if (!remembered) return answer(false);
   }
@@ -70,39 +67,30 @@ void SlowHashes::check(const std::string& hash, const std::string& password,
 }
 
 bool SlowHashes::ensure_thread() {
-  if (thread_.joinable()) return true;
-  auto started = start_thread([this] { run(); });
-  if (!started) {
-    log_for("broker")->error("could not check a bcrypt password: {}", started.error());
-    return false;
+  try {
+    if (!thread_) thread_.emplace(WorkerThread::AtStop::finish);
+  } catch (const std::system_error& error) {
+    log_for("broker")->error("could not check a bcrypt password: cannot start a thread: {}",
+                             error.code().message());
   }
-  thread_ = std::move(*started);
-  return true;
+  return thread_.has_value();
 }
 
-void SlowHashes::run() {
+bool SlowHashes::matches(const std::string& hash, const std::string& password) {
   std::unique_lock lock(mutex_);
-  for (;;) {
-    wake_.wait(lock, [this] { return stopping_ || !jobs_.empty(); });
-    if (stopping_) return;
-    Job job = std::move(jobs_.front());
-    jobs_.pop_front();
-    lock.unlock();
-    const auto began = std::chrono::steady_clock::now();
-    const bool right = slow_password_matches(job.hash, job.password);
-    const auto took =
-        std::chrono::ceil<std::chrono::milliseconds>(std::chrono::steady_clock::now() - began);
-    longest_ms_ = std::max(longest_ms_.load(), static_cast<uint32_t>(took.count()));
-    const std::string mark = right ? fingerprint(job.hash, job.password) : std::string();
-    lock.lock();
-    if (right) {
-      if (right_.size() >= kRememberedMax) right_.clear();
-      right_[job.hash] = mark;
-    }
-    lock.unlock();
-    job.answer(right);
-    lock.lock();
-  }
+  --waiting_;
+  if (stopping_) return false;
+  lock.unlock();
+  const auto began = std::chrono::steady_clock::now();
+  const bool right = slow_password_matches(hash, password);
+  const auto took =
+      std::chrono::ceil<std::chrono::milliseconds>(std::chrono::steady_clock::now() - began);
+  longest_ms_ = std::max(longest_ms_.load(), static_cast<uint32_t>(took.count()));
+  if (!right) return false;
+  lock.lock();
+  if (right_.size() >= kRememberedMax) right_.clear();
+  right_[hash] = fingerprint(hash, password);
+  return true;
 }
 
 }  // namespace tarry

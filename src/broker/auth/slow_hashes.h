@@ -2,15 +2,15 @@
 
 #include <array>
 #include <atomic>
-#include <condition_variable>
 #include <cstdint>
-#include <deque>
 #include <functional>
 #include <map>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <thread>
+
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry {
 
@@ -35,24 +35,19 @@ class SlowHashes {
   std::string example();
 
  private:
-  struct Job {
-    std::string hash, password;
-    std::function<void(bool)> answer;
-  };
   /// Returns false if the system refuses the thread. The caller holds the mutex.
   bool ensure_thread();
-  void run();
+  bool matches(const std::string& hash, const std::string& password);
   std::string fingerprint(std::string_view hash, std::string_view password) const;
 
   std::array<unsigned char, 32> key_;
   std::atomic<uint32_t> longest_ms_ = 0;  // written by the thread alone
   std::mutex mutex_;  // guards what follows
-  std::condition_variable wake_;
-  std::deque<Job> jobs_;
+  size_t waiting_ = 0;
   std::map<std::string, std::string> right_;  // hash to fingerprint
   std::string example_;
   bool stopping_ = false;
-  std::thread thread_;
+  std::optional<WorkerThread> thread_;
 };
 
 }  // namespace tarry

@@ -3,10 +3,9 @@
 #include <cstddef>
 #include <functional>
 #include <memory>
-#include <thread>
-#include <vector>
 
 #include "http/server/message.h"
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry::http {
 
@@ -15,8 +14,9 @@ namespace tarry::http {
 /// may call the other functions.
 class WorkerPool {
  public:
-  explicit WorkerPool(size_t threads);
-  ~WorkerPool();  // stops
+  explicit WorkerPool(size_t threads)
+      : threads_(std::make_shared<WorkerThread>(WorkerThread::AtStop::drop, threads)) {}
+  ~WorkerPool() { stop(); }
   WorkerPool(const WorkerPool&) = delete;
   WorkerPool& operator=(const WorkerPool&) = delete;
 
@@ -25,14 +25,10 @@ class WorkerPool {
   /// may outlive the pool.
   Responder adopt(Responder responder);
   /// Waits for the work that is running. Work that has not started, or comes later, is dropped.
-  void stop();
+  void stop() { threads_->stop(); }
 
  private:
-  class Backlog;
-  class PoolSink;
-
-  const std::shared_ptr<Backlog> backlog_;
-  std::vector<std::thread> threads_;
+  const std::shared_ptr<WorkerThread> threads_;
 };
 
 }  // namespace tarry::http

@@ -86,7 +86,7 @@ class Backup {
     });
   }
 
-  static std::string run_on(StoreThread& thread, const std::function<std::string()>& work) {
+  static std::string run_on(WorkerThread& thread, const std::function<std::string()>& work) {
     std::promise<std::string> done;
     auto answer = done.get_future();
     thread.run([&work, &done] { done.set_value(work()); });

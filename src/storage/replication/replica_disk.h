@@ -26,7 +26,7 @@ class ReplicaDisk {
   Barrier& barrier() { return barrier_; }
   const std::shared_ptr<SegmentPool>& pool() { return pool_; }
   DirectoryRemover& remover() { return remover_; }
-  StoreThread& removal_thread() { return removal_thread_; }
+  WorkerThread& removal_thread() { return removal_thread_; }
 
   /// Queues a call for the next round, and returns the number of its batch.
   uint64_t add(BarrierCall call);
@@ -55,7 +55,7 @@ class ReplicaDisk {
   FileSystem& files_;
   const bool manual_;
   const std::function<void()> on_durable_;
-  StoreThread removal_thread_;
+  WorkerThread removal_thread_;
   DirectoryRemover remover_;
   const std::shared_ptr<SegmentPool> pool_;
   Barrier barrier_;

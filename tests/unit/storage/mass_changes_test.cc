@@ -147,11 +147,11 @@ TEST_F(MassChanges, DefinitionsAreStoredWhileARemovalTakesItsTime) {
 
 TEST_F(MassChanges, ABacklogOfDefinitionsIsWrittenInOrderAndInSmallGroups) {
   constexpr size_t kBatches = 100;
-  StoreThread thread(true);
+  WorkerThread thread(WorkerThread::AtStop::finish, 0);
   size_t largest_group = 0, stored = 0;
   auto stores = *open_rocks_stores({
       .directory = dir_ + "/definitions",
-      .run = std::bind_front(&StoreThread::run, &thread),
+      .run = std::bind_front(&WorkerThread::run, &thread),
       .on_written = [&](const std::string& group,
                         uint64_t) { largest_group = std::max(largest_group, group.size()); },
   });
