@@ -176,10 +176,11 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
       .on_write_failure = std::bind_front(&Barrier::set_definitions_failure, impl.barrier.get()),
       .on_current_format = std::bind_front(&Barrier::enable_journal, impl.barrier.get()),
       .on_written =
-          [&impl](std::string batch, uint64_t sequence) {
+          [&impl](const std::string& batch, uint64_t sequence) {
+            if (!impl.changes) return;
             impl.barrier->set_definitions_sequence(sequence);
-            if (impl.changes) impl.changes->definitions_written(batch);
-            impl.barrier->note_definitions(std::move(batch));
+            impl.changes->definitions_written(batch);
+            impl.barrier->stamp_soon();
           },
       .when_passed =
           [&impl](Task waiters) {

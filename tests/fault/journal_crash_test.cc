@@ -14,7 +14,7 @@ TEST_P(JournalCrashes, AtEveryCallOfRandomTraffic) {
     for (int step = 0; step < 14; ++step) {
       if (!traffic.step()) return;
     }
-    EXPECT_GT(journal_of(world).begin().offset, 0U) << "no file was retired";
+    EXPECT_GT(oldest_journal_file(world), 1U) << "no file was retired";
   };
   crash_everywhere("journal traffic", scenario, check_promises,
                    {.segment_bytes = 900, .journals = {kTinyJournal}});
@@ -49,7 +49,7 @@ TEST(JournalCrash, WhileAnIdleQueueIsCopiedForward) {
       world.log(1).take();
       world.log(1).settle({*position, 1});
     }
-    EXPECT_GT(journal_of(world).begin().offset, 0U) << "no file was retired";
+    EXPECT_GT(oldest_journal_file(world), 1U) << "no file was retired";
     EXPECT_FALSE(world.store().files().status(world.store().queue_directory(QueueId{1})));
   };
   crash_everywhere("journal copies", scenario, check_promises,

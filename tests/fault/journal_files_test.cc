@@ -3,6 +3,7 @@
 
 #include "fault/cluster_world.h"
 #include "fault/journal_world.h"
+#include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/replication/replica.h"
@@ -153,6 +154,32 @@ TEST_F(JournalFiles, AStartSkipsEventsWhoseOffsetsHaveWrapped) {
   const auto disk = after(FaultyFileSystem::Survives::nothing);
   Reopened reopened(*disk, world);
   ASSERT_TRUE(reopened.start());
+  reopened.check();
+}
+
+TEST_F(JournalFiles, AStartIgnoresTheRecordsThatOnlyOlderReleasesWrite) {
+  world.journal.kept_bytes = 100'000;
+  ASSERT_TRUE(world.start());
+  publish(2);
+  world.store().impl().barrier->repair_in_journal({[](Journal& journal) {
+    const SegmentKey key = journal.index().segments().at(0);
+    const ByteSpan count = as_bytes("size"), batch = as_bytes("a batch of definitions");
+    journal.append({.kind = JournalKind{2},
+                    .segment = key,
+                    .incarnation = journal.index().summary(key)->incarnation,
+                    .offset = kFileHeaderBytes},
+                   {&count, 1});
+    journal.append({.kind = JournalKind{6}}, {&batch, 1});
+  }});
+  publish(1);
+  const auto disk = after(FaultyFileSystem::Survives::nothing);
+  std::string bytes;
+  for (const std::string& path : files_ending_with(*disk, ".jnl"))
+    bytes += as_text(*read_whole_file(*disk, path));
+  EXPECT_THAT(bytes, testing::AllOf(HasSubstr("size"), HasSubstr("a batch of definitions")));
+  Reopened reopened(*disk, world);
+  ASSERT_TRUE(reopened.start());
+  EXPECT_EQ(reopened.store().impl().journal_damage, 0U);
   reopened.check();
 }
 

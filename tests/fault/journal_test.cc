@@ -1,13 +1,8 @@
 // Checks what the journal promises when nothing fails: few syncs, few files and a bounded size.
-#include <thread>
-
 #include "fault/journal_world.h"
-#include "storage/journal/journal_reader.h"
 
 namespace tarry {
 namespace {
-
-using std::chrono::milliseconds;
 
 class JournalUse : public testing::Test {
  protected:
@@ -61,7 +56,7 @@ TEST_F(JournalUse, ConsumedAndIdleQueuesNeverGetFiles) {
     publish_and_consume(id, 1);
     ASSERT_LT(journal_bytes(), 40'000U);
   }
-  EXPECT_GT(journal_of(world).begin().file, 50U);
+  EXPECT_GT(oldest_journal_file(world), 51U);
   EXPECT_TRUE(fs.list("/d/queues")->empty());
   world.stop();
   ASSERT_TRUE(world.start());
@@ -190,62 +185,13 @@ TEST_F(JournalUse, ADeletedQueueIsForgottenBeforeItsTombstoneMayGo) {
   EXPECT_EQ(*after.store().queue_directories(), std::vector{QueueId{1}});
 }
 
-/// Rebuilds all streams from what a reader gets, as a copy of the store on another machine would.
-TEST_F(JournalUse, AReaderGetsEveryChangeOnceAndInOrder) {
-  world.journal = kTinyJournal;
-  world.segment_bytes = 900;
-  ASSERT_TRUE(world.start());
-  JournalReader reader(journal_of(world), journal_of(world).begin());
-  JournalReader late = reader;
-  std::map<std::pair<SegmentKey, bool>, uint64_t> ends;
-  std::map<JournalKind, int> kinds;
-  JournalPosition last;
-  RandomTraffic traffic(world, 5);
-  for (int step = 0; step < 100; ++step) {
-    ASSERT_TRUE(traffic.step());
-    for (;;) {
-      const auto change = reader.next(milliseconds(0));
-      ASSERT_TRUE(change) << change.error().message();
-      if (!change->has_value()) break;
-      const auto& [position, record, payload] = change->value();
-      EXPECT_LT(std::exchange(last, position), position);
-      ++kinds[record.kind];
-      if (record.kind == JournalKind::remove_segment) continue;
-      uint64_t& end = ends[{record.segment, record.ack_log}];
-      // Only records that were settled before they were written leave gaps.
-      EXPECT_TRUE(record.ack_log ? record.offset == std::max<uint64_t>(end, 64)
-                                 : record.offset >= end);
-      end = record.offset + (record.kind == JournalKind::write ? payload.size()
-                                                               : load_le<uint32_t>(payload.data()));
-    }
-    EXPECT_EQ(reader.position(), journal_of(world).end());
-  }
-  EXPECT_EQ(kinds.size(), 3U);
-  EXPECT_GT(kinds[JournalKind::in_file], 0);
-  EXPECT_EQ(late.next(milliseconds(0)).error(), boost::system::errc::result_out_of_range);
-}
-
-TEST_F(JournalUse, AReaderWaitsForTheNextCommitAndGoesOnAfterARestart) {
+TEST_F(JournalUse, ALargeWriteGoesOnlyToItsFile) {
   ASSERT_TRUE(world.start() && world.append(1) && world.commit());
-  JournalReader reader(journal_of(world), journal_of(world).end());
-  EXPECT_FALSE(reader.next(milliseconds(1))->has_value());
-  std::string got;
-  std::thread waiting([&] {
-    const auto change = reader.next(std::chrono::minutes(1));
-    if (change && change->has_value()) got = as_text(change->value().payload);
-  });
-  const bool stored = world.append(2) && world.commit();
-  waiting.join();
-  ASSERT_TRUE(stored);
-  EXPECT_TRUE(got.ends_with(world.body(2)));
-
-  const JournalPosition position = reader.position();
-  world.stop();
-  ASSERT_TRUE(world.start());
+  const JournalPosition end = journal_of(world).end();
+  world.body_bytes = world.journal.write_bytes;
+  ASSERT_TRUE(world.append(2, 1) && world.commit());
   world.round();
-  const auto seal = JournalReader(journal_of(world), position).next(milliseconds(0));
-  ASSERT_TRUE(seal && seal->has_value());
-  EXPECT_TRUE(seal->value().record.seals);
+  EXPECT_EQ(journal_of(world).end(), end);
 }
 
 }  // namespace

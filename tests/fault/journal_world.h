@@ -21,6 +21,12 @@ inline const JournalIndex& journal_of(StorageWorld& world) {
   return world.store().impl().barrier->journal().index();
 }
 
+/// Returns the sequence number of the oldest file that is not retired. The first file has 1.
+inline uint32_t oldest_journal_file(StorageWorld& world) {
+  const JournalIndex& index = journal_of(world);
+  return index.files().empty() ? index.end().file + 1 : index.files().front()->name().sequence;
+}
+
 /// Publishes, delivers, settles, delays and requeues at random on log 0. Short and long batches
 /// alternate, so that a stream changes between the journal and its file.
 class RandomTraffic {

@@ -221,7 +221,6 @@ void Barrier::apply(BarrierLink& link, BarrierCall& call) {
 }
 
 FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream) {
-  const LogStream::Range range = stream.unwritten_range();
   // A start removes all transient files, so their names need no sync.
   std::set<std::string> never_synced;
   std::set<std::string>& directories = files.durable ? link.directories : never_synced;
@@ -233,7 +232,9 @@ FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStrea
     error = stream.write(created);
   }
   if (created) directories.insert(files.directory());
-  if (!error) note_file_write(files, &stream == &files.acks(), range);
+  const bool ack_log = &stream == &files.acks();
+  if (!error && files.durable)
+    journal_.note_end({files.key(), ack_log}, ack_log ? stream.end() : files.records_end);
   return error;
 }
 

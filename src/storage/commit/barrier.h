@@ -174,8 +174,6 @@ class Barrier {
   /// Lets the journal retire files. Call it when the logs are open and their repairs are queued.
   void begin_cleaning();
   void repair_in_journal(std::vector<Repairs::JournalStep> steps);
-  /// Gives a change of the definitions its place in the journal's order.
-  void note_definitions(std::string change);
   /// Has the journal's bytes of a segment written to its files.
   void request_write_back(const SegmentKey& segment);
   /// Installs a written log after the next round that syncs everything, and ends the rewrite.
@@ -190,6 +188,10 @@ class Barrier {
   void begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends);
   /// Gives the next stamp the sequence number up to which the definitions are durable.
   void set_definitions_sequence(uint64_t sequence) { definitions_sequence_ = sequence; }
+  /// Has a leader's stamp written with the next lazy sync, even if no log changes. Any thread.
+  void stamp_soon() {
+    (void)run([this] { mark_unsynced(journal_link_); });
+  }
   /// Runs `task` on the barrier's thread once all that was submitted before can be read back.
   void when_readable(Task task);
   /// Returns true while a removed segment's mark may still be on the disk. It is for a barrier
@@ -250,7 +252,6 @@ class Barrier {
   /// Returns false if the stream has to be written to its file.
   bool write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
                         LogStream& stream);
-  void note_file_write(SegmentFiles& files, bool ack_log, LogStream::Range range);
   void check_journal(const FileError& error);
   void make_room_for_journal();
   void write_links(const std::vector<BarrierLink*>& links, bool may_retry);

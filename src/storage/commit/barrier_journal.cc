@@ -1,5 +1,4 @@
 // Decides what the barrier writes to the journal, and when the journal is cleaned.
-#include <array>
 #include <utility>
 
 #include "storage/commit/barrier.h"
@@ -35,13 +34,6 @@ void Barrier::repair_in_journal(std::vector<Repairs::JournalStep> steps) {
   });
 }
 
-void Barrier::note_definitions(std::string change) {
-  (void)run([this, change = std::move(change)] {
-    const ByteSpan payload = as_bytes(change);
-    if (journal_.enabled()) journal_.append({.kind = JournalKind::definitions}, {&payload, 1});
-  });
-}
-
 void Barrier::request_write_back(const SegmentKey& segment) {
   (void)run([this, segment] { cleaner_.request_write_back(segment); });
 }
@@ -54,22 +46,6 @@ bool Barrier::write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentF
   stream.write_to(journal_, files->records().has_durable_file());
   if (options_.durability == Durability::fsync) mark_unsynced(link);
   return true;
-}
-
-void Barrier::note_file_write(SegmentFiles& files, bool ack_log, LogStream::Range range) {
-  if (!journal_.enabled() || !files.durable) return;
-  if (journal_.keeps_manifest())
-    return journal_.note_end({files.key(), ack_log},
-                             ack_log ? files.acks().end() : files.records_end);
-  std::array<std::byte, sizeof(uint32_t)> count{};
-  store_le<uint32_t>(count.data(), range.end - range.offset);
-  const ByteSpan payload(count);
-  journal_.append({.kind = JournalKind::in_file,
-                   .segment = files.key(),
-                   .incarnation = files.incarnation(),
-                   .offset = range.offset,
-                   .ack_log = ack_log},
-                  {&payload, 1});
 }
 
 void Barrier::check_journal(const FileError& error) {

@@ -26,11 +26,11 @@ struct SegmentKey {
 
 enum class JournalKind : uint8_t {
   write = 1,           // the payload is the bytes of a stream from `offset` on
-  in_file = 2,         // bytes from `offset` on went to the file; the payload is their count
+  in_file = 2,         // on a cluster's node, the end of a stream or a stamp (manifest.h)
   applied = 3,         // the segment's files hold everything that earlier records say about it
   remove_segment = 4,  // the segment is gone
   remove_queue = 5,    // all segments of the queue are gone
-  definitions = 6,     // the payload is a change of the definitions
+  definitions = 6,     // only older releases write it, and a start ignores it
 };
 
 /// The head of a record.

@@ -298,9 +298,4 @@ FileError Journal::replace_inventory(size_t skipped) {
   return {};
 }
 
-std::string Journal::last_path() const {
-  const auto file = index_.file_from(index_.end().file);
-  return file ? file->path() : "";
-}
-
 }  // namespace tarry

@@ -104,7 +104,7 @@ class Journal {
   /// Returns the name of each file and the end of what was written to it.
   Inventory::Sizes written_ends() const;
   /// Returns the path of the only file that may have unsynced bytes, or "". Any thread may call it.
-  std::string last_path() const;
+  std::string last_path() const { return index_.last_path(); }
 
  private:
   [[nodiscard]] FileError begin_file();

@@ -119,10 +119,10 @@ void JournalIndex::adopt(const std::shared_ptr<SegmentFiles>& owner) {
   entries_[owner->key()].owner = owner;
 }
 
-std::shared_ptr<JournalFile> JournalIndex::file_from(uint32_t sequence) const {
+std::string JournalIndex::last_path() const {
   const std::lock_guard lock(mutex_);
-  const auto* file = find_file(sequence);
-  return file != nullptr ? *file : nullptr;
+  const auto* file = find_file(end_.file);
+  return file != nullptr ? (*file)->path() : "";
 }
 
 JournalPosition JournalIndex::end() const {
@@ -130,19 +130,9 @@ JournalPosition JournalIndex::end() const {
   return end_;
 }
 
-JournalPosition JournalIndex::begin() const {
-  const std::lock_guard lock(mutex_);
-  return begin_;
-}
-
-bool JournalIndex::wait_beyond(JournalPosition position, std::chrono::milliseconds patience) const {
-  std::unique_lock lock(mutex_);
-  return committed_.wait_for(lock, patience, [&] { return end_ > position; });
-}
-
 void JournalIndex::add_file(std::shared_ptr<JournalFile> file) {
   const std::lock_guard lock(mutex_);
-  if (files_.empty() && end_ == JournalPosition{}) begin_ = end_ = {file->name().sequence, 0};
+  if (files_.empty() && end_ == JournalPosition{}) end_ = {file->name().sequence, 0};
   files_.push_back(std::move(file));
   written_segments_.emplace_back();
 }
@@ -159,7 +149,6 @@ void JournalIndex::drop_oldest_file() {
   closing = std::move(files_.front());
   files_.pop_front();
   written_segments_.pop_front();
-  if (closing->end > 0) begin_ = {closing->name().sequence, closing->end};
 }
 
 void JournalIndex::apply(const JournalRecord& record, JournalPosition position, bool intact) {
@@ -168,20 +157,16 @@ void JournalIndex::apply(const JournalRecord& record, JournalPosition position, 
 }
 
 void JournalIndex::commit(ByteSpan records) {
-  {
-    const std::lock_guard lock(mutex_);
-    JournalFile& file = *files_.back();
-    JournalPosition position{file.name().sequence, file.end};
-    while (!records.empty()) {
-      const JournalRecord record = decode_journal_head(records.data());
-      apply_locked(record, position, true);
-      position.offset += static_cast<uint32_t>(record.bytes());
-      records = records.subspan(record.bytes());
-    }
-    file.end = position.offset;
-    end_ = position;
+  const std::lock_guard lock(mutex_);
+  JournalFile& file = *files_.back();
+  end_ = {file.name().sequence, file.end};
+  while (!records.empty()) {
+    const JournalRecord record = decode_journal_head(records.data());
+    apply_locked(record, end_, true);
+    end_.offset += static_cast<uint32_t>(record.bytes());
+    records = records.subspan(record.bytes());
   }
-  committed_.notify_all();
+  file.end = end_.offset;
 }
 
 void JournalIndex::set_end(uint32_t offset) {

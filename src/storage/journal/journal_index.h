@@ -1,14 +1,13 @@
 #pragma once
 
 #include <array>
-#include <chrono>
-#include <condition_variable>
 #include <cstdint>
 #include <deque>
 #include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <string>
 #include <vector>
 
 #include "storage/format/journal_codec.h"
@@ -53,14 +52,10 @@ class JournalIndex {
   /// Registers the object through which the segment's bytes can be moved to its files.
   void adopt(const std::shared_ptr<SegmentFiles>& owner);
 
-  /// Returns the first file whose sequence number is at least `sequence`, or null.
-  std::shared_ptr<JournalFile> file_from(uint32_t sequence) const;
+  /// Returns the path of the file with the last committed record, or "".
+  std::string last_path() const;
   /// Returns the position after the last committed record.
   JournalPosition end() const;
-  /// Returns the lowest position from which no record has been retired.
-  JournalPosition begin() const;
-  /// Waits until end() is beyond `position`. Returns false if that does not happen in time.
-  bool wait_beyond(JournalPosition position, std::chrono::milliseconds patience) const;
 
   // -- The barrier's thread, or a start
 
@@ -126,11 +121,10 @@ class JournalIndex {
   /// It guards all changes. The barrier's thread makes all of them but those of adopt(), and so
   /// reads the files and the counter without it.
   mutable std::mutex mutex_;
-  mutable std::condition_variable committed_;
   Entries entries_;
   std::deque<std::shared_ptr<JournalFile>> files_;  // by ascending sequence number
   std::deque<std::vector<SegmentKey>> written_segments_;  // for each of these files
-  JournalPosition begin_, end_;
+  JournalPosition end_;
   uint64_t resident_bytes_ = 0;
 };
 

@@ -21,8 +21,7 @@ namespace tarry {
 namespace {
 
 constexpr int kAttemptsAtTheEnd = 3;
-// A group takes no further batch above this size. The barrier copies each group into the journal,
-// and reads wait for the same thread.
+// A group takes no further batch above this size, because reads wait for the same thread.
 constexpr size_t kGroupBytesMax = size_t{256} << 10;
 
 size_t group_bytes_of(const DefinitionBatch& batch) {

@@ -38,7 +38,7 @@ struct RocksOptions {
   std::function<void()> on_current_format = [] {};
   /// Gets each group of changes as RocksDB encodes it, after it was written and before any of its
   /// waiters run. The number is the database's last sequence number.
-  std::function<void(std::string, uint64_t)> on_written = [](const std::string&, uint64_t) {};
+  std::function<void(const std::string&, uint64_t)> on_written = [](auto&, uint64_t) {};
   /// Gets a task that runs the waiters of a group. A leader runs it on the store thread once the
   /// groups so far have passed.
   std::function<void(Task)> when_passed = [](Task waiters) { waiters(); };

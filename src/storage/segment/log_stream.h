@@ -68,11 +68,6 @@ class LogStream {
   bool unsynced() const { return unsynced_; }
   /// Writes what was added. `created` is set if a file was made.
   [[nodiscard]] FileError write(bool& created);
-  /// The offsets between which write() would write.
-  struct Range {
-    uint32_t offset = 0, end = 0;
-  };
-  Range unwritten_range() const;
   /// Reports whether what was added is less than `bytes_max`, and the file needs no sync anyway.
   bool suits_journal(uint32_t bytes_max) const;
   /// Appends what was added to the journal, which is responsible for it from then on.

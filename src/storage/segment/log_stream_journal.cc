@@ -7,10 +7,6 @@
 
 namespace tarry {
 
-LogStream::Range LogStream::unwritten_range() const {
-  return {static_cast<uint32_t>(pieces_[unwritten_from_].offset), static_cast<uint32_t>(end_)};
-}
-
 bool LogStream::suits_journal(uint32_t bytes_max) const {
   // The offsets in the journal have 32 bits.
   if (unsynced_ || unwritten_from_ > 0 || end_ > UINT32_MAX) return false;

@@ -3,13 +3,16 @@
 #include <unistd.h>
 
 #include <array>
+#include <chrono>
 #include <filesystem>
+#include <thread>
 
 #include "storage/format/record_codec.h"
 #include "storage/format/segment_index.h"
-#include "storage/journal/journal_reader.h"
 #include "storage/store_impl.h"
+#include "tarrymq/runtime/clock.h"
 #include "tarrymq/storage/file_system.h"
+#include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -71,23 +74,32 @@ TEST(StoreFormat, DefinitionsOfAnotherFormatAreRefusedWithWordsAndLeftAlone) {
   std::filesystem::remove_all(directory);
 }
 
-TEST(StoreFormat, DefinitionsTakeTheirPlaceInTheJournalBeforeTheirWaitersRun) {
+TEST(StoreFormat, AChangeOfTheDefinitionsAddsOnlyALeadersStampToTheJournal) {
+  using std::chrono::steady_clock;
   std::string pattern = (std::filesystem::temp_directory_path() / "tarry-format-XXXXXX").string();
   const std::string directory = ::mkdtemp(pattern.data());
+  const DefinitionBatch change{.puts = {{"a key", "a value"}}, .erases = {}};
+  const StoreOptions options{.data_dir = directory + "/data", .defer_writing = true};
   {
-    const auto store = Store::open({.data_dir = directory + "/data"}, posix_file_system());
-    ASSERT_TRUE(store);
-    Barrier& barrier = *(*store)->impl().barrier;
-    JournalReader reader(barrier.journal().index(), barrier.journal().index().begin());
-    (*store)->definitions().write({.puts = {{"a key", "a value"}}, .erases = {}},
-                                  [&barrier] { barrier.remove_queue(QueueId{9}, [] {}); });
-    const auto first = reader.next(std::chrono::minutes(1));
-    ASSERT_TRUE(first && first->has_value());
-    EXPECT_EQ(first->value().record.kind, JournalKind::definitions);
-    EXPECT_NE(as_text(first->value().payload).find("a value"), std::string_view::npos);
-    const auto second = reader.next(std::chrono::minutes(1));
-    ASSERT_TRUE(second && second->has_value());
-    EXPECT_EQ(second->value().record.kind, JournalKind::remove_queue);
+    const auto alone = Store::open(options, posix_file_system());
+    ASSERT_TRUE(alone && (*alone)->begin_writing().empty());
+    (*alone)->definitions().write_and_wait(change);
+  }
+  EXPECT_FALSE(std::filesystem::exists(options.data_dir + kJournalDirectory));
+  {
+    const ManualClock clock;
+    const auto leader = Store::open(options, posix_file_system());
+    ASSERT_TRUE(leader);
+    replicate(**leader, {.clock = &clock});
+    ASSERT_EQ((*leader)->begin_writing(), "");
+    const JournalIndex& journal = (*leader)->impl().barrier->journal().index();
+    const auto deadline = steady_clock::now() + std::chrono::minutes(1);
+    for (int i = 0; i < 3; ++i) {
+      const JournalPosition end = journal.end();
+      (*leader)->definitions().write_and_wait(change);
+      while (journal.end() == end && steady_clock::now() < deadline) std::this_thread::yield();
+      ASSERT_GT(journal.end(), end) << "no stamp covers the change";
+    }
   }
   std::filesystem::remove_all(directory);
 }
