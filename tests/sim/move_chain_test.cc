@@ -9,7 +9,7 @@
 #include <cstdio>
 
 #include "sim/sim_machine.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {

@@ -4,7 +4,7 @@
 #include <tuple>
 
 #include "sim/sim_machine.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {

@@ -6,7 +6,7 @@
 #include "sim/sim_model.h"
 #include "sim/sim_random.h"
 #include "tarrymq/amqp/field_table.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry::sim {
 

@@ -12,7 +12,7 @@
 #include "sim/sim_random.h"
 #include "support/faulty_file_system.h"
 #include "tarrymq/broker/broker.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"

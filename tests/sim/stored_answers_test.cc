@@ -2,8 +2,8 @@
 #include <gtest/gtest.h>
 
 #include "sim/sim_machine.h"
-#include "tarrymq/broker/retry_operations.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "tarrymq/broker/management.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry {
 

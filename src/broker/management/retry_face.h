@@ -5,7 +5,7 @@
 #include <string>
 
 #include "broker/core.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 
 namespace tarry {
 

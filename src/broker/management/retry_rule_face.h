@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "broker/core.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry {
 

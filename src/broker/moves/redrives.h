@@ -10,7 +10,7 @@
 #include <unordered_map>
 #include <vector>
 
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/task.h"
 

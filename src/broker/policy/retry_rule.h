@@ -5,7 +5,7 @@
 
 #include "broker/patterns/rule_set.h"
 #include "tarrymq/broker/pattern.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry {
 

@@ -6,7 +6,7 @@
 #include "http/json/message_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
 

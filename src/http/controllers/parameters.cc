@@ -4,7 +4,7 @@
 #include "http/api/common.h"
 #include "http/controllers/shovel_move.h"
 #include "http/json/retry_json.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
 namespace {

@@ -1,7 +1,7 @@
 // Redrives: dead letters back to where they died, or elsewhere (retry-rules 38).
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
 

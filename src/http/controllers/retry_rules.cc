@@ -1,5 +1,5 @@
 // Retry rules (retry-rules 43 to 45 and section 8).
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
 #include "http/json/retry_json.h"

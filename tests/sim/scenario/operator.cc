@@ -1,8 +1,8 @@
 #include "sim/scenario/operator.h"
 
 #include "sim/scenario/encoding.h"
-#include "tarrymq/broker/retry_operations.h"
-#include "tarrymq/broker/retry_rules.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry::scenario {
 namespace {

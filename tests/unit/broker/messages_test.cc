@@ -1,6 +1,6 @@
 #include <set>
 
-#include "tarrymq/broker/retry_operations.h"
+#include "tarrymq/broker/management/retries.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
