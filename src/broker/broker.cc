@@ -6,10 +6,21 @@
 #include "broker/auth/access.h"
 #include "broker/core.h"
 #include "broker/definitions/definitions.h"
-#include "broker/definitions/definitions_import.h"
-#include "broker/management/management_face.h"
+#include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
 #include "broker/stored/recovery.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
@@ -22,9 +33,20 @@ using std::chrono::milliseconds;
 class BrokerImpl final : public Broker {
  public:
   BrokerImpl(BrokerOptions options, Store& store, const Clock& clock, std::vector<Shard*> shards)
-      : core_(std::move(options), store, clock, std::move(shards)),
-        access_(core_),
-        management_(core_) {}
+      : core_(std::move(options), store, clock, std::move(shards)), access_(core_) {
+    management_.users = make_user_manager(core_);
+    management_.permissions = make_permission_manager(core_);
+    management_.vhosts = make_vhost_manager(core_);
+    management_.connections = make_connection_manager(core_);
+    management_.node = make_node_manager(core_, *management_.connections);
+    management_.exchanges = make_exchange_manager(core_);
+    management_.retries = make_retry_manager(core_);
+    management_.queues = make_queue_manager(core_, *management_.retries);
+    management_.retry_rules = make_retry_rule_manager(core_);
+    management_.policies = make_policy_manager(core_);
+    management_.parameters = make_parameter_manager(core_);
+    management_.definitions = make_definition_manager(core_, management_);
+  }
 
   ~BrokerImpl() override { core_.store.on_disk_alarm({}); }
 
@@ -64,12 +86,12 @@ class BrokerImpl final : public Broker {
 
   Core core_;
   Access access_;
-  ManagementFace management_;
+  Management management_;
 };
 
 void BrokerImpl::warn_of_logins() {
   const std::string& name = core_.options.default_user;
-  if (name != kGuest && !management_.user(name)) {
+  if (name != kGuest && !management_.users->find(name)) {
     log_for("broker")->warn(
         "default_user '{}' does not exist, because the broker creates it only in an empty data "
         "directory; create it with tarrymqctl add_user",

@@ -87,9 +87,6 @@ struct Core {
 
   std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},
       queues_redeclared{0}, queues_deleted{0};
-  std::mutex listeners_mutex;  // guards what follows
-  std::vector<ListenerInfo> listeners;
-  NodeFacts facts;
 
   /// The desk of the calling shard; null on any other thread.
   ShardDesk* desk() const;

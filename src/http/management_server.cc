@@ -3,6 +3,7 @@
 #include "http/api/api.h"
 #include "http/server/transport.h"
 #include "tarrymq/broker/broker.h"
+#include "tarrymq/broker/management/node.h"
 
 namespace tarry {
 namespace {
@@ -53,7 +54,7 @@ Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
   auto api = std::make_unique<http::ManagementApi>(management, settings);
   // A sample visits every queue, and the first clients should not wait long for that.
   constexpr uint64_t kQueuesSampledAtStartMax = 10'000;
-  if (management.overview_without_totals().queues <= kQueuesSampledAtStartMax) api->sample();
+  if (management.node->overview_without_totals().queues <= kQueuesSampledAtStartMax) api->sample();
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
   http::ManagementApi* const whole = api.get();

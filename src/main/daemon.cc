@@ -383,7 +383,7 @@ std::string Daemon::listen() {
   facts.connections_max = connections_max();
   facts.descriptors_limit_connections = connections_max() == budget_.amqp_connections &&
                                         connections_max() != settings_.connections_max;
-  broker_->management().set_node_facts(std::move(facts));
+  broker_->management().node->set_facts(std::move(facts));
   if (listener_) listener_->start();
   return {};
 }
@@ -415,7 +415,7 @@ void Daemon::announce_listeners() {
   for (const ListenerInfo& one : listeners_) {
     if (!draining_ || !one.protocol.starts_with("amqp")) open.push_back(one);
   }
-  broker_->management().set_listeners(std::move(open));
+  broker_->management().node->set_listeners(std::move(open));
 }
 
 Operations::Daemon Daemon::hooks() {

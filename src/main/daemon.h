@@ -15,7 +15,7 @@
 #include "main/operations.h"
 #include "main/part_settings.h"
 #include "tarrymq/broker/broker.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/net/listener.h"
 #include "tarrymq/runtime/clock.h"

@@ -1,7 +1,7 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/definitions.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -19,12 +19,13 @@ class FuzzedBroker final : public BrokerTest {
   void import_text(const std::string& text) {
     auto answer = std::make_shared<std::promise<bool>>();
     auto done = answer->get_future();
-    management().import_definitions("", text, [answer](Result<ImportReport, PeerError> report) {
-      FUZZ_CHECK(report.has_value() || !report.error().text.empty());
-      answer->set_value(report.has_value());
-    });
+    management().definitions->import_json(
+        "", text, [answer](Result<ImportReport, PeerError> report) {
+          FUZZ_CHECK(report.has_value() || !report.error().text.empty());
+          answer->set_value(report.has_value());
+        });
     if (!done.get()) return;
-    FUZZ_CHECK(management().export_definitions("").has_value());
+    FUZZ_CHECK(management().definitions->export_json("").has_value());
   }
 };
 

@@ -7,6 +7,9 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
@@ -70,22 +73,24 @@ class FuzzedServer final : public BrokerTest {
   }
   /// Whether the input locked the next ones out: by a new password, say.
   bool still_open() {
-    const auto guest_user = management().user("guest");
+    const auto guest_user = management().users->find("guest");
     return guest_user && guest_user->password_hash == password_hash_ &&
-           guest_user->has_tag("administrator") && management().may_access("guest", "/") &&
-           management().user("tenant") && management().may_access("tenant", "tenant");
+           guest_user->has_tag("administrator") &&
+           management().permissions->may_access("guest", "/") &&
+           management().users->find("tenant") &&
+           management().permissions->may_access("tenant", "tenant");
   }
 
  private:
   void prepare() {
-    password_hash_ = management().user("guest")->password_hash;
+    password_hash_ = management().users->find("guest")->password_hash;
     UserInfo tenant;
     tenant.name = "tenant";
     tenant.tags = {"management"};
-    ask<Result<bool, PeerError>>([&](auto done) { management().put_vhost({"tenant"}, done); });
-    ask<Result<bool, PeerError>>([&](auto done) { management().put_user(tenant, "pw", done); });
+    ask<Result<bool, PeerError>>([&](auto done) { management().vhosts->put({"tenant"}, done); });
+    ask<Result<bool, PeerError>>([&](auto done) { management().users->put(tenant, "pw", done); });
     ask<Result<bool, PeerError>>([&](auto done) {
-      management().put_permission({"tenant", "tenant", ".*", ".*", ".*"}, done);
+      management().permissions->put({"tenant", "tenant", ".*", ".*", ".*"}, done);
     });
   }
 

@@ -7,6 +7,7 @@
 #include <cstdio>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -22,11 +23,12 @@ void set_up(Machine& machine) {
   later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
   int done = 0;
   const auto count = [&done](auto answer) { done += answer.has_value(); };
-  machine.management().declare_exchange(machine.login(), "/", later, count);
+  machine.management().exchanges->declare(machine.login(), "/", later, count);
   machine.run();
   for (const char* queue : {"left", "right"}) {
     machine.declare(queue);
-    machine.management().bind(machine.login(), "/", {"later", queue, "", true, {}}, count);
+    machine.management().exchanges->bind(machine.login(), "/", {"later", queue, "", true, {}},
+                                         count);
     machine.run();
   }
   ASSERT_EQ(done, 3);
@@ -37,8 +39,9 @@ void publish(Machine& machine, bool& confirmed) {
   PropertiesBuilder properties;
   properties.delivery_mode = 2;
   properties.headers.emplace().set("x-delay", FieldValue::int64(100));
-  machine.management().publish(machine.login(), {"/", "later", "", properties.build(5), "hello"},
-                               [&confirmed](auto d) { confirmed = d.has_value() && *d; });
+  machine.management().exchanges->publish(
+      machine.login(), {"/", "later", "", properties.build(5), "hello"},
+      [&confirmed](auto d) { confirmed = d.has_value() && *d; });
 }
 
 /// The clock of a start begins anew, so that the delay may be over only a while later.

@@ -9,6 +9,7 @@
 #include <cstdio>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/log.h"
 
@@ -80,8 +81,7 @@ void die(Machine& machine, const Way& way) {
       asked = true;
       RedriveRequest request;
       request.target = "c";
-      machine.management().retry_operations()->start_redrive(machine.login(), "/", "b", request,
-                                                             [](auto) {});
+      machine.management().retries->start_redrive(machine.login(), "/", "b", request, [](auto) {});
     }
   });
 }

@@ -9,6 +9,8 @@
 
 #include "broker/stored/definition_codec.h"
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -27,7 +29,7 @@ void declare_all(Machine& machine, bool target_first) {
   policy.definition.set("dead-letter-exchange", FieldValue::text(""));
   policy.definition.set("dead-letter-routing-key", FieldValue::text("target"));
   bool done = false;
-  machine.management().put_policy(policy, false, [&done](auto d) { done = d.has_value(); });
+  machine.management().policies->put(policy, false, [&done](auto d) { done = d.has_value(); });
   machine.run();
   ASSERT_TRUE(done);
   machine.declare(target_first ? "target" : "source");
@@ -51,7 +53,7 @@ bool crash_while_moving(const MachineDisk& before, const Arrangement& arrangemen
 /// A crash can keep the rejection and lose its unsynced letter. Without a dead-letter exchange the
 /// source then drops the message and counts that.
 uint64_t counted_drops(Machine& machine) {
-  auto source = machine.management().queue("/", "source");
+  auto source = machine.management().queues->find("/", "source");
   return source ? source->numbers.of_reason(Figure::dropped, DeathReason::rejected) : 0;
 }
 

@@ -4,6 +4,8 @@
 #include <tuple>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/runtime/log.h"
 
@@ -51,16 +53,17 @@ void send(Machine& machine, const std::string& exchange, Answer<bool> answer = k
   PropertiesBuilder properties;
   properties.delivery_mode = 2;
   properties.headers.emplace().set("x-delay", FieldValue::int64(1));
-  machine.management().publish(machine.login(), {"/", exchange, "source", properties.build(1), "m"},
-                               std::move(answer));
+  machine.management().exchanges->publish(
+      machine.login(), {"/", exchange, "source", properties.build(1), "m"}, std::move(answer));
 }
 
 void bind_to(Machine& machine, const std::string& exchange, const std::string& queue) {
-  machine.management().bind(machine.login(), "/", {exchange, queue, "", true, {}}, kIgnore);
+  machine.management().exchanges->bind(machine.login(), "/", {exchange, queue, "", true, {}},
+                                       kIgnore);
 }
 
 uint64_t count_in(Machine& machine, const std::string& queue) {
-  return machine.management().queue("/", queue) ? machine.left_in(queue) : 0;
+  return machine.management().queues->find("/", queue) ? machine.left_in(queue) : 0;
 }
 
 /// The parameters are the kind of move, whether the target is durable, and how it is emptied.
@@ -72,7 +75,7 @@ class EmptiedTarget : public testing::TestWithParam<std::tuple<std::string, bool
     later.type = "x-delayed-message";
     later.durable = true;
     later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
-    machine.management().declare_exchange(machine.login(), "/", later, kIgnore);
+    machine.management().exchanges->declare(machine.login(), "/", later, kIgnore);
     FieldTable arguments = letters_to("");
     arguments.set("x-dead-letter-strategy", FieldValue::text("at-least-once"));
     machine.declare("source", arguments);
@@ -87,8 +90,7 @@ class EmptiedTarget : public testing::TestWithParam<std::tuple<std::string, bool
     if (kind_ == "delay") send(machine, "later");
     if (kind_ == "letter") machine.get("source", GetMode::reject_requeue_false);
     if (kind_ == "redrive")
-      machine.management().retry_operations()->start_redrive(machine.login(), "/", "source",
-                                                             redrive, kIgnore);
+      machine.management().retries->start_redrive(machine.login(), "/", "source", redrive, kIgnore);
     bool asked = false;
     emptied_ = false;
     machine.run([&] {
@@ -101,12 +103,13 @@ class EmptiedTarget : public testing::TestWithParam<std::tuple<std::string, bool
       QueueDeclare target;
       target.name = "target";
       target.durable = true;
-      machine.management().declare_queue(machine.login(), "/", target, kIgnore);
+      machine.management().queues->declare(machine.login(), "/", target, kIgnore);
       bind_to(machine, "later", "target");
     };
     if (std::get<2>(GetParam()) == "purge")
-      return machine.management().purge_queue(machine.login(), "/", "target", declare_again);
-    machine.management().delete_queue(machine.login(), "/", "target", false, false, declare_again);
+      return machine.management().queues->purge(machine.login(), "/", "target", declare_again);
+    machine.management().queues->remove(machine.login(), "/", "target", false, false,
+                                        declare_again);
   }
 
   const std::string kind_ = std::get<0>(GetParam());
@@ -137,9 +140,9 @@ TEST(OpenMoves, DeletingTheSourceNeitherLosesNorDoublesALetter) {
     machine.get("source", GetMode::reject_requeue_false);
     bool asked = false;
     machine.run([&] {
-      const auto source = machine.management().queue("/", "source");
+      const auto source = machine.management().queues->find("/", "source");
       if (source && source->numbers[Figure::dead_lettering] == 1 && !std::exchange(asked, true))
-        machine.management().delete_queue(machine.login(), "/", "source", false, false, kIgnore);
+        machine.management().queues->remove(machine.login(), "/", "source", false, false, kIgnore);
     });
   };
   crash_at_each_call(prepare, act, [](Machine& machine) {
@@ -156,8 +159,8 @@ std::string reasons_in(Machine& machine, const std::string& queue) {
       reasons += *headers->find("x-last-death-reason")->text();
     }
   };
-  machine.management().get_messages(machine.login(), "/", queue, 2, GetMode::ack_requeue_true, 1,
-                                    collect);
+  machine.management().queues->get_messages(machine.login(), "/", queue, 2,
+                                            GetMode::ack_requeue_true, 1, collect);
   machine.run();
   return reasons;
 }

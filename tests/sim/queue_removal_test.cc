@@ -6,6 +6,9 @@
 #include <algorithm>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -26,15 +29,15 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
       later.type = "x-delayed-message";
       later.durable = true;
       later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
-      machine.management().declare_exchange(machine.login(), "/", later, [](const auto&) {});
+      machine.management().exchanges->declare(machine.login(), "/", later, [](const auto&) {});
       machine.run();
       PropertiesBuilder properties;
       properties.delivery_mode = 2;
       properties.headers.emplace().set("x-delay", FieldValue::int64(1'000'000));
       for (const std::string& body : {std::string("x"), large}) {
-        machine.management().publish(machine.login(),
-                                     {"/", "later", "", properties.build(body.size()), body},
-                                     [](const auto&) {});
+        machine.management().exchanges->publish(
+            machine.login(), {"/", "later", "", properties.build(body.size()), body},
+            [](const auto&) {});
         machine.run();
       }
       queue_ = "amq.delayed-later";
@@ -50,10 +53,10 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
     Management& management = machine.management();
     const auto ignore = [](const auto&) {};
     if (GetParam() == "queue")
-      management.delete_queue(machine.login(), "/", queue_, false, false, ignore);
+      management.queues->remove(machine.login(), "/", queue_, false, false, ignore);
     if (GetParam() == "exchange")
-      management.delete_exchange(machine.login(), "/", "later", false, ignore);
-    if (GetParam() == "vhost") management.delete_vhost("/", ignore);
+      management.exchanges->remove(machine.login(), "/", "later", false, ignore);
+    if (GetParam() == "vhost") management.vhosts->remove("/", ignore);
     machine.run();
   }
   static size_t directories(const MachineDisk& disk) {
@@ -82,7 +85,7 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
       Machine machine(disk, kShards);
       ASSERT_TRUE(machine.start());
       machine.run();
-      if (machine.management().queue("/", queue_))
+      if (machine.management().queues->find("/", queue_))
         EXPECT_EQ(machine.left_in(queue_), 2u);
       else
         expect_no_trace(disk);

@@ -14,7 +14,8 @@
 #include "support/journal_sizes.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/broker.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
@@ -126,7 +127,7 @@ class Machine {
     declare.durable = durable;
     declare.arguments = std::move(arguments);
     bool done = false;
-    management().declare_queue(login_, "/", declare, [&done](auto d) { done = d.has_value(); });
+    management().queues->declare(login_, "/", declare, [&done](auto d) { done = d.has_value(); });
     run();
     ASSERT_TRUE(done) << name;
   }
@@ -134,22 +135,22 @@ class Machine {
     PropertiesBuilder properties;
     properties.delivery_mode = 2;
     bool done = false;
-    management().publish(login_, {"/", "", queue, properties.build(body.size()), body},
-                         [&done](auto d) { done = d.has_value(); });
+    management().exchanges->publish(login_, {"/", "", queue, properties.build(body.size()), body},
+                                    [&done](auto d) { done = d.has_value(); });
     run();
     ASSERT_TRUE(done);
   }
   /// Takes one and settles it so; what follows comes with the next rounds.
   void get(const std::string& queue, GetMode mode) {
-    management().get_messages(login_, "/", queue, 1, mode, UINT64_MAX, [](auto) {});
+    management().queues->get_messages(login_, "/", queue, 1, mode, UINT64_MAX, [](auto) {});
   }
   uint64_t ready(const std::string& queue) const {
-    auto info = broker_->management().queue("/", queue);
+    auto info = broker_->management().queues->find("/", queue);
     return info ? info->numbers[Figure::ready] : 1000;
   }
   /// Of a queue that holds for an exchange: waiting for their delay, or on their way out.
   uint64_t left_in(const std::string& queue) const {
-    auto info = broker_->management().queue("/", queue);
+    auto info = broker_->management().queues->find("/", queue);
     return info ? info->numbers[Figure::ready] + info->numbers[Figure::delayed] +
                       info->numbers[Figure::dead_lettering]
                 : 1000;

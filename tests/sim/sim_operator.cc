@@ -1,6 +1,7 @@
 #include "sim/sim_topology.h"
 #include "sim/sim_world.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 // What operators do meanwhile: with what waits (retry-rules 37), redrives (retry-rules 38),
 // and retry rules (retry-rules 43).
@@ -9,7 +10,7 @@ namespace tarry::sim {
 
 void SimWorld::operate() {
   change_retry_rule();
-  RetryOperations& operations = *broker_->management().retry_operations();
+  RetryOperations& operations = *broker_->management().retries;
   if (!random_.one_in(3)) return act_on_waiting(operations);
   if (model_.redriving(kDeadA)) return;
   RedriveRequest request;
@@ -31,7 +32,7 @@ void SimWorld::operate() {
 void SimWorld::change_retry_rule() {
   const QueueSpec& spec = model_.queues()[random_.below(kQueueCount)];
   if (!spec.by_rule) return;
-  RetryRuleOperations& rules = *broker_->management().retry_rules();
+  RetryRuleOperations& rules = *broker_->management().retry_rules;
   RetryRuleInfo rule = retry_rule_for(spec);
   rule.name += ".second";
   rule.priority = 1;
@@ -43,7 +44,7 @@ void SimWorld::change_retry_rule() {
 /// It goes on over a crash, if it was durable before.
 void SimWorld::look_at_redrive() {
   if (!model_.redriving(kDeadA) || redrive_asked_) return;
-  for (const RedriveInfo& info : broker_->management().retry_operations()->redrives()) {
+  for (const RedriveInfo& info : broker_->management().retries->redrives()) {
     if (info.state == "running") return;
   }
   model_.redrive_ended(kDeadA);

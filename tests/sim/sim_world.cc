@@ -5,7 +5,7 @@
 
 #include "sim/sim_topology.h"
 #include "storage/store_impl.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/runtime/as_shard.h"
 
 namespace tarry::sim {
@@ -307,7 +307,7 @@ void SimWorld::drain() {
 /// For who looks at a failing seed.
 void SimWorld::trace_queues() {
   if (!verbose_ || !broker_) return;
-  for (const QueueInfo& info : broker_->management().queues({})) {
+  for (const QueueInfo& info : broker_->management().queues->list({})) {
     const QueueNumbers& n = info.numbers;
     trace(info.name + ": " + std::to_string(n[Figure::ready]) + " ready, " +
           std::to_string(n[Figure::unacked]) + " unacknowledged, " +

@@ -1,7 +1,7 @@
 #include "sim/sim_topology.h"
 #include "sim/sim_world.h"
 #include "storage/store_impl.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/runtime/as_shard.h"
 
 // A simulated broker comes up and goes down.
@@ -111,7 +111,7 @@ void SimWorld::declare(bool all) {
       const QueueSpec& spec = model_.queues()[i];
       if (all && spec.by_rule) {
         ++wanted;
-        broker_->management().retry_rules()->put(retry_rule_for(spec), answered);
+        broker_->management().retry_rules->put(retry_rule_for(spec), answered);
       }
       if (i == kChurned || (!all && !spec.transient)) continue;
       ++wanted;

@@ -6,6 +6,12 @@
 #include <nlohmann/json.hpp>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 
@@ -43,7 +49,7 @@ class SlicedChange : public testing::Test {
     EXPECT_EQ(unanswered_, 0);
   }
   void import(const Json& definitions) {
-    api().import_definitions("", definitions.dump(), succeeds());
+    api().definitions->import_json("", definitions.dump(), succeeds());
     run();
   }
   static Json queue(const std::string& name) {
@@ -94,10 +100,10 @@ class SlicedChange : public testing::Test {
               Json::array({policy("p", "^q", 0,
                                   {{ "max-length",
                                      9 }})}) }});
-    for (const char* vhost : {"-", "0"}) api().put_vhost({vhost}, succeeds());
+    for (const char* vhost : {"-", "0"}) api().vhosts->put({vhost}, succeeds());
     for (const char* component : {"a", "b"}) {
       for (const char* vhost : {"-", "/", "0"})
-        api().put_parameter({component, vhost, "name", "1"}, succeeds());
+        api().parameters->put({component, vhost, "name", "1"}, succeeds());
     }
     run();
     machine_->publish("q0", std::string(JournalSizes().write_bytes, 'x'));
@@ -140,35 +146,35 @@ class SlicedChange : public testing::Test {
 
 TEST_F(SlicedChange, AQueueKeepsAllItsBindingsOrNoneInACrash) {
   bind_many(true);
-  api().delete_queue(guest_, "/", "q", false, false, succeeds());
+  api().queues->remove(guest_, "/", "q", false, false, succeeds());
   crash_after_each_slice([](Management& after, const MachineDisk& disk) {
-    const bool kept = after.queue("/", "q").has_value();
+    const bool kept = after.queues->find("/", "q").has_value();
     EXPECT_EQ(stored(disk, "binding"), kept ? kBindings : 0);
     EXPECT_EQ(stored(disk, "exchange"), kept ? 1U : 0U);
-    EXPECT_EQ(after.exchange("/", "x").has_value(), kept);
+    EXPECT_EQ(after.exchanges->find("/", "x").has_value(), kept);
   });
 }
 
 TEST_F(SlicedChange, AnExchangeKeepsAllItsBindingsOrNoneInACrash) {
   bind_many();
-  api().delete_exchange(guest_, "/", "x", false, succeeds());
+  api().exchanges->remove(guest_, "/", "x", false, succeeds());
   crash_after_each_slice([](Management& after, const MachineDisk& disk) {
-    EXPECT_EQ(stored(disk, "binding"), after.exchange("/", "x") ? kBindings : 0);
-    EXPECT_TRUE(after.queue("/", "q"));
+    EXPECT_EQ(stored(disk, "binding"), after.exchanges->find("/", "x") ? kBindings : 0);
+    EXPECT_TRUE(after.queues->find("/", "q"));
   });
 }
 
 TEST_F(SlicedChange, AVhostIsWholeOrGoneAfterACrash) {
   fill_vhost();
-  api().delete_vhost("/", succeeds());
+  api().vhosts->remove("/", succeeds());
   crash_after_each_slice([](Management& after, const MachineDisk& disk) {
     const size_t kept = stored(disk, "vhost") - 2;
     for (const char* kind : {"queue", "binding"}) EXPECT_EQ(stored(disk, kind), kept * kQueues);
     for (const char* kind : {"exchange", "policy", "permission"})
       EXPECT_EQ(stored(disk, kind), kept) << kind;
     EXPECT_EQ(stored(disk, "parameter"), 4 + 2 * kept);
-    EXPECT_EQ(after.parameters().size(), 4 + 2 * kept);
-    EXPECT_EQ(after.queues({}).size(), kept * kQueues);
+    EXPECT_EQ(after.parameters->list().size(), 4 + 2 * kept);
+    EXPECT_EQ(after.queues->list({}).size(), kept * kQueues);
     EXPECT_EQ(disk.files->list("/d/queues")->size(), kept);
   });
 }
@@ -179,9 +185,9 @@ TEST_F(SlicedChange, ADeletionIsAnsweredWhenItsBindingsAreErased) {
     size_t left = SIZE_MAX;
     const auto note = [&](const auto&) { left = stored(disk_, "binding"); };
     if (of_queue)
-      api().delete_queue(guest_, "/", "q", false, false, note);
+      api().queues->remove(guest_, "/", "q", false, false, note);
     else
-      api().delete_exchange(guest_, "/", "x", false, note);
+      api().exchanges->remove(guest_, "/", "x", false, note);
     run();
     EXPECT_EQ(left, 0U);
   }
@@ -191,9 +197,9 @@ TEST_F(SlicedChange, ANewObjectKeepsABindingThatTheDeletedOneHadToo) {
   for (const bool of_queue : {true, false}) {
     bind_many();
     if (of_queue)
-      api().delete_queue(guest_, "/", "q", false, false, succeeds());
+      api().queues->remove(guest_, "/", "q", false, false, succeeds());
     else
-      api().delete_exchange(guest_, "/", "x", false, succeeds());
+      api().exchanges->remove(guest_, "/", "x", false, succeeds());
     const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
     const Actor actor{&guest_, ConnectionId{7}, {}};
     const auto bind_again = [&](const auto& declared, Stored) {
@@ -201,7 +207,7 @@ TEST_F(SlicedChange, ANewObjectKeepsABindingThatTheDeletedOneHadToo) {
       for (const char* key : {"0", "1500", "2999"})
         vhost->bind(actor, {"x", "q", key, true, {}}, succeeds());
     };
-    interrupt([&] { return !api().queue("/", "q") || !api().exchange("/", "x"); },
+    interrupt([&] { return !api().queues->find("/", "q") || !api().exchanges->find("/", "x"); },
               [&] {
                 run_as_shard(machine_->shard(1), [&] {
                   if (of_queue)
@@ -211,25 +217,25 @@ TEST_F(SlicedChange, ANewObjectKeepsABindingThatTheDeletedOneHadToo) {
                                             bind_again);
                 });
               });
-    EXPECT_EQ(api().exchange("/", "x").value().bindings, 3U);
+    EXPECT_EQ(api().exchanges->find("/", "x").value().bindings, 3U);
     EXPECT_EQ(stored(disk_, "binding"), 3U);
   }
 }
 
 TEST_F(SlicedChange, ANewVhostKeepsWhatTheDeletedOneHadToo) {
   fill_vhost();
-  api().delete_vhost("/", succeeds());
+  api().vhosts->remove("/", succeeds());
   const Json again = {{"vhosts", Json::array({{{"name", "/"}}})}, {"queues", many_queues()}};
-  interrupt([&] { return !api().queue("/", "q0"); },
-            [&] { api().import_definitions("", again.dump(), succeeds()); });
+  interrupt([&] { return !api().queues->find("/", "q0"); },
+            [&] { api().definitions->import_json("", again.dump(), succeeds()); });
   restart();
-  EXPECT_EQ(api().queues({}).size(), kQueues);
+  EXPECT_EQ(api().queues->list({}).size(), kQueues);
   EXPECT_EQ(machine_->ready("q0"), 0U);
-  EXPECT_TRUE(api().policies({}, false).empty());
+  EXPECT_TRUE(api().policies->list({}, false).empty());
 }
 
 TEST_F(SlicedChange, TheQueuesOfAnEndedConnectionAreGoneAtOnce) {
-  api().put_vhost_limit("/", "max-queues", kQueues, succeeds());
+  api().vhosts->put_limit("/", "max-queues", kQueues, succeeds());
   const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
   const auto declare = [&](uint64_t connection, const std::string& name) {
     const Actor actor{&guest_, ConnectionId{connection}, {}};
@@ -251,13 +257,13 @@ TEST_F(SlicedChange, TheQueuesOfAnEndedConnectionAreGoneAtOnce) {
     EXPECT_TRUE(vhost->route(guest_, "amq.fanout", "", nullptr, targets));
     EXPECT_TRUE(vhost->route(guest_, "", "q1", nullptr, targets));
     EXPECT_TRUE(targets.empty());
-    EXPECT_TRUE(api().queues({}).empty());
+    EXPECT_TRUE(api().queues->list({}).empty());
     for (size_t n = 0; n < kQueues; ++n) declare(8, (n < 10 ? "q" : "new") + std::to_string(n));
   });
-  const auto queues = api().queues({});
+  const auto queues = api().queues->list({});
   EXPECT_EQ(queues.size(), kQueues);
   for (const QueueInfo& one : queues) EXPECT_EQ(one.exclusive_owner, ConnectionId{8}) << one.name;
-  EXPECT_EQ(api().exchange("/", "amq.fanout").value().bindings, 0U);
+  EXPECT_EQ(api().exchanges->find("/", "amq.fanout").value().bindings, 0U);
 }
 
 TEST_F(SlicedChange, ABindingToADeletedQueueDoesNotHideTheAlternateExchange) {
@@ -271,8 +277,8 @@ TEST_F(SlicedChange, ABindingToADeletedQueueDoesNotHideTheAlternateExchange) {
   for (size_t n = 0; n < kBindings; ++n) bindings.push_back(binding("x", "q", std::to_string(n)));
   import({{"queues", Json::array({queue("q")})}, { "bindings", bindings }});
   const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
-  api().delete_queue(guest_, "/", "q", false, false, succeeds());
-  interrupt([&] { return !api().queue("/", "q"); },
+  api().queues->remove(guest_, "/", "q", false, false, succeeds());
+  interrupt([&] { return !api().queues->find("/", "q"); },
             [&] {
               std::vector<std::shared_ptr<QueueHandle>> targets;
               for (size_t n = 0; n < kBindings; ++n)
@@ -284,7 +290,7 @@ TEST_F(SlicedChange, ABindingToADeletedQueueDoesNotHideTheAlternateExchange) {
 TEST_F(SlicedChange, AConnectionThatEndsWhileItWaitsForANameLeavesNoQueue) {
   bind_many();
   const auto vhost = *machine_->broker().access().open_vhost(guest_, "/");
-  api().delete_queue(guest_, "/", "q", false, false, succeeds());
+  api().queues->remove(guest_, "/", "q", false, false, succeeds());
   int code = 0;
   const auto declare_and_end = [&] {
     vhost->declare_queue(
@@ -292,10 +298,10 @@ TEST_F(SlicedChange, AConnectionThatEndsWhileItWaitsForANameLeavesNoQueue) {
         [&](const auto& result, Stored) { code = result ? 200 : result.error().code; });
     vhost->connection_closed(ConnectionId{7});
   };
-  interrupt([&] { return !api().queue("/", "q"); },
+  interrupt([&] { return !api().queues->find("/", "q"); },
             [&] { run_as_shard(machine_->shard(1), declare_and_end); });
   EXPECT_EQ(code, 404);
-  EXPECT_FALSE(api().queue("/", "q"));
+  EXPECT_FALSE(api().queues->find("/", "q"));
 }
 
 TEST_F(SlicedChange, NoQueueGetsOnlySomeOfTheImportedPolicies) {
@@ -306,7 +312,7 @@ TEST_F(SlicedChange, NoQueueGetsOnlySomeOfTheImportedPolicies) {
     policies.push_back(policy(std::to_string(n), "", -1, {{"max-length", 0}}));
   policies.push_back(policy("keep", "^work", 1, {{"max-length", 5}}));
   import({{ "policies", policies }});
-  EXPECT_EQ(api().queue("/", "work").value().policy, "keep");
+  EXPECT_EQ(api().queues->find("/", "work").value().policy, "keep");
   EXPECT_EQ(machine_->ready("work"), 1U);
 }
 
@@ -324,7 +330,9 @@ TEST_F(SlicedChange, AnImportedLimitWaitsForItsDeadLetterRoute) {
 
 TEST_F(SlicedChange, APolicyLeavesTheQueuesThatItNoLongerMatches) {
   import({{ "queues", many_queues() }});
-  const auto ruled = [&] { return std::ranges::count(api().queues({}), "p", &QueueInfo::policy); };
+  const auto ruled = [&] {
+    return std::ranges::count(api().queues->list({}), "p", &QueueInfo::policy);
+  };
   for (const auto& [pattern, count] : std::vector<std::pair<std::string, int>>{
            {"^q", 400}, {"^q1", 111}, {"7$", 40}, {"^q2.$", 10}, {"^r", 0}}) {
     import({{ "policies", Json::array({policy("p", pattern, 0, {{ "max-length", 9 }})}) }});

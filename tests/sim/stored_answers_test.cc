@@ -2,8 +2,14 @@
 #include <gtest/gtest.h>
 
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::sim {
@@ -29,8 +35,8 @@ class StoredAnswers : public testing::TestWithParam<bool> {
     machine_->run();
   }
   Management& api() { return machine_->management(); }
-  RetryOperations& retries() { return *api().retry_operations(); }
-  QueueNumbers numbers() { return api().queue("/", "work").value_or(QueueInfo{}).numbers; }
+  RetryOperations& retries() { return *api().retries; }
+  QueueNumbers numbers() { return api().queues->find("/", "work").value_or(QueueInfo{}).numbers; }
 
   /// Returns an answer that records the figures and the disk at the moment it is given.
   auto answer() {
@@ -69,7 +75,9 @@ class StoredAnswers : public testing::TestWithParam<bool> {
       EXPECT_EQ(seen[Figure::unacked], 0U);
     }
   }
-  void get(GetMode mode) { api().get_messages(guest_, "/", "work", 1, mode, UINT64_MAX, answer()); }
+  void get(GetMode mode) {
+    api().queues->get_messages(guest_, "/", "work", 1, mode, UINT64_MAX, answer());
+  }
   static RetryOverride retry_after(uint64_t min_ms) {
     RetryOverride settings;
     settings.min_ms = min_ms;
@@ -81,7 +89,7 @@ class StoredAnswers : public testing::TestWithParam<bool> {
   }
   /// Rejects a new message, and returns whether it waits.
   bool delays_rejections(const std::string& queue) {
-    const auto delayed = [&] { return api().queue("/", queue)->numbers[Figure::delayed]; };
+    const auto delayed = [&] { return api().queues->find("/", queue)->numbers[Figure::delayed]; };
     const uint64_t before = delayed();
     machine_->publish(queue);
     machine_->get(queue, GetMode::reject_requeue_true);
@@ -94,7 +102,7 @@ class StoredAnswers : public testing::TestWithParam<bool> {
     later.type = "x-delayed-message";
     later.durable = later.auto_delete = true;
     later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
-    api().declare_exchange(guest_, "/", later, kUnheard);
+    api().exchanges->declare(guest_, "/", later, kUnheard);
     machine_->run();
   }
 
@@ -107,18 +115,18 @@ class StoredAnswers : public testing::TestWithParam<bool> {
 };
 
 TEST_P(StoredAnswers, PurgeOfTheCompanion) {
-  api().purge_queue(guest_, "/", "amq.retry-work", answer());
+  api().queues->purge(guest_, "/", "amq.retry-work", answer());
   expect_lasting(2, 0);
 }
 
 TEST_P(StoredAnswers, DeletionOfTheCompanion) {
-  api().delete_queue(guest_, "/", "amq.retry-work", false, false, answer());
+  api().queues->remove(guest_, "/", "amq.retry-work", false, false, answer());
   expect_lasting(2, 0);
 }
 
 TEST_P(StoredAnswers, ARejectionDuringTheDeletionRecreatesTheCompanion) {
   machine_->stall_disk();
-  api().delete_queue(guest_, "/", "amq.retry-work", false, false, answer());
+  api().queues->remove(guest_, "/", "amq.retry-work", false, false, answer());
   machine_->run();
   machine_->get("work", GetMode::reject_requeue_true);
   expect_answer_only_after_stall();
@@ -130,9 +138,9 @@ TEST_P(StoredAnswers, PurgeOfADelayedExchange) {
   PropertiesBuilder properties;
   properties.delivery_mode = 2;
   properties.headers.emplace().set("x-delay", FieldValue::int64(1'000'000));
-  api().publish(guest_, {"/", "later", "", properties.build(1), "x"}, kUnheard);
+  api().exchanges->publish(guest_, {"/", "later", "", properties.build(1), "x"}, kUnheard);
   machine_->run();
-  api().purge_queue(guest_, "/", "amq.delayed-later", answer());
+  api().queues->purge(guest_, "/", "amq.delayed-later", answer());
   cut_power_at_answer();
   EXPECT_EQ(machine_->left_in("amq.delayed-later"), 0U);
 }
@@ -169,18 +177,18 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
   PolicyInfo policy{"/", "short", "^work$", "queues", 0, {}};
   policy.definition.set("max-length", FieldValue::int64(1));
   machine_->stall_shard(1);
-  api().put_policy(policy, false, answer());
+  api().policies->put(policy, false, answer());
   expect_answer_only_after_stall();
   EXPECT_EQ(numbers_at_answer_[Figure::ready], 1U);
 
   const std::vector<std::function<void()>> changes{
-      [&] { api().delete_policy("/", "short", false, answer()); },
-      [&] { api().put_retry_override(guest_, "/", "work", retry_after(5), answer()); },
-      [&] { api().put_retry_override(guest_, "/", "work", std::nullopt, answer()); },
-      [&] { api().retry_rules()->put(rule_for(".*"), answer()); },
-      [&] { api().retry_rules()->remove("/", "rule", answer()); },
-      [&] { api().delete_user("guest", answer()); },
-      [&] { api().delete_vhost("/", answer()); }};
+      [&] { api().policies->remove("/", "short", false, answer()); },
+      [&] { api().retries->put_override(guest_, "/", "work", retry_after(5), answer()); },
+      [&] { api().retries->put_override(guest_, "/", "work", std::nullopt, answer()); },
+      [&] { api().retry_rules->put(rule_for(".*"), answer()); },
+      [&] { api().retry_rules->remove("/", "rule", answer()); },
+      [&] { api().users->remove("guest", answer()); },
+      [&] { api().vhosts->remove("/", answer()); }};
   for (const auto& change : changes) {
     machine_->stall_shard(1);
     change();
@@ -189,46 +197,46 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
 }
 
 TEST_P(StoredAnswers, ARetryRuleComesChangesAndGoes) {
-  api().retry_rules()->put(rule_for("^dead$"), answer());
+  api().retry_rules->put(rule_for("^dead$"), answer());
   cut_power_at_answer();
   EXPECT_TRUE(delays_rejections("dead"));
 
-  api().retry_rules()->put(rule_for("^later$"), answer());
+  api().retry_rules->put(rule_for("^later$"), answer());
   cut_power_at_answer();
   EXPECT_FALSE(delays_rejections("dead"));
   EXPECT_EQ(machine_->ready("amq.retry-dead"), 1U);
   machine_->declare("later");
   EXPECT_TRUE(delays_rejections("later"));
 
-  api().retry_rules()->remove("/", "rule", answer());
+  api().retry_rules->remove("/", "rule", answer());
   cut_power_at_answer();
   EXPECT_FALSE(delays_rejections("later"));
-  EXPECT_TRUE(api().retry_rules()->list("/").empty());
+  EXPECT_TRUE(api().retry_rules->list("/").empty());
 }
 
 TEST_P(StoredAnswers, SecondPutOfARetryRule) {
-  api().retry_rules()->put(rule_for("^dead$"), kUnheard);
-  api().retry_rules()->put(rule_for("^dead$"), answer());
+  api().retry_rules->put(rule_for("^dead$"), kUnheard);
+  api().retry_rules->put(rule_for("^dead$"), answer());
   cut_power_at_answer();
   EXPECT_TRUE(delays_rejections("dead"));
 }
 
 TEST_P(StoredAnswers, SecondDeletionOfARetryRule) {
-  api().retry_rules()->put(rule_for("^dead$"), kUnheard);
+  api().retry_rules->put(rule_for("^dead$"), kUnheard);
   machine_->run();
-  api().retry_rules()->remove("/", "rule", kUnheard);
-  api().retry_rules()->remove("/", "rule", answer());
+  api().retry_rules->remove("/", "rule", kUnheard);
+  api().retry_rules->remove("/", "rule", answer());
   cut_power_at_answer(404);
   EXPECT_FALSE(delays_rejections("dead"));
 }
 
 TEST_P(StoredAnswers, AnOverrideTurnsRetriesOnAndOff) {
-  api().put_retry_override(guest_, "/", "dead", retry_after(1'000'000), answer());
+  api().retries->put_override(guest_, "/", "dead", retry_after(1'000'000), answer());
   cut_power_at_answer();
   EXPECT_TRUE(delays_rejections("dead"));
 
-  api().put_retry_override(guest_, "/", "dead", std::nullopt, kUnheard);
-  api().put_retry_override(guest_, "/", "dead", std::nullopt, answer());
+  api().retries->put_override(guest_, "/", "dead", std::nullopt, kUnheard);
+  api().retries->put_override(guest_, "/", "dead", std::nullopt, answer());
   cut_power_at_answer();
   EXPECT_FALSE(delays_rejections("dead"));
   EXPECT_EQ(machine_->ready("amq.retry-dead"), 1U);
@@ -257,48 +265,48 @@ TEST_P(StoredAnswers, CancellationOfARedriveThatIsNotStoredYet) {
 
 TEST_P(StoredAnswers, SecondDeletionOfAQueue) {
   machine_->stall_disk();
-  api().delete_queue(guest_, "/", "work", false, false, kUnheard);
+  api().queues->remove(guest_, "/", "work", false, false, kUnheard);
   machine_->run();
-  api().delete_queue(guest_, "/", "work", false, false, answer());
+  api().queues->remove(guest_, "/", "work", false, false, answer());
   cut_power_at_answer(404);
-  EXPECT_FALSE(api().queue("/", "work"));
+  EXPECT_FALSE(api().queues->find("/", "work"));
 }
 
 // Requests that arrive together pass the HTTP check for existence, and then take the AMQP path.
 TEST_P(StoredAnswers, SecondDeletionOfAnExchange) {
   declare_delayed_exchange();
-  api().delete_exchange(guest_, "/", "later", false, kUnheard);
-  api().delete_exchange(guest_, "/", "later", false, answer());
+  api().exchanges->remove(guest_, "/", "later", false, kUnheard);
+  api().exchanges->remove(guest_, "/", "later", false, answer());
   cut_power_at_answer();
-  EXPECT_FALSE(api().exchange("/", "later"));
+  EXPECT_FALSE(api().exchanges->find("/", "later"));
 }
 
 TEST_P(StoredAnswers, UnbindFromAnExchangeThatWasJustDeleted) {
   declare_delayed_exchange();
   const BindingSpec binding{"later", "work", "", true, {}};
-  api().bind(guest_, "/", binding, kUnheard);
+  api().exchanges->bind(guest_, "/", binding, kUnheard);
   machine_->run();
-  api().delete_exchange(guest_, "/", "later", false, kUnheard);
-  api().unbind(guest_, "/", binding, answer());
+  api().exchanges->remove(guest_, "/", "later", false, kUnheard);
+  api().exchanges->unbind(guest_, "/", binding, answer());
   cut_power_at_answer();
 }
 
 TEST_P(StoredAnswers, DeletionOfATransientQueueThatTakesADurableExchangeWithIt) {
   declare_delayed_exchange();
   machine_->declare("transient", {}, false);
-  api().bind(guest_, "/", {"later", "transient", "", true, {}}, kUnheard);
+  api().exchanges->bind(guest_, "/", {"later", "transient", "", true, {}}, kUnheard);
   machine_->run();
-  api().delete_queue(guest_, "/", "transient", false, false, answer());
+  api().queues->remove(guest_, "/", "transient", false, false, answer());
   cut_power_at_answer();
-  EXPECT_FALSE(api().exchange("/", "later"));
+  EXPECT_FALSE(api().exchanges->find("/", "later"));
 }
 
 TEST_P(StoredAnswers, SecondImport) {
   const std::string dump = R"({"exchanges": [{"name": "e", "type": "direct", "durable": true}]})";
-  api().import_definitions("/", dump, kUnheard);
-  api().import_definitions("/", dump, answer());
+  api().definitions->import_json("/", dump, kUnheard);
+  api().definitions->import_json("/", dump, answer());
   cut_power_at_answer();
-  EXPECT_TRUE(api().exchange("/", "e"));
+  EXPECT_TRUE(api().exchanges->find("/", "e"));
 }
 
 INSTANTIATE_TEST_SUITE_P(OnEitherShard, StoredAnswers, testing::Bool());

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/result.h"
@@ -18,6 +18,7 @@ namespace tarry {
 class Shard;
 class Store;
 struct Definitions;
+struct Management;
 
 struct BrokerOptions {
   // A new store gets this vhost, and this user as an administrator with all rights in it.

@@ -14,7 +14,7 @@ namespace tarry {
 class Broker;
 class ClusterControl;
 class LeadCheck;
-class Management;
+struct Management;
 class Networks;
 class ProcessOperations;
 

@@ -7,10 +7,13 @@
 #include <tuple>
 #include <vector>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
+
+/// The logins of at most this many sources are counted apart.
+inline constexpr size_t kLoginSourcesMax = 1000;
 
 /// Counts log-ins, for those who look for a client with a wrong password. Any thread.
 class LoginBook {

@@ -4,7 +4,7 @@
 #include <mutex>
 #include <string>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 
 namespace tarry {
 

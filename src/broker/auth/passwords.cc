@@ -7,7 +7,7 @@
 
 #include <memory>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {

@@ -2,16 +2,20 @@
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
-#include "tarrymq/broker/management.h"
-#include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/broker/objects.h"
+#include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
+
+struct Core;
+struct Management;
 
 /// An object of a definitions file. The import's report calls it `label`, as in "queue 'q' in vhost
 /// '/'".
@@ -68,5 +72,12 @@ struct Definitions {
 /// the text as a whole is not a definitions file.
 Result<void, std::string> parse_definitions(std::string_view text, const std::string& vhost,
                                             const std::string& prefix, Definitions& out);
+/// Creates or updates the objects, and answers when they are stored and in force. It compiles
+/// patterns on the calling thread, which should not be a shard. The import uses up `definitions`.
+void apply_definitions(Core& core, const Management& management,
+                       std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer);
+/// Returns the definitions of a vhost, or of the whole broker if `vhost_name` is "".
+Result<std::string, PeerError> export_definitions(const Core& core, const Management& broker,
+                                                  const std::string& vhost_name);
 
 }  // namespace tarry

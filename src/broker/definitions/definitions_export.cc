@@ -5,9 +5,15 @@
 #include <nlohmann/json.hpp>
 #include <tuple>
 
-#include "broker/management/management_face.h"
+#include "broker/definitions/definitions.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/broker/retry_override_json.h"
 #include "tarrymq/retry/retry_arguments.h"
 
@@ -151,7 +157,7 @@ class ExportText {
 class Export {
  public:
   /// An export of one vhost does not name it in its entries.
-  Export(const Core& core, Management& broker, bool with_vhost)
+  Export(const Core& core, const Management& broker, bool with_vhost)
       : core_(core), broker_(broker), with_vhost_(with_vhost) {
     for (const char* section : {"parameters", "policies", "operator_policies", "retry_rules",
                                 "exchanges", "queues", "bindings"})
@@ -166,15 +172,15 @@ class Export {
     for (const char* section :
          {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
       out_.add_section(section);
-    const std::vector<UserInfo> users = broker_.users();
+    const std::vector<UserInfo> users = broker_.users->list();
     for (const UserInfo& user : users) out_.add("users") = user_json(user);
-    const std::vector<VhostInfo> vhosts = broker_.vhosts_without_totals();
+    const std::vector<VhostInfo> vhosts = broker_.vhosts->list_without_totals();
     for (const VhostInfo& vhost : vhosts) {
       out_.add("vhosts") = vhost_json(vhost);
       add_permissions(vhost.name, users);
       add_content(vhost);
     }
-    for (const ParameterInfo& parameter : broker_.parameters()) {
+    for (const ParameterInfo& parameter : broker_.parameters->list()) {
       if (parameter.component.empty() || has_name(vhosts, parameter.vhost))
         add_parameter(parameter);
     }
@@ -183,7 +189,7 @@ class Export {
 
   std::string of_vhost(const VhostInfo& vhost) && {
     add_content(vhost);
-    for (const ParameterInfo& parameter : broker_.parameters()) {
+    for (const ParameterInfo& parameter : broker_.parameters->list()) {
       if (!parameter.component.empty() && parameter.vhost == vhost.name) add_parameter(parameter);
     }
     out_.set("description", vhost.description);
@@ -200,10 +206,10 @@ class Export {
   }
 
   void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
-    for (const PermissionInfo& p : broker_.permissions({vhost})) {
+    for (const PermissionInfo& p : broker_.permissions->list({vhost})) {
       if (has_name(users, p.user)) out_.add("permissions") = permission_json(p);
     }
-    for (const TopicPermissionInfo& p : broker_.topic_permissions({vhost})) {
+    for (const TopicPermissionInfo& p : broker_.permissions->list_topic({vhost})) {
       if (!has_name(users, p.user)) continue;
       out_.add("topic_permissions") = {{"user", p.user},
                                        {"vhost", p.vhost},
@@ -233,11 +239,11 @@ class Export {
     if (!vhost.limits.empty()) add_parameter("vhost-limits", vhost.name, "limits", vhost.limits);
     add_policies(vhost.name);
     add_retry_rules(vhost.name);
-    const std::vector<ExchangeInfo> exchanges = broker_.exchanges({vhost.name});
+    const std::vector<ExchangeInfo> exchanges = broker_.exchanges->list({vhost.name});
     for (const ExchangeInfo& exchange : exchanges) add_exchange(exchange);
     const std::vector<ExportedQueue> queues = exported_queues(vhost.name);
     for (const ExportedQueue& queue : queues) add_queue(vhost, queue);
-    std::vector<BindingInfo> bindings = broker_.bindings({vhost.name});
+    std::vector<BindingInfo> bindings = broker_.exchanges->bindings({vhost.name});
     std::erase_if(bindings, [&](const BindingInfo& binding) {
       return binding.source.empty() || !has_name(exchanges, binding.source) ||
              !(binding.destination_is_queue ? has_name(queues, binding.destination)
@@ -247,9 +253,9 @@ class Export {
   }
 
   void add_policies(const std::string& vhost) {
-    for (const PolicyInfo& policy : broker_.policies({vhost}, false))
+    for (const PolicyInfo& policy : broker_.policies->list({vhost}, false))
       add_entry("policies", vhost, policy.name).update(policy_value_json(policy));
-    for (const PolicyInfo& policy : broker_.policies({vhost}, true)) {
+    for (const PolicyInfo& policy : broker_.policies->list({vhost}, true)) {
       // Other brokers read the parameter. The section is for programs that expect it there.
       add_parameter("operator_policy", vhost, policy.name, policy_value_json(policy));
       add_entry("operator_policies", vhost, policy.name).update(policy_value_json(policy));
@@ -327,18 +333,19 @@ class Export {
   }
 
   const Core& core_;
-  Management& broker_;
+  const Management& broker_;
   const bool with_vhost_;
   ExportText out_;
 };
 
 }  // namespace
 
-Result<std::string, PeerError> ManagementFace::export_definitions(const std::string& vhost_name) {
-  if (vhost_name.empty()) return Export(core_, *this, true).of_broker();
-  const std::vector<VhostInfo> found = vhosts_without_totals({vhost_name});
+Result<std::string, PeerError> export_definitions(const Core& core, const Management& broker,
+                                                  const std::string& vhost_name) {
+  if (vhost_name.empty()) return Export(core, broker, true).of_broker();
+  const std::vector<VhostInfo> found = broker.vhosts->list_without_totals({vhost_name});
   if (found.empty()) return PeerError::not_found("no vhost '" + vhost_name + "'");
-  return Export(core_, *this, false).of_vhost(found.front());
+  return Export(core, broker, false).of_vhost(found.front());
 }
 
 }  // namespace tarry

@@ -1,5 +1,3 @@
-#include "broker/definitions/definitions_import.h"
-
 #include <functional>
 #include <map>
 #include <utility>
@@ -8,8 +6,7 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/definitions/definitions.h"
-#include "broker/management/management_face.h"
-#include "broker/management/retry_overrides.h"
+#include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
@@ -19,6 +16,12 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
@@ -68,7 +71,7 @@ PreparedRules<Rule> prepare_rules(std::vector<Defined<Info>> rules, Prepare prep
 class Import : public std::enable_shared_from_this<Import> {
  public:
   /// Compiles the rules on the calling thread.
-  Import(Core& core, ManagementFace& management, std::shared_ptr<Definitions> definitions,
+  Import(Core& core, const Management& management, std::shared_ptr<Definitions> definitions,
          Answer<ImportReport> answer)
       : core_(core),
         management_(management),
@@ -131,7 +134,7 @@ class Import : public std::enable_shared_from_this<Import> {
 
   /// Importing a broker's own export again is no attempt to change its protected users.
   bool is_protected_as_is(const UserDefinition& wanted) const {
-    const auto user = management_.user(wanted.info.name);
+    const auto user = management_.users->find(wanted.info.name);
     if (!user || !user->has_tag(kProtectedTag) || user->tags != wanted.info.tags) return false;
     if (!wanted.password) return user->password_hash == wanted.info.password_hash;
     return !is_slow_algorithm(user->hashing_algorithm) &&
@@ -141,29 +144,29 @@ class Import : public std::enable_shared_from_this<Import> {
   void plan_access() {
     constexpr size_t kCost = Slice::kStepsOfQueue;
     add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
-      management_.put_vhost(with_definition(current_vhost(vhost.vhost), vhost.value),
-                            step<bool>(vhost.label));
+      management_.vhosts->put(with_definition(current_vhost(vhost.vhost), vhost.value),
+                              step<bool>(vhost.label));
     });
     add_wait();
     add_stage(all_->users, kCost, [this](const auto& user) {
       if (is_protected_as_is(user.value)) return;
-      management_.store_user(user.value.info, user.value.password, all_->replaces_protected_users,
-                             step<bool>(user.label));
+      store_user(core_, user.value.info, user.value.password, all_->replaces_protected_users,
+                 step<bool>(user.label));
     });
     add_stage(all_->user_limits, kCost, [this](const auto& key, const auto& limit) {
-      management_.put_user_limit(key.first, key.second, limit.value, step<void>(limit.label));
+      management_.users->put_limit(key.first, key.second, limit.value, step<void>(limit.label));
     });
     add_stage(all_->vhost_limits, kCost, [this](const auto& key, const auto& limit) {
-      management_.put_vhost_limit(key.first, key.second, limit.value, step<void>(limit.label));
+      management_.vhosts->put_limit(key.first, key.second, limit.value, step<void>(limit.label));
     });
     add_stage(all_->permissions, kCost, [this](const auto& rights) {
-      management_.put_permission(rights.value, step<bool>(rights.label));
+      management_.permissions->put(rights.value, step<bool>(rights.label));
     });
     add_stage(all_->topic_permissions, kCost, [this](const auto& rights) {
-      management_.put_topic_permission(rights.value, step<bool>(rights.label));
+      management_.permissions->put_topic(rights.value, step<bool>(rights.label));
     });
     add_stage(all_->global_parameters, kCost, [this](const auto& parameter) {
-      management_.put_parameter(parameter.value, step<bool>(parameter.label));
+      management_.parameters->put(parameter.value, step<bool>(parameter.label));
     });
   }
 
@@ -277,7 +280,7 @@ class Import : public std::enable_shared_from_this<Import> {
   void exchange(Defined<ExchangeDeclare>& entry) {
     const auto vhost = vhost_of(entry);
     if (!vhost) return;
-    const bool exists = management_.exchange(entry.vhost, entry.value.name).has_value();
+    const bool exists = management_.exchanges->find(entry.vhost, entry.value.name).has_value();
     if (exists && is_system_exchange(entry.value.name)) return;
     // A declaration of an existing exchange changes nothing, and its error names the difference.
     VhostFace(core_, vhost)
@@ -330,7 +333,8 @@ class Import : public std::enable_shared_from_this<Import> {
 
   void finish_queue(const Defined<QueueDefinition>& entry, const std::string& name) {
     const QueueDefinition& wanted = entry.value;
-    const auto made = wanted.type.empty() ? std::nullopt : management_.queue(entry.vhost, name);
+    const auto made =
+        wanted.type.empty() ? std::nullopt : management_.queues->find(entry.vhost, name);
     if (made && declarable_queue_type(wanted.type) != made->type) {
       note(entry.label + ": type " + wanted.type +
            " is ignored: only the argument x-queue-type sets the type of a queue");
@@ -375,7 +379,7 @@ class Import : public std::enable_shared_from_this<Import> {
   }
 
   Core& core_;
-  ManagementFace& management_;
+  const Management& management_;
   const std::shared_ptr<Definitions> all_;
   Answer<ImportReport> answer_;
   ImportReport report_;
@@ -390,19 +394,11 @@ class Import : public std::enable_shared_from_this<Import> {
 
 }  // namespace
 
-void apply_definitions(Core& core, ManagementFace& management,
+void apply_definitions(Core& core, const Management& management,
                        std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer) {
   std::make_shared<Import>(core, management, std::move(definitions),
                            once_in_force(core, std::move(answer)))
       ->resume();
-}
-
-void ManagementFace::import_definitions(const std::string& vhost, std::string text,
-                                        Answer<ImportReport> answer) {
-  auto definitions = std::make_shared<Definitions>();
-  if (auto parsed = parse_definitions(text, vhost, "", *definitions); !parsed)
-    return answer(PeerError::soft(400, parsed.error()));
-  apply_definitions(core_, *this, std::move(definitions), std::move(answer));
 }
 
 }  // namespace tarry

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "broker/core.h"
+#include "tarrymq/broker/management/exchanges.h"
 
 namespace tarry {
 

@@ -1,11 +1,11 @@
-// Connections and consumers as the management interface lists them.
 #include <algorithm>
 #include <mutex>
 #include <set>
 
-#include "broker/management/management_face.h"
+#include "broker/management/managers.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
+#include "tarrymq/broker/management/connections.h"
 
 namespace tarry {
 namespace {
@@ -80,67 +80,82 @@ class ConsumerCensus : public std::enable_shared_from_this<ConsumerCensus> {
   std::vector<ConsumerView> found_;
 };
 
+class ConnectionManager final : public ConnectionOperations {
+ public:
+  explicit ConnectionManager(Core& core) : core_(core) {}
+
+  std::vector<std::shared_ptr<const ConnectionFigures>> list(const Scope& scope) override {
+    const ConnectionList& open = core_.connections;
+    if (!scope.user) return scope.vhost.empty() ? open.all() : open.of_vhost(scope.vhost);
+    auto own = open.of_user(*scope.user);
+    if (!scope.vhost.empty())
+      std::erase_if(own, [&](const auto& one) { return one->info.vhost != scope.vhost; });
+    return own;
+  }
+
+  std::shared_ptr<const ConnectionFigures> find(ConnectionId id) override {
+    return core_.connections.find(id);
+  }
+
+  std::shared_ptr<const ConnectionFigures> find_named(std::string_view name) override {
+    const auto found = core_.connections.named(name);
+    return found.empty() ? nullptr : found.front();
+  }
+
+  bool close(std::string_view name, std::string reason) override {
+    bool found = false;
+    for (const auto& connection : core_.connections.named(name))
+      found = core_.connections.close(connection->info.id, 320, reason) || found;
+    return found;
+  }
+
+  void consumers(const Scope& scope,
+                 std::function<void(std::vector<ConsumerView>)> answer) override {
+    std::set<std::string> vhosts;
+    if (!scope.user) {
+      vhosts.insert(scope.vhost);
+    } else {
+      for (const auto& connection : list(scope)) vhosts.insert(connection->info.vhost);
+    }
+    const auto read = [&](RegistryReader& reader, ConsumedQueues& out) {
+      for (const std::string& name : vhosts) {
+        reader.each_vhost({name}, [&](const Vhost& vhost) {
+          reader.each_queue(vhost, {.figures = true}, [&](const QueueIndex::Item& queue) {
+            if ((*queue.figures)[Figure::consumers] > 0) out.push_back(queue.entry->handle);
+          });
+        });
+        reader.count();
+      }
+    };
+    ConsumerCensus::start(core_, gather<std::shared_ptr<QueueHandle>>(core_, read), {},
+                          std::move(answer));
+  }
+
+  void channel_consumers(ConnectionId connection, uint16_t channel,
+                         std::function<void(std::vector<ConsumerView>)> answer) override {
+    const auto on_channel = [connection, channel](const ConsumerInfo& consumer) {
+      return consumer.connection == connection && consumer.channel == channel;
+    };
+    core_.connections.consumed_queues(
+        connection, channel, [this, on_channel, answer = std::move(answer)](ConsumedQueues queues) {
+          std::sort(queues.begin(), queues.end());
+          queues.erase(std::unique(queues.begin(), queues.end()), queues.end());
+          ConsumerCensus::start(core_, std::move(queues), on_channel, answer);
+        });
+  }
+
+  void when_shards_caught_up(std::function<void()> then) override {
+    after_effects(core_, std::move(then));
+  }
+
+ private:
+  Core& core_;
+};
+
 }  // namespace
 
-std::vector<std::shared_ptr<const ConnectionFigures>> ManagementFace::connections(
-    const Scope& scope) {
-  const ConnectionList& list = core_.connections;
-  if (!scope.user) return scope.vhost.empty() ? list.all() : list.of_vhost(scope.vhost);
-  auto own = list.of_user(*scope.user);
-  if (!scope.vhost.empty())
-    std::erase_if(own, [&](const auto& one) { return one->info.vhost != scope.vhost; });
-  return own;
-}
-
-std::shared_ptr<const ConnectionFigures> ManagementFace::connection(ConnectionId id) {
-  return core_.connections.find(id);
-}
-
-std::shared_ptr<const ConnectionFigures> ManagementFace::connection_named(std::string_view name) {
-  const auto found = core_.connections.named(name);
-  return found.empty() ? nullptr : found.front();
-}
-
-bool ManagementFace::close_connection(std::string_view name, std::string reason) {
-  bool found = false;
-  for (const auto& connection : core_.connections.named(name))
-    found = core_.connections.close(connection->info.id, 320, reason) || found;
-  return found;
-}
-
-void ManagementFace::consumers(const Scope& scope,
-                               std::function<void(std::vector<ConsumerView>)> answer) {
-  std::set<std::string> vhosts;
-  if (!scope.user) {
-    vhosts.insert(scope.vhost);
-  } else {
-    for (const auto& connection : connections(scope)) vhosts.insert(connection->info.vhost);
-  }
-  const auto read = [&](RegistryReader& reader, ConsumedQueues& out) {
-    for (const std::string& name : vhosts) {
-      reader.each_vhost({name}, [&](const Vhost& vhost) {
-        reader.each_queue(vhost, {.figures = true}, [&](const QueueIndex::Item& queue) {
-          if ((*queue.figures)[Figure::consumers] > 0) out.push_back(queue.entry->handle);
-        });
-      });
-      reader.count();
-    }
-  };
-  ConsumerCensus::start(core_, gather<std::shared_ptr<QueueHandle>>(core_, read), {},
-                        std::move(answer));
-}
-
-void ManagementFace::channel_consumers(ConnectionId connection, uint16_t channel,
-                                       std::function<void(std::vector<ConsumerView>)> answer) {
-  const auto on_channel = [connection, channel](const ConsumerInfo& consumer) {
-    return consumer.connection == connection && consumer.channel == channel;
-  };
-  core_.connections.consumed_queues(
-      connection, channel, [this, on_channel, answer = std::move(answer)](ConsumedQueues queues) {
-        std::sort(queues.begin(), queues.end());
-        queues.erase(std::unique(queues.begin(), queues.end()), queues.end());
-        ConsumerCensus::start(core_, std::move(queues), on_channel, answer);
-      });
+std::shared_ptr<ConnectionOperations> make_connection_manager(Core& core) {
+  return std::make_shared<ConnectionManager>(core);
 }
 
 }  // namespace tarry

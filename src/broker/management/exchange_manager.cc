@@ -1,7 +1,21 @@
-// Exchanges and bindings as the management interface lists them.
-#include "broker/management/management_face.h"
+#include <algorithm>
+
+#include "broker/management/binding_finder.h"
+#include "broker/management/http_message.h"
+#include "broker/management/managers.h"
+#include "broker/management/publish_alarm.h"
+#include "broker/moves/desk.h"
+#include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/success.h"
+#include "broker/vhost/holding.h"
+#include "broker/vhost/vhost_face.h"
+#include "broker/wording.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/broker/management/exchanges.h"
 
 namespace tarry {
 namespace {
@@ -140,48 +154,218 @@ class BindingLister {
   std::vector<BindingInfo>& out_;
 };
 
+/// To each its header: a queue in which messages wait for their x-delay gets the whole of it, since
+/// they are routed only when they are due, others get what consumers may see. True: some queue has
+/// stored it.
+void publish_to(ShardDesk& desk, PublishRequest request, ByteSpan whole_header,
+                std::vector<std::shared_ptr<QueueHandle>> targets, Answer<bool> done) {
+  std::vector<std::shared_ptr<QueueHandle>> holding;
+  std::copy_if(targets.begin(), targets.end(), std::back_inserter(holding),
+               [](const auto& queue) { return queue->identity.type == QueueType::holding; });
+  std::erase_if(targets,
+                [](const auto& queue) { return queue->identity.type == QueueType::holding; });
+  auto left = std::make_shared<int>(2);
+  auto any = std::make_shared<bool>(false);
+  const auto joined = [left, any, done = std::move(done)](bool stored) {
+    *any |= stored;
+    if (--*left == 0) done(success(*any));
+  };
+  desk.publish(request, targets, joined);
+  request.header = whole_header;
+  desk.publish(request, holding, joined);
+}
+
+/// The arguments that `spec` has once it is bound. If an equivalent binding exists, it keeps its
+/// arguments, which may have another order or other integer types.
+FieldTable arguments_when_bound(const Registry& registry, const std::string& vhost_name,
+                                const BindingSpec& spec) {
+  if (spec.arguments.empty()) return {};
+  const std::shared_lock lock(registry.mutex);
+  const auto vhost = registry.find_vhost(vhost_name);
+  const Exchange* source = vhost ? vhost->find_exchange(spec.source) : nullptr;
+  const auto to = source != nullptr
+                      ? destination_in(*vhost, spec.destination, spec.destination_is_queue)
+                      : std::nullopt;
+  if (!to) return spec.arguments;
+  return source->bound_arguments(*to, spec.routing_key, spec.arguments).value_or(spec.arguments);
+}
+
+/// Returns true if the ends of `spec` have a binding with its routing key and any arguments.
+bool has_binding_with_key(const Registry& registry, const std::string& vhost_name,
+                          const BindingSpec& spec) {
+  const std::shared_lock lock(registry.mutex);
+  const auto vhost = registry.find_vhost(vhost_name);
+  const auto to =
+      vhost ? destination_in(*vhost, spec.destination, spec.destination_is_queue) : std::nullopt;
+  if (!to) return false;
+  if (spec.source.empty())
+    return to->is_queue() && spec.routing_key == to->name && !is_holding_name(to->name);
+  const Exchange* source = vhost->find_exchange(spec.source);
+  return source != nullptr && source->has_bindings_to(*to, spec.routing_key);
+}
+
+/// An answer that only says whether it went well, as one that says that the thing is (not) new.
+Answer<void> told_whether_new(Answer<bool> answer, bool is_new) {
+  return [answer, is_new](Result<void, PeerError> result) {
+    if (result)
+      answer(success(is_new));
+    else
+      answer(result.error());
+  };
+}
+
+class ExchangeManager final : public ExchangeOperations {
+ public:
+  explicit ExchangeManager(Core& core) : core_(core) {}
+
+  std::vector<ExchangeInfo> list(const Scope& scope) override {
+    return gather<ExchangeInfo>(core_, [&](RegistryReader& reader, std::vector<ExchangeInfo>& out) {
+      reader.each_vhost(scope, [&](const Vhost& vhost) {
+        out.push_back(default_exchange(vhost));
+        reader.each(vhost.exchanges_by_name,
+                    [&](const auto& named) { out.push_back(exchange_info(vhost, *named.second)); });
+      });
+    });
+  }
+
+  std::optional<ExchangeInfo> find(std::string_view vhost, std::string_view name) override {
+    std::shared_lock lock(core_.registry.mutex);
+    auto found = core_.registry.find_vhost(vhost);
+    if (!found) return std::nullopt;
+    const std::string meant = without_line_ends(name);
+    if (meant.empty()) return default_exchange(*found);
+    Exchange* one = found->find_exchange(meant);
+    if (!one) return std::nullopt;
+    return exchange_info(*found, *one);
+  }
+
+  void declare(const Login& login, std::string vhost, ExchangeDeclare declare,
+               Answer<bool> answer) override {
+    bool is_new = !find(vhost, declare.name);
+    in_vhost<void>(core_, login, vhost, told_whether_new(std::move(answer), is_new),
+                   [declare](VhostFace& face, const Actor& actor, Answer<void> done) {
+                     face.declare_exchange(actor, declare, std::move(done));
+                   });
+  }
+
+  void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
+              Answer<void> answer) override {
+    name = without_line_ends(name);
+    if (!find(vhost, name))
+      return answer_already_deleted(core_, definition::exchange_key(vhost, name), answer,
+                                    no_exchange(name, vhost));
+    in_vhost<void>(core_, login, vhost, std::move(answer),
+                   [=](VhostFace& face, const Actor& actor, Answer<void> done) {
+                     face.delete_exchange(actor, name, if_unused, std::move(done));
+                   });
+  }
+
+  std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends) override {
+    const std::string hash = ends.arguments_hash.value_or("");
+    if (!hash.empty() && !scope.vhost.empty() && ends.source && ends.destination &&
+        ends.routing_key) {
+      auto found = binding_finder_.find(scope.vhost, ends);
+      return found ? std::vector{std::move(*found)} : std::vector<BindingInfo>();
+    }
+    auto all =
+        gather<BindingInfo>(core_, [&](RegistryReader& reader, std::vector<BindingInfo>& out) {
+          reader.each_vhost(
+              scope, [&](const Vhost& vhost) { BindingLister(reader, vhost, out).list(ends); });
+        });
+    for (BindingInfo& binding : all)
+      binding.properties_key = properties_key_of(binding.routing_key, binding.arguments);
+    if (!hash.empty()) {
+      std::erase_if(
+          all, [&](const BindingInfo& one) { return !one.properties_key.ends_with("~" + hash); });
+    }
+    return all;
+  }
+
+  void bind(const Login& login, std::string vhost, BindingSpec binding,
+            Answer<std::string> answer) override {
+    resolve_ends(core_.registry, vhost, binding);
+    if (binding.destination_is_queue && is_internal_queue_name(binding.destination)) {
+      return answer(bad_request(internal_queue(binding.destination, vhost).text));
+    }
+    std::string key = properties_key_of(binding.routing_key,
+                                        arguments_when_bound(core_.registry, vhost, binding));
+    Answer<void> bound = [answer, key](Result<void, PeerError> result) {
+      if (result)
+        answer(key);
+      else
+        answer(result.error());
+    };
+    in_vhost<void>(core_, login, vhost, std::move(bound),
+                   [binding](VhostFace& face, const Actor& actor, Answer<void> done) {
+                     face.bind(actor, binding, std::move(done));
+                   });
+  }
+
+  void unbind(const Login& login, std::string vhost, BindingSpec binding,
+              Answer<void> answer) override {
+    resolve_ends(core_.registry, vhost, binding);
+    if (!has_binding_with_key(core_.registry, vhost, binding)) {
+      return answer(PeerError::not_found("no binding from '" + binding.source + "' to '" +
+                                         binding.destination + "' with routing key '" +
+                                         binding.routing_key + "' in vhost '" + vhost + "'"));
+    }
+    in_vhost<void>(core_, login, vhost, std::move(answer),
+                   [binding](VhostFace& face, const Actor& actor, Answer<void> done) {
+                     face.unbind(actor, binding, std::move(done));
+                   });
+  }
+
+  void publish(const Login& login, PublishMessage message, Answer<bool> answer) override {
+    message.exchange = without_line_ends(message.exchange);
+    if (message.exchange.empty() && is_internal_queue_name(message.routing_key))
+      return answer(success(false));
+    if (message.exchange == kRetryExchange) {
+      return answer(
+          bad_request("cannot publish to exchange 'amq.retry' over HTTP: it settles a delivery on "
+                      "the publishing AMQP channel"));
+    }
+    auto sent = std::make_shared<PublishMessage>(std::move(message));
+    in_vhost<bool>(core_, login, sent->vhost, std::move(answer),
+                   [this, sent](VhostFace& face, const Actor& actor, Answer<bool> done) {
+                     const auto checked = check_http_message(
+                         core_.options, face, *actor.login,
+                         {sent->exchange, sent->routing_key, sent->header, sent->body});
+                     if (!checked) return done(checked.error());
+                     const PropertiesView* view = &checked->view;
+                     std::vector<std::shared_ptr<QueueHandle>> targets;
+                     auto routed =
+                         face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
+                     if (!routed) return done(routed.error());
+                     if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
+                     std::string noted;
+                     if (routed->deduplicates && !targets.empty() &&
+                         face.seen_before(sent->exchange, *view, noted)) {
+                       return done(success(false));
+                     }
+                     if (routed->figures) routed->figures->add(1, targets.size());
+                     const std::string route = make_route(sent->exchange, sent->routing_key);
+                     PublishRequest request;
+                     request.ttl_ms = checked->ttl_ms;
+                     request.route = as_bytes(route);
+                     request.header = as_bytes(checked->visible_header);
+                     request.body = as_bytes(sent->body);
+                     request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
+                     request.priority = view->priority;
+                     request.has_delivery_count = view->has_delivery_count;
+                     publish_to(*core_.desks[0], request, as_bytes(sent->header),
+                                std::move(targets), std::move(done));
+                   });
+  }
+
+ private:
+  Core& core_;
+  BindingFinder binding_finder_{core_};
+};
+
 }  // namespace
 
-std::vector<ExchangeInfo> ManagementFace::exchanges(const Scope& scope) {
-  return gather<ExchangeInfo>(core_, [&](RegistryReader& reader, std::vector<ExchangeInfo>& out) {
-    reader.each_vhost(scope, [&](const Vhost& vhost) {
-      out.push_back(default_exchange(vhost));
-      reader.each(vhost.exchanges_by_name,
-                  [&](const auto& named) { out.push_back(exchange_info(vhost, *named.second)); });
-    });
-  });
-}
-
-std::optional<ExchangeInfo> ManagementFace::exchange(std::string_view vhost,
-                                                     std::string_view name) {
-  std::shared_lock lock(core_.registry.mutex);
-  auto found = core_.registry.find_vhost(vhost);
-  if (!found) return std::nullopt;
-  const std::string meant = without_line_ends(name);
-  if (meant.empty()) return default_exchange(*found);
-  Exchange* one = found->find_exchange(meant);
-  if (!one) return std::nullopt;
-  return exchange_info(*found, *one);
-}
-
-std::vector<BindingInfo> ManagementFace::bindings(const Scope& scope, const BindingEnds& ends) {
-  const std::string hash = ends.arguments_hash.value_or("");
-  if (!hash.empty() && !scope.vhost.empty() && ends.source && ends.destination &&
-      ends.routing_key) {
-    auto found = binding_finder_.find(scope.vhost, ends);
-    return found ? std::vector{std::move(*found)} : std::vector<BindingInfo>();
-  }
-  auto all = gather<BindingInfo>(core_, [&](RegistryReader& reader, std::vector<BindingInfo>& out) {
-    reader.each_vhost(scope,
-                      [&](const Vhost& vhost) { BindingLister(reader, vhost, out).list(ends); });
-  });
-  for (BindingInfo& binding : all)
-    binding.properties_key = properties_key_of(binding.routing_key, binding.arguments);
-  if (!hash.empty()) {
-    std::erase_if(
-        all, [&](const BindingInfo& one) { return !one.properties_key.ends_with("~" + hash); });
-  }
-  return all;
+std::shared_ptr<ExchangeOperations> make_exchange_manager(Core& core) {
+  return std::make_shared<ExchangeManager>(core);
 }
 
 }  // namespace tarry

@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "broker/moves/desk.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry {
 

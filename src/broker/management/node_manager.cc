@@ -1,19 +1,18 @@
-// The broker as a whole and its vhosts, with the totals of their queues.
-#include "broker/management/management_face.h"
+#include <mutex>
+
+#include "broker/management/managers.h"
 #include "broker/registry/registry_reader.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
 
-size_t listed_queue_count(const Vhost& vhost) {
-  return vhost.queues.size() - vhost.abandoned_queues;
-}
-
 void count_objects(const Core& core, const Scope& scope, OverviewInfo& info) {
   RegistryReader(core).each_vhost(scope, [&](const Vhost& vhost) {
     info.exchanges += vhost.exchanges.size() + 1;
-    info.queues += listed_queue_count(vhost);
+    info.queues += vhost.listed_queue_count();
   });
 }
 
@@ -63,86 +62,84 @@ void put_client_counters(const ConnectionTotals& totals, OverviewInfo& info) {
   info.sends = totals.sends;
 }
 
-std::vector<VhostInfo> list_vhosts(const Core& core, const Scope& scope, bool with_totals) {
-  return gather<VhostInfo>(core, [&](RegistryReader& reader, std::vector<VhostInfo>& out) {
-    reader.each_vhost(scope, [&](const Vhost& vhost) {
-      VhostInfo info = vhost.about;
-      info.name = vhost.name;
-      info.totals = {};
-      info.queues = listed_queue_count(vhost);
-      if (with_totals) reader.add_totals(vhost, info.totals);
-      out.push_back(std::move(info));
-    });
-  });
-}
+class NodeManager final : public NodeOperations {
+ public:
+  NodeManager(Core& core, ConnectionOperations& connections)
+      : core_(core), connections_(connections) {}
+
+  WallTime now() override { return core_.clock.wall_now(); }
+
+  TimeOfDay time_of_day() override { return time_of_day_.read(core_.clock); }
+
+  OverviewInfo overview(const Scope& scope) override {
+    const bool whole = scope.vhost.empty() && !scope.user;
+    OverviewInfo info = whole ? overview_without_totals() : status();
+    if (!whole) {
+      count_objects(core_, scope, info);
+      count_connections(connections_.list(scope), info);
+    }
+    info.totals = whole ? totals_of_broker(core_) : totals_of_scope(core_, scope);
+    info.consumers = info.totals[Figure::consumers];
+    return info;
+  }
+
+  OverviewInfo overview_without_totals() override {
+    OverviewInfo info = status();
+    count_objects(core_, {}, info);
+    count_connections(connections_.list({}), info);
+    put_client_counters(core_.connections.totals(), info);
+    return info;
+  }
+
+  OverviewInfo status() override {
+    OverviewInfo info;
+    info.version = TARRYMQ_VERSION;
+    info.node = info.cluster_name = core_.options.node_name;
+    info.uptime_ms =
+        static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);
+    info.connections = core_.connections.size();
+    info.connections_opened = core_.connections_opened.load(std::memory_order_relaxed);
+    info.connections_closed = core_.connections_closed.load(std::memory_order_relaxed);
+    info.queues_created = core_.queues_created.load(std::memory_order_relaxed);
+    info.queues_declared =
+        info.queues_created + core_.queues_redeclared.load(std::memory_order_relaxed);
+    info.queues_deleted = core_.queues_deleted.load(std::memory_order_relaxed);
+    info.now_ms = core_.clock.wall_now().floor_ms();
+    info.disk_alarm_reason = core_.store.disk_alarm_reason();
+    info.login_warning = core_.open_logins.warning();
+    info.read_alarm = core_.store.read_alarm();
+    info.disk_alarm = core_.store.disk_alarm();
+    for (const std::string& alarm : core_.connections.alarms())
+      info.memory_alarm = info.memory_alarm || alarm == "memory";
+    std::lock_guard lock(mutex_);
+    info.listeners = listeners_;
+    info.facts = facts_;
+    return info;
+  }
+
+  void set_listeners(std::vector<ListenerInfo> listeners) override {
+    std::lock_guard lock(mutex_);
+    listeners_ = std::move(listeners);
+  }
+
+  void set_facts(NodeFacts facts) override {
+    std::lock_guard lock(mutex_);
+    facts_ = std::move(facts);
+  }
+
+ private:
+  Core& core_;
+  ConnectionOperations& connections_;
+  TimeOfDayMeter time_of_day_;
+  std::mutex mutex_;  // guards what follows
+  std::vector<ListenerInfo> listeners_;
+  NodeFacts facts_;
+};
 
 }  // namespace
 
-OverviewInfo ManagementFace::node_overview() {
-  OverviewInfo info;
-  info.version = TARRYMQ_VERSION;
-  info.node = info.cluster_name = core_.options.node_name;
-  info.uptime_ms =
-      static_cast<uint64_t>((core_.clock.steady_now().ns - core_.started_at.ns) / 1'000'000);
-  info.connections = core_.connections.size();
-  info.connections_opened = core_.connections_opened.load(std::memory_order_relaxed);
-  info.connections_closed = core_.connections_closed.load(std::memory_order_relaxed);
-  info.queues_created = core_.queues_created.load(std::memory_order_relaxed);
-  info.queues_declared =
-      info.queues_created + core_.queues_redeclared.load(std::memory_order_relaxed);
-  info.queues_deleted = core_.queues_deleted.load(std::memory_order_relaxed);
-  info.now_ms = core_.clock.wall_now().floor_ms();
-  info.disk_alarm_reason = core_.store.disk_alarm_reason();
-  info.login_warning = core_.open_logins.warning();
-  info.read_alarm = core_.store.read_alarm();
-  info.disk_alarm = core_.store.disk_alarm();
-  for (const std::string& alarm : core_.connections.alarms())
-    info.memory_alarm = info.memory_alarm || alarm == "memory";
-  std::lock_guard lock(core_.listeners_mutex);
-  info.listeners = core_.listeners;
-  info.facts = core_.facts;
-  return info;
-}
-
-OverviewInfo ManagementFace::overview_without_totals() {
-  OverviewInfo info = node_overview();
-  count_objects(core_, {}, info);
-  count_connections(connections({}), info);
-  put_client_counters(core_.connections.totals(), info);
-  return info;
-}
-
-OverviewInfo ManagementFace::overview(const Scope& scope) {
-  const bool whole = scope.vhost.empty() && !scope.user;
-  OverviewInfo info = whole ? overview_without_totals() : node_overview();
-  if (!whole) {
-    count_objects(core_, scope, info);
-    count_connections(connections(scope), info);
-  }
-  info.totals = whole ? totals_of_broker(core_) : totals_of_scope(core_, scope);
-  info.consumers = info.totals[Figure::consumers];
-  return info;
-}
-
-std::vector<VhostInfo> ManagementFace::vhosts(const Scope& scope) {
-  return list_vhosts(core_, scope, true);
-}
-
-std::vector<VhostInfo> ManagementFace::vhosts_without_totals(const Scope& scope) {
-  return list_vhosts(core_, scope, false);
-}
-
-WallTime ManagementFace::now() { return core_.clock.wall_now(); }
-TimeOfDay ManagementFace::time_of_day() { return time_of_day_.read(core_.clock); }
-
-void ManagementFace::set_listeners(std::vector<ListenerInfo> listeners) {
-  std::lock_guard lock(core_.listeners_mutex);
-  core_.listeners = std::move(listeners);
-}
-
-void ManagementFace::set_node_facts(NodeFacts facts) {
-  std::lock_guard lock(core_.listeners_mutex);
-  core_.facts = std::move(facts);
+std::shared_ptr<NodeOperations> make_node_manager(Core& core, ConnectionOperations& connections) {
+  return std::make_shared<NodeManager>(core, connections);
 }
 
 }  // namespace tarry

@@ -1,12 +1,22 @@
-// Queues and their companions as the management interface lists them.
 #include <algorithm>
 #include <deque>
 
-#include "broker/management/management_face.h"
+#include "broker/management/getting.h"
+#include "broker/management/managers.h"
+#include "broker/moves/desk.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/success.h"
+#include "broker/vhost/holding.h"
+#include "broker/vhost/vhost_face.h"
+#include "broker/wording.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
@@ -149,61 +159,203 @@ size_t count_queues(const Core& core, const Scope& scope) {
   return count;
 }
 
-}  // namespace
+/// Calls `then`, and clears it, as soon as the disk refuses writes. Stops once it is cleared.
+void call_if_disk_refuses(Core& core, const std::shared_ptr<Task>& then) {
+  constexpr uint32_t kCheckMs = 500;
+  if (!*then) return;
+  if (core.store.refuses_appends()) return std::exchange(*then, {})();
+  core.desks[0]->run_later(kCheckMs, [&core, then] { call_if_disk_refuses(core, then); });
+}
 
-std::vector<QueueInfo> ManagementFace::queues(const Scope& scope) {
-  const auto read = [&](RegistryReader& reader, std::vector<QueueInfo>& out) {
-    reader.each_vhost(scope, [&](const Vhost& vhost) {
-      reader.each_queue(vhost, {.name = true, .figures = true}, [&](const QueueIndex::Item& queue) {
-        out.push_back(queue_info(core_.registry, *queue.entry));
-        if (has_companion(queue)) out.push_back(companion_info(*queue.entry));
+/// Runs `then` once the settlements that the first shard has sent to `queue` are durable. It does
+/// not wait for a failing disk, because the caller may hold the only copy of the messages.
+void when_settled(Core& core, QueueHandle& queue, Task then) {
+  const auto once = std::make_shared<Task>(std::move(then));
+  ShardDesk& desk = *core.desks[0];
+  queue.sync(desk.me(), desk.expect([once](const QueueReply&) {
+    if (*once) std::exchange(*once, {})();
+  }));
+  call_if_disk_refuses(core, once);
+}
+
+class QueueManager final : public QueueOperations {
+ public:
+  QueueManager(Core& core, RetryOperations& retries) : core_(core), retries_(retries) {}
+
+  std::vector<QueueInfo> list(const Scope& scope) override {
+    const auto read = [&](RegistryReader& reader, std::vector<QueueInfo>& out) {
+      reader.each_vhost(scope, [&](const Vhost& vhost) {
+        reader.each_queue(vhost, {.name = true, .figures = true},
+                          [&](const QueueIndex::Item& queue) {
+                            out.push_back(queue_info(core_.registry, *queue.entry));
+                            if (has_companion(queue)) out.push_back(companion_info(*queue.entry));
+                          });
       });
-    });
-  };
-  return gather<QueueInfo>(core_, read, count_queues(core_, scope));
-}
-
-std::optional<QueueInfo> ManagementFace::queue(std::string_view vhost, std::string_view name) {
-  std::shared_lock lock(core_.registry.mutex);
-  auto found = core_.registry.find_vhost(vhost);
-  if (!found) return std::nullopt;
-  const std::string meant = meant_queue(*found, name);
-  if (is_companion_name(meant)) {
-    auto owner = found->find_queue(companion_owner(meant));
-    if (!owner || !has_companion(found->queue_index.at(owner->position))) return std::nullopt;
-    return companion_info(*owner);
+    };
+    return gather<QueueInfo>(core_, read, count_queues(core_, scope));
   }
-  auto entry = found->find_queue(meant);
-  if (!entry) return std::nullopt;
-  return queue_info(core_.registry, *entry);
-}
 
-void ManagementFace::each_queue(const Scope& scope,
-                                const std::function<void(const QueueSummary&)>& visit) {
-  SummaryBuffer buffer(visit);
-  {
-    RegistryReader reader(core_, [&buffer] { buffer.visit_all(); });
-    reader.each_vhost(scope, [&](const Vhost& vhost) {
-      reader.each_queue(vhost, {.name = true, .figures = true},
-                        [&](const QueueIndex::Item& queue) { buffer.add(vhost, queue); });
-    });
-  }
-  buffer.visit_all();
-}
-
-void ManagementFace::look_at_queue(std::string vhost, std::string queue,
-                                   std::function<void(QueueLook)> answer) {
-  std::shared_ptr<QueueHandle> handle;
-  {
+  std::optional<QueueInfo> find(std::string_view vhost, std::string_view name) override {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(vhost);
-    auto entry = found ? found->find_queue(meant_queue(*found, queue)) : nullptr;
-    if (entry) handle = entry->handle;
+    if (!found) return std::nullopt;
+    const std::string meant = meant_queue(*found, name);
+    if (is_companion_name(meant)) {
+      auto owner = found->find_queue(companion_owner(meant));
+      if (!owner || !has_companion(found->queue_index.at(owner->position))) return std::nullopt;
+      return companion_info(*owner);
+    }
+    auto entry = found->find_queue(meant);
+    if (!entry) return std::nullopt;
+    return queue_info(core_.registry, *entry);
   }
-  if (!handle)
-    answer({});
-  else
-    handle->look(std::move(answer));
+
+  void each(const Scope& scope, const std::function<void(const QueueSummary&)>& visit) override {
+    SummaryBuffer buffer(visit);
+    {
+      RegistryReader reader(core_, [&buffer] { buffer.visit_all(); });
+      reader.each_vhost(scope, [&](const Vhost& vhost) {
+        reader.each_queue(vhost, {.name = true, .figures = true},
+                          [&](const QueueIndex::Item& queue) { buffer.add(vhost, queue); });
+      });
+    }
+    buffer.visit_all();
+  }
+
+  void look_at(std::string vhost, std::string queue,
+               std::function<void(QueueLook)> answer) override {
+    std::shared_ptr<QueueHandle> handle;
+    {
+      std::shared_lock lock(core_.registry.mutex);
+      auto found = core_.registry.find_vhost(vhost);
+      auto entry = found ? found->find_queue(meant_queue(*found, queue)) : nullptr;
+      if (entry) handle = entry->handle;
+    }
+    if (!handle)
+      answer({});
+    else
+      handle->look(std::move(answer));
+  }
+
+  void declare(const Login& login, std::string vhost, QueueDeclare declare,
+               Answer<bool> answer) override {
+    declare.name = meant_queue(core_.registry, vhost, declare.name);
+    if (declare.name.empty()) return answer(bad_request("a queue needs a name"));
+    if (is_internal_queue_name(declare.name))
+      return answer(bad_request(internal_queue(declare.name, vhost).text));
+    bool is_new = !find(vhost, declare.name);
+    Answer<QueueDeclared> declared = [answer, is_new](Result<QueueDeclared, PeerError> result) {
+      if (result)
+        answer(success(is_new));
+      else
+        answer(result.error());
+    };
+    in_vhost<QueueDeclared>(
+        core_, login, vhost, std::move(declared),
+        [declare](VhostFace& face, const Actor& actor, Answer<QueueDeclared> done) {
+          face.declare_queue(actor, declare, std::move(done));
+        });
+  }
+
+  void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
+              bool if_empty, Answer<uint64_t> answer) override {
+    name = meant_queue(core_.registry, vhost, name);
+    if (is_companion_name(name)) {
+      return drop_companion(login, vhost, name, if_empty,
+                            [this, vhost, name, answer](Result<uint64_t, PeerError> dropped) {
+                              if (dropped) hide_companion(vhost, name);
+                              answer(std::move(dropped));
+                            });
+    }
+    if (is_holding_name(name))
+      return answer(bad_request(internal_queue(name, vhost).text +
+                                "; it is deleted together with its exchange"));
+    if (!find(vhost, name))
+      return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
+                                    no_queue(name, vhost));
+    in_vhost<uint64_t>(core_, login, vhost, std::move(answer),
+                       [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
+                         face.delete_queue(actor, name, if_unused, if_empty, std::move(done));
+                       });
+  }
+
+  void purge(const Login& login, std::string vhost, std::string name,
+             Answer<uint64_t> answer) override {
+    name = meant_queue(core_.registry, vhost, name);
+    if (is_internal_queue_name(name))
+      return drop_companion(login, vhost, name, false, std::move(answer));
+    in_vhost<uint64_t>(core_, login, vhost, std::move(answer),
+                       [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
+                         face.purge_queue(actor, name, std::move(done));
+                       });
+  }
+
+  void get_messages(const Login& login, std::string vhost, std::string queue_name, uint32_t count,
+                    GetMode mode, uint64_t truncate,
+                    Answer<std::vector<GotMessage>> answer) override {
+    using Messages = std::vector<GotMessage>;
+    const GetOrder order{count, mode, truncate, core_.options.got_bytes_max};
+    in_vhost<Messages>(
+        core_, login, vhost, std::move(answer),
+        [this, queue_name, order](VhostFace& face, const Actor& actor, Answer<Messages> done) {
+          auto handle = face.open_queue(actor, queue_name);
+          if (!handle) return done(handle.error());
+          const bool looks = order.mode == GetMode::ack_requeue_true;
+          auto settled = [this, source = *handle, looks, done](Result<Messages, PeerError> got) {
+            if (looks || !got || got->empty()) return done(std::move(got));
+            when_settled(core_, *source,
+                         [done, got = std::move(got)]() mutable { done(std::move(got)); });
+          };
+          get_for_operator(*core_.desks[0], *handle, order, std::move(settled));
+        });
+  }
+
+ private:
+  /// retry-rules 21: an operator may empty or delete a companion; those that wait are gone, and it
+  /// comes back by itself.
+  void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
+                      Answer<uint64_t> answer) {
+    after_what_was_sent(core_, [=, this] {
+      const auto info = find(vhost, name);
+      if (!info) return answer(no_queue(name, vhost));
+      WaitingOrder order{.act = WaitingAct::drop};
+      // This filter matches nothing, so a message that is rejected meanwhile is kept.
+      if (if_empty) order.filter.emplace().due_before_ms = 0;
+      const bool refused = if_empty && info->numbers[Figure::ready] > 0;
+      retries_.act_on_waiting(login, vhost, is_holding_name(name) ? name : info->owner,
+                              std::move(order), [=](Result<WaitingOutcome, PeerError> outcome) {
+                                if (!outcome) return answer(outcome.error());
+                                if (refused)
+                                  return answer(PeerError::precondition_failed(
+                                      queue_named(name, vhost) + " not empty"));
+                                // A drop gives a reason only if it had to leave messages behind.
+                                if (!outcome->reason.empty())
+                                  return answer(PeerError::soft(506, outcome->reason));
+                                answer(success(outcome->affected));
+                              });
+    });
+  }
+
+  /// The one to come shows itself with the next rejection.
+  void hide_companion(const std::string& vhost, const std::string& name) {
+    std::unique_lock lock(core_.registry.mutex);
+    auto found = core_.registry.find_vhost(vhost);
+    auto owner = found ? found->find_queue(companion_owner(name)) : nullptr;
+    if (!owner) return;
+    const QueueFigures& figures = owner->handle->figures();
+    const uint64_t scheduled = figures[Figure::retries_scheduled];
+    // A rejection during the deletion has already recreated the companion.
+    if (figures[Figure::delayed] == 0) owner->companion_gone_at = scheduled;
+  }
+
+  Core& core_;
+  RetryOperations& retries_;
+};
+
+}  // namespace
+
+std::shared_ptr<QueueOperations> make_queue_manager(Core& core, RetryOperations& retries) {
+  return std::make_shared<QueueManager>(core, retries);
 }
 
 }  // namespace tarry

@@ -1,9 +1,9 @@
-#include "broker/management/retry_face.h"
-
 #include "broker/management/http_message.h"
+#include "broker/management/managers.h"
 #include "broker/management/publish_alarm.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
+#include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
@@ -11,11 +11,62 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 namespace {
+
+/// Under the registry's lock.
+Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vhost,
+                                                                std::string_view queue) {
+  if (is_companion_name(queue)) {  // listed like any queue, so "no queue" would not be true
+    return PeerError::soft(400, queue_named(std::string(queue), vhost.name) +
+                                    " is internal: its retry settings belong to queue '" +
+                                    companion_owner(queue) + "'");
+  }
+  auto entry = vhost.find_queue(queue);
+  if (!entry) return no_queue(queue, vhost.name);
+  if (is_holding_name(queue)) return bad_request(internal_queue(queue, vhost.name).text);
+  return entry;
+}
+
+/// An export may hold an override that has lost its rule, so an import accepts one without effect.
+Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes,
+                                       bool is_import) {
+  const QueueIdentity& identity = entry.identity();
+  const std::string queue = queue_named(identity.name, identity.vhost);
+  if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
+    return bad_request(queue + " cannot have retries because " + std::string(obstacle));
+  if (is_import || has_retries(identity, entry, changes)) return {};
+  return bad_request("min is missing: " + queue +
+                     " gets no retries from its arguments or from a retry rule, so the override "
+                     "must set the first delay in milliseconds");
+}
+
+void note_retries_turned_on(QueueEntry& entry) {
+  entry.companion_gone_at.reset();
+  if (dead_letter_exchange_of(entry)) return;
+  log_for("broker")->warn(
+      "an override has turned retries on for {}, which has no dead-letter exchange; it drops a "
+      "message that reaches the delivery limit",
+      queue_named(entry.identity().name, entry.identity().vhost));
+}
+
+/// What the queue's settings are by now, so that of two changes the later one wins.
+void apply_effective(Core& core, QueueHandle& handle) {
+  QueueSettings settings;
+  {
+    std::shared_lock lock(core.registry.mutex);
+    auto vhost = core.registry.find_vhost(handle.identity.vhost);
+    auto entry = vhost ? vhost->find_queue(handle.identity.name) : nullptr;
+    if (!entry || entry->handle.get() != &handle) return;  // it has ended meanwhile
+    settings = core.registry.effective(entry->identity(), *entry);
+  }
+  handle.apply(std::move(settings));
+}
 
 /// Reads the payloads that are in files, from message `next` on, and then answers.
 void read_body_files(const std::shared_ptr<WaitingPage>& page, size_t next,
@@ -50,128 +101,197 @@ Result<void, PeerError> check_given(Core& core, const Login& login, const std::s
   return {};
 }
 
+class RetryManager final : public RetryOperations {
+ public:
+  explicit RetryManager(Core& core) : core_(core) {}
+
+  Result<RetryInfo, PeerError> settings(std::string_view vhost_name,
+                                        std::string_view queue) override {
+    std::shared_lock lock(core_.registry.mutex);
+    auto vhost = core_.registry.find_vhost(vhost_name);
+    if (!vhost) return no_vhost(vhost_name);
+    auto entry = find_retry_queue(*vhost, meant_queue(*vhost, queue));
+    if (!entry) return entry.error();
+    RetryInfo info = retry_info(core_.registry, **entry);
+    info.dead_letter_obstacle = dead_letter_obstacle(*vhost, **entry);
+    return info;
+  }
+
+  void put_override(const Login& login, std::string vhost_name, std::string queue,
+                    std::optional<RetryOverride> changes, Answer<void> answer) override {
+    queue = meant_queue(core_.registry, vhost_name, queue);
+    after_what_was_sent(core_,
+                        [this, login, vhost_name, queue, changes, answer = std::move(answer)] {
+                          change_retry_override(core_, &login, vhost_name, queue, changes,
+                                                once_in_force(core_, answer));
+                        });
+  }
+
+  void list_waiting(const Login& login, std::string vhost, std::string queue, WaitingQuery query,
+                    Answer<WaitingPage> answer) override {
+    with_queue(login, std::move(vhost), std::move(queue), false,
+               [query, answer = std::move(answer)](auto found) {
+                 if (!found) return answer(found.error());
+                 (*found)->list_waiting(query, [answer, keep = *found](WaitingPage page) {
+                   if (page.error)
+                     answer(*page.error);
+                   else
+                     read_body_files(std::make_shared<WaitingPage>(std::move(page)), 0, answer);
+                 });
+               });
+  }
+
+  void act_on_waiting(const Login& login, std::string vhost, std::string queue, WaitingOrder order,
+                      Answer<WaitingOutcome> answer) override {
+    with_queue(
+        login, std::move(vhost), std::move(queue), false,
+        [order = std::move(order), answer = once_in_force(core_, std::move(answer))](auto found) {
+          if (!found) return answer(found.error());
+          (*found)->act_on_waiting(order, [answer, keep = *found](WaitingOutcome outcome) {
+            if (outcome.error)
+              answer(*outcome.error);
+            else
+              answer(std::move(outcome));
+          });
+        });
+  }
+
+  void park(const Login& login, std::string vhost, std::string queue,
+            std::vector<GivenMessage> messages, Answer<uint64_t> answer) override {
+    with_queue(
+        login, std::move(vhost), std::move(queue), true,
+        [core = &core_, login, messages = std::move(messages),
+         answer = once_in_force(core_, std::move(answer))](auto found) mutable {
+          if (!found) return answer(found.error());
+          if (auto checked = check_given(*core, login, (*found)->identity.vhost, messages);
+              !checked)
+            return answer(checked.error());
+          if (auto alarm = publish_alarm(*core)) return answer(std::move(*alarm));
+          (*found)->park_given(messages, [core, answer, keep = *found](WaitingOutcome outcome) {
+            if (outcome.error) return answer(*outcome.error);
+            // A crash would lose the messages of a queue whose definition is not stored.
+            when_stored(*core, definition::queue_key(keep->identity.vhost, keep->identity.name),
+                        [answer, count = outcome.affected] { answer(success(count)); });
+          });
+        });
+  }
+
+  void start_redrive(const Login& login, std::string vhost, std::string queue,
+                     RedriveRequest request, Answer<RedriveStarted> answer) override {
+    queue = meant_queue(core_.registry, vhost, queue);
+    request.target = meant_queue(core_.registry, vhost, request.target);
+    if (is_companion_name(queue) || is_holding_name(queue)) {
+      return answer(
+          bad_request(queue_named(queue, vhost) +
+                      " holds delayed messages, not dead letters; to release them now, POST to "
+                      "delayed/redeliver of " +
+                      (is_companion_name(queue) ? "the queue that owns it" : "this queue")));
+    }
+    if (is_companion_name(request.target)) {
+      return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));
+    }
+    if (request.target == queue) {
+      return answer(bad_request("'target': queue '" + queue +
+                                "' is the source queue; name another queue or \"origin\""));
+    }
+    with_queue(login, std::move(vhost), std::move(queue), true,
+               [this, request = std::move(request),
+                answer = once_in_force(core_, std::move(answer))](auto found) {
+                 if (!found) return answer(found.error());
+                 core_.redrives->start(*found, request, answer);
+               });
+  }
+
+  std::vector<RedriveInfo> redrives() override { return core_.redrives->list(); }
+
+  std::optional<RedriveInfo> redrive(uint64_t id) override { return core_.redrives->find(id); }
+
+  void cancel_redrive(const Login& login, uint64_t id, Answer<void> answer) override {
+    auto info = core_.redrives->find(id);
+    if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
+    auto found = find(login, info->vhost, info->queue, true);
+    if (!found && found.error().code != 404) return answer(found.error());
+    core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
+      core_.redrives->cancel(id, [done] { done({}); });
+    });
+  }
+
+ private:
+  /// With `publishing`, the user also needs the right to write to the default exchange.
+  Result<std::shared_ptr<QueueHandle>, PeerError> find(const Login& login,
+                                                       const std::string& vhost_name,
+                                                       const std::string& queue, bool publishing) {
+    std::shared_ptr<Vhost> vhost;
+    {
+      std::shared_lock lock(core_.registry.mutex);
+      vhost = core_.registry.find_vhost(vhost_name);
+      if (!vhost) return PeerError::not_found("no vhost '" + vhost_name + "'");
+      if (publishing) {
+        if (auto right = Core::check_right(*vhost, &login, Right::write, "exchange", ""); !right)
+          return right.error();
+      }
+    }
+    if (is_holding_name(queue) &&
+        !publishing) {  // what waits for an x-delay: no client's, but an operator's to see
+      std::shared_lock lock(core_.registry.mutex);
+      if (auto right = Core::check_right(*vhost, &login, Right::read, "queue", queue); !right)
+        return right.error();
+      if (auto entry = vhost->find_queue(queue)) return entry->handle;
+      return no_queue(queue, vhost_name);
+    }
+    return core_.face(vhost)->open_queue({&login, ConnectionId{}, core_.desks[0]->me()}, queue);
+  }
+
+  void with_queue(const Login& login, std::string vhost, std::string queue, bool publishing,
+                  std::function<void(Result<std::shared_ptr<QueueHandle>, PeerError>)> work) {
+    queue = meant_queue(core_.registry, vhost, queue);
+    after_what_was_sent(
+        core_, [this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
+                work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
+  }
+
+  Core& core_;
+};
+
 }  // namespace
 
-Result<std::shared_ptr<QueueHandle>, PeerError> RetryFace::find(const Login& login,
-                                                                const std::string& vhost_name,
-                                                                const std::string& queue,
-                                                                bool publishing) {
-  std::shared_ptr<Vhost> vhost;
-  {
-    std::shared_lock lock(core_.registry.mutex);
-    vhost = core_.registry.find_vhost(vhost_name);
-    if (!vhost) return PeerError::not_found("no vhost '" + vhost_name + "'");
-    if (publishing) {
-      if (auto right = Core::check_right(*vhost, &login, Right::write, "exchange", ""); !right)
-        return right.error();
-    }
+void change_retry_override(Core& core, const Login* login, const std::string& vhost_name,
+                           const std::string& queue, const std::optional<RetryOverride>& changes,
+                           Answer<void> answer) {
+  std::unique_lock lock(core.registry.mutex);
+  const auto refuse = [&](PeerError error) {
+    lock.unlock();
+    answer(std::move(error));
+  };
+  auto vhost = core.registry.find_vhost(vhost_name);
+  if (!vhost) return refuse(no_vhost(vhost_name));
+  auto found = find_retry_queue(*vhost, queue);
+  if (!found) return refuse(found.error());
+  if (auto right = Core::check_right(*vhost, login, Right::configure, "queue", queue); !right) {
+    return refuse(right.error());
   }
-  if (is_holding_name(queue) &&
-      !publishing) {  // what waits for an x-delay: no client's, but an operator's to see
-    std::shared_lock lock(core_.registry.mutex);
-    if (auto right = Core::check_right(*vhost, &login, Right::read, "queue", queue); !right)
-      return right.error();
-    if (auto entry = vhost->find_queue(queue)) return entry->handle;
-    return no_queue(queue, vhost_name);
+  QueueEntry& entry = **found;
+  if (changes) {
+    if (auto valid = check_override(entry, *changes, login == nullptr); !valid)
+      return refuse(valid.error());
+    if (changes->min_ms && !has_retries(entry.identity(), entry, entry.retry_override))
+      note_retries_turned_on(entry);
   }
-  return core_.face(vhost)->open_queue({&login, ConnectionId{}, core_.desks[0]->me()}, queue);
-}
-
-void RetryFace::with_queue(
-    const Login& login, std::string vhost, std::string queue, bool publishing,
-    std::function<void(Result<std::shared_ptr<QueueHandle>, PeerError>)> work) {
-  queue = meant_queue(core_.registry, vhost, queue);
-  after_what_was_sent(core_,
-                      [this, login, vhost = std::move(vhost), queue = std::move(queue), publishing,
-                       work = std::move(work)] { work(find(login, vhost, queue, publishing)); });
-}
-
-void RetryFace::list_waiting(const Login& login, std::string vhost, std::string queue,
-                             WaitingQuery query, Answer<WaitingPage> answer) {
-  with_queue(login, std::move(vhost), std::move(queue), false,
-             [query, answer = std::move(answer)](auto found) {
-               if (!found) return answer(found.error());
-               (*found)->list_waiting(query, [answer, keep = *found](WaitingPage page) {
-                 if (page.error)
-                   answer(*page.error);
-                 else
-                   read_body_files(std::make_shared<WaitingPage>(std::move(page)), 0, answer);
-               });
-             });
-}
-
-void RetryFace::act_on_waiting(const Login& login, std::string vhost, std::string queue,
-                               WaitingOrder order, Answer<WaitingOutcome> answer) {
-  with_queue(login, std::move(vhost), std::move(queue), false,
-             [order = std::move(order),
-              answer = once_in_force(core_, std::move(answer))](auto found) {
-               if (!found) return answer(found.error());
-               (*found)->act_on_waiting(order, [answer, keep = *found](WaitingOutcome outcome) {
-                 if (outcome.error)
-                   answer(*outcome.error);
-                 else
-                   answer(std::move(outcome));
-               });
-             });
-}
-
-void RetryFace::park(const Login& login, std::string vhost, std::string queue,
-                     std::vector<GivenMessage> messages, Answer<uint64_t> answer) {
-  with_queue(
-      login, std::move(vhost), std::move(queue), true,
-      [core = &core_, login, messages = std::move(messages),
-       answer = once_in_force(core_, std::move(answer))](auto found) mutable {
-        if (!found) return answer(found.error());
-        if (auto checked = check_given(*core, login, (*found)->identity.vhost, messages); !checked)
-          return answer(checked.error());
-        if (auto alarm = publish_alarm(*core)) return answer(std::move(*alarm));
-        (*found)->park_given(messages, [core, answer, keep = *found](WaitingOutcome outcome) {
-          if (outcome.error) return answer(*outcome.error);
-          // A crash would lose the messages of a queue whose definition is not stored.
-          when_stored(*core, definition::queue_key(keep->identity.vhost, keep->identity.name),
-                      [answer, count = outcome.affected] { answer(success(count)); });
-        });
-      });
-}
-
-void RetryFace::start_redrive(const Login& login, std::string vhost, std::string queue,
-                              RedriveRequest request, Answer<RedriveStarted> answer) {
-  queue = meant_queue(core_.registry, vhost, queue);
-  request.target = meant_queue(core_.registry, vhost, request.target);
-  if (is_companion_name(queue) || is_holding_name(queue)) {
-    return answer(
-        bad_request(queue_named(queue, vhost) +
-                    " holds delayed messages, not dead letters; to release them now, POST to "
-                    "delayed/redeliver of " +
-                    (is_companion_name(queue) ? "the queue that owns it" : "this queue")));
+  entry.retry_override = changes.value_or(RetryOverride());
+  ++entry.revision;
+  DefinitionBatch batch;
+  if (entry.stored()) {
+    batch.puts.emplace_back(definition::queue_key(vhost_name, queue),
+                            definition::queue_value(entry));
   }
-  if (is_companion_name(request.target)) {
-    return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));
-  }
-  if (request.target == queue) {
-    return answer(bad_request("'target': queue '" + queue +
-                              "' is the source queue; name another queue or \"origin\""));
-  }
-  with_queue(login, std::move(vhost), std::move(queue), true,
-             [this, request = std::move(request),
-              answer = once_in_force(core_, std::move(answer))](auto found) {
-               if (!found) return answer(found.error());
-               core_.redrives->start(*found, request, answer);
-             });
-}
-
-std::vector<RedriveInfo> RetryFace::redrives() { return core_.redrives->list(); }
-
-std::optional<RedriveInfo> RetryFace::redrive(uint64_t id) { return core_.redrives->find(id); }
-
-void RetryFace::cancel_redrive(const Login& login, uint64_t id, Answer<void> answer) {
-  auto info = core_.redrives->find(id);
-  if (!info) return answer(PeerError::not_found("no redrive " + std::to_string(id)));
-  auto found = find(login, info->vhost, info->queue, true);
-  if (!found && found.error().code != 404) return answer(found.error());
-  core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
-    core_.redrives->cancel(id, [done] { done({}); });
+  core.commit(lock, std::move(batch), [&core, handle = entry.handle, answer] {
+    apply_effective(core, *handle);
+    answer({});
   });
+}
+
+std::shared_ptr<RetryOperations> make_retry_manager(Core& core) {
+  return std::make_shared<RetryManager>(core);
 }
 
 }  // namespace tarry

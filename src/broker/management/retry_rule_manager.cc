@@ -1,15 +1,15 @@
-#include "broker/management/retry_rule_face.h"
-
 #include <algorithm>
 #include <deque>
 #include <iterator>
 #include <unordered_map>
 #include <utility>
 
+#include "broker/management/managers.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/wording.h"
+#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry {
 namespace {
@@ -94,73 +94,85 @@ void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<Retr
   });
 }
 
+class RetryRuleManager final : public RetryRuleOperations {
+ public:
+  explicit RetryRuleManager(Core& core) : core_(core) {}
+
+  std::vector<RetryRuleState> list(const std::string& vhost_name) override {
+    std::deque<RetryRuleState> states;
+    {
+      RegistryReader reader(core_);
+      reader.each_vhost({vhost_name},
+                        [&](const Vhost& vhost) { add_rule_states(reader, vhost, states); });
+    }
+    for (RetryRuleState& state : states) std::sort(state.skipped.begin(), state.skipped.end());
+    return {std::make_move_iterator(states.begin()), std::make_move_iterator(states.end())};
+  }
+
+  std::optional<RetryRuleState> find(const std::string& vhost_name,
+                                     const std::string& name) override {
+    RegistryReader reader(core_);
+    const auto vhost = core_.registry.find_vhost(vhost_name);
+    const SharedRetryRule rule = vhost ? vhost->retry_rules.find(name) : nullptr;
+    if (!rule) return std::nullopt;
+    RetryRuleState state{rule->info};
+    reader.each_queue_by_name(*vhost, rule->pattern.prefix(), [&](const QueueEntry& entry) {
+      if (entry.retry_rule && entry.retry_rule->info.name == name)
+        count_ruled_queue(*vhost, entry, state);
+    });
+    return state;
+  }
+
+  Result<RetryRulePreview, PeerError> preview(RetryRuleInfo info) override {
+    const auto checked = check(std::move(info));
+    if (!checked) return checked.error();
+    const RetryRule& rule = **checked;
+    bool has_vhost = false;
+    auto queues = gather<RuleCandidate>(core_, [&](RegistryReader& reader, auto& found) {
+      const auto vhost = core_.registry.find_vhost(rule.info.vhost);
+      has_vhost = vhost != nullptr;
+      if (!has_vhost) return;
+      for (const std::string& prefix : affected_prefixes(*vhost, rule)) {
+        reader.each_queue_by_name(*vhost, prefix, [&](const QueueEntry& entry) {
+          if (entry.identity().type != QueueType::holding)
+            found.push_back(candidate_of(*vhost, entry, rule));
+        });
+      }
+    });
+    if (!has_vhost) return no_vhost(rule.info.vhost);
+    RetryRulePreview out{{rule.info}};
+    for (RuleCandidate& queue : queues) add_to_preview(rule, std::move(queue), out);
+    out.state.queues = out.queues.size();
+    out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
+    out.state.with_unroutable_dead_letters = out.unroutable.size();
+    return out;
+  }
+
+  void put(RetryRuleInfo info, Answer<bool> answer) override {
+    const auto rule = prepare_retry_rule(core_, std::move(info));
+    if (!rule) return answer(rule.error());
+    put_rules(core_, (*rule)->info.vhost, {{}, {}, {*rule}}, std::move(answer));
+  }
+
+  void remove(std::string vhost, std::string name, Answer<void> answer) override {
+    delete_retry_rule(core_, vhost, name, std::move(answer));
+  }
+
+ private:
+  Result<SharedRetryRule, PeerError> check(RetryRuleInfo info) const {
+    auto rule = check_retry_rule(std::move(info));
+    if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))
+      return bad_request("pattern: " + PatternScan::too_slow((*rule)->info.pattern));
+    return rule;
+  }
+
+  Core& core_;
+};
+
 }  // namespace
 
-std::vector<RetryRuleState> RetryRuleFace::list(const std::string& vhost_name) {
-  std::deque<RetryRuleState> states;
-  {
-    RegistryReader reader(core_);
-    reader.each_vhost({vhost_name},
-                      [&](const Vhost& vhost) { add_rule_states(reader, vhost, states); });
-  }
-  for (RetryRuleState& state : states) std::sort(state.skipped.begin(), state.skipped.end());
-  return {std::make_move_iterator(states.begin()), std::make_move_iterator(states.end())};
-}
-
-std::optional<RetryRuleState> RetryRuleFace::find(const std::string& vhost_name,
-                                                  const std::string& name) {
-  RegistryReader reader(core_);
-  const auto vhost = core_.registry.find_vhost(vhost_name);
-  const SharedRetryRule rule = vhost ? vhost->retry_rules.find(name) : nullptr;
-  if (!rule) return std::nullopt;
-  RetryRuleState state{rule->info};
-  reader.each_queue_by_name(*vhost, rule->pattern.prefix(), [&](const QueueEntry& entry) {
-    if (entry.retry_rule && entry.retry_rule->info.name == name)
-      count_ruled_queue(*vhost, entry, state);
-  });
-  return state;
-}
-
-Result<SharedRetryRule, PeerError> RetryRuleFace::check(RetryRuleInfo info) const {
-  auto rule = check_retry_rule(std::move(info));
-  if (rule && too_slow_on_names(core_.registry, (*rule)->info.vhost, (*rule)->pattern))
-    return bad_request("pattern: " + PatternScan::too_slow((*rule)->info.pattern));
-  return rule;
-}
-
-Result<RetryRulePreview, PeerError> RetryRuleFace::preview(RetryRuleInfo info) {
-  const auto checked = check(std::move(info));
-  if (!checked) return checked.error();
-  const RetryRule& rule = **checked;
-  bool has_vhost = false;
-  auto queues = gather<RuleCandidate>(core_, [&](RegistryReader& reader, auto& found) {
-    const auto vhost = core_.registry.find_vhost(rule.info.vhost);
-    has_vhost = vhost != nullptr;
-    if (!has_vhost) return;
-    for (const std::string& prefix : affected_prefixes(*vhost, rule)) {
-      reader.each_queue_by_name(*vhost, prefix, [&](const QueueEntry& entry) {
-        if (entry.identity().type != QueueType::holding)
-          found.push_back(candidate_of(*vhost, entry, rule));
-      });
-    }
-  });
-  if (!has_vhost) return no_vhost(rule.info.vhost);
-  RetryRulePreview out{{rule.info}};
-  for (RuleCandidate& queue : queues) add_to_preview(rule, std::move(queue), out);
-  out.state.queues = out.queues.size();
-  out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
-  out.state.with_unroutable_dead_letters = out.unroutable.size();
-  return out;
-}
-
-void RetryRuleFace::put(RetryRuleInfo info, Answer<bool> answer) {
-  const auto rule = prepare_retry_rule(core_, std::move(info));
-  if (!rule) return answer(rule.error());
-  put_rules(core_, (*rule)->info.vhost, {{}, {}, {*rule}}, std::move(answer));
-}
-
-void RetryRuleFace::remove(std::string vhost, std::string name, Answer<void> answer) {
-  delete_retry_rule(core_, vhost, name, std::move(answer));
+std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core) {
+  return std::make_shared<RetryRuleManager>(core);
 }
 
 }  // namespace tarry

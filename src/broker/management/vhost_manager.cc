@@ -1,19 +1,36 @@
-// Deletes a vhost. Erasing the vhost's own definition decides the deletion, and its content follows
-// in slices. After a crash in between, the start removes the rest (recovery.cc).
 #include <utility>
 #include <vector>
 
-#include "broker/management/management_face.h"
+#include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
+#include "broker/registry/registry_reader.h"
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/success.h"
 #include "broker/wording.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry {
 namespace {
 
-/// One deletion. It runs on the first shard.
+std::vector<VhostInfo> list_vhosts(const Core& core, const Scope& scope, bool with_totals) {
+  return gather<VhostInfo>(core, [&](RegistryReader& reader, std::vector<VhostInfo>& out) {
+    reader.each_vhost(scope, [&](const Vhost& vhost) {
+      VhostInfo info = vhost.about;
+      info.name = vhost.name;
+      info.totals = {};
+      info.queues = vhost.listed_queue_count();
+      if (with_totals) reader.add_totals(vhost, info.totals);
+      out.push_back(std::move(info));
+    });
+  });
+}
+
+/// Deletes a vhost, on the first shard. Erasing the vhost's own definition decides the deletion,
+/// and its content follows in slices. After a crash in between, the start removes the rest
+/// (recovery.cc).
 class VhostDeletion {
  public:
   /// Hides the vhost. The caller holds the lock until the first slice.
@@ -127,28 +144,93 @@ class VhostDeletion {
   std::string component_;  // The parameters of all components below this one are gone.
 };
 
-}  // namespace
+class VhostManager final : public VhostOperations {
+ public:
+  explicit VhostManager(Core& core) : core_(core) {}
 
-void ManagementFace::delete_vhost(std::string name, Answer<void> answer) {
-  on_first_shard([this, name, answer = once_in_force(core_, std::move(answer))] {
-    Removal::Lock lock(core_.registry.mutex);
-    const auto vhost = core_.registry.find_vhost(name);
+  std::vector<VhostInfo> list(const Scope& scope) override {
+    return list_vhosts(core_, scope, true);
+  }
+
+  std::vector<VhostInfo> list_without_totals(const Scope& scope) override {
+    return list_vhosts(core_, scope, false);
+  }
+
+  void put(VhostInfo info, Answer<bool> answer) override {
+    const std::string name = info.name;
+    if (name.empty() || name.size() > 255)
+      return answer(bad_request("a vhost name must be 1 to 255 bytes long"));
+    if (!info.default_queue_type.empty() && !declarable_queue_type(info.default_queue_type)) {
+      return answer(bad_request("default_queue_type: expected classic or quorum, got '" +
+                                info.default_queue_type + "'"));
+    }
+    std::unique_lock lock(core_.registry.mutex);
+    if (core_.registry.reserved_vhost_names.contains(name)) {
+      return core_.registry.reserved_vhost_names.wait_for(name, [this, info, answer] {
+        core_.shards[0]->post([this, info, answer] { put(info, answer); });
+      });
+    }
+    auto vhost = core_.registry.find_vhost(name);
+    bool is_new = !vhost;
+    if (is_new && !definitions_may_grow()) {
+      lock.unlock();
+      return answer(no_memory_for("vhost '" + name + "'"));
+    }
+    if (is_new) vhost = core_.registry.add_vhost(name);
+    info.limits = vhost->about.limits;
+    vhost->about = std::move(info);
+    DefinitionBatch batch;
+    batch.puts.emplace_back(definition::vhost_key(name), definition::vhost_value(*vhost));
+    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+  }
+
+  void remove(std::string name, Answer<void> answer) override {
+    core_.shards[0]->post([this, name, answer = once_in_force(core_, std::move(answer))] {
+      Removal::Lock lock(core_.registry.mutex);
+      const auto vhost = core_.registry.find_vhost(name);
+      if (!vhost) {
+        lock.unlock();
+        return answer_already_deleted(core_, definition::vhost_key(name), answer, no_vhost(name));
+      }
+      if (vhost->about.protected_from_deletion) {
+        lock.unlock();
+        return answer(PeerError::soft(412, "vhost '" + name + "' is protected from deletion"));
+      }
+      const auto deletion = std::make_shared<VhostDeletion>(core_, vhost, answer);
+      core_.connections.close_of_vhost(name, 320, "vhost '" + name + "' is deleted");
+      if (deletion->run_slice(core_.sliced.slice_of_turn(), lock)) return;
+      core_.sliced.add([this, deletion](Slice& slice) {
+        Removal::Lock again(core_.registry.mutex);
+        return deletion->run_slice(slice, again);
+      });
+    });
+  }
+
+  void put_limit(std::string name, std::string limit, std::optional<int64_t> value,
+                 Answer<void> answer) override {
+    if (limit != "max-connections" && limit != "max-queues") {
+      return answer(unknown_limit(limit, "max-connections or max-queues"));
+    }
+    std::unique_lock lock(core_.registry.mutex);
+    auto vhost = core_.registry.find_vhost(name);
     if (!vhost) {
       lock.unlock();
-      return answer_already_deleted(core_, definition::vhost_key(name), answer, no_vhost(name));
+      return answer(PeerError::not_found("no vhost '" + name + "'"));
     }
-    if (vhost->about.protected_from_deletion) {
-      lock.unlock();
-      return answer(PeerError::soft(412, "vhost '" + name + "' is protected from deletion"));
-    }
-    const auto deletion = std::make_shared<VhostDeletion>(core_, vhost, answer);
-    core_.connections.close_of_vhost(name, 320, "vhost '" + name + "' is deleted");
-    if (deletion->run_slice(core_.sliced.slice_of_turn(), lock)) return;
-    core_.sliced.add([this, deletion](Slice& slice) {
-      Removal::Lock again(core_.registry.mutex);
-      return deletion->run_slice(slice, again);
-    });
-  });
+    set_limit(vhost->about.limits, limit, value);
+    DefinitionBatch batch;
+    batch.puts.emplace_back(definition::vhost_key(name), definition::vhost_value(*vhost));
+    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+  }
+
+ private:
+  Core& core_;
+};
+
+}  // namespace
+
+std::shared_ptr<VhostOperations> make_vhost_manager(Core& core) {
+  return std::make_shared<VhostManager>(core);
 }
 
 }  // namespace tarry

@@ -10,9 +10,10 @@
 #include <unordered_map>
 #include <vector>
 
-#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/task.h"
+#include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
 

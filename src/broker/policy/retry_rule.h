@@ -4,8 +4,8 @@
 #include <vector>
 
 #include "broker/patterns/rule_set.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/broker/pattern.h"
-#include "tarrymq/broker/management/retry_rules.h"
 
 namespace tarry {
 

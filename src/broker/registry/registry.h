@@ -19,11 +19,12 @@
 #include "broker/policy/retry_rule.h"
 #include "broker/registry/queue_index.h"
 #include "broker/registry/reservations.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/session/vhost_port.h"
 #include "tarrymq/storage/definition_store.h"
 
 namespace tarry {
@@ -116,6 +117,7 @@ struct Vhost {
   std::shared_ptr<QueueEntry> find_queue(std::string_view name_) const;
   /// Returns true for an exclusive queue whose connection has ended.
   bool is_abandoned(const QueueEntry& entry) const;
+  size_t listed_queue_count() const { return queues.size() - abandoned_queues; }
   /// Below 0: none.
   int64_t limit(std::string_view what) const;
 

@@ -6,7 +6,8 @@
 #include <vector>
 
 #include "broker/registry/registry.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
+#include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
 

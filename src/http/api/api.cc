@@ -8,6 +8,9 @@
 #include "http/api/secret_login.h"
 #include "http/controllers/cluster.h"
 #include "http/json/cluster_view.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/users.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -77,7 +80,7 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
                                           const std::string& vhost, const Caller& caller) {
   const bool checked = route.access == Access::management || route.access == Access::policymaker;
   if (!checked || caller.administrator() || !vhost_exists(context, vhost) ||
-      context.broker.may_access(caller.user, vhost))
+      context.broker.permissions->may_access(caller.user, vhost))
     return std::nullopt;
   return vhost_forbidden(caller, vhost);
 }
@@ -86,7 +89,7 @@ std::optional<Response> stranger_to_vhost(Context& context, const Route& route,
 
 Context::Context(Management& management, const HttpSettings& settings)
     : broker(management),
-      node(settings.cluster == nullptr ? management.node_overview().node
+      node(settings.cluster == nullptr ? management.node->status().node
                                        : api_node_name(settings.cluster->status().node)),
       process(settings.process),
       cluster(settings.cluster) {}
@@ -174,7 +177,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
   std::optional<std::string> vhost;
   if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
   Response refusal = unauthorised(head);
-  context_.broker.log_in(
+  context_.broker.users->log_in(
       std::move(credentials->first), std::move(credentials->second), from,
       [this, done = std::move(done), route = match.route, vhost = std::move(vhost), from,
        refusal = std::move(refusal)](std::optional<UserInfo> user) {

@@ -4,6 +4,10 @@
 
 #include "tarrymq/broker/json_conversions.h"
 #include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -58,10 +62,10 @@ std::string utc_text(int64_t ms) {
 
 void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
   constexpr int64_t kBusyNs = 1'000'000'000;
-  if (active_at_ns == 0 || context.broker.now().ns - active_at_ns < kBusyNs) return;
+  if (active_at_ns == 0 || context.broker.node->now().ns - active_at_ns < kBusyNs) return;
   out.lazy("idle_since", [&] {
     const uint64_t ms =
-        context.broker.time_of_day().from_broker_ms(WallTime{active_at_ns}.floor_ms());
+        context.broker.node->time_of_day().from_broker_ms(WallTime{active_at_ns}.floor_ms());
     return utc_text(static_cast<int64_t>(ms)) + "+00:00";
   });
 }
@@ -70,19 +74,20 @@ Login login_of(const Request& request) { return {request.caller.user}; }
 
 std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost) {
   if (vhost.empty()) return std::nullopt;  // As a scope, it would mean all vhosts.
-  std::vector<VhostInfo> found = context.broker.vhosts_without_totals({vhost});
+  std::vector<VhostInfo> found = context.broker.vhosts->list_without_totals({vhost});
   if (found.empty() || found.front().name != vhost) return std::nullopt;
   return std::move(found.front());
 }
 
 bool vhost_exists(Context& context, const std::string& vhost) {
-  return !vhost.empty() && context.broker.exchange(vhost, "").has_value();
+  return !vhost.empty() && context.broker.exchanges->find(vhost, "").has_value();
 }
 
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all) {
   if (!vhost_exists(context, vhost)) return Response::not_found();
-  if (sees_all || context.broker.may_access(request.caller.user, vhost)) return std::nullopt;
+  if (sees_all || context.broker.permissions->may_access(request.caller.user, vhost))
+    return std::nullopt;
   return vhost_forbidden(request.caller, vhost);
 }
 
@@ -109,7 +114,7 @@ bool VhostFilter::operator()(const std::string& vhost) {
   if (sees_all_) return true;
   if (!last_answer_ || last_ != vhost) {
     last_ = vhost;
-    last_answer_ = context_.broker.may_access(caller_.user, vhost);
+    last_answer_ = context_.broker.permissions->may_access(caller_.user, vhost);
   }
   return *last_answer_;
 }

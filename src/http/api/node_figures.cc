@@ -6,6 +6,7 @@
 
 #include <filesystem>
 
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/process_memory.h"
 
@@ -33,7 +34,7 @@ uint64_t ms_of(const timeval& time) {
 }  // namespace
 
 NodeFigures node_figures(Context& context) {
-  const OverviewInfo info = context.broker.node_overview();
+  const OverviewInfo info = context.broker.node->status();
   NodeFigures out;
   const ResidentMemory resident = resident_memory();
   out.memory_bytes = resident.in_use_bytes;

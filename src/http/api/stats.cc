@@ -4,6 +4,11 @@
 
 #include "http/api/api.h"
 #include "http/api/node_figures.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry::http {
 namespace {
@@ -184,23 +189,23 @@ Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& vi
 void sample_everything(Context& context, SteadyTime now) {
   HistoryBook& book = context.history;
   book.begin_round(now);
-  book.record(kOverviewThing, overview_values(context.broker.overview({})), Keep::day);
+  book.record(kOverviewThing, overview_values(context.broker.node->overview({})), Keep::day);
   book.record(kNodeThing, node_values(context), Keep::day);
-  for (const VhostInfo& vhost : context.broker.vhosts()) {
+  for (const VhostInfo& vhost : context.broker.vhosts->list()) {
     book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day);
   }
-  context.broker.each_queue({}, [&](const QueueSummary& queue) {
+  context.broker.queues->each({}, [&](const QueueSummary& queue) {
     if (!queue.internal) {
       book.record(queue.id, queue_values(queue.numbers), Keep::hour);
     } else if (queue.type == QueueType::holding) {  // A companion shares the history of its owner.
       book.record(queue.id, internal_queue_values(queue.numbers), Keep::hour);
     }
   });
-  for (const ExchangeInfo& exchange : context.broker.exchanges({})) {
+  for (const ExchangeInfo& exchange : context.broker.exchanges->list({})) {
     book.record(exchange_thing(exchange.vhost, exchange.name), exchange_values(exchange),
                 Keep::hour);
   }
-  for (const auto& connection : context.broker.connections({})) {
+  for (const auto& connection : context.broker.connections->list({})) {
     book.record(connection_thing(*connection), connection_values(*connection), Keep::minutes);
     for (const auto& channel : connection->channels()) {
       book.record(channel_thing(*connection, channel->number), channel_values(*channel),

@@ -8,9 +8,14 @@
 #include "http/api/history.h"
 #include "http/api/listing.h"
 #include "http/server/message.h"
-#include "tarrymq/broker/management.h"
 #include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/session/connection_list.h"
+
+namespace tarry {
+struct ExchangeInfo;
+struct OverviewInfo;
+}  // namespace tarry
 
 namespace tarry::http {
 

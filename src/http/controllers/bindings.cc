@@ -3,6 +3,8 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -22,7 +24,8 @@ Json binding_json(const BindingInfo& binding, const Fields& fields) {
 Listing list_bindings(Context& context, const Request& request, const std::string& vhost,
                       const BindingEnds& ends) {
   VhostFilter visible(context, request.caller);
-  std::vector<BindingInfo> bindings = context.broker.bindings(visible.scope(vhost), ends);
+  std::vector<BindingInfo> bindings =
+      context.broker.exchanges->bindings(visible.scope(vhost), ends);
   std::erase_if(bindings, [&](const BindingInfo& b) { return !visible(b.vhost); });
   return listing_of(std::move(bindings), &BindingInfo::source, binding_json);
 }
@@ -44,10 +47,11 @@ struct Pair {
 std::optional<Response> pair_refusal(Context& context, const Request& request, const Pair& pair) {
   if (auto refusal = vhost_refusal(context, request, pair.vhost, request.caller.administrator()))
     return refusal;
-  const bool source = context.broker.exchange(pair.vhost, pair.source).has_value();
-  const bool destination = pair.destination_is_queue
-                               ? context.broker.queue(pair.vhost, pair.destination).has_value()
-                               : context.broker.exchange(pair.vhost, pair.destination).has_value();
+  const bool source = context.broker.exchanges->find(pair.vhost, pair.source).has_value();
+  const bool destination =
+      pair.destination_is_queue
+          ? context.broker.queues->find(pair.vhost, pair.destination).has_value()
+          : context.broker.exchanges->find(pair.vhost, pair.destination).has_value();
   return source && destination ? std::nullopt : std::optional(Response::not_found());
 }
 
@@ -97,7 +101,7 @@ std::optional<BindingInfo> find_binding(Context& context, const Request& request
   std::optional<BindingInfo> found;
   KeyFit best = KeyFit::none;
   const auto consider = [&](const BindingEnds& ends) {
-    for (BindingInfo& binding : context.broker.bindings({pair.vhost}, ends)) {
+    for (BindingInfo& binding : context.broker.exchanges->bindings({pair.vhost}, ends)) {
       const KeyFit fit = key_fit(binding.properties_key, request);
       if (fit >= best) continue;
       best = fit;
@@ -138,13 +142,14 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
   // As on RabbitMQ, the location is relative to the request's path, which ends with the
   // destination.
   const std::string at = percent_encode(request->capture(2)) + '/';
-  context.broker.bind(login_of(*request), pair.vhost, std::move(spec),
-                      [responder, at](Result<std::string, PeerError> key) {
-                        if (!key) return responder.send(error_response(key.error()));
-                        Response response = Response::created();
-                        response.headers.emplace_back("Location", at + percent_encode(*key));
-                        responder.send(std::move(response));
-                      });
+  context.broker.exchanges->bind(login_of(*request), pair.vhost, std::move(spec),
+                                 [responder, at](Result<std::string, PeerError> key) {
+                                   if (!key) return responder.send(error_response(key.error()));
+                                   Response response = Response::created();
+                                   response.headers.emplace_back("Location",
+                                                                 at + percent_encode(*key));
+                                   responder.send(std::move(response));
+                                 });
 }
 
 void delete_binding(Context& context, std::shared_ptr<Request> request, Responder responder,
@@ -156,7 +161,8 @@ void delete_binding(Context& context, std::shared_ptr<Request> request, Responde
   if (!binding) return responder.send(Response::not_found());
   BindingSpec spec{pair.source, pair.destination, binding->routing_key, to_queue,
                    std::move(binding->arguments)};
-  context.broker.unbind(login_of(*request), pair.vhost, std::move(spec), no_content(responder));
+  context.broker.exchanges->unbind(login_of(*request), pair.vhost, std::move(spec),
+                                   no_content(responder));
 }
 
 void add_pair_routes(Router& router, Context& context, bool to_queue) {
@@ -201,8 +207,8 @@ void add_end_route(Router& router, Context& context, std::string_view pattern, b
                return std::move(*refusal);
              const std::string name =
                  queue ? request.capture(1) : exchange_of_path(request.capture(1));
-             const bool exists = queue ? in.broker.queue(vhost, name).has_value()
-                                       : in.broker.exchange(vhost, name).has_value();
+             const bool exists = queue ? in.broker.queues->find(vhost, name).has_value()
+                                       : in.broker.exchanges->find(vhost, name).has_value();
              if (!exists) return Response::not_found();
              return list_bindings(
                  in, request, vhost,

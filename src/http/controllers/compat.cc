@@ -1,5 +1,7 @@
 // Routes that RabbitMQ's tools call and that have trivial answers here.
 #include "http/api/common.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -40,7 +42,8 @@ Response queue_action(Context& context, const Request& request) {
   BodyReader reader(*body);
   const std::string action = reader.required_text("action");
   if (reader.reason()) return Response::bad_request(*reader.reason());
-  if (!context.broker.queue(request.capture(0), request.capture(1))) return Response::not_found();
+  if (!context.broker.queues->find(request.capture(0), request.capture(1)))
+    return Response::not_found();
   if (action == "sync" || action == "cancel_sync")
     return Response::no_content();  // no mirrors, nothing to do
   return Response::bad_request("unknown action '" + action + "': expected sync or cancel_sync");
@@ -52,7 +55,7 @@ Response empty_list(const Request&) { return Response::json(Json::array()); }
 
 void add_compat_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/version", Access::anyone, [&context](const Request&) {
-    return Response::json(Json(context.broker.node_overview().version));
+    return Response::json(Json(context.broker.node->status().version));
   });
   router.add_direct(Method::get, "/api/feature-flags", Access::management,
                     [](const Request&) { return feature_flags(); });

@@ -3,6 +3,7 @@
 
 #include "http/api/common.h"
 #include "http/json/consumer_json.h"
+#include "tarrymq/broker/management/connections.h"
 
 namespace tarry::http {
 namespace {
@@ -135,7 +136,7 @@ Response not_their_connection() {
 
 Connections visible_connections(Context& context, const Caller& caller, Scope scope) {
   if (!caller.monitoring()) scope.user = caller.user;
-  Connections connections = context.broker.connections(scope);
+  Connections connections = context.broker.connections->list(scope);
   std::sort(connections.begin(), connections.end(),
             [](const Connection& a, const Connection& b) { return a->info.id < b->info.id; });
   return connections;
@@ -176,7 +177,7 @@ Result<Listing, Response> list_channels(Context& context, const Request& request
 
 /// The connection that the path names. The error is 404, or 403 if the caller may not see it.
 Result<Connection, Response> find_connection(Context& context, const Request& request) {
-  Connection connection = context.broker.connection_named(request.capture(0));
+  Connection connection = context.broker.connections->find_named(request.capture(0));
   if (!connection) return Response::not_found();
   if (!may_see(request.caller, connection->info.user)) return not_their_connection();
   return connection;
@@ -191,7 +192,7 @@ std::pair<Connection, std::shared_ptr<const ChannelFigures>> find_channel(Contex
   uint16_t number = 0;
   if (std::from_chars(digits.data(), digits.data() + digits.size(), number).ec != std::errc{})
     return {};
-  const Connection connection = context.broker.connection_named(name.substr(0, bracket));
+  const Connection connection = context.broker.connections->find_named(name.substr(0, bracket));
   const auto channel = connection ? connection->channel(number) : nullptr;
   if (!channel || channel_name(connection->info, *channel) != name) return {};
   return {connection, channel};
@@ -213,7 +214,7 @@ void get_channel(Context& context, std::shared_ptr<Request> request, Responder r
       return out;
     });
   };
-  context.broker.channel_consumers(
+  context.broker.connections->channel_consumers(
       connection->info.id, channel->number, [responder, render](std::vector<ConsumerView> views) {
         responder.send_later([render, consumers = std::move(views)] { return render(consumers); });
       });
@@ -232,7 +233,8 @@ Response delete_connection(Context& context, const Request& request) {
   if (!request.caller.administrator() && connection->info.user != request.caller.user) {
     return Response::forbidden("only an administrator can close another user's connection");
   }
-  const bool closed = context.broker.close_connection(connection->info.name, close_reason(request));
+  const bool closed =
+      context.broker.connections->close(connection->info.name, close_reason(request));
   return closed ? Response::no_content() : Response::not_found();
 }
 
@@ -241,8 +243,8 @@ Response delete_connections_of_user(Context& context, const Request& request) {
     return Response::forbidden("only an administrator can close another user's connections");
   }
   const std::string reason = close_reason(request);
-  for (const Connection& connection : context.broker.connections({"", request.capture(0)}))
-    (void)context.broker.close_connection(connection->info.name, reason);  // It may have gone.
+  for (const Connection& connection : context.broker.connections->list({"", request.capture(0)}))
+    (void)context.broker.connections->close(connection->info.name, reason);  // It may have gone.
   return Response::no_content();
 }
 
@@ -250,7 +252,7 @@ Response delete_connections_of_user(Context& context, const Request& request) {
 auto closing(Context& context, Response (*close)(Context&, const Request&)) {
   return [&context, close](const std::shared_ptr<Request>& request, const Responder& responder) {
     const auto response = std::make_shared<Response>(close(context, *request));
-    context.broker.when_shards_caught_up(
+    context.broker.connections->when_shards_caught_up(
         [responder, response] { responder.send(std::move(*response)); });
   };
 }

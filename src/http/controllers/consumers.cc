@@ -6,6 +6,8 @@
 
 #include "http/api/common.h"
 #include "http/json/consumer_json.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -35,7 +37,7 @@ class Timeouts {
 
  private:
   uint64_t of_queue(const ConsumerView& view) const {
-    const auto queue = context_.broker.queue(view.vhost, view.queue);
+    const auto queue = context_.broker.queues->find(view.vhost, view.queue);
     if (!queue) return 0;
     const auto declared = number_in(queue->arguments, "x-consumer-timeout");
     const auto policy = number_in(queue->effective_policy_definition, "consumer-timeout");
@@ -50,7 +52,7 @@ class Timeouts {
 Json consuming_channel_json(Context& context, const ConsumerInfo& consumer) {
   Json channel{
       {"number", consumer.channel}, {"name", consumer.description}, {"node", context.node}};
-  if (const auto connection = context.broker.connection(consumer.connection)) {
+  if (const auto connection = context.broker.connections->find(consumer.connection)) {
     const ConnectionInfo& info = connection->info;
     channel["connection_name"] = info.name;
     channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
@@ -84,7 +86,7 @@ Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeout
 Listing consumer_listing(Context& context, const Scope& scope, std::vector<ConsumerView> views) {
   if (scope.user) {
     std::unordered_set<ConnectionId> own;
-    for (const auto& connection : context.broker.connections(scope))
+    for (const auto& connection : context.broker.connections->list(scope))
       own.insert(connection->info.id);
     std::erase_if(
         views, [&](const ConsumerView& view) { return !own.contains(view.consumer.connection); });
@@ -103,7 +105,7 @@ void list_consumers(Context& context, std::shared_ptr<Request> request, Responde
   if (!vhost) return responder.send(vhost.error());
   Scope scope{*vhost};
   if (!request->caller.monitoring()) scope.user = request->caller.user;
-  context.broker.consumers(scope, [=, &context](std::vector<ConsumerView> found) {
+  context.broker.connections->consumers(scope, [=, &context](std::vector<ConsumerView> found) {
     responder.go_on_later([=, &context, views = std::move(found)]() mutable {
       send_list(request, responder, consumer_listing(context, scope, std::move(views)));
     });

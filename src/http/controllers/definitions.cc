@@ -1,11 +1,12 @@
 // Definitions: export and import.
+#include "tarrymq/broker/management/definitions.h"
 #include "http/api/common.h"
 
 namespace tarry::http {
 namespace {
 
 Response export_definitions(Context& context, const Request& request, const std::string& vhost) {
-  auto text = context.broker.export_definitions(vhost);
+  auto text = context.broker.definitions->export_json(vhost);
   if (!text) return error_response(text.error());
   Response response;
   response.body = std::move(*text);
@@ -67,7 +68,7 @@ void import_definitions(Context& context, std::shared_ptr<Request> request, Resp
                         const std::string& vhost) {
   if (auto refusal = unwrap_form(*request)) return responder.send(std::move(*refusal));
   if (auto body = body_object(*request); !body) return responder.send(body.error());
-  context.broker.import_definitions(
+  context.broker.definitions->import_json(
       vhost, std::move(request->body), [responder](Result<ImportReport, PeerError> report) {
         if (!report) return responder.send(error_response(report.error()));
         if (report->skipped.empty()) return responder.send(Response::no_content());

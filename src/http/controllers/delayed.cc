@@ -6,6 +6,8 @@
 #include "http/json/message_json.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
@@ -35,12 +37,6 @@ bool only_known(const Json& object, std::initializer_list<std::string_view> know
     return false;
   }
   return true;
-}
-
-RetryOperations* operations_of(Context& context, const Responder& responder) {
-  RetryOperations* operations = context.broker.retry_operations();
-  if (operations == nullptr) responder.send(Response::not_found());
-  return operations;
 }
 
 namespace {
@@ -140,8 +136,6 @@ struct WaitingPageTask : std::enable_shared_from_this<WaitingPageTask> {
 };
 
 void list_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   std::optional<uint64_t> page = 1, size = 100, payload = kPayloadBytesDefault, due_before;
   std::string error;
   if (!query_number(*request, "page", 1, INT64_MAX / kWaitingPageMax, page, error) ||
@@ -154,11 +148,11 @@ void list_delayed(Context& context, std::shared_ptr<Request> request, Responder 
   query.offset = (*page - 1) * *size;
   query.count = *size;
   query.payload_bytes = static_cast<uint32_t>(*payload);
-  const TimeOfDay day = context.broker.time_of_day();
+  const TimeOfDay day = context.broker.node->time_of_day();
   if (due_before) query.due_before_ms = day.to_broker_ms(*due_before);
   query.part_bytes = kPieceBytes;
   const auto task = std::make_shared<WaitingPageTask>();
-  task->operations = operations;
+  task->operations = context.broker.retries.get();
   task->request = std::move(request);
   task->day = day;
   task->number = *page;
@@ -167,8 +161,6 @@ void list_delayed(Context& context, std::shared_ptr<Request> request, Responder 
 }
 
 void get_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   std::optional<uint64_t> payload = kWaitingPayloadBytesMax;
   std::string error;
   if (!query_number(*request, "payload_bytes", 0, kWaitingPayloadBytesMax, payload, error))
@@ -180,10 +172,10 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
   query.id = WaitingId::parse(id);
   if (!query.id) return responder.send(missing);
   query.payload_bytes = static_cast<uint32_t>(*payload);
-  operations->list_waiting(
+  context.broker.retries->list_waiting(
       login_of(*request), request->capture(0), request->capture(1), query,
       [responder, missing,
-       day = context.broker.time_of_day()](Result<WaitingPage, PeerError> result) {
+       day = context.broker.node->time_of_day()](Result<WaitingPage, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
         if (result->messages.empty()) return responder.send(missing);
         responder.go_on_later([responder, day, found = std::move(result->messages)]() mutable {
@@ -266,8 +258,6 @@ WaitingOrder read_order(const Json& body, TimeOfDay day, BodyReader& reader) {
 }
 
 void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   const auto act = act_of(request->capture(2));
   if (!act) {
     return responder.send(Response::error(
@@ -277,18 +267,20 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
-  WaitingOrder order = read_order(*body, context.broker.time_of_day(), reader);
+  WaitingOrder order = read_order(*body, context.broker.node->time_of_day(), reader);
   order.act = *act;
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  operations->act_on_waiting(login_of(*request), request->capture(0), request->capture(1),
-                             std::move(order),
-                             [responder](Result<WaitingOutcome, PeerError> result) {
-                               if (!result) return responder.send(error_response(result.error()));
-                               Json out{{"affected", result->affected}};
-                               if (result->failed > 0) out["failed"] = result->failed;
-                               if (!result->reason.empty()) out["reason"] = result->reason;
-                               responder.send(Response::json(out));
-                             });
+  context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),
+                                         request->capture(1), std::move(order),
+                                         [responder](Result<WaitingOutcome, PeerError> result) {
+                                           if (!result)
+                                             return responder.send(error_response(result.error()));
+                                           Json out{{"affected", result->affected}};
+                                           if (result->failed > 0) out["failed"] = result->failed;
+                                           if (!result->reason.empty())
+                                             out["reason"] = result->reason;
+                                           responder.send(Response::json(out));
+                                         });
 }
 
 // -- Parking
@@ -355,8 +347,6 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
 }
 
 void park_messages(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
@@ -373,25 +363,25 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
     }
   }
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  operations->park(login_of(*request), request->capture(0), request->capture(1),
-                   std::move(messages), [responder](Result<uint64_t, PeerError> result) {
-                     if (!result) return responder.send(error_response(result.error()));
-                     responder.send(Response::json(Json{{"parked", *result}}));
-                   });
+  context.broker.retries->park(login_of(*request), request->capture(0), request->capture(1),
+                               std::move(messages),
+                               [responder](Result<uint64_t, PeerError> result) {
+                                 if (!result) return responder.send(error_response(result.error()));
+                                 responder.send(Response::json(Json{{"parked", *result}}));
+                               });
 }
 
 }  // namespace
 
 void add_delayed_routes(Router& router, Context& context) {
   router.add(Method::get, "/api/queues/{vhost}/{name}/delayed", Access::management, Work::listing,
-             with_context(context, list_delayed));
+             bound(context, list_delayed));
   router.add(Method::post, "/api/queues/{vhost}/{name}/delayed", Access::management,
-             with_context(context, park_messages), Body::large);
+             bound(context, park_messages), Body::large);
   // One name for both, as OpenAPI wants it.
   constexpr const char* kOne = "/api/queues/{vhost}/{name}/delayed/{id}";
-  router.add(Method::get, kOne, Access::management, Work::listing,
-             with_context(context, get_delayed));
-  router.add(Method::post, kOne, Access::management, with_context(context, act_on_delayed));
+  router.add(Method::get, kOne, Access::management, Work::listing, bound(context, get_delayed));
+  router.add(Method::post, kOne, Access::management, bound(context, act_on_delayed));
 }
 
 }  // namespace tarry::http

@@ -1,4 +1,5 @@
 // Exchanges.
+#include "tarrymq/broker/management/exchanges.h"
 #include "http/api/common.h"
 
 namespace tarry::http {
@@ -40,7 +41,7 @@ Result<Listing, Response> list_exchanges(Context& context, const Request& reques
   auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
   VhostFilter visible(context, request.caller);
-  std::vector<ExchangeInfo> exchanges = context.broker.exchanges(visible.scope(*vhost));
+  std::vector<ExchangeInfo> exchanges = context.broker.exchanges->list(visible.scope(*vhost));
   std::erase_if(exchanges, [&](const ExchangeInfo& exchange) { return !visible(exchange.vhost); });
   return listing_of(std::move(exchanges), &ExchangeInfo::name,
                     [&context, wanted = *range](const ExchangeInfo& one, const Fields& fields) {
@@ -54,7 +55,7 @@ Response get_exchange(Context& context, const Request& request) {
     return std::move(*refusal);
   }
   const auto exchange =
-      context.broker.exchange(request.capture(0), exchange_of_path(request.capture(1)));
+      context.broker.exchanges->find(request.capture(0), exchange_of_path(request.capture(1)));
   if (!exchange) return Response::not_found();
   return with_range(request, [&](const StatsRange& range) {
     return object_response(request, [&](const Fields& fields) {
@@ -79,8 +80,8 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
     declare.arguments.set("x-delayed-exchange", FieldValue::boolean(true));
   }
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.declare_exchange(login_of(*request), request->capture(0), std::move(declare),
-                                  created_or_updated(responder));
+  context.broker.exchanges->declare(login_of(*request), request->capture(0), std::move(declare),
+                                    created_or_updated(responder));
 }
 
 }  // namespace
@@ -96,7 +97,7 @@ void add_exchange_routes(Router& router, Context& context) {
              });
   router.add(Method::del, "/api/exchanges/{vhost}/{name}", Access::management,
              [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.delete_exchange(
+               context.broker.exchanges->remove(
                    login_of(*request), request->capture(0), exchange_of_path(request->capture(1)),
                    request->query_flag("if-unused"), no_content(responder));
              });

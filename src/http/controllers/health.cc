@@ -4,6 +4,8 @@
 #include <charconv>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 
@@ -18,7 +20,7 @@ Response unhealthy(Json details, std::string_view reason) {
 namespace {
 
 Response alarms(Context& context) {
-  const OverviewInfo info = context.broker.node_overview();
+  const OverviewInfo info = context.broker.node->status();
   Json list = Json::array();
   if (info.disk_alarm)
     list.push_back(
@@ -38,7 +40,7 @@ Response port_listener(Context& context, const Request& request) {
     return Response::bad_request("'" + text + "' is not a port number");
   }
   Json ports = Json::array();
-  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
+  for (const ListenerInfo& listener : context.broker.node->status().listeners) {
     if (listener.port == port) return Response::json(Json{{"status", "ok"}, {"port", port}});
     ports.push_back(listener.port);
   }
@@ -55,7 +57,7 @@ std::string_view protocol_of(std::string_view name) {
 Response protocol_listener(Context& context, const Request& request) {
   const std::string& wanted = request.capture(0);
   Json protocols = Json::array();
-  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
+  for (const ListenerInfo& listener : context.broker.node->status().listeners) {
     if (protocol_of(listener.protocol) == protocol_of(wanted)) {
       return Response::json(Json{{"status", "ok"}, {"protocol", wanted}});
     }
@@ -73,7 +75,7 @@ Response below_connection_limit(Context& context, const Request&) {
 /// Passes if there is an AMQP listener with room for a connection, and nothing blocks publishers.
 Response ready_to_serve(Context& context, const Request& request) {
   if (auto failed = cannot_confirm(context)) return std::move(*failed);
-  const OverviewInfo info = context.broker.node_overview();
+  const OverviewInfo info = context.broker.node->status();
   const bool amqp =
       std::any_of(info.listeners.begin(), info.listeners.end(), [](const ListenerInfo& listener) {
         return protocol_of(listener.protocol) == "amqp" ||
@@ -95,7 +97,7 @@ Response retries_on_time(Context& context, const Request& request) {
   if (error != std::errc{} || end != text.data() + text.size()) {
     return Response::bad_request("'" + text + "' is not a number of milliseconds");
   }
-  const uint64_t now_ms = context.broker.now().floor_ms();
+  const uint64_t now_ms = context.broker.node->now().floor_ms();
   struct LateQueue {
     std::string vhost, name;
     uint64_t late_ms;
@@ -104,7 +106,7 @@ Response retries_on_time(Context& context, const Request& request) {
   // A probe with the tag monitoring checks all vhosts, but it sees only the queues that it may
   // list.
   auto checked = VhostFilter::for_totals(context, request.caller);
-  context.broker.each_queue(checked.scope(""), [&](const QueueSummary& queue) {
+  context.broker.queues->each(checked.scope(""), [&](const QueueSummary& queue) {
     const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
     if (queue.internal && owed_ms != 0 && owed_ms + limit_ms < now_ms)
       found.push_back({queue.vhost, queue.owner, now_ms - owed_ms});
@@ -138,8 +140,8 @@ Response certificate_expiration(Context& context, const Request& request) {
     return Response::bad_request("'" + text + " " + unit +
                                  "': expected a number and a unit (days, weeks, months or years)");
   }
-  const OverviewInfo info = context.broker.node_overview();
-  const uint64_t now_ms = context.broker.time_of_day().from_broker_ms(info.now_ms);
+  const OverviewInfo info = context.broker.node->status();
+  const uint64_t now_ms = context.broker.node->time_of_day().from_broker_ms(info.now_ms);
   const int64_t limit_s =
       static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;
   Json expired = Json::array();

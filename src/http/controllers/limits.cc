@@ -1,5 +1,7 @@
 // Limits of vhosts and users.
 #include "http/api/common.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry::http {
 namespace {
@@ -17,40 +19,39 @@ Result<Listing, Response> list_vhost_limits(Context& context, const Request& req
   const auto only = listed_vhost(context, request, request.caller.monitoring());
   if (!only) return only.error();
   const Scope scope = VhostFilter::for_totals(context, request.caller).scope(*only);
-  return limits_listing("vhost", context.broker.vhosts_without_totals(scope));
+  return limits_listing("vhost", context.broker.vhosts->list_without_totals(scope));
 }
 
 Result<Listing, Response> list_user_limits(Context& context, const Request& request) {
-  if (request.captures.empty()) return limits_listing("user", context.broker.users());
-  auto user = context.broker.user(request.capture(0));
+  if (request.captures.empty()) return limits_listing("user", context.broker.users->list());
+  auto user = context.broker.users->find(request.capture(0));
   if (!user) return Response::not_found();
   return limits_listing("user", std::vector{std::move(*user)});
 }
 
-using PutLimit = void (Management::*)(std::string, std::string, std::optional<int64_t>,
-                                      Answer<void>);
-
-void put_limit(Context& context, const std::shared_ptr<Request>& request,
-               const Responder& responder, PutLimit put) {
+template <class Operations>
+void put_limit(Operations& owners, const std::shared_ptr<Request>& request,
+               const Responder& responder) {
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
   if (body->value("value", Json()).is_null()) reader.fail("'value' is missing");
   const int64_t value = reader.integer("value", -1, -1, INT32_MAX);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  (context.broker.*put)(request->capture(0), request->capture(1), value, no_content(responder));
+  owners.put_limit(request->capture(0), request->capture(1), value, no_content(responder));
 }
 
-void add_one(Router& router, Context& context, const std::string& pattern, PutLimit put) {
-  const auto set = [&context, put](std::shared_ptr<Request> request, Responder responder) {
-    put_limit(context, request, responder, put);
+template <class Operations>
+void add_one(Router& router, const std::string& pattern, Operations& owners) {
+  const auto set = [&owners](std::shared_ptr<Request> request, Responder responder) {
+    put_limit(owners, request, responder);
   };
   router.add(Method::put, pattern, Access::administrator, set);
   router.add(Method::post, pattern, Access::administrator, set);
   router.add(Method::del, pattern, Access::administrator,
-             [&context, put](std::shared_ptr<Request> request, Responder responder) {
-               (context.broker.*put)(request->capture(0), request->capture(1), std::nullopt,
-                                     no_content(responder));
+             [&owners](std::shared_ptr<Request> request, Responder responder) {
+               owners.put_limit(request->capture(0), request->capture(1), std::nullopt,
+                                no_content(responder));
              });
 }
 
@@ -59,10 +60,10 @@ void add_one(Router& router, Context& context, const std::string& pattern, PutLi
 void add_limit_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/vhost-limits", "/api/vhost-limits/{vhost}"})
     add_list(router, context, pattern, Access::any_tag, list_vhost_limits);
-  add_one(router, context, "/api/vhost-limits/{vhost}/{limit}", &Management::put_vhost_limit);
+  add_one(router, "/api/vhost-limits/{vhost}/{limit}", *context.broker.vhosts);
   for (const char* pattern : {"/api/user-limits", "/api/user-limits/{user}"})
     add_list(router, context, pattern, Access::management, list_user_limits);
-  add_one(router, context, "/api/user-limits/{user}/{limit}", &Management::put_user_limit);
+  add_one(router, "/api/user-limits/{user}/{limit}", *context.broker.users);
 }
 
 }  // namespace tarry::http

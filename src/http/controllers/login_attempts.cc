@@ -1,6 +1,7 @@
 // Counts of login attempts.
 #include "http/api/common.h"
 #include "http/controllers/nodes.h"
+#include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
 namespace {
@@ -9,7 +10,7 @@ Response list(Context& context, const Request& request, bool by_source) {
   if (!is_known_node(context, request.capture(0))) return Response::not_found();
   Json out = Json::array();
   if (request.capture(0) != context.node) return Response::json(out);  // Followers check no logins.
-  for (const LoginAttempts& attempts : context.broker.login_attempts(by_source)) {
+  for (const LoginAttempts& attempts : context.broker.users->login_attempts(by_source)) {
     Json one{{"protocol", attempts.protocol},
              {"auth_attempts", attempts.succeeded + attempts.failed},
              {"auth_attempts_succeeded", attempts.succeeded},
@@ -26,7 +27,7 @@ Response list(Context& context, const Request& request, bool by_source) {
 /// Both lists begin anew, whichever is named, as in RabbitMQ.
 Response forget(Context& context, const Request& request) {
   if (!is_known_node(context, request.capture(0))) return Response::not_found();
-  if (request.capture(0) == context.node) context.broker.forget_login_attempts();
+  if (request.capture(0) == context.node) context.broker.users->forget_login_attempts();
   return Response::no_content();
 }
 

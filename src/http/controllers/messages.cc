@@ -1,6 +1,8 @@
 // Publishing and getting over HTTP.
 #include "http/api/common.h"
 #include "http/json/message_json.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -54,7 +56,7 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false)) {
     return responder.send(std::move(*refusal));
   }
-  context.broker.get_messages(
+  context.broker.queues->get_messages(
       login_of(*request), request->capture(0), request->capture(1), options->count, options->mode,
       options->truncate.value_or(UINT64_MAX),
       [responder, options = *options](Result<std::vector<GotMessage>, PeerError> result) {
@@ -103,11 +105,11 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
   if (message.exchange.empty() && is_companion_name(message.routing_key)) {
     return responder.send(Response::json(Json{{"routed", false}}));  // retry-rules 20
   }
-  context.broker.publish(login_of(*request), std::move(message),
-                         [responder](Result<bool, PeerError> result) {
-                           responder.send(result ? Response::json(Json{{"routed", *result}})
-                                                 : error_response(result.error()));
-                         });
+  context.broker.exchanges->publish(
+      login_of(*request), std::move(message), [responder](Result<bool, PeerError> result) {
+        responder.send(result ? Response::json(Json{{"routed", *result}})
+                              : error_response(result.error()));
+      });
 }
 
 }  // namespace

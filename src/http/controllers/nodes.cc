@@ -9,6 +9,7 @@
 #include "http/api/node_figures.h"
 #include "http/json/cluster_view.h"
 #include "http/json/exchange_types.h"
+#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {
@@ -25,7 +26,7 @@ Json applications_json(const std::string& version) {
 }
 
 Json node_json(Context& context, const StatsRange& range) {
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.node->overview({});
   const NodeFigures f = node_figures(context);
   const auto view = context.history.look(kNodeThing, node_values(context), stats_now());
   const auto all = context.history.look(kOverviewThing, overview_values(info), stats_now());
@@ -89,7 +90,8 @@ Json node_json(Context& context, const StatsRange& range) {
 Json memory_json(Context& context) {
   const NodeFigures figures = node_figures(context);
   const uint64_t total = figures.memory_bytes;
-  const uint64_t queues = std::min(total, context.broker.overview({}).totals[Figure::memory_bytes]);
+  const uint64_t queues =
+      std::min(total, context.broker.node->overview({}).totals[Figure::memory_bytes]);
   Json parts{{"strategy", "rss"},
              {"total", {{"rss", figures.resident_bytes}, {"allocated", total}, {"erlang", 0}}},
              {"queue_procs", queues},

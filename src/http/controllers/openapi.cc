@@ -4,6 +4,7 @@
 
 #include "http/api/common.h"
 #include "http/controllers/cluster.h"
+#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {
@@ -150,7 +151,7 @@ Json openapi_document(std::string_view version, const Router& router) {
 void add_openapi_routes(Router& router, Context& context) {
   router.add_direct(
       Method::get, "/api/openapi.json", Access::anyone, [&router, &context](const Request&) {
-        return Response::json(openapi_document(context.broker.node_overview().version, router));
+        return Response::json(openapi_document(context.broker.node->status().version, router));
       });
 }
 

@@ -3,6 +3,8 @@
 #include "http/json/cluster_name.h"
 #include "http/json/exchange_types.h"
 #include "http/json/queue_json.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/parameters.h"
 
 namespace tarry::http {
 namespace {
@@ -113,12 +115,12 @@ Response get_overview(Context& context, const Request& request) {
   }
   if (wants_only_alarms(request)) {
     return object_response(request, [&](const Fields&) {
-      return alarms_json(context.broker.node_overview(), request.caller);
+      return alarms_json(context.broker.node->status(), request.caller);
     });
   }
   // A user without the tag monitoring sees only the user's own vhosts and connections.
   const OverviewInfo info =
-      context.broker.overview(VhostFilter::for_totals(context, request.caller).scope(vhost));
+      context.broker.node->overview(VhostFilter::for_totals(context, request.caller).scope(vhost));
   return with_range(request, [&](const StatsRange& range) {
     // A tenant's sums are his own: rates are kept for each view apart.
     const bool whole = request.caller.monitoring() && request.scope_vhost.empty();
@@ -141,8 +143,8 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
   BodyReader reader(*body);
   const std::string name = reader.required_text("name");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.put_parameter({"", "", kClusterNameParameter, Json(name).dump()},
-                               updated(responder));
+  context.broker.parameters->put({"", "", kClusterNameParameter, Json(name).dump()},
+                                 updated(responder));
 }
 
 }  // namespace
@@ -153,11 +155,10 @@ void add_overview_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/whoami", Access::management, [](const Request& request) {
     return Response::json(Json{{"name", request.caller.user}, {"tags", request.caller.tags}});
   });
-  router.add_direct(Method::get, "/api/cluster-name", Access::management,
-                    [&context](const Request&) {
-                      return Response::json(
-                          Json{{"name", cluster_name(context, context.broker.node_overview())}});
-                    });
+  router.add_direct(
+      Method::get, "/api/cluster-name", Access::management, [&context](const Request&) {
+        return Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
+      });
   router.add(Method::put, "/api/cluster-name", Access::administrator,
              bound(context, put_cluster_name));
   router.add_direct(Method::get, "/api/extensions", Access::management,

@@ -1,9 +1,12 @@
 // Runtime parameters. Global ones are kept, shown and exported. Those of a
 // component need one that takes them, and here there is none but for one use of shovels: moving the
 // messages of a queue. What an older version kept is still shown and may be deleted.
+#include "tarrymq/broker/management/parameters.h"
 #include "http/api/common.h"
 #include "http/controllers/shovel_move.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 
 namespace tarry::http {
@@ -24,7 +27,7 @@ Result<Listing, Response> list_parameters(Context& context, const Request& reque
   const std::vector<std::string>& wanted = request.captures;
   if (wanted.size() > 1 && !vhost_exists(context, wanted[1])) return Response::not_found();
   VhostFilter visible(context, request.caller);
-  std::vector<ParameterInfo> parameters = context.broker.parameters();
+  std::vector<ParameterInfo> parameters = context.broker.parameters->list();
   std::erase_if(parameters, [&](const ParameterInfo& p) {
     return p.component.empty() || (!wanted.empty() && p.component != wanted[0]) ||
            (wanted.size() > 1 && p.vhost != wanted[1]) || !visible(p.vhost);
@@ -34,7 +37,7 @@ Result<Listing, Response> list_parameters(Context& context, const Request& reque
 }
 
 Result<Listing, Response> list_global_parameters(Context& context, const Request&) {
-  std::vector<ParameterInfo> parameters = context.broker.parameters();
+  std::vector<ParameterInfo> parameters = context.broker.parameters->list();
   std::erase_if(parameters, [](const ParameterInfo& p) { return !p.component.empty(); });
   return listing_of(std::move(parameters), &ParameterInfo::name,
                     [](const ParameterInfo& p, const Fields&) { return parameter_json(p, true); });
@@ -42,7 +45,7 @@ Result<Listing, Response> list_global_parameters(Context& context, const Request
 
 Response get_parameter(Context& context, const Request& request, const ParameterInfo& wanted) {
   const bool global = wanted.component.empty();
-  const auto found = context.broker.parameter(wanted.component, wanted.vhost, wanted.name);
+  const auto found = context.broker.parameters->find(wanted.component, wanted.vhost, wanted.name);
   if (!found || !(global || VhostFilter(context, request.caller)(found->vhost)))
     return Response::not_found();
   return Response::json(parameter_json(*found, global));
@@ -73,7 +76,7 @@ void put_shovel(Context& context, const Request& request, const Json& value,
                 const Responder& responder) {
   const std::string& vhost = request.capture(1);
   std::vector<uint16_t> ports;
-  for (const ListenerInfo& listener : context.broker.node_overview().listeners) {
+  for (const ListenerInfo& listener : context.broker.node->status().listeners) {
     if (listener.protocol == "amqp") ports.push_back(listener.port);
   }
   auto move = move_of_shovel(value, vhost, ports);
@@ -83,15 +86,13 @@ void put_shovel(Context& context, const Request& request, const Json& value,
                               "; this broker supports only shovels that move a queue's messages "
                               "once to another queue in the same vhost"));
   }
-  if (!context.broker.queue(vhost, move->target)) {
+  if (!context.broker.queues->find(vhost, move->target)) {
     return responder.send(Response::bad_request("'dest-queue': no queue '" + move->target +
                                                 "' in vhost '" + vhost + "'"));
   }
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   RedriveRequest redrive;
   redrive.target = move->target;
-  operations->start_redrive(
+  context.broker.retries->start_redrive(
       login_of(request), vhost, move->source, std::move(redrive),
       [responder](const Result<RedriveStarted, PeerError>& started) {
         responder.send(started ? Response::created() : error_response(started.error()));
@@ -112,20 +113,20 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
       return put_shovel(context, *request, (*body)["value"], responder);
     return responder.send(component_refusal(request->capture(0)));
   }
-  context.broker.put_parameter({"", "", request->capture(0), (*body)["value"].dump()},
-                               created_or_updated(responder));
+  context.broker.parameters->put({"", "", request->capture(0), (*body)["value"].dump()},
+                                 created_or_updated(responder));
 }
 
 void delete_parameter(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (request->captures.size() == 1) {
-    return context.broker.delete_parameter("", "", request->capture(0), no_content(responder));
+    return context.broker.parameters->remove("", "", request->capture(0), no_content(responder));
   }
   if (auto refusal =
           vhost_refusal(context, *request, request->capture(1), request->caller.administrator())) {
     return responder.send(std::move(*refusal));
   }
-  context.broker.delete_parameter(request->capture(0), request->capture(1), request->capture(2),
-                                  no_content(responder));
+  context.broker.parameters->remove(request->capture(0), request->capture(1), request->capture(2),
+                                    no_content(responder));
 }
 
 }  // namespace

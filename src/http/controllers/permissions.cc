@@ -1,5 +1,7 @@
 // Permissions.
+#include "tarrymq/broker/management/permissions.h"
 #include "http/api/common.h"
+#include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
 namespace {
@@ -15,7 +17,8 @@ Json permission_json(const PermissionInfo& permission, const Fields& fields) {
 }
 
 Listing permission_listing(Context& context, const Scope& scope) {
-  return listing_of(context.broker.permissions(scope), &PermissionInfo::user, permission_json);
+  return listing_of(context.broker.permissions->list(scope), &PermissionInfo::user,
+                    permission_json);
 }
 
 Result<Listing, Response> all_permissions(Context& context, const Request&) {
@@ -28,13 +31,13 @@ Result<Listing, Response> permissions_in_vhost(Context& context, const Request& 
 }
 
 Result<Listing, Response> permissions_of_user(Context& context, const Request& request) {
-  if (!context.broker.user(request.capture(0))) return Response::not_found();
+  if (!context.broker.users->find(request.capture(0))) return Response::not_found();
   return permission_listing(context, {"", request.capture(0)});
 }
 
 Response get_permission(Context& context, const Request& request) {
   if (request.capture(0).empty()) return Response::not_found();
-  const auto found = context.broker.permissions({request.capture(0), request.capture(1)});
+  const auto found = context.broker.permissions->list({request.capture(0), request.capture(1)});
   return found.empty() ? Response::not_found() : Response::json(permission_json(found.front(), {}));
 }
 
@@ -49,7 +52,7 @@ void put_permission(Context& context, std::shared_ptr<Request> request, Responde
   permission.write = reader.required_text("write");
   permission.read = reader.required_text("read");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.put_permission(std::move(permission), created_or_updated(responder));
+  context.broker.permissions->put(std::move(permission), created_or_updated(responder));
 }
 
 }  // namespace
@@ -68,8 +71,8 @@ void add_permission_routes(Router& router, Context& context) {
              });
   router.add(Method::del, one, Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.delete_permission(request->capture(1), request->capture(0),
-                                                no_content(responder));
+               context.broker.permissions->remove(request->capture(1), request->capture(0),
+                                                  no_content(responder));
              });
 }
 

@@ -1,5 +1,7 @@
 // Policies and operator policies.
+#include "tarrymq/broker/management/policies.h"
 #include "http/api/common.h"
+#include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/runtime/log.h"
 
@@ -28,7 +30,8 @@ Result<Listing, Response> list_policies(Context& context, const Request& request
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
   VhostFilter visible(context, request.caller);
-  std::vector<PolicyInfo> policies = context.broker.policies(visible.scope(*vhost), is_operator);
+  std::vector<PolicyInfo> policies =
+      context.broker.policies->list(visible.scope(*vhost), is_operator);
   std::erase_if(policies, [&](const PolicyInfo& policy) { return !visible(policy.vhost); });
   return listing_of(std::move(policies), &PolicyInfo::name,
                     [](const PolicyInfo& policy, const Fields&) { return policy_json(policy); });
@@ -42,7 +45,8 @@ std::optional<Response> may_not_write(Context& context, const Request& request,
   for (const char* key : {"dead-letter-exchange", "alternate-exchange"}) {
     const FieldValue* value = policy.definition.find(key);
     if (value == nullptr || value->text() == nullptr) continue;
-    auto may = context.broker.may_write_to(login_of(request), policy.vhost, *value->text());
+    auto may =
+        context.broker.permissions->may_write_to(login_of(request), policy.vhost, *value->text());
     if (!may) return error_response(may.error());
   }
   return std::nullopt;
@@ -75,10 +79,11 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
   }
   if (auto refusal = may_not_write(context, *request, policy))
     return responder.send(std::move(*refusal));
-  context.broker.put_policy(policy, is_operator, [policy, responder](Result<bool, PeerError> set) {
-    if (set) log_keys_without_effect(policy);
-    created_or_updated(responder)(std::move(set));
-  });
+  context.broker.policies->put(policy, is_operator,
+                               [policy, responder](Result<bool, PeerError> set) {
+                                 if (set) log_keys_without_effect(policy);
+                                 created_or_updated(responder)(std::move(set));
+                               });
 }
 
 void add_routes(Router& router, Context& context, const Kind& kind) {
@@ -96,8 +101,8 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
                                                        request.caller.administrator())) {
                         return std::move(*refusal);
                       }
-                      const auto policy = context.broker.policy(request.capture(0),
-                                                                request.capture(1), is_operator);
+                      const auto policy = context.broker.policies->find(
+                          request.capture(0), request.capture(1), is_operator);
                       return policy ? Response::json(policy_json(*policy)) : Response::not_found();
                     });
   router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::survey,
@@ -110,8 +115,8 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
                                                 request->caller.administrator())) {
                  return responder.send(std::move(*refusal));
                }
-               context.broker.delete_policy(request->capture(0), request->capture(1), is_operator,
-                                            no_content(responder));
+               context.broker.policies->remove(request->capture(0), request->capture(1),
+                                               is_operator, no_content(responder));
              });
 }
 

@@ -6,6 +6,8 @@
 #include <optional>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -22,7 +24,7 @@ constexpr double kAbsent = -std::numeric_limits<double>::infinity();
 
 SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
   if (row.shape == FigureShape::consumer_use) {
-    return {[now_ns = context.broker.now().ns](const QueueSummary& queue) {
+    return {[now_ns = context.broker.node->now().ns](const QueueSummary& queue) {
       return queue.numbers.consumer_capacity(now_ns);
     }};
   }
@@ -96,7 +98,7 @@ class Candidates {
  public:
   Candidates(Management& broker, const Scope& scope, const SortKey& key) {
     std::string_view last_vhost;
-    broker.each_queue(scope, [&](const QueueSummary& queue) {
+    broker.queues->each(scope, [&](const QueueSummary& queue) {
       if (last_vhost != queue.vhost) last_vhost = keep(queue.vhost);
       rows_.push_back({key.number ? key.number(queue) : 0,
                        key.text ? keep(key.text(queue)) : std::string_view(), last_vhost,
@@ -141,7 +143,7 @@ class Candidates {
     QueueSelection selection{{}, omitted_};
     selection.queues.reserve(rows_.size());
     for (const Row& row : rows_) {
-      if (auto queue = broker.queue(row.vhost, row.name))
+      if (auto queue = broker.queues->find(row.vhost, row.name))
         selection.queues.push_back(std::move(*queue));
       else
         ++selection.omitted.after_page;
@@ -173,7 +175,7 @@ QueueSelection select_queues(Context& context, const Caller& caller, const std::
   VhostFilter visible(context, caller);
   const std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
   if (!key && !query.filter) {
-    std::vector<QueueInfo> all = context.broker.queues(visible.scope(vhost));
+    std::vector<QueueInfo> all = context.broker.queues->list(visible.scope(vhost));
     std::erase_if(all, [&](const QueueInfo& queue) { return !visible(queue.vhost); });
     return {std::move(all), {}};
   }

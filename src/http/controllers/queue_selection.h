@@ -5,6 +5,7 @@
 
 #include "http/api/api.h"
 #include "http/api/listing.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 

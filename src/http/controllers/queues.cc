@@ -5,6 +5,8 @@
 #include "http/controllers/queue_selection.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 namespace {
@@ -111,7 +113,7 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
   if (auto refusal = vhost_refusal(context, *request, vhost, request->caller.administrator())) {
     return responder.send(std::move(*refusal));
   }
-  auto queue = context.broker.queue(vhost, request->capture(1));
+  auto queue = context.broker.queues->find(vhost, request->capture(1));
   if (!queue) return responder.send(Response::not_found());
   auto range = StatsRange::parse(*request);
   if (!range) return responder.send(Response::bad_request(range.error()));
@@ -124,7 +126,7 @@ void get_queue(Context& context, std::shared_ptr<Request> request, Responder res
     });
   };
   if (queue->internal || !needs_a_look(*request)) return responder.send(render(*queue, {}));
-  context.broker.look_at_queue(vhost, queue->name, [=, info = *queue](QueueLook look) {
+  context.broker.queues->look_at(vhost, queue->name, [=, info = *queue](QueueLook look) {
     responder.send_later([=, look = std::move(look)] { return render(info, look); });
   });
 }
@@ -145,8 +147,8 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
   declare.auto_delete = reader.flag("auto_delete", false);
   declare.arguments = reader.table("arguments");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.declare_queue(login_of(*request), request->capture(0), std::move(declare),
-                               created_or_updated(responder));
+  context.broker.queues->declare(login_of(*request), request->capture(0), std::move(declare),
+                                 created_or_updated(responder));
 }
 
 Answer<uint64_t> count_to_no_content(Responder responder) {
@@ -156,9 +158,9 @@ Answer<uint64_t> count_to_no_content(Responder responder) {
 }
 
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.delete_queue(login_of(*request), request->capture(0), request->capture(1),
-                              request->query_flag("if-unused"), request->query_flag("if-empty"),
-                              count_to_no_content(responder));
+  context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
+                                request->query_flag("if-unused"), request->query_flag("if-empty"),
+                                count_to_no_content(responder));
 }
 
 /// Answers 204 as RabbitMQ does, unless the caller asks for the number of purged messages.
@@ -170,8 +172,8 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
                             : error_response(purged.error()));
     };
   }
-  context.broker.purge_queue(login_of(*request), request->capture(0), request->capture(1),
-                             std::move(answer));
+  context.broker.queues->purge(login_of(*request), request->capture(0), request->capture(1),
+                               std::move(answer));
 }
 
 }  // namespace

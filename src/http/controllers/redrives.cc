@@ -74,21 +74,19 @@ Response counted_response(const RedriveStarted& counted) {
 }
 
 void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
   RedriveRequest redrive = read_redrive(*body, reader);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   const bool dry_run = redrive.dry_run;
-  operations->start_redrive(login_of(*request), request->capture(0), request->capture(1),
-                            std::move(redrive),
-                            [responder, dry_run](Result<RedriveStarted, PeerError> result) {
-                              if (!result) return responder.send(error_response(result.error()));
-                              if (dry_run) return responder.send(counted_response(*result));
-                              responder.send(Response::json(Json{{"id", result->id}}, 202));
-                            });
+  context.broker.retries->start_redrive(
+      login_of(*request), request->capture(0), request->capture(1), std::move(redrive),
+      [responder, dry_run](Result<RedriveStarted, PeerError> result) {
+        if (!result) return responder.send(error_response(result.error()));
+        if (dry_run) return responder.send(counted_response(*result));
+        responder.send(Response::json(Json{{"id", result->id}}, 202));
+      });
 }
 
 Json redrive_json(const RedriveInfo& info) {
@@ -118,11 +116,9 @@ Json redrive_json(const RedriveInfo& info) {
 }
 
 void list_redrives(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return;
   VhostFilter visible(context, request->caller);
   Json::array_t list;
-  for (const RedriveInfo& info : operations->redrives()) {
+  for (const RedriveInfo& info : context.broker.retries->redrives()) {
     if (visible(info.vhost)) list.push_back(redrive_json(info));
   }
   responder.send(list_response(*request, list, "queue"));
@@ -131,13 +127,11 @@ void list_redrives(Context& context, std::shared_ptr<Request> request, Responder
 /// The one that the path names, if the caller may see it; else the answer is sent.
 std::optional<RedriveInfo> find_redrive(Context& context, const Request& request,
                                         const Responder& responder) {
-  RetryOperations* operations = operations_of(context, responder);
-  if (operations == nullptr) return std::nullopt;
   const std::string& text = request.capture(0);
   std::optional<RedriveInfo> info;
   if (!text.empty() && text.size() < 19 &&
       text.find_first_not_of("0123456789") == std::string::npos) {
-    info = operations->redrive(std::stoull(text));
+    info = context.broker.retries->redrive(std::stoull(text));
   }
   if (info && VhostFilter(context, request.caller)(info->vhost)) return info;
   responder.send(Response::error(404, "Object Not Found", "no redrive '" + text + "'"));
@@ -152,21 +146,18 @@ void get_redrive(Context& context, std::shared_ptr<Request> request, Responder r
 void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto info = find_redrive(context, *request, responder);
   if (!info) return;
-  context.broker.retry_operations()->cancel_redrive(login_of(*request), info->id,
-                                                    no_content(responder));
+  context.broker.retries->cancel_redrive(login_of(*request), info->id, no_content(responder));
 }
 
 }  // namespace
 
 void add_redrive_routes(Router& router, Context& context) {
   router.add(Method::post, "/api/queues/{vhost}/{name}/redrive", Access::management,
-             with_context(context, start_redrive));
+             bound(context, start_redrive));
   router.add(Method::get, "/api/redrives", Access::management, Work::listing,
-             with_context(context, list_redrives));
-  router.add(Method::get, "/api/redrives/{id}", Access::management,
-             with_context(context, get_redrive));
-  router.add(Method::del, "/api/redrives/{id}", Access::management,
-             with_context(context, cancel_redrive));
+             bound(context, list_redrives));
+  router.add(Method::get, "/api/redrives/{id}", Access::management, bound(context, get_redrive));
+  router.add(Method::del, "/api/redrives/{id}", Access::management, bound(context, cancel_redrive));
 }
 
 }  // namespace tarry::http

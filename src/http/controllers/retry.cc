@@ -4,6 +4,7 @@
 
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {
@@ -78,7 +79,7 @@ Response get_retry(Context& context, const Request& request) {
   const std::string& vhost = request.capture(0);
   if (auto refusal = vhost_refusal(context, request, vhost, request.caller.administrator()))
     return std::move(*refusal);
-  const auto info = context.broker.queue_retry(vhost, request.capture(1));
+  const auto info = context.broker.retries->settings(vhost, request.capture(1));
   if (!info) return error_response(info.error());
   return Response::json(retry_json(*info));
 }
@@ -100,14 +101,14 @@ void put_retry(Context& context, std::shared_ptr<Request> request, Responder res
   if (!body) return responder.send(body.error());
   auto changes = retry_override_from_json(*body);
   if (!changes) return responder.send(Response::bad_request(changes.error()));
-  context.broker.put_retry_override(login_of(*request), request->capture(0), request->capture(1),
-                                    *changes, no_content(responder));
+  context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
+                                       *changes, no_content(responder));
 }
 
 void delete_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (refused_as_dry_run(*request, responder)) return;
-  context.broker.put_retry_override(login_of(*request), request->capture(0), request->capture(1),
-                                    std::nullopt, no_content(responder));
+  context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
+                                       std::nullopt, no_content(responder));
 }
 
 /// A query's value: an integer if it is one.

@@ -3,6 +3,7 @@
 
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {
@@ -60,21 +61,19 @@ Json preview_json(const RetryRulePreview& preview) {
 }
 
 std::optional<Response> rule_refusal(Context& context, const Request& request) {
-  if (!context.broker.retry_rules()) return Response::not_found();
   return vhost_refusal(context, request, request.capture(0), request.caller.administrator());
 }
 
 Result<Listing, Response> list_rules(Context& context, const Request& request) {
-  if (!context.broker.retry_rules()) return Response::not_found();
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
   VhostFilter visible(context, request.caller);
   std::vector<RetryRuleState> states;
-  RetryRuleOperations& rules = *context.broker.retry_rules();
+  RetryRuleOperations& rules = *context.broker.retry_rules;
   if (visible.sees_all()) {
     states = rules.list(*vhost);
   } else {
-    for (const VhostInfo& one : context.broker.vhosts_without_totals(visible.scope(*vhost)))
+    for (const VhostInfo& one : context.broker.vhosts->list_without_totals(visible.scope(*vhost)))
       std::ranges::move(rules.list(one.name), std::back_inserter(states));
   }
   return listing_of(
@@ -85,7 +84,7 @@ Result<Listing, Response> list_rules(Context& context, const Request& request) {
 
 Response get_rule(Context& context, const Request& request) {
   if (auto refusal = rule_refusal(context, request)) return std::move(*refusal);
-  const auto state = context.broker.retry_rules()->find(request.capture(0), request.capture(1));
+  const auto state = context.broker.retry_rules->find(request.capture(0), request.capture(1));
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
 
@@ -120,7 +119,7 @@ bool query_asks_for_dry_run(const Request& request, BodyReader& reader) {
 Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
   // Another request may have deleted the rule meanwhile.
   const auto state =
-      context.broker.retry_rules()->find(rule.vhost, rule.name).value_or(RetryRuleState{rule});
+      context.broker.retry_rules->find(rule.vhost, rule.name).value_or(RetryRuleState{rule});
   Response out = is_new ? Response::json(rule_json(state), 201) : Response::no_content();
   out.headers.emplace_back("Tarry-Queues", std::to_string(state.queues));
   out.headers.emplace_back("Tarry-Without-Dead-Letter-Exchange",
@@ -145,11 +144,11 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   const bool in_query = query_asks_for_dry_run(*request, reader);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   if (in_body || in_query) {
-    const auto preview = context.broker.retry_rules()->preview(rule);
+    const auto preview = context.broker.retry_rules->preview(rule);
     return responder.send(preview ? Response::json(preview_json(*preview))
                                   : error_response(preview.error()));
   }
-  context.broker.retry_rules()->put(rule, [&context, rule, responder](Result<bool, PeerError> set) {
+  context.broker.retry_rules->put(rule, [&context, rule, responder](Result<bool, PeerError> set) {
     if (!set) return responder.send(error_response(set.error()));
     responder.send_later(
         [&context, rule, is_new = *set] { return rule_stored(context, rule, is_new); });
@@ -160,8 +159,8 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
   if (auto refusal = rule_refusal(context, *request)) return responder.send(std::move(*refusal));
   if (!request->query.empty())
     return responder.send(Response::bad_request("a DELETE of a retry rule takes no parameters"));
-  context.broker.retry_rules()->remove(request->capture(0), request->capture(1),
-                                       no_content(std::move(responder)));
+  context.broker.retry_rules->remove(request->capture(0), request->capture(1),
+                                     no_content(std::move(responder)));
 }
 
 }  // namespace

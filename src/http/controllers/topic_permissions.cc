@@ -1,5 +1,7 @@
 // Topic permissions.
 #include "http/api/common.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
 namespace {
@@ -15,7 +17,7 @@ Json topic_permission_json(const TopicPermissionInfo& permission, const Fields& 
 }
 
 Listing topic_permission_listing(Context& context, const Scope& scope) {
-  return listing_of(context.broker.topic_permissions(scope), &TopicPermissionInfo::user,
+  return listing_of(context.broker.permissions->list_topic(scope), &TopicPermissionInfo::user,
                     topic_permission_json);
 }
 
@@ -29,7 +31,7 @@ Result<Listing, Response> topic_permissions_in_vhost(Context& context, const Req
 }
 
 Result<Listing, Response> topic_permissions_of_user(Context& context, const Request& request) {
-  if (!context.broker.user(request.capture(0))) return Response::not_found();
+  if (!context.broker.users->find(request.capture(0))) return Response::not_found();
   return topic_permission_listing(context, {"", request.capture(0)});
 }
 
@@ -51,7 +53,7 @@ void put_topic_permission(Context& context, std::shared_ptr<Request> request, Re
   info.write = reader.required_text("write");
   info.read = reader.required_text("read");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.put_topic_permission(std::move(info), created_or_updated(responder));
+  context.broker.permissions->put_topic(std::move(info), created_or_updated(responder));
 }
 
 }  // namespace
@@ -68,8 +70,8 @@ void add_topic_permission_routes(Router& router, Context& context) {
   router.add(Method::put, one, Access::administrator, bound(context, put_topic_permission));
   const auto remove = [&context](std::shared_ptr<Request> request, Responder responder) {
     const std::string exchange = request->captures.size() > 2 ? request->capture(2) : std::string();
-    context.broker.delete_topic_permission(request->capture(1), request->capture(0), exchange,
-                                           no_content(responder));
+    context.broker.permissions->remove_topic(request->capture(1), request->capture(0), exchange,
+                                             no_content(responder));
   };
   router.add(Method::del, one, Access::administrator, remove);
   router.add(Method::del, one + "/{exchange}", Access::administrator, remove);

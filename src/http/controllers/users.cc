@@ -4,6 +4,8 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
 namespace {
@@ -91,7 +93,7 @@ void grant(Context& context, const Responder& responder, std::vector<PermissionI
            Response success) {
   const size_t count = rights.size();
   auto change = [&context, all = std::move(rights)](size_t i, const Answer<void>& done) {
-    context.broker.put_permission(all[i], [done](const Result<bool, PeerError>& set) {
+    context.broker.permissions->put(all[i], [done](const Result<bool, PeerError>& set) {
       if (!set) return done(set.error());
       done({});
     });
@@ -117,7 +119,7 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
     reader.fail("either 'password' or 'password_hash' is allowed, not both");
   auto rights = permissions_of(context, *body, user.name, reader);
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  context.broker.put_user(
+  context.broker.users->put(
       std::move(user), std::move(password),
       [&context, responder, all = std::move(rights)](const Result<bool, PeerError>& made) mutable {
         if (!made) return responder.send(error_response(made.error()));
@@ -140,7 +142,7 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
   auto change = [&context, all = names->get<std::vector<std::string>>()](size_t i,
                                                                          const Answer<void>& done) {
     // A user who is gone already is no error.
-    context.broker.delete_user(all[i], [done](const Result<void, PeerError>&) { done({}); });
+    context.broker.users->remove(all[i], [done](const Result<void, PeerError>&) { done({}); });
   };
   std::make_shared<Rounds>(responder, names->size(), std::move(change), Response::no_content())
       ->go_on();
@@ -152,7 +154,7 @@ Listing user_listing(Context& context, std::vector<UserInfo> users) {
     Json out = user_json(user, fields);
     if (fields.all() || !fields.wants("vhosts")) return out;
     Json& vhosts = out["vhosts"] = Json::array();
-    for (const PermissionInfo& permission : context.broker.permissions({"", user.name}))
+    for (const PermissionInfo& permission : context.broker.permissions->list({"", user.name}))
       vhosts.push_back(permission.vhost);
     return out;
   };
@@ -160,14 +162,14 @@ Listing user_listing(Context& context, std::vector<UserInfo> users) {
 }
 
 Result<Listing, Response> all_users(Context& context, const Request&) {
-  return user_listing(context, context.broker.users());
+  return user_listing(context, context.broker.users->list());
 }
 
 Result<Listing, Response> users_without_permissions(Context& context, const Request&) {
   std::set<std::string> with;
-  for (const PermissionInfo& permission : context.broker.permissions())
+  for (const PermissionInfo& permission : context.broker.permissions->list())
     with.insert(permission.user);
-  std::vector<UserInfo> users = context.broker.users();
+  std::vector<UserInfo> users = context.broker.users->list();
   std::erase_if(users, [&](const UserInfo& user) { return with.contains(user.name); });
   return user_listing(context, std::move(users));
 }
@@ -182,7 +184,7 @@ void add_user_routes(Router& router, Context& context) {
              bound(context, bulk_delete));
   router.add_direct(Method::get, "/api/users/{user}", Access::administrator,
                     [&context](const Request& request) {
-                      const auto user = context.broker.user(request.capture(0));
+                      const auto user = context.broker.users->find(request.capture(0));
                       return user ? Response::json(user_json(*user, {})) : Response::not_found();
                     });
   router.add(Method::put, "/api/users/{user}", Access::administrator,
@@ -191,7 +193,7 @@ void add_user_routes(Router& router, Context& context) {
              });
   router.add(Method::del, "/api/users/{user}", Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.delete_user(request->capture(0), no_content(responder));
+               context.broker.users->remove(request->capture(0), no_content(responder));
              });
   router.add_direct(Method::put, "/api/auth/hash_password", Access::management,
                     [](const Request& request) {

@@ -1,8 +1,10 @@
 // Virtual hosts.
+#include "tarrymq/broker/management/vhosts.h"
 #include "http/api/common.h"
 #include "http/controllers/nodes.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
+#include "tarrymq/broker/management/permissions.h"
 
 namespace tarry::http {
 namespace {
@@ -62,10 +64,10 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   // Who makes a vhost may use it, as providers expect: their next call declares something there.
   PermissionInfo all{login_of(*request).user, info.name, ".*", ".*", ".*"};
-  context.broker.put_vhost(
+  context.broker.vhosts->put(
       std::move(info), [&context, responder, all = std::move(all)](Result<bool, PeerError> result) {
         if (!result || !*result) return created_or_updated(responder)(std::move(result));
-        context.broker.put_permission(all, [responder](const Result<bool, PeerError>& granted) {
+        context.broker.permissions->put(all, [responder](const Result<bool, PeerError>& granted) {
           responder.send(granted ? Response::created() : error_response(granted.error()));
         });
       });
@@ -76,7 +78,7 @@ void set_protection(Context& context, const std::shared_ptr<Request>& request,
   auto info = find_vhost(context, request->capture(0));
   if (!info) return responder.send(Response::not_found());
   info->protected_from_deletion = on;
-  context.broker.put_vhost(std::move(*info), updated(responder));
+  context.broker.vhosts->put(std::move(*info), updated(responder));
 }
 
 Result<Listing, Response> list_vhosts(Context& context, const Request& request) {
@@ -88,12 +90,12 @@ Result<Listing, Response> list_vhosts(Context& context, const Request& request) 
   // Every page of the web interface asks for the names, and that should not visit every queue.
   if (query->columns == std::vector<std::string>{"name"} &&
       (query->sort.empty() || query->sort == "name")) {
-    return listing_of(context.broker.vhosts_without_totals(scope), &VhostInfo::name,
+    return listing_of(context.broker.vhosts->list_without_totals(scope), &VhostInfo::name,
                       [](const VhostInfo& one, const Fields&) {
                         return Json{{"name", one.name}};
                       });
   }
-  return listing_of(context.broker.vhosts(scope), &VhostInfo::name,
+  return listing_of(context.broker.vhosts->list(scope), &VhostInfo::name,
                     [&context, wanted = *range](const VhostInfo& one, const Fields& fields) {
                       return vhost_json(context, one, fields, wanted);
                     });
@@ -102,7 +104,7 @@ Result<Listing, Response> list_vhosts(Context& context, const Request& request) 
 Response get_vhost(Context& context, const Request& request) {
   return with_range(request, [&](const StatsRange& range) {
     if (request.capture(0).empty()) return Response::not_found();
-    const std::vector<VhostInfo> found = context.broker.vhosts({request.capture(0)});
+    const std::vector<VhostInfo> found = context.broker.vhosts->list({request.capture(0)});
     if (found.empty()) return Response::not_found();
     return object_response(request, [&](const Fields& fields) {
       return vhost_json(context, found.front(), fields, range);
@@ -119,7 +121,7 @@ void add_vhost_routes(Router& router, Context& context) {
   router.add(Method::put, "/api/vhosts/{vhost}", Access::administrator, bound(context, put_vhost));
   router.add(Method::del, "/api/vhosts/{vhost}", Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
-               context.broker.delete_vhost(request->capture(0), no_content(responder));
+               context.broker.vhosts->remove(request->capture(0), no_content(responder));
              });
   for (const auto& [method, on] : {std::pair{Method::post, true}, std::pair{Method::del, false}}) {
     router.add(method, "/api/vhosts/{vhost}/deletion/protection", Access::administrator,

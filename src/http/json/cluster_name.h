@@ -4,6 +4,8 @@
 #include <string>
 
 #include "http/api/api.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/runtime/cluster_control.h"
 
 namespace tarry::http {
@@ -18,7 +20,7 @@ inline std::string default_cluster_name(const Context& context, const OverviewIn
 
 /// Returns the name that an operator has given the cluster, or else the default name.
 inline std::string cluster_name(Context& context, const OverviewInfo& info) {
-  if (const auto parameter = context.broker.parameter("", "", kClusterNameParameter)) {
+  if (const auto parameter = context.broker.parameters->find("", "", kClusterNameParameter)) {
     const auto value = nlohmann::json::parse(parameter->value_json, nullptr, false);
     if (value.is_string()) return value.get<std::string>();
   }

@@ -3,6 +3,7 @@
 #include <vector>
 
 #include "http/api/api.h"
+#include "tarrymq/broker/management/connections.h"
 
 namespace tarry::http {
 

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "http/server/message.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 

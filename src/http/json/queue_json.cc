@@ -6,6 +6,8 @@
 
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {
@@ -42,14 +44,14 @@ Json figure_json(Management& broker, const QueueNumbers& numbers, const FigureRo
     case FigureShape::histogram:
       return histogram_json(numbers, row.figure);
     case FigureShape::consumer_use:
-      return numbers.consumer_capacity(broker.now().ns);
+      return numbers.consumer_capacity(broker.node->now().ns);
     case FigureShape::single:
     case FigureShape::computed:
       break;
   }
   const uint64_t value = numbers[row.figure];
   if (row.unit != FigureUnit::time_ms) return value;
-  return value == 0 ? Json() : Json(broker.time_of_day().from_broker_ms(value));
+  return value == 0 ? Json() : Json(broker.node->time_of_day().from_broker_ms(value));
 }
 
 Json retry_stats_json(Management& broker, const QueueNumbers& numbers) {
@@ -117,7 +119,7 @@ Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const Histo
 
 /// The connection that an exclusive queue belongs to.
 Json owner_json(Context& context, const QueueInfo& queue) {
-  const auto connection = context.broker.connection(queue.exclusive_owner);
+  const auto connection = context.broker.connections->find(queue.exclusive_owner);
   if (!connection) return {};  // It has closed, and the queue is about to be deleted.
   const ConnectionInfo& info = connection->info;
   return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};

@@ -2,6 +2,7 @@
 
 #include "http/api/listing.h"
 #include "http/api/stats.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
 

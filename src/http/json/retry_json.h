@@ -8,10 +8,6 @@
 
 #include "http/api/common.h"
 
-namespace tarry {
-class RetryOperations;
-}
-
 namespace tarry::http {
 
 /// A query parameter that is a number, into `out` if it is there. False: it is something else,
@@ -26,14 +22,5 @@ bool only_known(const Json& object, std::initializer_list<std::string_view> know
 std::optional<std::string> text_or_number(const Json& object, const char* key, BodyReader& reader);
 /// Adds `schedule`, `total_ms` and `deliveries_max` to an object.
 void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit);
-/// A handler with its context, as the router takes it.
-inline Handler with_context(Context& context,
-                            void (*handler)(Context&, std::shared_ptr<Request>, Responder)) {
-  return [&context, handler](std::shared_ptr<Request> request, Responder responder) {
-    handler(context, std::move(request), std::move(responder));
-  };
-}
-/// Null when there is none, and then the 404 is sent.
-RetryOperations* operations_of(Context& context, const Responder& responder);
 
 }  // namespace tarry::http

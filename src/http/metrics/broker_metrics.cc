@@ -10,6 +10,8 @@
 #include "http/metrics/client_metrics.h"
 #include "http/metrics/object_snapshot.h"
 #include "http/metrics/queue_metrics.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/users.h"
 #include "tarrymq/runtime/limit_hits.h"
 
 namespace tarry::http {
@@ -132,7 +134,7 @@ void put_alarms(const TwoNameWriter& out, const OverviewInfo& info, const NodeFi
 }
 
 void put_logins(const TwoNameWriter& out, Management& broker) {
-  for (const LoginAttempts& attempts : broker.login_attempts(false)) {
+  for (const LoginAttempts& attempts : broker.users->login_attempts(false)) {
     const MetricsText::Labels labels{{"protocol", attempts.protocol}};
     out.counter("auth_attempts_total", "Login attempts", attempts.succeeded + attempts.failed,
                 labels);
@@ -230,7 +232,7 @@ void add_login_source_series(Management& broker, const MetricSelection& selectio
                              std::vector<MetricSeries>& out) {
   ObjectSnapshot<LoginAttempts> sources(kLoginSourceMetrics, selection);
   if (!sources.wanted()) return;
-  for (const LoginAttempts& attempts : broker.login_attempts(true)) {
+  for (const LoginAttempts& attempts : broker.users->login_attempts(true)) {
     sources.add(metric_labels({{"remote_address", attempts.address},
                                {"username", attempts.user},
                                {"protocol", attempts.protocol}}),

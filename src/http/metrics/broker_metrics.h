@@ -6,6 +6,7 @@
 #include "http/metrics/metric_selection.h"
 #include "http/metrics/metrics_series.h"
 #include "http/metrics/metrics_text.h"
+#include "tarrymq/broker/management/node.h"
 
 // The Prometheus metrics of the broker as a whole.
 namespace tarry::http {

@@ -7,6 +7,8 @@
 
 #include "http/api/stats.h"
 #include "http/metrics/object_snapshot.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/node.h"
 
 namespace tarry::http {
 namespace {
@@ -142,7 +144,7 @@ void put_publish_sums(MetricsText& out, const OverviewInfo& info) {
 
 uint64_t count_publishers(Management& broker) {
   uint64_t publishers = 0;
-  for (const auto& connection : broker.connections({})) {
+  for (const auto& connection : broker.connections->list({})) {
     for (const auto& channel : connection->channels()) {
       if (channel->published.load(std::memory_order_relaxed) > 0 ||
           channel->uncommitted.load(std::memory_order_relaxed) > 0)
@@ -155,7 +157,7 @@ uint64_t count_publishers(Management& broker) {
 void put_client_sums(MetricsText& out, Management& broker, const OverviewInfo& info) {
   GaugeSums connections(kConnectionMetrics);
   GaugeSums channels(kChannelMetrics);
-  for (const auto& connection : broker.connections({})) {
+  for (const auto& connection : broker.connections->list({})) {
     connections.add(*connection);
     for (const auto& channel : connection->channels()) channels.add(*channel);
   }
@@ -175,7 +177,7 @@ void add_client_series(Management& broker, const MetricSelection& selection,
   if (!connections.wanted() && !channels.wanted()) return;
   std::vector<std::shared_ptr<const ConnectionFigures>> selected;
   for (const Scope& scope : selection.scopes())
-    std::ranges::move(broker.connections(scope), std::back_inserter(selected));
+    std::ranges::move(broker.connections->list(scope), std::back_inserter(selected));
   for (const auto& connection : selected) {
     const ConnectionInfo& info = connection->info;
     if (connections.wanted()) {

@@ -6,7 +6,7 @@
 #include "http/metrics/metric_selection.h"
 #include "http/metrics/metrics_series.h"
 #include "http/metrics/metrics_text.h"
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/node.h"
 
 // The Prometheus metrics of connections and channels.
 namespace tarry::http {

@@ -7,6 +7,8 @@
 #include "http/metrics/client_metrics.h"
 #include "http/metrics/queue_metrics.h"
 #include "http/metrics/topology_metrics.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/pattern.h"
 
 namespace tarry::http {
@@ -14,7 +16,7 @@ namespace {
 
 Response aggregated_metrics(Context& context, const Request&) {
   MetricsText out;
-  const OverviewInfo info = context.broker.overview({});
+  const OverviewInfo info = context.broker.node->overview({});
   put_broker_metrics(out, context, info, {metric_group::kAggregated});
   put_client_sums(out, context.broker, info);
   put_queue_sums(out, info.totals);
@@ -35,7 +37,7 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
 }
 
 void per_object_metrics(Context& context, std::shared_ptr<Request>, Responder responder) {
-  send_selected_metrics(context, context.broker.overview({}), {metric_group::kPerObject},
+  send_selected_metrics(context, context.broker.node->overview({}), {metric_group::kPerObject},
                         std::move(responder));
 }
 
@@ -67,7 +69,7 @@ Result<void, std::string> select_queues(Management& broker, const Request& reque
   // The names are copied first, so that the pattern is tried under no lock.
   auto& names = selection.queue_names.emplace();
   for (const Scope& scope : selection.scopes())
-    broker.each_queue(scope, [&](const QueueSummary& queue) { names.emplace(queue.name); });
+    broker.queues->each(scope, [&](const QueueSummary& queue) { names.emplace(queue.name); });
   PatternScan scan(std::move(*pattern));
   std::erase_if(names, [&](const std::string& name) { return !scan.matches(name); });
   if (scan.gave_up()) return PatternScan::too_slow(*text);
@@ -78,7 +80,7 @@ void detailed_metrics(Context& context, std::shared_ptr<Request> request, Respon
   MetricSelection selection = detailed_selection(*request);
   if (const auto selected = select_queues(context.broker, *request, selection); !selected)
     return responder.send(Response::bad_request("queue: " + selected.error()));
-  send_selected_metrics(context, context.broker.overview_without_totals(), selection,
+  send_selected_metrics(context, context.broker.node->overview_without_totals(), selection,
                         std::move(responder));
 }
 

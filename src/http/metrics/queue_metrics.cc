@@ -3,6 +3,8 @@
 #include <deque>
 #include <memory>
 
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/queue/figure_table.h"
 
 namespace tarry::http {
@@ -84,9 +86,9 @@ struct QueueSnapshot {
 
   QueueSnapshot(Management& broker, const MetricSelection& selection)
       : with_state(selection.wants(metric_group::kPerObject | metric_group::kQueueState)),
-        now_ns(broker.now().ns) {
+        now_ns(broker.node->now().ns) {
     const size_t expected = selection.vhosts.empty() && !selection.queue_names
-                                ? broker.overview_without_totals().queues
+                                ? broker.node->overview_without_totals().queues
                                 : 0;
     labels.reserve(expected);
     for (const FigureRow& row : kFigureTable) {
@@ -97,7 +99,7 @@ struct QueueSnapshot {
   }
 
   void add(Management& broker, const Scope& scope, const MetricSelection& selection) {
-    broker.each_queue(scope, [&](const QueueSummary& queue) {
+    broker.queues->each(scope, [&](const QueueSummary& queue) {
       if (queue.internal && queue.type != QueueType::holding) return;
       if (selection.queue_names && !selection.queue_names->contains(queue.name)) return;
       std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});

@@ -3,6 +3,8 @@
 #include <array>
 
 #include "http/metrics/object_snapshot.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry::http {
 namespace {
@@ -49,7 +51,7 @@ void add_exchange_series(Management& broker, const MetricSelection& selection,
   ObjectSnapshot<ExchangeInfo> list(kExchangeListMetrics, selection);
   if (!traffic.wanted() && !list.wanted()) return;
   for (const Scope& scope : selection.scopes()) {
-    for (const ExchangeInfo& exchange : broker.exchanges(scope)) {
+    for (const ExchangeInfo& exchange : broker.exchanges->list(scope)) {
       const std::string labels =
           metric_labels({{"vhost", exchange.vhost}, {"exchange", exchange.name}});
       if (traffic.wanted()) traffic.add(labels, exchange);
@@ -67,7 +69,7 @@ void add_vhost_series(Management& broker, const MetricSelection& selection,
                       std::vector<MetricSeries>& out) {
   ObjectSnapshot<VhostInfo> vhosts(kVhostMetrics, selection);
   if (!vhosts.wanted()) return;
-  for (const VhostInfo& vhost : broker.vhosts_without_totals())
+  for (const VhostInfo& vhost : broker.vhosts->list_without_totals())
     vhosts.add(metric_labels({{"vhost", vhost.name}}), vhost);
   vhosts.append_series(kClusterMetricPrefix, out);
 }

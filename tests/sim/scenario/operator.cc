@@ -1,6 +1,9 @@
 #include "sim/scenario/operator.h"
 
 #include "sim/scenario/encoding.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
 
@@ -11,7 +14,7 @@ class Operation {
  public:
   Operation(Management& management, Request& request)
       : management_(management),
-        retries_(*management.retry_operations()),
+        retries_(*management.retries),
         request_(request),
         step_(request.step) {}
 
@@ -25,14 +28,14 @@ class Operation {
       case Action::declare:
         return declare();
       case Action::remove:
-        return management_.delete_queue(login_, "/", queue_, step_.has(Option::if_unused),
-                                        step_.has(Option::if_empty), counted);
+        return management_.queues->remove(login_, "/", queue_, step_.has(Option::if_unused),
+                                          step_.has(Option::if_empty), counted);
       case Action::purge:
-        return management_.purge_queue(login_, "/", queue_, counted);
+        return management_.queues->purge(login_, "/", queue_, counted);
       case Action::bind:
-        return management_.bind(login_, "/", binding, Plain{request_});
+        return management_.exchanges->bind(login_, "/", binding, Plain{request_});
       case Action::unbind:
-        return management_.unbind(login_, "/", binding, Plain{request_});
+        return management_.exchanges->unbind(login_, "/", binding, Plain{request_});
       case Action::publish:
         return publish(id);
       case Action::get:
@@ -46,19 +49,20 @@ class Operation {
       case Action::drop_waiting:
         return act(WaitingAct::drop);
       case Action::purge_companion:
-        return management_.purge_queue(login_, "/", companion, counted);
+        return management_.queues->purge(login_, "/", companion, counted);
       case Action::remove_companion:
-        return management_.delete_queue(login_, "/", companion, false, step_.has(Option::if_empty),
-                                        counted);
+        return management_.queues->remove(login_, "/", companion, false,
+                                          step_.has(Option::if_empty), counted);
       case Action::set_override:
-        return management_.put_retry_override(login_, "/", queue_, retry_settings(),
-                                              Plain{request_});
+        return management_.retries->put_override(login_, "/", queue_, retry_settings(),
+                                                 Plain{request_});
       case Action::remove_override:
-        return management_.put_retry_override(login_, "/", queue_, std::nullopt, Plain{request_});
+        return management_.retries->put_override(login_, "/", queue_, std::nullopt,
+                                                 Plain{request_});
       case Action::set_rule:
         return set_rule();
       case Action::remove_rule:
-        return management_.retry_rules()->remove("/", rule_name(step_.queue), Plain{request_});
+        return management_.retry_rules->remove("/", rule_name(step_.queue), Plain{request_});
       case Action::set_policy:
         return set_policy();
       case Action::redrive:
@@ -101,15 +105,16 @@ class Operation {
     declare.durable = !step_.has(Option::transient);
     declare.auto_delete = step_.has(Option::auto_delete);
     declare.arguments = queue_arguments(step_);
-    management_.declare_queue(login_, "/", declare, Plain{request_});
+    management_.queues->declare(login_, "/", declare, Plain{request_});
   }
 
   void publish(int id) {
     const Publish& sent = request_.publishes.emplace_back(make_publish(step_, id));
-    management_.publish(login_,
-                        {"/", exchange_name(sent.destination), queue_, header_of(sent.message),
-                         body_of(sent.message)},
-                        answer([](Request&, bool routed) { return routed ? "ok" : "nack"; }));
+    management_.exchanges->publish(
+        login_,
+        {"/", exchange_name(sent.destination), queue_, header_of(sent.message),
+         body_of(sent.message)},
+        answer([](Request&, bool routed) { return routed ? "ok" : "nack"; }));
   }
 
   void get() {
@@ -123,9 +128,9 @@ class Operation {
       }
       return "ok";
     };
-    management_.get_messages(login_, "/", queue_, step_.get(Option::count, 1),
-                             kModeByVerdict.at(static_cast<size_t>(step_.verdict())), UINT64_MAX,
-                             answer(read));
+    management_.queues->get_messages(login_, "/", queue_, step_.get(Option::count, 1),
+                                     kModeByVerdict.at(static_cast<size_t>(step_.verdict())),
+                                     UINT64_MAX, answer(read));
   }
 
   void list_waiting() {
@@ -160,7 +165,7 @@ class Operation {
   void set_rule() {
     const std::string pattern =
         value_name(Option::pattern, step_.get(Option::pattern, kEveryQueue));
-    management_.retry_rules()->put(
+    management_.retry_rules->put(
         {"/", rule_name(step_.queue), pattern, step_.get(Option::priority, 0), retry_settings()},
         Plain{request_});
   }
@@ -168,8 +173,8 @@ class Operation {
   void set_policy() {
     const PolicyInfo policy{"/", queue_, queue_, "queues", 0, policy_definition(step_)};
     if (policy.definition.empty())
-      return management_.delete_policy("/", queue_, false, Plain{request_});
-    management_.put_policy(policy, false, Plain{request_});
+      return management_.policies->remove("/", queue_, false, Plain{request_});
+    management_.policies->put(policy, false, Plain{request_});
   }
 
   void redrive() {
@@ -201,7 +206,7 @@ void operate(Management& management, Request& request, int id) {
 }
 
 uint64_t running_redrive(Management& management, int queue) {
-  for (const RedriveInfo& info : management.retry_operations()->redrives()) {
+  for (const RedriveInfo& info : management.retries->redrives()) {
     if (info.state == "running" && info.queue == queue_name(queue)) return info.id;
   }
   return 0;

@@ -7,6 +7,8 @@
 #include "sim/scenario/encoding.h"
 #include "sim/scenario/operator.h"
 #include "sim/sim_machine.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry::scenario {
 namespace {
@@ -44,7 +46,7 @@ class Player {
     later.type = "x-delayed-message";
     later.durable = true;
     later.arguments.set("x-delayed-type", FieldValue::text("fanout"));
-    machine_->management().declare_exchange(machine_->login(), "/", later, [](const auto&) {});
+    machine_->management().exchanges->declare(machine_->login(), "/", later, [](const auto&) {});
     for (size_t i = 0; i < scenario_.steps.size(); ++i) {
       const Step& step = scenario_.steps[i];
       wait_for_start_of(i);
@@ -244,20 +246,21 @@ class Player {
   }
 
   void read_figures(int queue) {
-    const auto info = machine_->management().queue("/", queue_name(queue));
+    const auto info = machine_->management().queues->find("/", queue_name(queue));
     if (!info) return;
     const QueueNumbers& n = info->numbers;
     Gauges& gauges = round().gauges[queue];
-    gauges = {1,
-              static_cast<int>(n[Figure::ready]),
-              static_cast<int>(n[Figure::unacked]),
-              static_cast<int>(n[Figure::delayed]),
-              static_cast<int>(n[Figure::dead_lettering]),
-              static_cast<int>(n[Figure::consumers]),
-              n[Figure::next_due_ms] == 0 ? 0 : scenario_time(n[Figure::next_due_ms]),
-              running_redrive(machine_->management(), queue) != 0,
-              info->retry_enabled,
-              machine_->management().queue("/", "amq.retry-" + queue_name(queue)).has_value()};
+    gauges = {
+        1,
+        static_cast<int>(n[Figure::ready]),
+        static_cast<int>(n[Figure::unacked]),
+        static_cast<int>(n[Figure::delayed]),
+        static_cast<int>(n[Figure::dead_lettering]),
+        static_cast<int>(n[Figure::consumers]),
+        n[Figure::next_due_ms] == 0 ? 0 : scenario_time(n[Figure::next_due_ms]),
+        running_redrive(machine_->management(), queue) != 0,
+        info->retry_enabled,
+        machine_->management().queues->find("/", "amq.retry-" + queue_name(queue)).has_value()};
     for (int rule = 0; rule < kRules; ++rule) {
       if (info->retry_rule == rule_name(rule)) gauges.rule = rule;
     }

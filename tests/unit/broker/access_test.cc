@@ -1,6 +1,10 @@
 #include <algorithm>
 
 #include "broker/auth/login_book.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/users.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -21,15 +25,16 @@ class AccessTest : public BrokerTest {
     info.name = name;
     info.tags = std::move(tags);
     ASSERT_TRUE(
-        ask<Answered<bool>>([&](auto answer) { management().put_user(info, password, answer); }));
+        ask<Answered<bool>>([&](auto answer) { management().users->put(info, password, answer); }));
   }
   Answered<bool> permit(PermissionInfo info) {
-    return ask<Answered<bool>>([&](auto answer) { management().put_permission(info, answer); });
+    return ask<Answered<bool>>([&](auto answer) { management().permissions->put(info, answer); });
   }
   Answered<bool> put_policy(const std::string& pattern) {
     const PolicyInfo info{"/",   "p", pattern,
                           "all", 0,   arguments({{"max-length", FieldValue::int32(9)}})};
-    return ask<Answered<bool>>([&](auto answer) { management().put_policy(info, false, answer); });
+    return ask<Answered<bool>>(
+        [&](auto answer) { management().policies->put(info, false, answer); });
   }
 };
 
@@ -38,18 +43,18 @@ TEST_F(AccessTest, TheDefaultUserLogsInFromLoopbackOnly) {
   EXPECT_FALSE(logs_in("guest", "guest", false));
   EXPECT_FALSE(logs_in("guest", "wrong"));
   EXPECT_FALSE(logs_in("nobody", "guest"));
-  ASSERT_TRUE(management().user("guest"));
-  EXPECT_TRUE(management().user("guest")->has_tag("administrator"));
+  ASSERT_TRUE(management().users->find("guest"));
+  EXPECT_TRUE(management().users->find("guest")->has_tag("administrator"));
 }
 
 TEST_F(AccessTest, HttpLogInAnswersWithTheUser) {
   auto good = ask<std::optional<UserInfo>>([&](auto a) {
-    management().log_in("guest", "guest", {"127.0.0.1", true}, a);
+    management().users->log_in("guest", "guest", {"127.0.0.1", true}, a);
   });
   ASSERT_TRUE(good);
   EXPECT_EQ(good->name, "guest");
   EXPECT_FALSE(ask<std::optional<UserInfo>>([&](auto a) {
-    management().log_in("guest", "x", {"127.0.0.1", true}, a);
+    management().users->log_in("guest", "x", {"127.0.0.1", true}, a);
   }));
 }
 
@@ -59,9 +64,9 @@ TEST_F(AccessTest, LogInsAreCountedByProtocolAndBySource) {
   (void)logs_in("guest", "wrong");
   (void)logs_in("nobody", "x", false);
   (void)ask<std::optional<UserInfo>>([&](auto a) {
-    management().log_in("guest", "guest", {"127.0.0.1", true}, a);
+    management().users->log_in("guest", "guest", {"127.0.0.1", true}, a);
   });
-  const auto sums = management().login_attempts(false);
+  const auto sums = management().users->login_attempts(false);
   ASSERT_EQ(sums.size(), 2u);
   EXPECT_EQ(sums[0].protocol, "amqp091");
   EXPECT_EQ(sums[0].succeeded, 2u);
@@ -69,16 +74,16 @@ TEST_F(AccessTest, LogInsAreCountedByProtocolAndBySource) {
   EXPECT_EQ(sums[1].protocol, "http");
   EXPECT_EQ(sums[1].succeeded, 1u);
   EXPECT_EQ(sums[1].failed, 0u);
-  const auto sources = management().login_attempts(true);
+  const auto sources = management().users->login_attempts(true);
   ASSERT_EQ(sources.size(), 3u);
   EXPECT_EQ(sources[0].address, "127.0.0.1");
   EXPECT_EQ(sources[0].user, "guest");
   EXPECT_EQ(sources[0].failed, 1u);
   EXPECT_EQ(sources[1].address, "192.0.2.1");
   EXPECT_EQ(sources[1].user, "nobody");
-  management().forget_login_attempts();
-  EXPECT_TRUE(management().login_attempts(false).empty());
-  EXPECT_TRUE(management().login_attempts(true).empty());
+  management().users->forget_login_attempts();
+  EXPECT_TRUE(management().users->login_attempts(false).empty());
+  EXPECT_TRUE(management().users->login_attempts(true).empty());
 }
 
 TEST(LoginBook, SourcesAreBoundedAndTheLatestAreKept) {
@@ -109,7 +114,7 @@ TEST_F(AccessTest, AVhostOpensOnlyForThoseWithPermissions) {
   EXPECT_EQ(broker_->access().open_vhost(app, "nope").error().code, 530);
   ASSERT_TRUE(permit({"app", "/", "", "", ""}));
   EXPECT_TRUE(broker_->access().open_vhost(app, "/"));
-  EXPECT_TRUE(management().may_access("app", "/"));
+  EXPECT_TRUE(management().permissions->may_access("app", "/"));
 }
 
 TEST_F(AccessTest, EachOperationNeedsItsRightInRabbitMqsWords) {
@@ -164,7 +169,7 @@ TEST_F(AccessTest, PurgingDelayedMessagesNeedsTheReadPermission) {
   ASSERT_TRUE(declare_exchange(later));
   const auto purge = [&] {
     return ask<Answered<uint64_t>>([&](auto answer) {
-      management().purge_queue(Login{"app"}, "/", "amq.delayed-later", answer);
+      management().queues->purge(Login{"app"}, "/", "amq.delayed-later", answer);
     });
   };
   ASSERT_TRUE(permit({"app", "/", ".*", ".*", "^mine"}));
@@ -179,7 +184,7 @@ TEST_F(AccessTest, LookaheadsWorkInPermissionsAndPoliciesAlsoAfterARestart) {
   const std::string pattern = R"(^(?!tmp\.)(\w+\.?)+$)";
   ASSERT_TRUE(permit({"app", "/", pattern, ".*", ""}));
   ASSERT_TRUE(ask<Answered<bool>>([&](auto answer) {
-    management().put_topic_permission({"app", "/", "amq.topic", "^(?!{username})", ""}, answer);
+    management().permissions->put_topic({"app", "/", "amq.topic", "^(?!{username})", ""}, answer);
   }));
   ASSERT_TRUE(put_policy(pattern));
   restart();
@@ -191,8 +196,8 @@ TEST_F(AccessTest, LookaheadsWorkInPermissionsAndPoliciesAlsoAfterARestart) {
   EXPECT_TRUE(vhost().route(app, "amq.topic", "other.key", nullptr, targets));
   EXPECT_EQ(vhost().route(app, "amq.topic", "app.key", nullptr, targets).error().code, 403);
   ASSERT_TRUE(declare(queue("tmp.q")));
-  EXPECT_EQ(management().queue("/", "nova.q")->policy, "p");
-  EXPECT_EQ(management().queue("/", "tmp.q")->policy, "");
+  EXPECT_EQ(management().queues->find("/", "nova.q")->policy, "p");
+  EXPECT_EQ(management().queues->find("/", "tmp.q")->policy, "");
 }
 
 TEST_F(AccessTest, AStoredPolicyWithAnEmptyPatternAppliesAndIsNamedAtTheStart) {
@@ -200,7 +205,7 @@ TEST_F(AccessTest, AStoredPolicyWithAnEmptyPatternAppliesAndIsNamedAtTheStart) {
   ASSERT_TRUE(put_policy(""));
   const uint64_t line = last_log_line();
   restart();
-  EXPECT_EQ(management().queue("/", "q")->policy, "p");
+  EXPECT_EQ(management().queues->find("/", "q")->policy, "p");
   EXPECT_TRUE(std::ranges::any_of(recent_log_lines(line, 100, "warning"), [](const LogLine& one) {
     return one.text.starts_with("policy 'p' in vhost '/' has an empty pattern");
   }));
@@ -215,7 +220,7 @@ TEST_F(AccessTest, APolicyThatIsTooSlowForTheExistingNamesIsRefused) {
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, 400);
   EXPECT_NE(refused.error().text.find("takes too long"), std::string::npos);
-  EXPECT_TRUE(management().policies({}, false).empty());
+  EXPECT_TRUE(management().policies->list({}, false).empty());
   EXPECT_TRUE(put_policy("^(?!b)a+$"));
 }
 
@@ -223,15 +228,15 @@ TEST_F(AccessTest, TheFirstLoginReplacesAnMd5Hash) {
   // The salt is 01 02 03 04, and the password is "old-secret".
   const UserInfo old{
       "old", "AQIDBJIYbOE0YIewRweaj91xB+w=", "rabbit_password_hashing_md5", {"management"}};
-  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(old, std::nullopt, a); }));
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().users->put(old, std::nullopt, a); }));
   ASSERT_TRUE(ask<Answered<void>>(
-      [&](auto a) { management().put_user_limit("old", "max-channels", 5, a); }));
+      [&](auto a) { management().users->put_limit("old", "max-channels", 5, a); }));
   restart();
   EXPECT_FALSE(logs_in("old", "wrong"));
-  EXPECT_EQ(management().user("old")->password_hash, old.password_hash);
+  EXPECT_EQ(management().users->find("old")->password_hash, old.password_hash);
   EXPECT_TRUE(logs_in("old", "old-secret"));
   restart();
-  const UserInfo now = management().user("old").value_or(UserInfo{});
+  const UserInfo now = management().users->find("old").value_or(UserInfo{});
   EXPECT_EQ(now.hashing_algorithm, "rabbit_password_hashing_sha256");
   EXPECT_EQ(now.tags, old.tags);
   EXPECT_EQ(now.limits.at("max-channels"), 5);
@@ -241,8 +246,8 @@ TEST_F(AccessTest, TheFirstLoginReplacesAnMd5Hash) {
 
 TEST_F(AccessTest, ANewPasswordIsNeverHashedWithMd5) {
   const UserInfo info{"new", "", "rabbit_password_hashing_md5", {}};
-  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(info, "pw", a); }));
-  EXPECT_EQ(management().user("new")->hashing_algorithm, "rabbit_password_hashing_sha256");
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().users->put(info, "pw", a); }));
+  EXPECT_EQ(management().users->find("new")->hashing_algorithm, "rabbit_password_hashing_sha256");
   EXPECT_TRUE(logs_in("new", "pw"));
 }
 
@@ -251,16 +256,16 @@ TEST_F(AccessTest, UsersAndPermissionsSurviveARestart) {
   ASSERT_TRUE(permit({"app", "/", "^a", "^b", "^c"}));
   restart();
   EXPECT_TRUE(logs_in("app", "pw", false));
-  EXPECT_TRUE(management().user("app")->has_tag("management"));
+  EXPECT_TRUE(management().users->find("app")->has_tag("management"));
   bool found = false;
-  for (const PermissionInfo& p : management().permissions()) {
+  for (const PermissionInfo& p : management().permissions->list()) {
     found = found || (p.user == "app" && p.configure == "^a" && p.write == "^b" && p.read == "^c");
   }
   EXPECT_TRUE(found);
-  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_user("app", a); }));
+  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().users->remove("app", a); }));
   EXPECT_FALSE(logs_in("app", "pw"));
   restart();
-  EXPECT_FALSE(management().user("app"));
+  EXPECT_FALSE(management().users->find("app"));
 }
 
 }  // namespace

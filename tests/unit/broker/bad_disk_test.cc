@@ -4,6 +4,7 @@
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_shard.h"
 #include "unit/broker/broker_fixture.h"
@@ -152,7 +153,8 @@ TEST_F(BadDisk, DefinitionsThatCannotBeWrittenRaiseTheDiskAlarm) {
   fill_definitions();
   ASSERT_TRUE(declare_early(BrokerTest::queue("waits")).first);
   ASSERT_TRUE(comes_true([this] { return store_->disk_alarm(); }));
-  EXPECT_NE(management().overview({}).disk_alarm_reason.find("definitions"), std::string::npos);
+  EXPECT_NE(management().node->overview({}).disk_alarm_reason.find("definitions"),
+            std::string::npos);
   EXPECT_FALSE(store_->refuses_appends());
   fill(false);
   EXPECT_TRUE(comes_true([this] { return !store_->disk_alarm(); }));

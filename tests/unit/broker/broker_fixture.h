@@ -13,6 +13,9 @@
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/broker.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/definition_store.h"
@@ -179,12 +182,13 @@ class BrokerTest : public testing::Test {
     properties.delivery_mode = 2;
     if (!headers.empty()) properties.headers = std::move(headers);
     PublishMessage message{"/", exchange_name, key, properties.build(body.size()), body};
-    return ask<Answered<bool>>([&](auto answer) { management().publish(guest, message, answer); });
+    return ask<Answered<bool>>(
+        [&](auto answer) { management().exchanges->publish(guest, message, answer); });
   }
   std::vector<GotMessage> get(std::string name, uint32_t count = 1,
                               GetMode mode = GetMode::ack_requeue_false) {
     auto got = ask<Answered<std::vector<GotMessage>>>([&](auto answer) {
-      management().get_messages(guest, "/", name, count, mode, UINT64_MAX, answer);
+      management().queues->get_messages(guest, "/", name, count, mode, UINT64_MAX, answer);
     });
     EXPECT_TRUE(got) << got.error().text;
     return got ? *got : std::vector<GotMessage>();
@@ -222,7 +226,7 @@ class BrokerTest : public testing::Test {
   }
   void put_policy(PolicyInfo policy, bool operators = false) {
     auto put = ask<Answered<bool>>(
-        [&](auto answer) { management().put_policy(policy, operators, answer); });
+        [&](auto answer) { management().policies->put(policy, operators, answer); });
     ASSERT_TRUE(put) << put.error().text;
   }
 

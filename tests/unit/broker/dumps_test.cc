@@ -2,6 +2,15 @@
 #include <nlohmann/json.hpp>
 
 #include "storage/rocksdb/definition_store.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -13,12 +22,12 @@ class Dumps : public BrokerTest {
  protected:
   std::vector<std::string> import(const json& dump, const std::string& vhost = "") {
     auto report = ask<Answered<ImportReport>>(
-        [&](auto a) { management().import_definitions(vhost, dump.dump(), a); });
+        [&](auto a) { management().definitions->import_json(vhost, dump.dump(), a); });
     EXPECT_TRUE(report) << report.error().text;
     return report ? report->skipped : std::vector<std::string>();
   }
   json exported(const std::string& vhost = "") {
-    auto text = management().export_definitions(vhost);
+    auto text = management().definitions->export_json(vhost);
     return text ? json::parse(*text) : json();
   }
   static bool names(const std::vector<std::string>& lines, std::string_view word) {
@@ -56,14 +65,14 @@ TEST_F(Dumps, OneOfRabbitMq3ComesOver) {
     "bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "k", "arguments": {}},
                  {"source": "x", "vhost": "v", "destination": "s", "destination_type": "queue", "routing_key": "k", "arguments": {}}]
   })"));
-  EXPECT_TRUE(management().user("ops"));
-  EXPECT_EQ(management().user("ops")->limits.at("max-channels"), 9);
-  EXPECT_EQ(management().topic_permissions().size(), 1u);
-  EXPECT_EQ(management().policies({"v"}, true)[0].definition,
+  EXPECT_TRUE(management().users->find("ops"));
+  EXPECT_EQ(management().users->find("ops")->limits.at("max-channels"), 9);
+  EXPECT_EQ(management().permissions->list_topic().size(), 1u);
+  EXPECT_EQ(management().policies->list({"v"}, true)[0].definition,
             arguments({{"max-length", FieldValue::int32(10)}}));
-  EXPECT_EQ(management().queue("v", "q")->operator_policy, "op");
-  EXPECT_EQ(management().queue("v", "q")->policy, "ha");
-  for (const VhostInfo& v : management().vhosts()) {
+  EXPECT_EQ(management().queues->find("v", "q")->operator_policy, "op");
+  EXPECT_EQ(management().queues->find("v", "q")->policy, "ha");
+  for (const VhostInfo& v : management().vhosts->list()) {
     if (v.name != "v") continue;
     EXPECT_EQ(v.limits.at("max-queues"), 50);
     EXPECT_EQ(v.tags, std::vector<std::string>{"t"});
@@ -74,7 +83,7 @@ TEST_F(Dumps, OneOfRabbitMq3ComesOver) {
     EXPECT_TRUE(names(skipped, word)) << word;
   }
   EXPECT_EQ(skipped.size(), 8u);
-  EXPECT_EQ(management().parameters().size(), 2u) << "the two global ones";
+  EXPECT_EQ(management().parameters->list().size(), 2u) << "the two global ones";
 }
 
 TEST_F(Dumps, ASectionThatNothingIsMadeOfIsNamed) {
@@ -94,14 +103,14 @@ TEST_F(Dumps, ASectionThatNothingIsMadeOfIsNamed) {
 
 TEST_F(Dumps, EachEntryOfADumpOfAllVhostsSaysInWhichItBelongs) {
   const std::string text = R"({"queues": [{"name": "q", "durable": true}]})";
-  auto of_all =
-      ask<Answered<ImportReport>>([&](auto a) { management().import_definitions("", text, a); });
+  auto of_all = ask<Answered<ImportReport>>(
+      [&](auto a) { management().definitions->import_json("", text, a); });
   ASSERT_FALSE(of_all);
   EXPECT_EQ(of_all.error().code, 400);
   EXPECT_EQ(of_all.error().text, "queues: 'q' has no vhost: expected its name as a string");
-  EXPECT_TRUE(
-      ask<Answered<ImportReport>>([&](auto a) { management().import_definitions("/", text, a); }));
-  EXPECT_TRUE(management().queue("/", "q"));
+  EXPECT_TRUE(ask<Answered<ImportReport>>(
+      [&](auto a) { management().definitions->import_json("/", text, a); }));
+  EXPECT_TRUE(management().queues->find("/", "q"));
 }
 
 /// More queues than there are ids at hand: some wait for the disk, and what is bound to them must
@@ -133,10 +142,10 @@ TEST_F(Dumps, AQueueIsNotLostForAnArgumentWithoutEffect) {
                {"name": "b", "vhost": "/", "durable": true, "auto_delete": false,
                 "arguments": {"x-queue-type": "quorum", "x-quorum-initial-group-size": 3}}]
   })"));
-  ASSERT_TRUE(management().queue("/", "a"));
-  EXPECT_EQ(management().queue("/", "a")->arguments,
+  ASSERT_TRUE(management().queues->find("/", "a"));
+  EXPECT_EQ(management().queues->find("/", "a")->arguments,
             arguments({{"x-max-length", FieldValue::int32(5)}}));
-  EXPECT_TRUE(management().queue("/", "b"));
+  EXPECT_TRUE(management().queues->find("/", "b"));
   EXPECT_TRUE(names(skipped,
                     "queue 'a' in vhost '/': argument x-max-age left out: not a valid argument of "
                     "queue type rabbit_classic_queue"));
@@ -158,8 +167,8 @@ TEST_F(Dumps, OneOfRabbitMq4ComesOver) {
                               "x-delayed-retry-max": 9000, "x-delivery-limit": 6}}]
   })"));
   EXPECT_EQ(skipped, std::vector<std::string>{});
-  EXPECT_TRUE(management().queue("q", "r")->retry_enabled);
-  EXPECT_EQ(management().queue("q", "r")->type, QueueType::quorum);
+  EXPECT_TRUE(management().queues->find("q", "r")->retry_enabled);
+  EXPECT_EQ(management().queues->find("q", "r")->type, QueueType::quorum);
 }
 
 TEST_F(Dumps, OneOfLavinMqComesOver) {
@@ -176,15 +185,16 @@ TEST_F(Dumps, OneOfLavinMqComesOver) {
                    "delayed": true, "arguments": {}}],
     "bindings": [], "permissions": [], "policies": [], "parameters": [], "global_parameters": []
   })"));
-  EXPECT_EQ(management().user("b")->hashing_algorithm, "bcrypt");
-  EXPECT_EQ(management().user("b")->tags, (std::vector<std::string>{"monitoring", "management"}));
-  EXPECT_TRUE(management().queue("/", "q")->retry_enabled);
+  EXPECT_EQ(management().users->find("b")->hashing_algorithm, "bcrypt");
+  EXPECT_EQ(management().users->find("b")->tags,
+            (std::vector<std::string>{"monitoring", "management"}));
+  EXPECT_TRUE(management().queues->find("/", "q")->retry_enabled);
   EXPECT_TRUE(names(skipped, "amq.retry-q"));
   EXPECT_EQ(skipped.size(), 1u);
   // Its exchange that delays is one here, too.
-  EXPECT_EQ(management().exchange("/", "d")->arguments,
+  EXPECT_EQ(management().exchanges->find("/", "d")->arguments,
             arguments({{"x-delayed-exchange", FieldValue::boolean(true)}}));
-  EXPECT_TRUE(management().queue("/", "amq.delayed-d"));
+  EXPECT_TRUE(management().queues->find("/", "amq.delayed-d"));
 }
 
 TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
@@ -192,12 +202,12 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
       {"name": "q", "vhost": "/", "durable": true, "arguments": {"x-delayed-retry-min": 5}, "retry_override": {"limit": 2}}]})");
   EXPECT_EQ(import(dump), std::vector<std::string>{});
   EXPECT_EQ(import(dump), std::vector<std::string>{}) << "the same again";
-  EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 2u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 2u);
   json other = dump;
   other["queues"][0]["retry_override"] = {{"limit", 3}};
   EXPECT_TRUE(names(import(other),
                     "queue 'q' in vhost '/': retry_override left out: the queue already exists"));
-  EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 2u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 2u);
   other["queues"][0]["name"] = "bad";
   other["queues"][0]["retry_override"] = {{"limit", "many"}};
   EXPECT_TRUE(
@@ -207,7 +217,7 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
   other["queues"][0]["arguments"] = {{"x-message-deduplication", true}};
   other["queues"][0]["retry_override"] = {{"min", 3}};
   EXPECT_TRUE(names(import(other), "queue 'plain' in vhost '/' cannot have retries"));
-  EXPECT_TRUE(management().queue("/", "plain"));
+  EXPECT_TRUE(management().queues->find("/", "plain"));
 }
 
 TEST_F(Dumps, ExportThenImportIntoAnEmptyBrokerGivesTheSame) {
@@ -244,7 +254,7 @@ TEST_F(Dumps, ExportThenImportIntoAnEmptyBrokerGivesTheSame) {
   EXPECT_FALSE(one["queues"][0].contains("vhost"));
   VhostInfo copy;
   copy.name = "copy";
-  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_vhost(copy, a); }));
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().vhosts->put(copy, a); }));
   const auto of_the_vhost = import(one, "copy");
   EXPECT_EQ(of_the_vhost.size(), 4u);
   for (const char* what :
@@ -272,7 +282,7 @@ TEST_F(Dumps, AnExchangeWithAReservedNameIsNamed) {
   const auto skipped = import(dump);
   ASSERT_EQ(skipped.size(), 1u);
   EXPECT_TRUE(names(skipped, "exchange 'amq.ours' in vhost '/'"));
-  EXPECT_TRUE(management().exchange("/", "ours"));
+  EXPECT_TRUE(management().exchanges->find("/", "ours"));
 }
 
 }  // namespace

@@ -1,5 +1,11 @@
 // Limits, topic permissions, default queue types, slow hashes: what HTTP sets and sessions feel.
 #include "broker/auth/passwords.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -8,10 +14,11 @@ namespace {
 class Limits : public BrokerTest {
  protected:
   Answered<void> vhost_limit(std::string limit, std::optional<int64_t> value) {
-    return ask<Answered<void>>([&](auto a) { management().put_vhost_limit("/", limit, value, a); });
+    return ask<Answered<void>>(
+        [&](auto a) { management().vhosts->put_limit("/", limit, value, a); });
   }
   Answered<bool> put_vhost(VhostInfo info) {
-    return ask<Answered<bool>>([&](auto a) { management().put_vhost(info, a); });
+    return ask<Answered<bool>>([&](auto a) { management().vhosts->put(info, a); });
   }
   void put_user(std::string name, std::optional<std::string> password, std::string hash = "",
                 std::string algorithm = "") {
@@ -19,14 +26,14 @@ class Limits : public BrokerTest {
     info.name = name;
     info.password_hash = hash;
     if (!algorithm.empty()) info.hashing_algorithm = algorithm;
-    ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(info, password, a); }));
+    ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().users->put(info, password, a); }));
     ASSERT_TRUE(ask<Answered<bool>>([&](auto a) {
-      management().put_permission({name, "/", ".*", ".*", ".*"}, a);
+      management().permissions->put({name, "/", ".*", ".*", ".*"}, a);
     }));
   }
   Answered<bool> topic(std::string write, std::string read, std::string exchange = "amq.topic") {
     return ask<Answered<bool>>([&](auto a) {
-      management().put_topic_permission({"app", "/", exchange, write, read}, a);
+      management().permissions->put_topic({"app", "/", exchange, write, read}, a);
     });
   }
   bool logs_in(std::string user, std::string password) {
@@ -85,7 +92,7 @@ TEST_F(Limits, ConnectionsOfAVhostAndOfAUserAreCounted) {
             "access to vhost '/' refused for user 'app': connection limit (2) is reached");
   ASSERT_TRUE(vhost_limit("max-connections", -1));
   ASSERT_TRUE(ask<Answered<void>>(
-      [&](auto a) { management().put_user_limit("app", "max-connections", 1, a); }));
+      [&](auto a) { management().users->put_limit("app", "max-connections", 1, a); }));
   EXPECT_EQ(broker_->access().open_vhost(app, "/").error().text,
             "connection refused for user 'app': user connection limit (1) is reached");
   EXPECT_TRUE(broker_->access().open_vhost(guest, "/"));
@@ -97,7 +104,7 @@ TEST_F(Limits, ChannelsOfAUserAreCountedOverHisConnections) {
   const Login app{"app"};
   EXPECT_TRUE(vhost().may_open_channel(app));
   ASSERT_TRUE(ask<Answered<void>>(
-      [&](auto a) { management().put_user_limit("app", "max-channels", 3, a); }));
+      [&](auto a) { management().users->put_limit("app", "max-channels", 3, a); }));
   connect(1, "app", 2);
   EXPECT_TRUE(vhost().may_open_channel(app));
   connect(2, "app", 1);
@@ -126,7 +133,7 @@ TEST_F(Limits, TopicPermissionsRuleKeysOfThatExchangeAtOnce) {
   restart();
   EXPECT_FALSE(routes(app, "amq.topic", "secret.1"));
   ASSERT_TRUE(ask<Answered<void>>(
-      [&](auto a) { management().delete_topic_permission("app", "/", "", a); }));
+      [&](auto a) { management().permissions->remove_topic("app", "/", "", a); }));
   EXPECT_TRUE(routes(app, "amq.topic", "secret.1"));
   EXPECT_EQ(topic("(", "x").error().code, 400);
 }
@@ -137,21 +144,21 @@ TEST_F(Limits, AUserNameInATopicPermissionIsTakenLiterally) {
   Login dotted{"a.p"};
   put_user("a.p", "pw");
   ASSERT_TRUE(ask<Answered<bool>>([&](auto a) {
-    management().put_topic_permission({"a.p", "/", "amq.topic", "^{username}$", ""}, a);
+    management().permissions->put_topic({"a.p", "/", "amq.topic", "^{username}$", ""}, a);
   }));
   EXPECT_TRUE(routes(dotted, "amq.topic", "a.p"));
   EXPECT_FALSE(routes(dotted, "amq.topic", "axp"));
 }
 
 TEST_F(Limits, AVhostsDefaultQueueTypeGoesToQueuesThatNameNone) {
-  VhostInfo info = management().vhosts()[0];
+  VhostInfo info = management().vhosts->list()[0];
   info.default_queue_type = "quorum";
   ASSERT_TRUE(put_vhost(info));
   ASSERT_TRUE(declare(queue("q")));
-  EXPECT_EQ(management().queue("/", "q")->type, QueueType::quorum);
+  EXPECT_EQ(management().queues->find("/", "q")->type, QueueType::quorum);
   EXPECT_TRUE(declare(queue("q")));
   EXPECT_TRUE(declare(queue("c", arguments({{"x-queue-type", FieldValue::text("classic")}}))));
-  EXPECT_EQ(management().queue("/", "c")->type, QueueType::classic);
+  EXPECT_EQ(management().queues->find("/", "c")->type, QueueType::classic);
   info.default_queue_type = "classic";
   ASSERT_TRUE(put_vhost(info));
   EXPECT_TRUE(declare(queue("q")));  // one that is there keeps its type
@@ -164,18 +171,18 @@ TEST_F(Limits, AProtectedVhostIsNotDeleted) {
   info.name = "v";
   info.protected_from_deletion = true;
   ASSERT_TRUE(put_vhost(info));
-  EXPECT_EQ(ask<Answered<void>>([&](auto a) { management().delete_vhost("v", a); }).error().code,
+  EXPECT_EQ(ask<Answered<void>>([&](auto a) { management().vhosts->remove("v", a); }).error().code,
             412);
   info.protected_from_deletion = false;
   ASSERT_TRUE(put_vhost(info));
-  EXPECT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_vhost("v", a); }));
+  EXPECT_TRUE(ask<Answered<void>>([&](auto a) { management().vhosts->remove("v", a); }));
 }
 
 TEST_F(Limits, BcryptHashesOfOtherBrokersLogIn) {
   // bcrypt of "secret" with cost 4.
   put_user("lavin", std::nullopt, "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW",
            "bcrypt");
-  UserInfo made = *management().user("lavin");
+  UserInfo made = *management().users->find("lavin");
   EXPECT_EQ(made.hashing_algorithm, "bcrypt");
   EXPECT_FALSE(logs_in("lavin", "wrong"));
   EXPECT_TRUE(logs_in("lavin", "secret"));
@@ -204,7 +211,7 @@ TEST_F(Limits, Sha512HashesAreMadeAndChecked) {
   put_user("five", "pw", "", "rabbit_password_hashing_sha512");
   EXPECT_TRUE(logs_in("five", "pw"));
   EXPECT_FALSE(logs_in("five", "pW"));
-  EXPECT_EQ(management().user("five")->hashing_algorithm, "rabbit_password_hashing_sha512");
+  EXPECT_EQ(management().users->find("five")->hashing_algorithm, "rabbit_password_hashing_sha512");
 }
 
 TEST_F(Limits, CountersOutliveTheirQueueAndVhost) {
@@ -212,9 +219,9 @@ TEST_F(Limits, CountersOutliveTheirQueueAndVhost) {
   ASSERT_TRUE(publish("", "q", "m"));
   ASSERT_EQ(get("q").size(), 1u);
   ASSERT_TRUE(delete_queue("q"));
-  EXPECT_EQ(management().overview({}).totals[Figure::published], 1u);
-  EXPECT_EQ(management().overview({}).totals[Figure::ready], 0u);
-  EXPECT_EQ(management().vhosts()[0].totals[Figure::published], 1u);
+  EXPECT_EQ(management().node->overview({}).totals[Figure::published], 1u);
+  EXPECT_EQ(management().node->overview({}).totals[Figure::ready], 0u);
+  EXPECT_EQ(management().vhosts->list()[0].totals[Figure::published], 1u);
 }
 
 TEST_F(Limits, ExchangesCountWhatComesInAndWhatLeaves) {
@@ -225,18 +232,18 @@ TEST_F(Limits, ExchangesCountWhatComesInAndWhatLeaves) {
   ASSERT_TRUE(publish("amq.fanout", "", "m"));
   ASSERT_TRUE(publish("", "a", "m"));
   ASSERT_TRUE(publish("", "nowhere", "m"));
-  const ExchangeInfo fanout = *management().exchange("/", "amq.fanout");
+  const ExchangeInfo fanout = *management().exchanges->find("/", "amq.fanout");
   EXPECT_EQ(fanout.published_in, 1u);
   EXPECT_EQ(fanout.published_out, 2u);
-  EXPECT_EQ(management().exchange("/", "")->published_in, 2u);
-  EXPECT_EQ(management().exchange("/", "")->published_out, 1u);
+  EXPECT_EQ(management().exchanges->find("/", "")->published_in, 2u);
+  EXPECT_EQ(management().exchanges->find("/", "")->published_out, 1u);
 }
 
 TEST_F(Limits, ConnectionTotalsOutliveConnections) {
   auto figures = connect(1, "guest", 2);
   figures->bytes_in = 100;
   broker_->connections().remove(ConnectionId{1});
-  const OverviewInfo info = management().overview({});
+  const OverviewInfo info = management().node->overview({});
   EXPECT_EQ(info.bytes_in, 100u);
   EXPECT_EQ(info.channels_opened, 2u);
 }

@@ -6,6 +6,12 @@
 
 #include "broker/registry/registry.h"
 #include "broker_fixture.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry {
 namespace {
@@ -22,18 +28,19 @@ class Listings : public BrokerTest {
                                                q.retry_enabled, q.id));
     };
     std::vector<std::string> names, summaries;
-    management().each_queue({}, [&](const QueueSummary& summary) {
+    management().queues->each({}, [&](const QueueSummary& summary) {
       names.emplace_back(summary.name);
       summaries.push_back(describe(summary));
     });
     for (size_t i = 0; i < names.size(); ++i)
-      EXPECT_EQ(summaries[i], describe(management().queue("/", names[i]).value())) << names[i];
+      EXPECT_EQ(summaries[i], describe(management().queues->find("/", names[i]).value()))
+          << names[i];
     return names;
   }
 
   std::vector<std::string> bindings(const BindingEnds& ends) {
     std::vector<std::string> out;
-    for (const BindingInfo& b : management().bindings({"/"}, ends))
+    for (const BindingInfo& b : management().exchanges->bindings({"/"}, ends))
       out.push_back(b.source + (b.destination_is_queue ? ">q:" : ">e:") + b.destination);
     return out;
   }
@@ -92,7 +99,7 @@ TEST_F(Listings, AVhostIsDeletedWhoseHoldingQueuesGoWithTheirExchanges) {
     ASSERT_TRUE(declare(queue(name)));
     ASSERT_TRUE(bind({name, name, "", true, {}}));
   }
-  ASSERT_TRUE(ask<Answered<void>>([&](auto answer) { management().delete_vhost("/", answer); }));
+  ASSERT_TRUE(ask<Answered<void>>([&](auto answer) { management().vhosts->remove("/", answer); }));
   EXPECT_THAT(queue_names(), testing::IsEmpty());
 }
 
@@ -105,7 +112,7 @@ TEST_F(Listings, AQueueThatStaysIsVisitedOnceWhileOthersComeAndGo) {
   };
   for (int i = 0; i < kQueues; ++i) declare_transient("q" + std::to_string(i));
   std::map<std::string, int> visits;
-  management().each_queue({}, [&](const QueueSummary& summary) {
+  management().queues->each({}, [&](const QueueSummary& summary) {
     // These changes would wait forever if the listing held the lock.
     for (int i = 0; visits.empty() && i < kQueues; i += 20) {
       ASSERT_TRUE(delete_queue("q" + std::to_string(i)));
@@ -157,22 +164,23 @@ TEST_F(Listings, AScopeWithAUserCoversOnlyTheUsersVhosts) {
   const auto done = [&](auto work) { ASSERT_TRUE(ask<Answered<bool>>(work)); };
   UserInfo user;
   user.name = "ann";
-  done([&](auto answer) { management().put_user(user, "pw", answer); });
+  done([&](auto answer) { management().users->put(user, "pw", answer); });
   for (const char* name : {"own", "topics"})
-    done([&](auto answer) { management().put_vhost({name}, answer); });
-  done([&](auto answer) { management().put_permission({"ann", "own", "", "", ""}, answer); });
+    done([&](auto answer) { management().vhosts->put({name}, answer); });
+  done([&](auto answer) { management().permissions->put({"ann", "own", "", "", ""}, answer); });
   done([&](auto answer) {
-    management().put_topic_permission({"ann", "topics", "amq.topic", "", ""}, answer);
+    management().permissions->put_topic({"ann", "topics", "amq.topic", "", ""}, answer);
   });
   ASSERT_TRUE(declare(queue("q")));
   const Scope ann{"", "ann"};
-  EXPECT_THAT(management().vhosts(ann),
+  EXPECT_THAT(management().vhosts->list(ann),
               testing::ElementsAre(testing::Field(&VhostInfo::name, "own")));
-  EXPECT_EQ(management().permissions(ann).size(), 1u);
-  EXPECT_EQ(management().permissions({"/", "ann"}).size(), 0u);
-  EXPECT_EQ(management().topic_permissions(ann).size(), 1u);
-  EXPECT_EQ(management().queues(ann).size(), 0u);
-  EXPECT_EQ(management().overview(ann).exchanges, management().exchanges({"own"}).size());
+  EXPECT_EQ(management().permissions->list(ann).size(), 1u);
+  EXPECT_EQ(management().permissions->list({"/", "ann"}).size(), 0u);
+  EXPECT_EQ(management().permissions->list_topic(ann).size(), 1u);
+  EXPECT_EQ(management().queues->list(ann).size(), 0u);
+  EXPECT_EQ(management().node->overview(ann).exchanges,
+            management().exchanges->list({"own"}).size());
 }
 
 }  // namespace

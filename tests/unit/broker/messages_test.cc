@@ -1,6 +1,10 @@
 #include <set>
 
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/users.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -39,7 +43,8 @@ TEST_F(Messages, APublishInAnothersNameIsRefused) {
     PropertiesBuilder properties;
     properties.user_id = user_id;
     PublishMessage message{"/", "", "q", properties.build(1), "m"};
-    return ask<Answered<bool>>([&](auto answer) { management().publish(guest, message, answer); });
+    return ask<Answered<bool>>(
+        [&](auto answer) { management().exchanges->publish(guest, message, answer); });
   };
   const auto refused = publish_as("another");
   ASSERT_FALSE(refused);
@@ -48,13 +53,13 @@ TEST_F(Messages, APublishInAnothersNameIsRefused) {
   EXPECT_TRUE(get("q").empty());
   EXPECT_TRUE(*publish_as("guest"));
   // A tag counts from when it is given until it is taken away.
-  UserInfo info = *management().user("guest");
+  UserInfo info = *management().users->find("guest");
   const auto tags = info.tags;
   info.tags.push_back("impersonator");
-  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(info, {}, a); }));
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().users->put(info, {}, a); }));
   EXPECT_TRUE(*publish_as("another"));
   info.tags = tags;
-  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().put_user(info, {}, a); }));
+  ASSERT_TRUE(ask<Answered<bool>>([&](auto a) { management().users->put(info, {}, a); }));
   EXPECT_FALSE(publish_as("another"));
 }
 
@@ -69,7 +74,8 @@ TEST_F(Messages, APublishThatNoFrameOrLimitHasRoomForIsRefused) {
     const size_t rest = properties.build(body.size()).size();
     properties.headers->set("a", FieldValue::text(std::string(header_bytes - rest, 'x')));
     PublishMessage message{"/", "", "q", properties.build(body.size()), body};
-    return ask<Answered<bool>>([&](auto answer) { management().publish(guest, message, answer); });
+    return ask<Answered<bool>>(
+        [&](auto answer) { management().exchanges->publish(guest, message, answer); });
   };
   EXPECT_TRUE(*publish_with(4096 - 8, "1234567890"));
   const auto wide = publish_with(4096 - 7, "m"), long_one = publish_with(100, "12345678901");
@@ -106,16 +112,17 @@ TEST_F(Messages, Rule20_PublishingToACompanionOverHttpIsNotRouted) {
   ASSERT_TRUE(declare(queue("q", arguments({{"x-delayed-retry-min", FieldValue::int32(60000)}}))));
   EXPECT_FALSE(*publish("", "amq.retry-q", "m"));
   EXPECT_EQ(ask<Answered<bool>>(
-                [&](auto a) { management().declare_queue(guest, "/", queue("amq.retry-z"), a); })
+                [&](auto a) { management().queues->declare(guest, "/", queue("amq.retry-z"), a); })
                 .error()
                 .code,
             400);
-  EXPECT_EQ(ask<Answered<std::string>>([&](auto a) {
-              management().bind(guest, "/", {"amq.direct", "amq.retry-q", "k", true, {}}, a);
-            })
-                .error()
-                .code,
-            400);
+  EXPECT_EQ(
+      ask<Answered<std::string>>([&](auto a) {
+        management().exchanges->bind(guest, "/", {"amq.direct", "amq.retry-q", "k", true, {}}, a);
+      })
+          .error()
+          .code,
+      400);
 }
 
 TEST_F(Messages, Rule21_AnOperatorEmptiesTheCompanion) {
@@ -123,12 +130,14 @@ TEST_F(Messages, Rule21_AnOperatorEmptiesTheCompanion) {
   ASSERT_TRUE(*publish("", "q", "m"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_true).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  auto waiting = [&] { return management().queue("/", "amq.retry-q")->numbers[Figure::ready]; };
+  auto waiting = [&] {
+    return management().queues->find("/", "amq.retry-q")->numbers[Figure::ready];
+  };
   while (waiting() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(waiting(), 1u);
-  EXPECT_EQ(management().queue("/", "q")->numbers[Figure::delayed], 1u);
+  EXPECT_EQ(management().queues->find("/", "q")->numbers[Figure::delayed], 1u);
   auto purged = ask<Answered<uint64_t>>(
-      [&](auto a) { management().purge_queue(guest, "/", "amq.retry-q", a); });
+      [&](auto a) { management().queues->purge(guest, "/", "amq.retry-q", a); });
   ASSERT_TRUE(purged);
   EXPECT_EQ(*purged, 1u);
   while (waiting() != 0 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
@@ -193,11 +202,12 @@ TEST_F(Messages, Rule32_AMissingDeadLetterExchangeDropsAndIsCounted) {
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_false).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
   auto dropped = [&] {
-    return management().queue("/", "q")->numbers.of_reason(Figure::dropped, DeathReason::rejected);
+    return management().queues->find("/", "q")->numbers.of_reason(Figure::dropped,
+                                                                  DeathReason::rejected);
   };
   while (dropped() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
   EXPECT_EQ(dropped(), 1u);
-  EXPECT_EQ(management().queue("/", "q")->numbers[Figure::unacked], 0u);
+  EXPECT_EQ(management().queues->find("/", "q")->numbers[Figure::unacked], 0u);
 }
 
 TEST_F(Messages, Rule20_DeadLetterKeysSkipTheCompanion) {
@@ -206,27 +216,29 @@ TEST_F(Messages, Rule20_DeadLetterKeysSkipTheCompanion) {
   ASSERT_TRUE(*publish("", "q", "m"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_false).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  while (management().queue("/", "q")->numbers[Figure::dropped] == 0 &&
+  while (management().queues->find("/", "q")->numbers[Figure::dropped] == 0 &&
          std::chrono::steady_clock::now() < deadline) {
     std::this_thread::yield();
   }
-  EXPECT_EQ(management().queue("/", "q")->numbers.of_reason(Figure::dropped, DeathReason::rejected),
+  EXPECT_EQ(management().queues->find("/", "q")->numbers.of_reason(Figure::dropped,
+                                                                   DeathReason::rejected),
             1u);
-  EXPECT_EQ(management().queue("/", "amq.retry-r")->numbers[Figure::ready], 0u);
+  EXPECT_EQ(management().queues->find("/", "amq.retry-r")->numbers[Figure::ready], 0u);
 }
 
 TEST_F(Messages, APolicyTakesEffectOnALiveQueueAndBackWhenItGoes) {
   ASSERT_TRUE(declare(queue("q.a")));
   put_policy({"/", "p", "^q\\.", "queues", 1, arguments({{"max-length", FieldValue::int32(2)}})});
-  EXPECT_EQ(management().queue("/", "q.a")->policy, "p");
+  EXPECT_EQ(management().queues->find("/", "q.a")->policy, "p");
   for (int i = 0; i < 4; ++i) ASSERT_TRUE(*publish("", "q.a", std::to_string(i)));
   auto got = get("q.a", 10);
   ASSERT_EQ(got.size(), 2u);
   EXPECT_EQ(got[0].body, "2");
   ASSERT_TRUE(declare(queue("q.new")));
-  EXPECT_EQ(management().queue("/", "q.new")->policy, "p");
-  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_policy("/", "p", false, a); }));
-  EXPECT_EQ(management().queue("/", "q.a")->policy, "");
+  EXPECT_EQ(management().queues->find("/", "q.new")->policy, "p");
+  ASSERT_TRUE(
+      ask<Answered<void>>([&](auto a) { management().policies->remove("/", "p", false, a); }));
+  EXPECT_EQ(management().queues->find("/", "q.a")->policy, "");
   for (int i = 0; i < 4; ++i) ASSERT_TRUE(*publish("", "q.a", std::to_string(i)));
   EXPECT_EQ(get("q.a", 10).size(), 4u);
 }
@@ -259,18 +271,18 @@ TEST_F(Messages, Rule38_ADryRunNamesTargetsThatAreMissing) {
     (void)get(name, 1, GetMode::reject_requeue_false);
   }
   const auto wait_for = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  while (management().queue("/", "dead")->numbers[Figure::ready] < 3)
+  while (management().queues->find("/", "dead")->numbers[Figure::ready] < 3)
     ASSERT_LT(std::chrono::steady_clock::now(), wait_for);
   const auto count = [&](const std::string& queue_name, const std::string& target) {
     RedriveRequest request;
     request.target = target;
     request.dry_run = true;
     return ask<Answered<RedriveStarted>>([&](auto answer) {
-      management().retry_operations()->start_redrive(guest, "/", queue_name, request, answer);
+      management().retries->start_redrive(guest, "/", queue_name, request, answer);
     });
   };
   ASSERT_TRUE(ask<Answered<uint64_t>>(
-      [&](auto a) { management().delete_queue(guest, "/", "gone", false, false, a); }));
+      [&](auto a) { management().queues->remove(guest, "/", "gone", false, false, a); }));
   EXPECT_EQ(count("dead", "")->matched, 3u);
   EXPECT_EQ(count("dead", "")->missing, (RedriveTargets{{"gone", 1}}));
   EXPECT_EQ(count("dead", "here")->missing, RedriveTargets{});
@@ -288,11 +300,11 @@ TEST_F(Messages, BindingsShowNoInternalQueue) {
   later.arguments = arguments({{"x-delayed-type", FieldValue::text("direct")}});
   ASSERT_TRUE(declare_exchange(later));
   ASSERT_TRUE(declare(queue("q", arguments({{"x-delayed-retry-min", FieldValue::int32(500)}}))));
-  ASSERT_TRUE(management().queue("/", "amq.delayed-later"));
-  ASSERT_TRUE(management().queue("/", "amq.retry-q"));
+  ASSERT_TRUE(management().queues->find("/", "amq.delayed-later"));
+  ASSERT_TRUE(management().queues->find("/", "amq.retry-q"));
   ASSERT_TRUE(bind({"later", "q", "k", true, {}}));
   std::multiset<std::string> destinations;
-  for (const BindingInfo& binding : management().bindings({}))
+  for (const BindingInfo& binding : management().exchanges->bindings({}))
     destinations.insert(binding.destination);
   EXPECT_EQ(destinations, (std::multiset<std::string>{"q", "q"}));
 }

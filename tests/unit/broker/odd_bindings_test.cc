@@ -5,6 +5,8 @@
 #include "broker/stored/definition_codec.h"
 #include "support/odd_tables.h"
 #include "tarrymq/broker/json_values.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -19,7 +21,7 @@ class OddBindings : public BrokerTest {
   }
   std::set<std::string> listed() {
     std::set<std::string> out;
-    for (const BindingInfo& b : management().bindings({})) {
+    for (const BindingInfo& b : management().exchanges->bindings({})) {
       if (b.source.empty()) continue;
       EXPECT_TRUE(out.insert(b.source + " " + b.destination + " " + b.properties_key).second);
     }
@@ -84,7 +86,7 @@ TEST_F(OddBindings, EveryExchangeTypeBindsUnbindsAndDeletesThem) {
       ASSERT_NO_FATAL_FAILURE(take_random_step());
       ASSERT_EQ(listed().size(), expected_.size()) << "round " << round << ", step " << step;
     }
-    EXPECT_TRUE(nlohmann::json::accept(*management().export_definitions("")));
+    EXPECT_TRUE(nlohmann::json::accept(*management().definitions->export_json("")));
     const auto before = listed();
     ASSERT_NO_FATAL_FAILURE(restart());
     ASSERT_EQ(listed(), before);

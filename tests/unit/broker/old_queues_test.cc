@@ -1,5 +1,6 @@
 // Queues that earlier versions could store, and that this version would not create.
 #include "broker/stored/definition_codec.h"
+#include "tarrymq/broker/management/queues.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -34,7 +35,7 @@ TEST_F(OldQueues, ANameWithALineEndMeansThatQueueForAsLongAsItExists) {
   EXPECT_TRUE(get("q").empty());
   EXPECT_EQ(get("q\n", 5).size(), 2u);
   ASSERT_TRUE(delete_queue("q\n"));
-  EXPECT_EQ(management().queue("/", "q\n")->name, "q");
+  EXPECT_EQ(management().queues->find("/", "q\n")->name, "q");
 }
 
 TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
@@ -58,7 +59,8 @@ TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {
       {{{definition::exchange_key("/", "x"), definition::exchange_value(spec)}}, {}});
   const FieldTable stored = arguments({{"x-message-ttl", huge}, {"x-max-length", huge}});
   restart_with("q", stored);
-  EXPECT_EQ(management().queue("/", "q")->arguments.find("x-message-ttl")->integer(), INT64_MAX);
+  EXPECT_EQ(management().queues->find("/", "q")->arguments.find("x-message-ttl")->integer(),
+            INT64_MAX);
   EXPECT_TRUE(declare(queue("q", stored)));
   EXPECT_TRUE(declare_exchange(x));
   ASSERT_TRUE(publish("", "q", "kept"));

@@ -2,7 +2,7 @@
 
 #include <gtest/gtest.h>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/objects.h"
 
 namespace tarry {
 namespace {

@@ -1,5 +1,11 @@
 #include <nlohmann/json.hpp>
 
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/vhosts.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -39,17 +45,17 @@ class Persistence : public BrokerTest {
                       {"b", FieldValue::text("two")}});
   }
   json exported(std::string vhost_name = "") {
-    auto text = management().export_definitions(vhost_name);
+    auto text = management().definitions->export_json(vhost_name);
     EXPECT_TRUE(text);
     return text ? json::parse(*text) : json();
   }
   Answered<ImportReport> import(const json& dump) {
     return ask<Answered<ImportReport>>(
-        [&](auto a) { management().import_definitions("", dump.dump(), a); });
+        [&](auto a) { management().definitions->import_json("", dump.dump(), a); });
   }
   size_t bindings_from(const std::string& source) {
     size_t count = 0;
-    for (const BindingInfo& b : management().bindings({})) count += b.source == source;
+    for (const BindingInfo& b : management().exchanges->bindings({})) count += b.source == source;
     return count;
   }
 };
@@ -58,16 +64,16 @@ TEST_F(Persistence, DurableThingsSurviveARestartAndTransientOnesDoNot) {
   declare_a_little_of_everything();
   ASSERT_TRUE(*publish("", "q", "kept"));
   restart();
-  auto q = management().queue("/", "q");
+  auto q = management().queues->find("/", "q");
   ASSERT_TRUE(q);
   EXPECT_TRUE(q->arguments.equivalent(retry_arguments()));
   EXPECT_EQ(q->policy, "p");
   EXPECT_EQ(q->operator_policy, "o");
   EXPECT_EQ(q->delivery_limit, 5u);
   EXPECT_TRUE(q->retry_enabled);
-  EXPECT_FALSE(management().queue("/", "short-lived"));
-  EXPECT_FALSE(management().exchange("/", "transient"));
-  auto inner = management().exchange("/", "inner");
+  EXPECT_FALSE(management().queues->find("/", "short-lived"));
+  EXPECT_FALSE(management().exchanges->find("/", "transient"));
+  auto inner = management().exchanges->find("/", "inner");
   ASSERT_TRUE(inner);
   EXPECT_TRUE(inner->internal);
   EXPECT_EQ(inner->type, "topic");
@@ -84,13 +90,14 @@ TEST_F(Persistence, WhatWasDeletedStaysAway) {
   ASSERT_TRUE(unbind({"x", "inner", "k", false, {}}));
   ASSERT_TRUE(delete_queue("q"));
   ASSERT_TRUE(delete_exchange("inner"));
-  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_policy("/", "p", false, a); }));
+  ASSERT_TRUE(
+      ask<Answered<void>>([&](auto a) { management().policies->remove("/", "p", false, a); }));
   restart();
-  EXPECT_FALSE(management().queue("/", "q"));
-  EXPECT_FALSE(management().exchange("/", "inner"));
+  EXPECT_FALSE(management().queues->find("/", "q"));
+  EXPECT_FALSE(management().exchanges->find("/", "inner"));
   EXPECT_EQ(bindings_from("x"), 0u);
-  EXPECT_EQ(management().policies({}, false).size(), 0u);
-  EXPECT_EQ(management().policies({}, true).size(), 1u);
+  EXPECT_EQ(management().policies->list({}, false).size(), 0u);
+  EXPECT_EQ(management().policies->list({}, true).size(), 1u);
   // The name comes back as another queue, without what the first one held.
   ASSERT_TRUE(declare(queue("q")));
   EXPECT_TRUE(get("q").empty());
@@ -178,8 +185,8 @@ TEST_F(Persistence, Rule21_ImportLeavesCompanionsOutAndNamesThem) {
   ASSERT_TRUE(report);
   ASSERT_EQ(report->skipped.size(), 1u);
   EXPECT_NE(report->skipped[0].find("amq.retry-q"), std::string::npos);
-  EXPECT_TRUE(management().queue("/", "q"));
-  EXPECT_FALSE(management().queue("/", "amq.retry-q"));
+  EXPECT_TRUE(management().queues->find("/", "q"));
+  EXPECT_FALSE(management().queues->find("/", "amq.retry-q"));
 }
 
 TEST_F(Persistence, Rule7_ImportedPoliciesLoseTheirRetryKeysAndTheAnswerNamesThem) {
@@ -192,40 +199,41 @@ TEST_F(Persistence, Rule7_ImportedPoliciesLoseTheirRetryKeysAndTheAnswerNamesThe
   ASSERT_TRUE(report);
   ASSERT_EQ(report->skipped.size(), 1u);
   EXPECT_NE(report->skipped[0].find("delayed-retry-min"), std::string::npos);
-  auto policies = management().policies({}, false);
+  auto policies = management().policies->list({}, false);
   ASSERT_EQ(policies.size(), 1u);
   EXPECT_EQ(policies[0].definition, arguments({{"max-length", FieldValue::int32(3)}}));
 }
 
 TEST_F(Persistence, AMalformedImportDoesNothing) {
-  EXPECT_EQ(
-      ask<Answered<ImportReport>>([&](auto a) { management().import_definitions("", "{", a); })
-          .error()
-          .code,
-      400);
+  EXPECT_EQ(ask<Answered<ImportReport>>(
+                [&](auto a) { management().definitions->import_json("", "{", a); })
+                .error()
+                .code,
+            400);
   EXPECT_EQ(import({{"queues", json::array({{{"name", "q"}, {"vhost", "/"}}, 5})}}).error().code,
             400);
-  EXPECT_FALSE(management().queue("/", "q"));
+  EXPECT_FALSE(management().queues->find("/", "q"));
 }
 
 TEST_F(Persistence, AVhostGoesWithEverythingInIt) {
   ASSERT_TRUE(*ask<Answered<bool>>([&](auto a) {
-    management().put_vhost(VhostInfo{.name = "v", .description = "for tests", .tracing = true}, a);
+    management().vhosts->put(VhostInfo{.name = "v", .description = "for tests", .tracing = true},
+                             a);
   }));
   ASSERT_TRUE(ask<Answered<bool>>([&](auto a) {
-    management().put_permission({"guest", "v", ".*", ".*", ".*"}, a);
+    management().permissions->put({"guest", "v", ".*", ".*", ".*"}, a);
   }));
-  ASSERT_TRUE(
-      ask<Answered<bool>>([&](auto a) { management().declare_queue(guest, "v", queue("q"), a); }));
+  ASSERT_TRUE(ask<Answered<bool>>(
+      [&](auto a) { management().queues->declare(guest, "v", queue("q"), a); }));
   restart();
-  ASSERT_TRUE(management().queue("v", "q"));
-  EXPECT_TRUE(management().vhosts().back().tracing);
-  EXPECT_TRUE(management().vhosts().back().tags.empty());
-  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().delete_vhost("v", a); }));
-  EXPECT_FALSE(management().queue("v", "q"));
+  ASSERT_TRUE(management().queues->find("v", "q"));
+  EXPECT_TRUE(management().vhosts->list().back().tracing);
+  EXPECT_TRUE(management().vhosts->list().back().tags.empty());
+  ASSERT_TRUE(ask<Answered<void>>([&](auto a) { management().vhosts->remove("v", a); }));
+  EXPECT_FALSE(management().queues->find("v", "q"));
   restart();
-  EXPECT_EQ(management().vhosts().size(), 1u);
-  EXPECT_EQ(management().permissions().size(), 1u);
+  EXPECT_EQ(management().vhosts->list().size(), 1u);
+  EXPECT_EQ(management().permissions->list().size(), 1u);
 }
 
 }  // namespace

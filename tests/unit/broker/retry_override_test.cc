@@ -1,6 +1,10 @@
 // amq.retry as an exchange, the retry override, and the dead-letter strategy (retry-rules 35, 36,
 // 41).
 #include "broker_fixture.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
 
 namespace tarry {
 namespace {
@@ -12,8 +16,9 @@ class RetryOverrides : public BrokerTest {
                       {"x-delivery-limit", FieldValue::int64(limit)}});
   }
   Answered<void> put_override(std::string name, RetryOverride changes) {
-    return ask<Answered<void>>(
-        [&](auto answer) { management().put_retry_override(guest, "/", name, changes, answer); });
+    return ask<Answered<void>>([&](auto answer) {
+      management().retries->put_override(guest, "/", name, changes, answer);
+    });
   }
   static RetryOverride changes_of(std::optional<uint64_t> min, std::optional<uint64_t> limit) {
     RetryOverride changes;
@@ -32,22 +37,22 @@ TEST_F(RetryOverrides, Rule36_ItIsDurableAndShownBesideWhatWasDeclared) {
   ASSERT_TRUE(put_override("q", changes_of(20, 2)));
   for (bool after_restart : {false, true}) {
     if (after_restart) restart();
-    auto info = management().queue_retry("/", "q");
+    auto info = management().retries->settings("/", "q");
     ASSERT_TRUE(info);
     EXPECT_EQ(info->declared.min_ms, 500u);
     EXPECT_EQ(info->declared.limit, 5u);
     EXPECT_EQ(info->changes, changes_of(20, 2));
     EXPECT_EQ(info->effective.min_ms, 20u);
     EXPECT_EQ(info->effective_limit, 2u);
-    EXPECT_EQ(management().queue("/", "q")->delivery_limit, 2u);
+    EXPECT_EQ(management().queues->find("/", "q")->delivery_limit, 2u);
     // What was declared rules equivalence.
     EXPECT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
     EXPECT_FALSE(declare(queue("q", retry_arguments_of(20, 2))));
   }
   ASSERT_TRUE(put_override("q", {}));
-  EXPECT_EQ(management().queue_retry("/", "q")->effective.min_ms, 500u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective.min_ms, 500u);
   restart();
-  EXPECT_EQ(management().queue_retry("/", "q")->effective.min_ms, 500u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective.min_ms, 500u);
 }
 
 TEST_F(RetryOverrides, Rule36_ItEndsWithItsQueue) {
@@ -55,35 +60,35 @@ TEST_F(RetryOverrides, Rule36_ItEndsWithItsQueue) {
   ASSERT_TRUE(put_override("q", changes_of(20, {})));
   ASSERT_TRUE(delete_queue("q"));
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
-  EXPECT_TRUE(management().queue_retry("/", "q")->changes.empty());
+  EXPECT_TRUE(management().retries->settings("/", "q")->changes.empty());
 }
 
 TEST_F(RetryOverrides, Rule36_APolicysDeliveryLimitStillCountsIfItIsLower) {
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
   put_policy({"/", "p", "q", "queues", 0, arguments({{"delivery-limit", FieldValue::int64(3)}})});
   ASSERT_TRUE(put_override("q", changes_of({}, 9)));
-  EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 3u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 3u);
   ASSERT_TRUE(put_override("q", changes_of({}, 1)));
-  EXPECT_EQ(management().queue_retry("/", "q")->effective_limit, 1u);
+  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 1u);
 }
 
 TEST_F(RetryOverrides, Rule36_ItNeedsAMinimumAndTheRightToConfigureTheQueue) {
   ASSERT_TRUE(declare(queue("plain")));
   EXPECT_EQ(refused(put_override("plain", changes_of({}, 3))).code, 400);
   EXPECT_EQ(refused(put_override("missing", changes_of(20, {}))).code, 404);
-  EXPECT_FALSE(management().queue_retry("/", "plain")->enabled);
-  EXPECT_EQ(management().queue_retry("nowhere", "q").error().code, 404);
-  const auto companion = management().queue_retry("/", "amq.retry-q");
+  EXPECT_FALSE(management().retries->settings("/", "plain")->enabled);
+  EXPECT_EQ(management().retries->settings("nowhere", "q").error().code, 404);
+  const auto companion = management().retries->settings("/", "amq.retry-q");
   EXPECT_EQ(companion.error().code, 400);
   EXPECT_EQ(companion.error().text,
             "queue 'amq.retry-q' in vhost '/' is internal: its retry settings belong to queue 'q'");
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
   const Login stranger{"stranger"};
   auto answer = ask<Answered<void>>([&](auto done) {
-    management().put_retry_override(stranger, "/", "q", changes_of(20, {}), done);
+    management().retries->put_override(stranger, "/", "q", changes_of(20, {}), done);
   });
   EXPECT_EQ(refused(answer).code, 403);
-  EXPECT_TRUE(management().queue_retry("/", "q")->changes.empty());
+  EXPECT_TRUE(management().retries->settings("/", "q")->changes.empty());
 }
 
 TEST_F(RetryOverrides, Rule36_ItCountsForRejectionsFromThenOn) {
@@ -91,7 +96,7 @@ TEST_F(RetryOverrides, Rule36_ItCountsForRejectionsFromThenOn) {
   ASSERT_TRUE(publish("", "q", "waits long"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_true).size(), 1u);
   const auto one_waits = [&] {
-    return management().queue("/", "q")->numbers[Figure::delayed] == 1;
+    return management().queues->find("/", "q")->numbers[Figure::delayed] == 1;
   };
   // The rejection is on its way when the message is there.
   ASSERT_TRUE(comes_true(one_waits));
@@ -103,7 +108,7 @@ TEST_F(RetryOverrides, Rule36_ItCountsForRejectionsFromThenOn) {
 }
 
 TEST_F(RetryOverrides, Rule35_TheExchangeIsThereAndNobodysToChange) {
-  auto info = management().exchange("/", "amq.retry");
+  auto info = management().exchanges->find("/", "amq.retry");
   ASSERT_TRUE(info);
   EXPECT_EQ(info->type, "x-retry");
   EXPECT_TRUE(info->durable);
@@ -118,10 +123,10 @@ TEST_F(RetryOverrides, Rule35_TheExchangeIsThereAndNobodysToChange) {
   EXPECT_EQ(refused(unbind({"amq.retry", "q", "k", true, {}})).code, 403);
   EXPECT_EQ(refused(bind({"amq.retry", "amq.fanout", "k", false, {}})).code, 403);
   EXPECT_EQ(refused(bind({"amq.fanout", "amq.retry", "k", false, {}})).code, 403);
-  auto exported = management().export_definitions("");
+  auto exported = management().definitions->export_json("");
   ASSERT_TRUE(exported);
   EXPECT_EQ(exported->find("amq.retry"), std::string::npos);
-  EXPECT_TRUE(management().exchange("/", "amq.retry"));
+  EXPECT_TRUE(management().exchanges->find("/", "amq.retry"));
 }
 
 TEST_F(RetryOverrides, Rule35_OverHttpThereIsNoChannelToSettleOn) {
@@ -147,7 +152,9 @@ TEST_F(RetryOverrides, Rule41_TheStrategyIsAnArgumentOrAPolicy) {
     ASSERT_TRUE(publish("", name, name));
     ASSERT_EQ(get(name, 1, GetMode::reject_requeue_false).size(), 1u);
   }
-  const auto numbers = [&](const char* name) { return management().queue("/", name)->numbers; };
+  const auto numbers = [&](const char* name) {
+    return management().queues->find("/", name)->numbers;
+  };
   while (numbers("once")[Figure::dropped] == 0) std::this_thread::yield();
   EXPECT_EQ(numbers("argument")[Figure::dead_lettering], 1u);
   EXPECT_EQ(numbers("policy")[Figure::dead_lettering], 1u);

@@ -1,3 +1,5 @@
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/queues.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry {
@@ -162,14 +164,14 @@ TEST_F(Topology, AnArgumentOfTheSameValueMustStillBeOfATypeThatItMayHave) {
 
 TEST_F(Topology, Rule21_TheCompanionIsListedAsInternalWithItsOwner) {
   ASSERT_TRUE(declare(queue("q", arguments({{"x-delayed-retry-min", FieldValue::int32(100)}}))));
-  auto companion = management().queue("/", "amq.retry-q");
+  auto companion = management().queues->find("/", "amq.retry-q");
   ASSERT_TRUE(companion);
   EXPECT_TRUE(companion->internal);
   EXPECT_EQ(companion->owner, "q");
-  EXPECT_EQ(management().queues({}).size(), 2u);
-  EXPECT_EQ(management().queue("/", "q")->delivery_limit, 20u);
+  EXPECT_EQ(management().queues->list({}).size(), 2u);
+  EXPECT_EQ(management().queues->find("/", "q")->delivery_limit, 20u);
   ASSERT_TRUE(declare(queue("plain")));
-  EXPECT_FALSE(management().queue("/", "amq.retry-plain"));
+  EXPECT_FALSE(management().queues->find("/", "amq.retry-plain"));
 }
 
 TEST_F(Topology, Rule18_ADeletedCompanionIsGoneUntilTheNextRejection) {
@@ -177,17 +179,17 @@ TEST_F(Topology, Rule18_ADeletedCompanionIsGoneUntilTheNextRejection) {
       declare(queue("q", arguments({{"x-delayed-retry-min", FieldValue::int32(600'000)}}))));
   auto drop = [&] {
     return ask<Answered<uint64_t>>(
-        [&](auto a) { management().delete_queue(guest, "/", "amq.retry-q", false, false, a); });
+        [&](auto a) { management().queues->remove(guest, "/", "amq.retry-q", false, false, a); });
   };
   ASSERT_TRUE(drop());
-  EXPECT_FALSE(management().queue("/", "amq.retry-q"));
-  EXPECT_EQ(management().queues({}).size(), 1u);
+  EXPECT_FALSE(management().queues->find("/", "amq.retry-q"));
+  EXPECT_EQ(management().queues->list({}).size(), 1u);
   EXPECT_EQ(drop().error().code, 404);
   ASSERT_TRUE(publish("", "q", "x"));
   ASSERT_EQ(get("q", 1, GetMode::reject_requeue_true).size(), 1u);
   auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(60);
   const auto waiting = [&] {
-    const auto companion = management().queue("/", "amq.retry-q");
+    const auto companion = management().queues->find("/", "amq.retry-q");
     return companion ? companion->numbers[Figure::ready] : 0;
   };
   while (waiting() != 1 && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
@@ -255,9 +257,9 @@ TEST_F(Topology, AnAutoDeleteExchangeGoesWithItsLastBinding) {
   ASSERT_TRUE(bind({"from", "x", "", false, {}}));
   EXPECT_EQ(routed_to("from", "k"), (Names{"a", "b"}));
   ASSERT_TRUE(unbind({"x", "a", "", true, {}}));
-  EXPECT_TRUE(management().exchange("/", "x"));
+  EXPECT_TRUE(management().exchanges->find("/", "x"));
   ASSERT_TRUE(delete_queue("b"));
-  EXPECT_FALSE(management().exchange("/", "x"));
+  EXPECT_FALSE(management().exchanges->find("/", "x"));
   EXPECT_EQ(routed_to("from", "k"), Names{});
   // The binding that led to it is gone too, so one of that name starts without.
   ASSERT_TRUE(declare_exchange(exchange("x", "fanout")));

@@ -2,15 +2,25 @@
 
 #include <nlohmann/json.hpp>
 
-#include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/definitions.h"
+#include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/broker/management/users.h"
+#include "tarrymq/broker/management/vhosts.h"
 
 namespace tarry::http_test {
 
-/// A broker's face made of plain vectors: what a test puts in is listed, what the API asks for is
+/// A broker made of plain vectors: what a test puts in is listed, what the API asks for is
 /// written down. Users: guest (administrator), watcher (monitoring), maker (policymaker), tenant
 /// (management, only in "tenant"), nobody (no tag). All have the password "pw" but guest ("guest").
-class FakeManagement : public Management {
- public:
+struct FakeState {
   std::vector<UserInfo> user_list{
       {"guest", "", "rabbit_password_hashing_sha256", {"administrator"}},
       {"watcher", "", "rabbit_password_hashing_sha256", {"monitoring"}},
@@ -57,289 +67,6 @@ class FakeManagement : public Management {
   std::function<void()> during_export = [] {};
   std::optional<PeerError> next_error;  // given once by the next operation
 
-  void log_in(std::string name, std::string password, LoginOrigin,
-              std::function<void(std::optional<UserInfo>)> answer) override {
-    auto found = user(name);
-    if (found && password != (name == "guest" ? "guest" : "pw")) found.reset();
-    answer(found);
-  }
-  std::vector<LoginAttempts> login_attempts(bool by_source) override {
-    return by_source ? attempts_by_source : attempts_list;
-  }
-  void forget_login_attempts() override {
-    attempts_list.clear();
-    attempts_by_source.clear();
-  }
-  bool may_access(std::string_view name, std::string_view vhost) override {
-    for (const auto& p : permission_list) {
-      if (p.user == name && p.vhost == vhost) return true;
-    }
-    return false;
-  }
-  Result<void, PeerError> may_write_to(const Login& login, std::string_view,
-                                       std::string_view exchange) override {
-    if (exchange != "secret") return {};
-    return PeerError::access_refused("write access to exchange 'secret' refused for user '" +
-                                     login.user + "'");
-  }
-  std::vector<UserInfo> users() override { return user_list; }
-  std::optional<UserInfo> user(std::string_view name) override {
-    for (const auto& u : user_list) {
-      if (u.name == name) return u;
-    }
-    return std::nullopt;
-  }
-  void put_user(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override {
-    put_user_info = std::move(info);
-    put_user_password = std::move(password);
-    give(answer, true);
-  }
-  void delete_user(std::string, Answer<void> answer) override { give(answer); }
-  void put_user_limit(std::string name, std::string limit, std::optional<int64_t> value,
-                      Answer<void> answer) override {
-    put_limits.push_back({name, limit, value});
-    give(answer);
-  }
-  std::vector<PermissionInfo> permissions(const Scope& scope) override {
-    return rights_in(permission_list, scope);
-  }
-  void put_permission(PermissionInfo info, Answer<bool> answer) override {
-    put_permissions.push_back(std::move(info));
-    give(answer, true);
-  }
-  void delete_permission(std::string, std::string, Answer<void> answer) override { give(answer); }
-
-  std::vector<TopicPermissionInfo> topic_permissions(const Scope& scope) override {
-    return rights_in(topic_permission_list, scope);
-  }
-  void put_topic_permission(TopicPermissionInfo info, Answer<bool> answer) override {
-    topic_permission_list.push_back(std::move(info));
-    give(answer, true);
-  }
-  void delete_topic_permission(std::string, std::string, std::string exchange,
-                               Answer<void> answer) override {
-    deleted_topic_exchange = std::move(exchange);
-    give(answer);
-  }
-
-  WallTime now() override { return WallTime::from_ms(overview_info.now_ms); }
-  TimeOfDay time_of_day() override { return {}; }
-  OverviewInfo overview(const Scope&) override { return overview_info; }
-  std::vector<VhostInfo> vhosts(const Scope& scope) override {
-    std::vector<VhostInfo> out = vhost_list;
-    std::erase_if(out, [&](const VhostInfo& vhost) {
-      return (!scope.vhost.empty() && scope.vhost != vhost.name) ||
-             (scope.user && !may_access(*scope.user, vhost.name));
-    });
-    return out;
-  }
-  OverviewInfo node_overview() override { return overview_without_totals(); }
-  OverviewInfo overview_without_totals() override {
-    OverviewInfo info = overview_info;
-    info.totals = {};
-    info.consumers = 0;
-    return info;
-  }
-  std::vector<VhostInfo> vhosts_without_totals(const Scope& scope) override {
-    std::vector<VhostInfo> out = vhosts(scope);
-    for (VhostInfo& vhost : out) vhost.totals = {};
-    return out;
-  }
-  std::vector<ExchangeInfo> exchanges(const Scope& scope) override {
-    std::vector<ExchangeInfo> out;
-    for (const auto& v : vhost_list) {
-      if (!scope.vhost.empty() && scope.vhost != v.name) continue;
-      for (const char* name : {"", "amq.direct", "amq.topic"})
-        out.push_back(*exchange(v.name, name));
-    }
-    return out;
-  }
-  std::optional<ExchangeInfo> exchange(std::string_view vhost, std::string_view name) override {
-    const bool known = std::any_of(vhost_list.begin(), vhost_list.end(),
-                                   [&](const auto& v) { return v.name == vhost; });
-    if (!known || (name != "" && name != "amq.direct" && name != "amq.topic")) return std::nullopt;
-    ExchangeInfo info;
-    info.vhost = vhost, info.name = name, info.type = name == "amq.topic" ? "topic" : "direct",
-    info.durable = true;
-    return info;
-  }
-  std::vector<QueueInfo> queues(const Scope& scope) override {
-    std::vector<QueueInfo> out;
-    for (const auto& q : queue_list) {
-      if (scope.vhost.empty() || scope.vhost == q.vhost) out.push_back(q);
-    }
-    return out;
-  }
-  std::optional<QueueInfo> queue(std::string_view vhost, std::string_view name) override {
-    for (const auto& q : queue_list) {
-      if (q.vhost == vhost && q.name == name) return q;
-    }
-    return std::nullopt;
-  }
-  void each_queue(const Scope& scope,
-                  const std::function<void(const QueueSummary&)>& visit) override {
-    for (const auto& q : queue_list) {
-      if (!scope.vhost.empty() && scope.vhost != q.vhost) continue;
-      visit({q.vhost, q.name, q.owner, q.policy, q.type, q.durable, q.exclusive, q.auto_delete,
-             q.internal, q.retry_enabled, q.numbers, q.id});
-    }
-  }
-  std::vector<BindingInfo> bindings(const Scope&, const BindingEnds& ends) override {
-    std::vector<BindingInfo> out = binding_list;
-    std::erase_if(out, [&](const BindingInfo& b) {
-      if (ends.source && *ends.source != b.source) return true;
-      if (ends.routing_key && *ends.routing_key != b.routing_key) return true;
-      return ends.destination && (*ends.destination != b.destination ||
-                                  ends.destination_is_queue != b.destination_is_queue);
-    });
-    return out;
-  }
-  std::vector<std::shared_ptr<const ConnectionFigures>> connections(const Scope& scope) override {
-    auto out = connection_list;
-    std::erase_if(out,
-                  [&](const auto& one) { return scope.user && *scope.user != one->info.user; });
-    return out;
-  }
-  std::shared_ptr<const ConnectionFigures> connection_named(std::string_view name) override {
-    for (const auto& one : connection_list) {
-      if (one->info.name == name) return one;
-    }
-    return nullptr;
-  }
-  void channel_consumers(ConnectionId id, uint16_t channel,
-                         std::function<void(std::vector<ConsumerView>)> answer) override {
-    std::vector<ConsumerView> out = consumer_list;
-    std::erase_if(out, [&](const ConsumerView& view) {
-      return view.consumer.connection != id || view.consumer.channel != channel;
-    });
-    answer(std::move(out));
-  }
-  void consumers(const Scope&, std::function<void(std::vector<ConsumerView>)> answer) override {
-    answer(consumer_list);
-  }
-  std::shared_ptr<const ConnectionFigures> connection(ConnectionId id) override {
-    for (const auto& one : connection_list) {
-      if (one->info.id == id) return one;
-    }
-    return nullptr;
-  }
-  void look_at_queue(std::string, std::string name,
-                     std::function<void(QueueLook)> answer) override {
-    QueueLook out;
-    for (const auto& view : consumer_list) {
-      if (view.queue == name) out.consumers.push_back(view.consumer);
-    }
-    out.head_timestamp_s = head_timestamp_s;
-    answer(std::move(out));
-  }
-  bool close_connection(std::string_view, std::string) override { return true; }
-  void set_listeners(std::vector<ListenerInfo> listeners) override {
-    overview_info.listeners = std::move(listeners);
-  }
-  void set_node_facts(NodeFacts facts) override { overview_info.facts = std::move(facts); }
-
-  void put_vhost(VhostInfo info, Answer<bool> answer) override {
-    put_vhost_info = std::move(info);
-    give(answer, true);
-  }
-  void put_vhost_limit(std::string vhost, std::string limit, std::optional<int64_t> value,
-                       Answer<void> answer) override {
-    put_limits.push_back({vhost, limit, value});
-    give(answer);
-  }
-  void delete_vhost(std::string, Answer<void> answer) override { give(answer); }
-
-  void declare_exchange(const Login&, std::string, ExchangeDeclare declare,
-                        Answer<bool> answer) override {
-    declared_exchange = std::move(declare);
-    give(answer, true);
-  }
-  void delete_exchange(const Login&, std::string, std::string, bool, Answer<void> answer) override {
-    give(answer);
-  }
-  void declare_queue(const Login&, std::string, QueueDeclare declare,
-                     Answer<bool> answer) override {
-    declared_queue = std::move(declare);
-    give(answer, true);
-  }
-  void delete_queue(const Login&, std::string, std::string name, bool, bool,
-                    Answer<uint64_t> answer) override {
-    deleted_queue = std::move(name);
-    give(answer, uint64_t{0});
-  }
-  void purge_queue(const Login&, std::string, std::string name, Answer<uint64_t> answer) override {
-    purged_queue = std::move(name);
-    give(answer, uint64_t{0});
-  }
-  void bind(const Login&, std::string, BindingSpec binding, Answer<std::string> answer) override {
-    bound = std::move(binding);
-    give(answer, std::string("a/b"));
-  }
-  void unbind(const Login&, std::string, BindingSpec binding, Answer<void> answer) override {
-    bound = std::move(binding);
-    give(answer);
-  }
-  void publish(const Login&, PublishMessage message, Answer<bool> answer) override {
-    published = std::move(message);
-    give(answer, true);
-  }
-  void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode, uint64_t,
-                    Answer<std::vector<GotMessage>> answer) override {
-    got_count = count, got_mode = mode;
-    give(answer, messages);
-  }
-
-  Result<RetryInfo, PeerError> queue_retry(std::string_view, std::string_view) override {
-    if (auto error = std::exchange(next_error, std::nullopt)) return *error;
-    return retry_info;
-  }
-  void put_retry_override(const Login&, std::string, std::string name,
-                          std::optional<RetryOverride> changes, Answer<void> answer) override {
-    overridden_queue = std::move(name);
-    retry_info.changes = changes.value_or(RetryOverride());
-    give(answer);
-  }
-
-  std::vector<PolicyInfo> policies(const Scope&, bool) override { return policy_list; }
-  std::optional<PolicyInfo> policy(std::string_view, std::string_view name, bool) override {
-    for (const auto& p : policy_list) {
-      if (p.name == name) return p;
-    }
-    return std::nullopt;
-  }
-  void put_policy(PolicyInfo policy, bool, Answer<bool> answer) override {
-    put_policy_info = std::move(policy);
-    give(answer, true);
-  }
-  void delete_policy(std::string, std::string, bool, Answer<void> answer) override { give(answer); }
-  std::vector<ParameterInfo> parameters() override { return parameter_list; }
-  std::optional<ParameterInfo> parameter(const std::string& component, const std::string& vhost,
-                                         const std::string& name) override {
-    for (const auto& p : parameter_list) {
-      if (p.component == component && p.vhost == vhost && p.name == name) return p;
-    }
-    return std::nullopt;
-  }
-  void put_parameter(ParameterInfo parameter, Answer<bool> answer) override {
-    parameter_list.push_back(std::move(parameter));
-    give(answer, true);
-  }
-  void delete_parameter(std::string, std::string, std::string name, Answer<void> answer) override {
-    std::erase_if(parameter_list, [&](const auto& p) { return p.name == name; });
-    give(answer);
-  }
-
-  Result<std::string, PeerError> export_definitions(const std::string&) override {
-    during_export();
-    return Result<std::string, PeerError>(kAsValue, R"({"queues":[]})");
-  }
-  void import_definitions(const std::string&, std::string json,
-                          Answer<ImportReport> answer) override {
-    imported = std::move(json);
-    give(answer, import_report);
-  }
-
- private:
   template <class Rights>
   static std::vector<Rights> rights_in(std::vector<Rights> all, const Scope& scope) {
     std::erase_if(all, [&](const Rights& one) {
@@ -356,6 +83,369 @@ class FakeManagement : public Management {
   void give(const Answer<void>& answer) {
     if (auto error = std::exchange(next_error, std::nullopt)) return answer(*error);
     answer({});
+  }
+};
+
+struct FakeUserOperations : UserOperations, virtual FakeState {
+  void log_in(std::string name, std::string password, LoginOrigin,
+              std::function<void(std::optional<UserInfo>)> answer) override {
+    auto found = find(name);
+    if (found && password != (name == "guest" ? "guest" : "pw")) found.reset();
+    answer(found);
+  }
+  std::vector<LoginAttempts> login_attempts(bool by_source) override {
+    return by_source ? attempts_by_source : attempts_list;
+  }
+  void forget_login_attempts() override {
+    attempts_list.clear();
+    attempts_by_source.clear();
+  }
+  std::vector<UserInfo> list() override { return user_list; }
+  std::optional<UserInfo> find(std::string_view name) override {
+    for (const auto& u : user_list) {
+      if (u.name == name) return u;
+    }
+    return std::nullopt;
+  }
+  void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override {
+    put_user_info = std::move(info);
+    put_user_password = std::move(password);
+    give(answer, true);
+  }
+  void remove(std::string, Answer<void> answer) override { give(answer); }
+  void put_limit(std::string name, std::string limit, std::optional<int64_t> value,
+                 Answer<void> answer) override {
+    put_limits.push_back({name, limit, value});
+    give(answer);
+  }
+};
+
+struct FakePermissionOperations : PermissionOperations, virtual FakeState {
+  bool may_access(std::string_view name, std::string_view vhost) override {
+    for (const auto& p : permission_list) {
+      if (p.user == name && p.vhost == vhost) return true;
+    }
+    return false;
+  }
+  Result<void, PeerError> may_write_to(const Login& login, std::string_view,
+                                       std::string_view exchange) override {
+    if (exchange != "secret") return {};
+    return PeerError::access_refused("write access to exchange 'secret' refused for user '" +
+                                     login.user + "'");
+  }
+  std::vector<PermissionInfo> list(const Scope& scope) override {
+    return rights_in(permission_list, scope);
+  }
+  void put(PermissionInfo info, Answer<bool> answer) override {
+    put_permissions.push_back(std::move(info));
+    give(answer, true);
+  }
+  void remove(std::string, std::string, Answer<void> answer) override { give(answer); }
+  std::vector<TopicPermissionInfo> list_topic(const Scope& scope) override {
+    return rights_in(topic_permission_list, scope);
+  }
+  void put_topic(TopicPermissionInfo info, Answer<bool> answer) override {
+    topic_permission_list.push_back(std::move(info));
+    give(answer, true);
+  }
+  void remove_topic(std::string, std::string, std::string exchange, Answer<void> answer) override {
+    deleted_topic_exchange = std::move(exchange);
+    give(answer);
+  }
+};
+
+struct FakeVhostOperations : VhostOperations, virtual FakeState {
+  std::vector<VhostInfo> list(const Scope& scope) override {
+    std::vector<VhostInfo> out = vhost_list;
+    std::erase_if(out, [&](const VhostInfo& vhost) {
+      return (!scope.vhost.empty() && scope.vhost != vhost.name) ||
+             (scope.user && rights_in(permission_list, {vhost.name, scope.user}).empty());
+    });
+    return out;
+  }
+  std::vector<VhostInfo> list_without_totals(const Scope& scope) override {
+    std::vector<VhostInfo> out = list(scope);
+    for (VhostInfo& vhost : out) vhost.totals = {};
+    return out;
+  }
+  void put(VhostInfo info, Answer<bool> answer) override {
+    put_vhost_info = std::move(info);
+    give(answer, true);
+  }
+  void remove(std::string, Answer<void> answer) override { give(answer); }
+  void put_limit(std::string vhost, std::string limit, std::optional<int64_t> value,
+                 Answer<void> answer) override {
+    put_limits.push_back({vhost, limit, value});
+    give(answer);
+  }
+};
+
+struct FakeNodeOperations : NodeOperations, virtual FakeState {
+  WallTime now() override { return WallTime::from_ms(overview_info.now_ms); }
+  TimeOfDay time_of_day() override { return {}; }
+  OverviewInfo overview(const Scope&) override { return overview_info; }
+  OverviewInfo overview_without_totals() override {
+    OverviewInfo info = overview_info;
+    info.totals = {};
+    info.consumers = 0;
+    return info;
+  }
+  OverviewInfo status() override { return overview_without_totals(); }
+  void set_listeners(std::vector<ListenerInfo> listeners) override {
+    overview_info.listeners = std::move(listeners);
+  }
+  void set_facts(NodeFacts facts) override { overview_info.facts = std::move(facts); }
+};
+
+struct FakeExchangeOperations : ExchangeOperations, virtual FakeState {
+  std::vector<ExchangeInfo> list(const Scope& scope) override {
+    std::vector<ExchangeInfo> out;
+    for (const auto& v : vhost_list) {
+      if (!scope.vhost.empty() && scope.vhost != v.name) continue;
+      for (const char* name : {"", "amq.direct", "amq.topic"}) out.push_back(*find(v.name, name));
+    }
+    return out;
+  }
+  std::optional<ExchangeInfo> find(std::string_view vhost, std::string_view name) override {
+    const bool known = std::any_of(vhost_list.begin(), vhost_list.end(),
+                                   [&](const auto& v) { return v.name == vhost; });
+    if (!known || (name != "" && name != "amq.direct" && name != "amq.topic")) return std::nullopt;
+    ExchangeInfo info;
+    info.vhost = vhost, info.name = name, info.type = name == "amq.topic" ? "topic" : "direct",
+    info.durable = true;
+    return info;
+  }
+  void declare(const Login&, std::string, ExchangeDeclare declare, Answer<bool> answer) override {
+    declared_exchange = std::move(declare);
+    give(answer, true);
+  }
+  void remove(const Login&, std::string, std::string, bool, Answer<void> answer) override {
+    give(answer);
+  }
+  std::vector<BindingInfo> bindings(const Scope&, const BindingEnds& ends) override {
+    std::vector<BindingInfo> out = binding_list;
+    std::erase_if(out, [&](const BindingInfo& b) {
+      if (ends.source && *ends.source != b.source) return true;
+      if (ends.routing_key && *ends.routing_key != b.routing_key) return true;
+      return ends.destination && (*ends.destination != b.destination ||
+                                  ends.destination_is_queue != b.destination_is_queue);
+    });
+    return out;
+  }
+  void bind(const Login&, std::string, BindingSpec binding, Answer<std::string> answer) override {
+    bound = std::move(binding);
+    give(answer, std::string("a/b"));
+  }
+  void unbind(const Login&, std::string, BindingSpec binding, Answer<void> answer) override {
+    bound = std::move(binding);
+    give(answer);
+  }
+  void publish(const Login&, PublishMessage message, Answer<bool> answer) override {
+    published = std::move(message);
+    give(answer, true);
+  }
+};
+
+struct FakeQueueOperations : QueueOperations, virtual FakeState {
+  std::vector<QueueInfo> list(const Scope& scope) override {
+    std::vector<QueueInfo> out;
+    for (const auto& q : queue_list) {
+      if (scope.vhost.empty() || scope.vhost == q.vhost) out.push_back(q);
+    }
+    return out;
+  }
+  std::optional<QueueInfo> find(std::string_view vhost, std::string_view name) override {
+    for (const auto& q : queue_list) {
+      if (q.vhost == vhost && q.name == name) return q;
+    }
+    return std::nullopt;
+  }
+  void each(const Scope& scope, const std::function<void(const QueueSummary&)>& visit) override {
+    for (const auto& q : queue_list) {
+      if (!scope.vhost.empty() && scope.vhost != q.vhost) continue;
+      visit({q.vhost, q.name, q.owner, q.policy, q.type, q.durable, q.exclusive, q.auto_delete,
+             q.internal, q.retry_enabled, q.numbers, q.id});
+    }
+  }
+  void look_at(std::string, std::string name, std::function<void(QueueLook)> answer) override {
+    QueueLook out;
+    for (const auto& view : consumer_list) {
+      if (view.queue == name) out.consumers.push_back(view.consumer);
+    }
+    out.head_timestamp_s = head_timestamp_s;
+    answer(std::move(out));
+  }
+  void declare(const Login&, std::string, QueueDeclare declare, Answer<bool> answer) override {
+    declared_queue = std::move(declare);
+    give(answer, true);
+  }
+  void remove(const Login&, std::string, std::string name, bool, bool,
+              Answer<uint64_t> answer) override {
+    deleted_queue = std::move(name);
+    give(answer, uint64_t{0});
+  }
+  void purge(const Login&, std::string, std::string name, Answer<uint64_t> answer) override {
+    purged_queue = std::move(name);
+    give(answer, uint64_t{0});
+  }
+  void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode, uint64_t,
+                    Answer<std::vector<GotMessage>> answer) override {
+    got_count = count, got_mode = mode;
+    give(answer, messages);
+  }
+};
+
+struct FakeConnectionOperations : ConnectionOperations, virtual FakeState {
+  std::vector<std::shared_ptr<const ConnectionFigures>> list(const Scope& scope) override {
+    auto out = connection_list;
+    std::erase_if(out,
+                  [&](const auto& one) { return scope.user && *scope.user != one->info.user; });
+    return out;
+  }
+  std::shared_ptr<const ConnectionFigures> find(ConnectionId id) override {
+    for (const auto& one : connection_list) {
+      if (one->info.id == id) return one;
+    }
+    return nullptr;
+  }
+  std::shared_ptr<const ConnectionFigures> find_named(std::string_view name) override {
+    for (const auto& one : connection_list) {
+      if (one->info.name == name) return one;
+    }
+    return nullptr;
+  }
+  bool close(std::string_view, std::string) override { return true; }
+  void consumers(const Scope&, std::function<void(std::vector<ConsumerView>)> answer) override {
+    answer(consumer_list);
+  }
+  void channel_consumers(ConnectionId id, uint16_t channel,
+                         std::function<void(std::vector<ConsumerView>)> answer) override {
+    std::vector<ConsumerView> out = consumer_list;
+    std::erase_if(out, [&](const ConsumerView& view) {
+      return view.consumer.connection != id || view.consumer.channel != channel;
+    });
+    answer(std::move(out));
+  }
+  void when_shards_caught_up(std::function<void()> then) override { then(); }
+};
+
+struct FakePolicyOperations : PolicyOperations, virtual FakeState {
+  std::vector<PolicyInfo> list(const Scope&, bool) override { return policy_list; }
+  std::optional<PolicyInfo> find(std::string_view, std::string_view name, bool) override {
+    for (const auto& p : policy_list) {
+      if (p.name == name) return p;
+    }
+    return std::nullopt;
+  }
+  void put(PolicyInfo policy, bool, Answer<bool> answer) override {
+    put_policy_info = std::move(policy);
+    give(answer, true);
+  }
+  void remove(std::string, std::string, bool, Answer<void> answer) override { give(answer); }
+};
+
+struct FakeParameterOperations : ParameterOperations, virtual FakeState {
+  std::vector<ParameterInfo> list() override { return parameter_list; }
+  std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
+                                    const std::string& name) override {
+    for (const auto& p : parameter_list) {
+      if (p.component == component && p.vhost == vhost && p.name == name) return p;
+    }
+    return std::nullopt;
+  }
+  void put(ParameterInfo parameter, Answer<bool> answer) override {
+    parameter_list.push_back(std::move(parameter));
+    give(answer, true);
+  }
+  void remove(std::string, std::string, std::string name, Answer<void> answer) override {
+    std::erase_if(parameter_list, [&](const auto& p) { return p.name == name; });
+    give(answer);
+  }
+};
+
+struct FakeDefinitionOperations : DefinitionOperations, virtual FakeState {
+  Result<std::string, PeerError> export_json(const std::string&) override {
+    during_export();
+    return Result<std::string, PeerError>(kAsValue, R"({"queues":[]})");
+  }
+  void import_json(const std::string&, std::string json, Answer<ImportReport> answer) override {
+    imported = std::move(json);
+    give(answer, import_report);
+  }
+};
+
+struct FakeRetryOperations : RetryOperations, virtual FakeState {
+  Result<RetryInfo, PeerError> settings(std::string_view, std::string_view) override {
+    if (auto error = std::exchange(next_error, std::nullopt)) return *error;
+    return retry_info;
+  }
+  void put_override(const Login&, std::string, std::string name,
+                    std::optional<RetryOverride> changes, Answer<void> answer) override {
+    overridden_queue = std::move(name);
+    retry_info.changes = changes.value_or(RetryOverride());
+    give(answer);
+  }
+  void list_waiting(const Login&, std::string, std::string, WaitingQuery,
+                    Answer<WaitingPage> answer) override {
+    give(answer, {});
+  }
+  void act_on_waiting(const Login&, std::string, std::string, WaitingOrder,
+                      Answer<WaitingOutcome> answer) override {
+    give(answer, {});
+  }
+  void park(const Login&, std::string, std::string, std::vector<GivenMessage>,
+            Answer<uint64_t> answer) override {
+    give(answer, {});
+  }
+  void start_redrive(const Login&, std::string, std::string, RedriveRequest,
+                     Answer<RedriveStarted> answer) override {
+    give(answer, {});
+  }
+  std::vector<RedriveInfo> redrives() override { return {}; }
+  std::optional<RedriveInfo> redrive(uint64_t) override { return std::nullopt; }
+  void cancel_redrive(const Login&, uint64_t, Answer<void> answer) override { give(answer); }
+};
+
+struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
+  std::vector<RetryRuleState> list(const std::string&) override { return {}; }
+  std::optional<RetryRuleState> find(const std::string&, const std::string&) override {
+    return std::nullopt;
+  }
+  Result<RetryRulePreview, PeerError> preview(RetryRuleInfo rule) override {
+    return RetryRulePreview{{rule}};
+  }
+  void put(RetryRuleInfo, Answer<bool> answer) override { give(answer, true); }
+  void remove(std::string, std::string, Answer<void> answer) override { give(answer); }
+};
+
+/// Management on a FakeState, whose members a test uses directly.
+struct FakeManagement : Management,
+                        FakeUserOperations,
+                        FakePermissionOperations,
+                        FakeVhostOperations,
+                        FakeNodeOperations,
+                        FakeExchangeOperations,
+                        FakeQueueOperations,
+                        FakeConnectionOperations,
+                        FakePolicyOperations,
+                        FakeParameterOperations,
+                        FakeDefinitionOperations,
+                        FakeRetryOperations,
+                        FakeRetryRuleOperations {
+  FakeManagement() {
+    const std::shared_ptr<FakeManagement> self(this, [](const FakeManagement*) {});
+    users = self;
+    permissions = self;
+    vhosts = self;
+    node = self;
+    exchanges = self;
+    queues = self;
+    connections = self;
+    policies = self;
+    parameters = self;
+    definitions = self;
+    retries = self;
+    retry_rules = self;
   }
 };
 

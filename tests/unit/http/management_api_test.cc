@@ -483,7 +483,7 @@ TEST_F(ManagementApi, ParametersAreNotSupportedYet) {
 TEST_F(ManagementApi, HealthChecksFailWith503) {
   EXPECT_EQ(get("/api/health/checks/alarms").json()["status"], "ok");
   EXPECT_EQ(get("/api/health/checks/port-listener/5672").status, 503);
-  broker.set_listeners({{"amqp", {"127.0.0.1"}, 5672}});
+  broker.node->set_listeners({{"amqp", {"127.0.0.1"}, 5672}});
   broker.overview_info.disk_alarm = true;
   EXPECT_EQ(get("/api/health/checks/port-listener/5672").status, 200);
   EXPECT_EQ(get("/api/health/checks/protocol-listener/amqp091").status, 200);

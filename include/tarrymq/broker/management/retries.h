@@ -1,48 +1,24 @@
 #pragma once
 
-#include <cstdint>
-#include <optional>
-#include <string>
-#include <vector>
-
-#include "tarrymq/queue/redrive.h"
+#include "tarrymq/broker/management.h"
 #include "tarrymq/queue/waiting.h"
-#include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
 
-struct RedriveRequest {
-  std::string target;             // queue; "": the one that each died in last
-  std::optional<uint64_t> limit;  // >= 1
-  std::optional<double> rate;     // messages a second, above 0
-  RedriveFilter filter;
-  bool reset_budget = true;
-  bool dry_run = false;
-};
-struct RedriveStarted {
-  uint64_t id = 0;  // 0: a dry run
-  // Of a dry run:
-  uint64_t matched = 0;
-  RedriveTargets missing{};  // those of them that would go to queues which do not exist
-  std::string reason{};      // why nothing matches
-};
-struct RedriveInfo {
-  uint64_t id = 0;
-  std::string vhost, queue;
-  RedriveRequest request;
-  std::string state;  // running, completed, stopped, cancelled
-  uint64_t matched = 0, moved = 0, skipped = 0, failed = 0;
-  uint64_t started_ms = 0, finished_ms = 0;  // the system's wall clock; 0: not yet
-  std::string reason;                        // why it ended
-};
-
-/// What operators do with retries (retry-rules 37, 38). As Management: any thread, nothing blocks,
-/// each answer comes once, on any thread. Rights as for the AMQP operations that come nearest:
-/// looking at, and acting on, what waits: read on the queue; parking and redriving: also write on
-/// the default exchange.
+/// Overrides, waiting messages and redrives (retry-rules 36 to 38). To look at or act on waiting
+/// messages, a user needs the right to read the queue. Parking and redriving also need the right to
+/// write to the default exchange.
 class RetryOperations {
  public:
   virtual ~RetryOperations() = default;
+  /// 404: no such queue; 400: an internal one.
+  virtual Result<RetryInfo, PeerError> settings(std::string_view vhost, std::string_view queue) = 0;
+  /// Replaces the whole override, for rejections from then on; no value removes it. Answered
+  /// when durable. Needs the right to configure the queue. Errors as above, and 400 if the queue
+  /// would have no retries with the override.
+  virtual void put_override(const Login& login, std::string vhost, std::string queue,
+                            std::optional<RetryOverride> changes, Answer<void> answer) = 0;
+
   virtual void list_waiting(const Login& login, std::string vhost, std::string queue,
                             WaitingQuery query, Answer<WaitingPage> answer) = 0;
   virtual void act_on_waiting(const Login& login, std::string vhost, std::string queue,

@@ -1,24 +1,10 @@
 #pragma once
 
-#include <cstdint>
-#include <optional>
 #include <set>
-#include <string>
-#include <vector>
 
-#include "tarrymq/amqp/peer_error.h"
-#include "tarrymq/retry/retry_override.h"
-#include "tarrymq/runtime/result.h"
-#include "tarrymq/session/vhost_port.h"
+#include "tarrymq/broker/management.h"
 
 namespace tarry {
-
-/// Gives retries to the queues whose names match a pattern (retry-rules 43).
-struct RetryRuleInfo {
-  std::string vhost, name, pattern;
-  int64_t priority = 0;
-  RetryOverride settings;
-};
 
 /// A queue's name, and a reason or another name that belongs to it.
 struct QueueNote {
@@ -45,8 +31,8 @@ struct RetryRuleState {
   uint64_t queues = 0;  // that take their settings from the rule
   uint64_t without_dead_letter_exchange = 0;
   uint64_t with_unroutable_dead_letters = 0;  // They have an exchange, but it leads to no queue.
-  std::vector<QueueNote> skipped{};  // cannot have retries; the text is the reason
-  NamedQueues asking_for_no_limit{};  // They get a limit all the same.
+  std::vector<QueueNote> skipped{};           // cannot have retries; the text is the reason
+  NamedQueues asking_for_no_limit{};          // They get a limit all the same.
   NamedQueues dead_lettering_to_themselves{};
 };
 
@@ -56,11 +42,10 @@ struct RetryRulePreview {
   std::vector<std::string> queues{}, without_dead_letter_exchange{};
   std::vector<std::string> no_longer_covered{};  // The rule that is replaced covers these.
   std::vector<QueueNote> unroutable{};  // Their dead letters reach no queue. The text says why.
-  std::vector<QueueNote> overruled{};          // The text names the rule that wins.
+  std::vector<QueueNote> overruled{};   // The text names the rule that wins.
 };
 
-/// The part of Management for retry rules. Any thread may call it, and it checks no rights. An
-/// invalid rule is error 400, and a missing vhost or rule is 404.
+/// An invalid rule is error 400, and a missing vhost or rule is 404.
 class RetryRuleOperations {
  public:
   virtual ~RetryRuleOperations() = default;

@@ -1,0 +1,18 @@
+#pragma once
+
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+/// Definitions in RabbitMQ's JSON format. The vhost "" stands for all vhosts.
+class DefinitionOperations {
+ public:
+  virtual ~DefinitionOperations() = default;
+  virtual Result<std::string, PeerError> export_json(const std::string& vhost) = 0;
+  /// Adds what is missing; what is there already keeps its arguments. Nothing is done when the JSON
+  /// is malformed (400).
+  virtual void import_json(const std::string& vhost, std::string json,
+                           Answer<ImportReport> answer) = 0;
+};
+
+}  // namespace tarry

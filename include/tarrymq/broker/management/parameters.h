@@ -1,0 +1,19 @@
+#pragma once
+
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+class ParameterOperations {
+ public:
+  virtual ~ParameterOperations() = default;
+  virtual std::vector<ParameterInfo> list() = 0;
+  virtual std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
+                                            const std::string& name) = 0;
+  /// Kept, shown and exported; what no part of this broker reads has no effect. 404: no such vhost.
+  virtual void put(ParameterInfo parameter, Answer<bool> answer) = 0;
+  virtual void remove(std::string component, std::string vhost, std::string name,
+                      Answer<void> answer) = 0;
+};
+
+}  // namespace tarry

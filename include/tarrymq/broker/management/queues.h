@@ -1,0 +1,78 @@
+#pragma once
+
+#include "tarrymq/broker/management.h"
+
+namespace tarry {
+
+/// A queue, or the companion of a queue with retries (retry-rules 21). A companion has `internal`
+/// and `owner` set and no arguments. Its waiting messages count as ready, not as delayed.
+struct QueueInfo {
+  std::string vhost, name;
+  QueueType type = QueueType::classic;
+  bool durable = false, exclusive = false, auto_delete = false, internal = false,
+       retry_enabled = false;
+  std::string owner;                       // of a companion
+  FieldTable arguments;                    // as declared
+  std::string policy, operator_policy;     // names, "" if none
+  FieldTable effective_policy_definition;  // policy and operator policy merged
+  std::optional<uint64_t> delivery_limit;  // the effective one
+  bool asks_for_no_limit = false;
+  std::string retry_rule;  // name, "" if none
+  ConnectionId exclusive_owner;
+  QueueNumbers numbers;
+  uint64_t id = 0;  // of its life: never reused; a companion has its owner's
+};
+/// The part of a QueueInfo that can be read without copying. It is valid only during the call that
+/// receives it.
+struct QueueSummary {
+  const std::string& vhost;
+  std::string_view name;
+  const std::string& owner;
+  const std::string& policy;
+  QueueType type;
+  bool durable, exclusive, auto_delete, internal, retry_enabled;
+  const QueueNumbers& numbers;
+  uint64_t id;
+};
+enum class GetMode : uint8_t {
+  ack_requeue_true,      // peek: back to the old place, counter untouched (retry-rules 42)
+  reject_requeue_true,   // a rejection with requeue: counts, may be delayed or dead-lettered
+  ack_requeue_false,     // taken
+  reject_requeue_false,  // dead-lettered
+};
+struct GotMessage {
+  std::string exchange, routing_key;
+  std::string header;  // content header payload (PropertiesView::parse), x-delivery-count included
+  std::string body;
+  uint64_t omitted_bytes = 0;  // of the body, beyond `truncate`
+  bool redelivered = false;
+  uint64_t message_count = 0;  // still ready behind this one
+};
+
+class QueueOperations {
+ public:
+  virtual ~QueueOperations() = default;
+  virtual std::vector<QueueInfo> list(const Scope& scope) = 0;  // companions included
+  virtual std::optional<QueueInfo> find(std::string_view vhost,
+                                        std::string_view name) = 0;  // companions too
+  /// Visits what list() would return, without holding all of it in memory. `visit` runs on the
+  /// caller's thread and under no lock.
+  virtual void each(const Scope& scope, const std::function<void(const QueueSummary&)>& visit) = 0;
+  virtual void look_at(std::string vhost, std::string queue,
+                       std::function<void(QueueLook)> answer) = 0;
+  virtual void declare(const Login& login, std::string vhost, QueueDeclare declare,
+                       Answer<bool> answer) = 0;
+  /// Of a companion: its waiting messages are dropped (retry-rules 21). 404 if missing. The answer:
+  /// messages taken.
+  virtual void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
+                      bool if_empty, Answer<uint64_t> answer) = 0;
+  virtual void purge(const Login& login, std::string vhost, std::string name,
+                     Answer<uint64_t> answer) = 0;
+  /// At most `count` messages, oldest first; what the mode says is done to all of them once they
+  /// are out.
+  virtual void get_messages(const Login& login, std::string vhost, std::string queue,
+                            uint32_t count, GetMode mode, uint64_t truncate,
+                            Answer<std::vector<GotMessage>> answer) = 0;
+};
+
+}  // namespace tarry

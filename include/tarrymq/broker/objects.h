@@ -1,0 +1,123 @@
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/queue/queue_figures.h"
+#include "tarrymq/queue/redrive.h"
+#include "tarrymq/retry/retry_override.h"
+
+namespace tarry {
+
+// The plain values that the broker keeps, and that the management interface takes and returns.
+
+struct UserInfo {
+  std::string name;
+  std::string
+      password_hash;  // base64(salt4 + sha256(salt4 + password)); "" = no log-in by password
+  std::string hashing_algorithm =
+      "rabbit_password_hashing_sha256";  // or ..._sha512, or bcrypt ($2b$..., imported)
+  std::vector<std::string>
+      tags;  // administrator, monitoring, policymaker, management, impersonator
+  std::map<std::string, int64_t> limits{};  // max-connections, max-channels; below 0: none
+  bool has_tag(std::string_view tag) const;
+};
+/// base64(salt4 + sha256(salt4 + password)) with a new random salt. `algorithm`: also
+/// rabbit_password_hashing_sha512.
+std::string hash_password(std::string_view password, std::string_view algorithm = "");
+struct PermissionInfo {
+  std::string user, vhost, configure, write,
+      read;  // regular expressions, unanchored; "" allows nothing
+};
+/// Of a topic exchange: which routing keys a user may publish and bind with. None for an exchange:
+/// all. {username} and {vhost} in an expression stand for those of the connection.
+struct TopicPermissionInfo {
+  std::string user, vhost, exchange, write, read;
+};
+/// Log-ins that were tried. `address` (without port) and `user` only where sources are asked for.
+struct LoginAttempts {
+  std::string protocol{}, address{}, user{};  // protocol: amqp091 or http
+  uint64_t succeeded = 0, failed = 0;
+};
+struct VhostInfo {
+  std::string name, description{};
+  std::vector<std::string> tags{};  // free words
+  std::string
+      default_queue_type{};  // classic or quorum: of declarations that name none; "" is classic
+  bool protected_from_deletion = false;
+  bool tracing = false;                     // It is only listed, and has no effect.
+  std::map<std::string, int64_t> limits{};  // max-connections, max-queues; below 0: none
+  QueueNumbers totals{};                    // counters: of deleted queues too
+  uint64_t queues = 0;
+};
+struct PolicyInfo {
+  std::string vhost, name, pattern,
+      apply_to = "all";  // all, queues, exchanges, classic_queues, quorum_queues, streams
+  int64_t priority = 0;
+  FieldTable definition;  // key to integer or text
+};
+struct ParameterInfo {
+  std::string component, vhost, name;  // global ones: component and vhost are ""
+  std::string value_json;
+};
+/// Gives retries to the queues whose names match a pattern (retry-rules 43).
+struct RetryRuleInfo {
+  std::string vhost, name, pattern;
+  int64_t priority = 0;
+  RetryOverride settings;
+};
+/// A queue's retry settings, and the three sources that they are merged from (retry-rules 43).
+struct RetryInfo {
+  RetryOverride changes, declared, rule_settings;
+  std::string rule;      // name, "" if none
+  std::string type;      // x-delayed-retry-type, "" if not declared
+  std::string obstacle;  // why the queue cannot have retries, "" if it can
+  bool enabled = false;
+  RetrySettings effective;                  // only meaningful when enabled
+  std::optional<uint64_t> effective_limit;  // policies included
+  bool limit_from_policy = false;
+  std::optional<std::string> dead_letter_exchange;
+  std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
+};
+struct RedriveRequest {
+  std::string target;             // queue; "": the one that each died in last
+  std::optional<uint64_t> limit;  // >= 1
+  std::optional<double> rate;     // messages a second, above 0
+  RedriveFilter filter;
+  bool reset_budget = true;
+  bool dry_run = false;
+};
+struct RedriveStarted {
+  uint64_t id = 0;  // 0: a dry run
+  // Of a dry run:
+  uint64_t matched = 0;
+  RedriveTargets missing{};  // those of them that would go to queues which do not exist
+  std::string reason{};      // why nothing matches
+};
+struct RedriveInfo {
+  uint64_t id = 0;
+  std::string vhost, queue;
+  RedriveRequest request;
+  std::string state;  // running, completed, stopped, cancelled
+  uint64_t matched = 0, moved = 0, skipped = 0, failed = 0;
+  uint64_t started_ms = 0, finished_ms = 0;  // the system's wall clock; 0: not yet
+  std::string reason;                        // why it ended
+};
+struct ImportReport {
+  std::vector<std::string>
+      skipped;  // one line each: what was left out and why (retry-rules 7 and 21)
+};
+/// Says what a listing covers. The vhost "" stands for all vhosts.
+struct Scope {
+  std::string vhost;
+  /// Narrows permissions and connections to this user's own, and consumers to the vhosts that the
+  /// user is connected to. Other listings cover only the vhosts where the user has permissions.
+  std::optional<std::string> user{};
+};
+
+}  // namespace tarry

@@ -1,0 +1,76 @@
+#include "broker/management/managers.h"
+#include "broker/registry/in_force.h"
+#include "broker/registry/registry_reader.h"
+#include "broker/stored/definition_codec.h"
+#include "broker/success.h"
+#include "broker/wording.h"
+#include "tarrymq/broker/management/parameters.h"
+
+namespace tarry {
+namespace {
+
+class ParameterManager final : public ParameterOperations {
+ public:
+  explicit ParameterManager(Core& core) : core_(core) {}
+
+  std::vector<ParameterInfo> list() override {
+    const Registry& registry = core_.registry;
+    return gather<ParameterInfo>(core_,
+                                 [&](RegistryReader& reader, std::vector<ParameterInfo>& out) {
+                                   reader.each(registry.parameters, [&](const auto& keyed) {
+                                     if (!registry.leaving_vhosts.contains(keyed.second.vhost))
+                                       out.push_back(keyed.second);
+                                   });
+                                 });
+  }
+
+  std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
+                                    const std::string& name) override {
+    const Registry& registry = core_.registry;
+    const std::shared_lock lock(registry.mutex);
+    const ParameterInfo* found = find_in(registry.parameters, ParameterKey{component, vhost, name});
+    if (found == nullptr || registry.leaving_vhosts.contains(vhost)) return std::nullopt;
+    return *found;
+  }
+
+  void put(ParameterInfo parameter, Answer<bool> answer) override {
+    if (parameter.name.empty()) return answer(bad_request("the parameter name must not be empty"));
+    std::unique_lock lock(core_.registry.mutex);
+    if (!parameter.component.empty() && !core_.registry.find_vhost(parameter.vhost)) {
+      lock.unlock();
+      return answer(PeerError::not_found("no vhost '" + parameter.vhost + "'"));
+    }
+    DefinitionBatch batch;
+    batch.puts.emplace_back(
+        definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
+        definition::parameter_value(parameter));
+    ParameterKey key{parameter.component, parameter.vhost, parameter.name};
+    const bool is_new =
+        core_.registry.parameters.insert_or_assign(std::move(key), std::move(parameter)).second;
+    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+  }
+
+  void remove(std::string component, std::string vhost, std::string name,
+              Answer<void> answer) override {
+    std::unique_lock lock(core_.registry.mutex);
+    if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0) {
+      lock.unlock();
+      return answer_already_deleted(core_, definition::parameter_key(component, vhost, name),
+                                    answer, PeerError::not_found("no parameter '" + name + "'"));
+    }
+    DefinitionBatch batch;
+    batch.erases.push_back(definition::parameter_key(component, vhost, name));
+    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+  }
+
+ private:
+  Core& core_;
+};
+
+}  // namespace
+
+std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core) {
+  return std::make_shared<ParameterManager>(core);
+}
+
+}  // namespace tarry
