@@ -19,7 +19,7 @@
 #include "tarrymq/cluster/tcp_network.h"
 #include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/runtime/random.h"
 #include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {

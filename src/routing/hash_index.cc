@@ -12,7 +12,7 @@
 #include "routing/destination_set.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 

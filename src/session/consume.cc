@@ -1,24 +1,9 @@
-#include <sys/random.h>
-
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
-namespace {
-
-/// `amq.ctag-` and 22 url-safe characters: 132 bits that nobody guesses.
-std::string random_consumer_tag() {
-  static constexpr char kAlphabet[] =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-  unsigned char bytes[22];
-  TARRY_INVARIANT(::getrandom(bytes, sizeof bytes, 0) == static_cast<ssize_t>(sizeof bytes));
-  std::string tag = "amq.ctag-";
-  for (unsigned char b : bytes) tag += kAlphabet[b & 63];
-  return tag;
-}
-
-}  // namespace
 
 void Channel::on(const method::BasicConsume& m) {
   std::string name;
@@ -45,7 +30,8 @@ void Channel::on(const method::BasicConsume& m) {
       return bad_argument(*field, "an integer of at least 0 (milliseconds)");
     timeout_ms = static_cast<uint64_t>(*value);
   }
-  std::string tag = m.consumer_tag.empty() ? random_consumer_tag() : std::string(m.consumer_tag);
+  std::string tag =
+      m.consumer_tag.empty() ? "amq.ctag-" + random_name(22) : std::string(m.consumer_tag);
   if (consumers_.contains(tag) || (replies_ && replies_->tag == tag)) {
     return connection_.fail(
         nullptr,

@@ -1,12 +1,12 @@
 #include "session/direct_reply.h"
 
-#include <sys/random.h>
-
 #include <algorithm>
 #include <charconv>
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
+#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 
@@ -16,17 +16,8 @@ constexpr size_t kSecretBytes = 16;
 constexpr std::string_view kSecretEnd = "==";  // of 16 bytes in base64
 
 std::array<char, 24> new_secret() {
-  constexpr std::string_view kDigits =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::array<uint8_t, kSecretBytes + 2> bytes{};  // a multiple of three
-  TARRY_INVARIANT(::getrandom(bytes.data(), kSecretBytes, 0) == static_cast<ssize_t>(kSecretBytes));
   std::array<char, 24> out{};
-  for (size_t i = 0, at = 0; i < bytes.size(); i += 3, at += 4) {
-    const uint32_t three = uint32_t{bytes[i]} << 16 | uint32_t{bytes[i + 1]} << 8 | bytes[i + 2];
-    for (size_t digit = 0; digit < 4; ++digit)
-      out[at + digit] = kDigits[three >> (18 - 6 * digit) & 63];
-  }
-  std::copy(kSecretEnd.begin(), kSecretEnd.end(), out.end() - kSecretEnd.size());
+  base64_encode(random_bytes(kSecretBytes)).copy(out.data(), out.size());
   return out;
 }
 

@@ -11,6 +11,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "ctl/retry_settings.h"
+#include "tarrymq/runtime/base64.h"
 
 namespace ctl {
 namespace {
@@ -38,20 +39,6 @@ int64_t wall_ms() {
 
 std::string_view text_of(amqp_bytes_t bytes) {
   return {static_cast<const char*>(bytes.bytes), bytes.len};
-}
-
-std::string base64(std::string_view bytes) {
-  static constexpr char kLetters[] =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string out;
-  for (size_t i = 0; i < bytes.size(); i += 3) {
-    uint32_t word = 0;
-    for (size_t k = 0; k < 3; ++k)
-      word = word << 8 | (i + k < bytes.size() ? static_cast<unsigned char>(bytes[i + k]) : 0u);
-    for (size_t k = 0; k < 4; ++k)
-      out.push_back(i + k > bytes.size() ? '=' : kLetters[word >> (18 - 6 * k) & 63]);
-  }
-  return out;
 }
 
 const amqp_field_value_t* find(const amqp_table_t& table, std::string_view name) {
@@ -320,7 +307,8 @@ Json given_message(const MigrateOptions& o, const std::string& wait_queue, int64
                   "cannot tell the delay of wait queue '" + wait_queue +
                       "' from its name or from the expiration of a message; set it with --ttl"};
   }
-  Json out{{"payload", base64({static_cast<const char*>(message.body.bytes), message.body.len})},
+  Json out{{"payload",
+            tarry::base64_encode({static_cast<const char*>(message.body.bytes), message.body.len})},
            {"payload_encoding", "base64"},
            {"properties", properties_of(p)},
            {"delay_ms", left_of(ttl_ms, wait_queue, hops)},
@@ -333,7 +321,7 @@ Json given_message(const MigrateOptions& o, const std::string& wait_queue, int64
     out["exchange"] = hop.exchange;
     out["routing_key"] = hop.routing_key;
   }
-  if (headers.num_entries > 0) out["headers_table"] = base64(encoded_table(headers));
+  if (headers.num_entries > 0) out["headers_table"] = tarry::base64_encode(encoded_table(headers));
   return out;
 }
 

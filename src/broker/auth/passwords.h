@@ -5,10 +5,6 @@
 
 namespace tarry {
 
-std::string base64_encode(std::string_view bytes);
-/// False when it is no base64.
-bool base64_decode(std::string_view text, std::string& out);
-
 /// `hash` is base64(salt4 + sha256(salt4 + password)), or the same with SHA-512 or MD5, as RabbitMQ
 /// stores it. Nothing else matches. The comparison takes the same time wherever the two differ.
 bool password_matches(std::string_view hash, std::string_view algorithm, std::string_view password);
@@ -23,8 +19,5 @@ inline constexpr const char* kKnownAlgorithms =
 /// What is stored must be something that can match: base64 of the right length for the algorithm,
 /// or "".
 bool password_hash_valid(std::string_view hash, std::string_view algorithm);
-
-/// `count` random characters of A-Z a-z 0-9 - _.
-std::string random_name(size_t count);
 
 }  // namespace tarry

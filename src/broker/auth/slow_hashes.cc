@@ -1,7 +1,6 @@
 #include "broker/auth/slow_hashes.h"
 
 #include <openssl/hmac.h>
-#include <openssl/rand.h>
 
 #include <algorithm>
 #include <chrono>
@@ -16,10 +15,6 @@ namespace {
 constexpr size_t kJobsMax = 64;  // each takes a tenth of a second
 constexpr size_t kRememberedMax = 1'000;
 }  // namespace
-
-SlowHashes::SlowHashes() {
-  TARRY_INVARIANT(RAND_bytes(key_.data(), static_cast<int>(key_.size())) == 1);
-}
 
 SlowHashes::~SlowHashes() {
   {

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <array>
 #include <atomic>
 #include <cstdint>
 #include <functional>
@@ -10,6 +9,7 @@
 #include <string>
 #include <string_view>
 
+#include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry {
@@ -19,7 +19,7 @@ namespace tarry {
 /// logs in with each HTTP request does not wait each time. Any thread.
 class SlowHashes {
  public:
-  SlowHashes();
+  SlowHashes() = default;
   ~SlowHashes();  // those still waiting are answered with false
   SlowHashes(const SlowHashes&) = delete;
   SlowHashes& operator=(const SlowHashes&) = delete;
@@ -40,7 +40,7 @@ class SlowHashes {
   bool matches(const std::string& hash, const std::string& password);
   std::string fingerprint(std::string_view hash, std::string_view password) const;
 
-  std::array<unsigned char, 32> key_;
+  const std::string key_ = random_bytes(32);
   std::atomic<uint32_t> longest_ms_ = 0;  // written by the thread alone
   std::mutex mutex_;  // guards what follows
   size_t waiting_ = 0;

@@ -15,6 +15,7 @@
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/broker/retry_override_json.h"
+#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -41,8 +42,7 @@ std::string algorithm_of_hash(const std::string& stated, const std::string& hash
   if (hash.starts_with("$2")) return "bcrypt";
   if (const std::string word = in_lower_case(stated); !word.empty())
     return word == "md5" || word == "sha256" || word == "sha512" ? prefix + word : stated;
-  std::string bytes;
-  if (!base64_decode(hash, bytes)) bytes.clear();
+  const std::string bytes = base64_decode(hash).value_or("");
   if (bytes.size() == kMd5Bytes) return prefix + "md5";
   return prefix + (bytes.size() == kSha512Bytes ? "sha512" : "sha256");
 }

@@ -6,10 +6,10 @@
 #include <functional>
 #include <vector>
 
-#include "broker/auth/passwords.h"
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
+#include "tarrymq/runtime/base64.h"
 
 namespace tarry {
 namespace {
@@ -43,9 +43,8 @@ std::string properties_key_of(std::string_view routing_key, const FieldTable& ar
   unsigned char sum[EVP_MAX_MD_SIZE];
   unsigned size = 0;
   EVP_Digest(encoded.data(), encoded.size(), sum, &size, EVP_sha256(), nullptr);
-  std::string hash = base64_encode({reinterpret_cast<const char*>(sum), 15});
-  for (char& c : hash) c = c == '+' ? '-' : c == '/' ? '_' : c;
-  return encoded_routing_key(routing_key) + "~" + hash;
+  return encoded_routing_key(routing_key) + "~" +
+         base64url_encode({reinterpret_cast<const char*>(sum), 15});
 }
 
 std::optional<Destination> destination_in(const Vhost& vhost, const std::string& name,

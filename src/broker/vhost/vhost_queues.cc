@@ -1,6 +1,5 @@
 #include <algorithm>
 
-#include "broker/auth/passwords.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/definition_memory.h"
@@ -16,6 +15,7 @@
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 

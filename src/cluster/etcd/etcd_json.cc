@@ -1,37 +1,16 @@
 #include "cluster/etcd/etcd_json.h"
 
-#include <openssl/evp.h>
-
 #include <algorithm>
 #include <charconv>
 #include <nlohmann/json.hpp>
 
 #include "cluster/transport/texts.h"
+#include "tarrymq/runtime/base64.h"
 
 namespace tarry::transport {
 namespace {
 
 using EtcdJson = nlohmann::json;
-
-std::string etcd_base64(std::string_view bytes) {
-  std::string text((bytes.size() + 2) / 3 * 4 + 1, '\0');
-  const int size = EVP_EncodeBlock(reinterpret_cast<unsigned char*>(text.data()),
-                                   reinterpret_cast<const unsigned char*>(bytes.data()),
-                                   static_cast<int>(bytes.size()));
-  text.resize(static_cast<size_t>(size));
-  return text;
-}
-
-std::optional<std::string> etcd_bytes(std::string_view text) {
-  std::string bytes(text.size(), '\0');
-  const int size = EVP_DecodeBlock(reinterpret_cast<unsigned char*>(bytes.data()),
-                                   reinterpret_cast<const unsigned char*>(text.data()),
-                                   static_cast<int>(text.size()));
-  const int padding = text.ends_with("==") ? 2 : text.ends_with('=') ? 1 : 0;
-  if (size < padding) return std::nullopt;
-  bytes.resize(static_cast<size_t>(size - padding));
-  return bytes;
-}
 
 EtcdJson parse_etcd_json(std::string_view text) { return EtcdJson::parse(text, nullptr, false); }
 
@@ -77,7 +56,7 @@ bool etcd_flag(const EtcdJson& object, const char* name) {
 EtcdJson etcd_key_range(const std::string& prefix) {
   std::string end = prefix;
   ++end.back();
-  return {{"key", etcd_base64(prefix)}, {"range_end", etcd_base64(end)}};
+  return {{"key", base64_encode(prefix)}, {"range_end", base64_encode(end)}};
 }
 
 /// Returns an id in hexadecimal, as etcdctl shows it, or "".
@@ -95,8 +74,8 @@ std::optional<Coordinator::Snapshot> etcd_snapshot_of(const EtcdJson& answer, co
   snapshot.revision = etcd_number(etcd_field(answer, "header"), "revision");
   if (snapshot.revision <= 0 || !range.is_object()) return std::nullopt;
   for (const EtcdJson& pair : etcd_field(range, "kvs")) {
-    const auto key = etcd_bytes(etcd_string(pair, "key"));
-    auto value = etcd_bytes(etcd_string(pair, "value"));
+    const auto key = base64_decode(etcd_string(pair, "key"));
+    auto value = base64_decode(etcd_string(pair, "value"));
     if (!key || !value || !key->starts_with(prefix)) return std::nullopt;
     snapshot.entries[key->substr(prefix.size())] = {
         std::move(*value), etcd_number(pair, "mod_revision"), etcd_number(pair, "lease")};
@@ -168,18 +147,18 @@ std::string etcd_transaction_request(const Coordinator::Transaction& transaction
                                      const std::string& prefix) {
   EtcdJson compare = EtcdJson::array(), success = EtcdJson::array(), read;
   for (const auto& [key, revision] : transaction.expected) {
-    compare.push_back({{"key", etcd_base64(prefix + key)},
+    compare.push_back({{"key", base64_encode(prefix + key)},
                        {"target", "MOD"},
                        {"result", "EQUAL"},
                        {"mod_revision", std::to_string(revision)}});
   }
   for (const auto& put : transaction.puts) {
-    success.emplace_back()["request_put"] = {{"key", etcd_base64(prefix + put.key)},
-                                             {"value", etcd_base64(put.value)},
+    success.emplace_back()["request_put"] = {{"key", base64_encode(prefix + put.key)},
+                                             {"value", base64_encode(put.value)},
                                              {"lease", std::to_string(put.lease)}};
   }
   for (const std::string& key : transaction.erases)
-    success.emplace_back()["request_delete_range"]["key"] = etcd_base64(prefix + key);
+    success.emplace_back()["request_delete_range"]["key"] = base64_encode(prefix + key);
   read["request_range"] = etcd_key_range(prefix);
   success.push_back(read);
   return etcd_json_text(

@@ -12,6 +12,7 @@
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/http/management_server.h"
+#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 

@@ -3,6 +3,7 @@
 #include "http/json/message_json.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
 namespace {

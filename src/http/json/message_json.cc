@@ -2,6 +2,7 @@
 
 #include "http/api/common.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {

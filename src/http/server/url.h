@@ -31,8 +31,4 @@ struct Target {
   static std::optional<Target> parse(std::string_view target);
 };
 
-/// base64 with padding. decode: none on any other character (line breaks are skipped).
-std::string base64_encode(std::string_view bytes);
-std::optional<std::string> base64_decode(std::string_view text);
-
 }  // namespace tarry::http

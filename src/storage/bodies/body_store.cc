@@ -7,7 +7,7 @@
 #include "storage/replication/change_log.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "storage/files/out_of_room.h"
-#include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 namespace {

@@ -6,7 +6,7 @@
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/random_seed.h"
+#include "tarrymq/runtime/random.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {

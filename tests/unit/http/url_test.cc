@@ -58,16 +58,5 @@ TEST(Url, OneTrailingSlashIsIgnored) {
   EXPECT_TRUE(Target::parse("/")->segments.empty());
 }
 
-TEST(Url, Base64RoundTrips) {
-  EXPECT_EQ(base64_encode("guest:guest"), "Z3Vlc3Q6Z3Vlc3Q=");
-  for (size_t n = 0; n < 20; ++n) {
-    std::string bytes;
-    for (size_t i = 0; i < n; ++i) bytes.push_back(static_cast<char>(i * 37 + 200));
-    EXPECT_EQ(base64_decode(base64_encode(bytes)), bytes);
-  }
-  for (const char* bad : {"a", "ab=c", "a===", "@@@@", "ab="})
-    EXPECT_FALSE(base64_decode(bad)) << bad;
-}
-
 }  // namespace
 }  // namespace tarry::http
