@@ -19,20 +19,21 @@ include(cmake/modules.cmake)
 
 # The modules, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
 # Ninja compiles them in this order, so small ones at the end keep every core busy.
-tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads OpenSSL::SSL)
+tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads)
+tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
 tarry_module(amqp MODULES runtime)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(routing MODULES runtime amqp)
 tarry_module(retry MODULES runtime storage)
 tarry_module(queue MODULES runtime amqp storage retry)
 tarry_module(session MODULES runtime amqp routing queue)
-tarry_module(net MODULES runtime session LINK OpenSSL::SSL)
-tarry_module(cluster COLD MODULES runtime storage LINK nlohmann_json::nlohmann_json OpenSSL::SSL isal::isal)
-tarry_module(broker COLD MODULES runtime amqp storage routing retry queue session net
+tarry_module(net MODULES runtime io session)
+tarry_module(cluster COLD MODULES runtime io storage LINK nlohmann_json::nlohmann_json isal::isal)
+tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)
-tarry_module(http COLD MODULES runtime amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
+tarry_module(http COLD MODULES runtime io amqp broker LINK nlohmann_json::nlohmann_json prometheus::core)
 target_link_libraries(tarry_http INTERFACE tarry_pages)
-tarry_module(settings ONCE MODULES runtime)
+tarry_module(settings ONCE MODULES runtime io)
 tarry_module(main ONCE MODULES settings broker net http cluster LINK CLI11::CLI11)
 # The linker keeps the first copy of a template, so the modules that are optimised most come first.
 add_executable(tarrymq ${tarry_objects})

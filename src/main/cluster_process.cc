@@ -17,7 +17,7 @@
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
 #include "tarrymq/cluster/tcp_network.h"
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/settings/cluster_settings.h"

@@ -9,7 +9,7 @@
 #include "main/machine_memory.h"
 #include "main/part_settings.h"
 #include "main/start_watch.h"
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection_list.h"

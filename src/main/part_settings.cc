@@ -1,6 +1,6 @@
 #include "main/part_settings.h"
 
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 
 #include <sys/resource.h>
 

@@ -7,7 +7,7 @@
 #include "main/descriptor_budget.h"
 #include "main/memory_budget.h"
 #include "tarrymq/http/management_server.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/tls.h"
 #include "tarrymq/settings/settings.h"
 #include "tarrymq/storage/store.h"
 

@@ -7,8 +7,8 @@
 #include "main/descriptor_budget.h"
 #include "tarrymq/cluster/client_front.h"
 #include "tarrymq/http/standby_server.h"
+#include "tarrymq/io/tls.h"
 #include "tarrymq/runtime/cluster_control.h"
-#include "tarrymq/runtime/tls.h"
 #include "tarrymq/settings/settings.h"
 
 namespace tarry {

@@ -15,7 +15,7 @@
 #include "main/service_manager.h"
 #include "main/start_watch.h"
 #include "tarrymq/cluster/membership.h"
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/settings/cluster_settings.h"
 

@@ -5,8 +5,8 @@
 #include <array>
 
 #include "net/tcp_link.h"
+#include "tarrymq/io/proxy_header.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/proxy_header.h"
 #include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {

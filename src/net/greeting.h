@@ -5,7 +5,7 @@
 #include <string>
 
 #include "net/link_shard.h"
-#include "net/tls_session.h"
+#include "tarrymq/io/tls_stream.h"
 #include "tarrymq/session/connection.h"
 
 namespace tarry {

@@ -8,9 +8,9 @@
 #include <unordered_map>
 #include <vector>
 
-#include "net/tls_session.h"
+#include "tarrymq/io/networks.h"
+#include "tarrymq/io/tls_stream.h"
 #include "tarrymq/queue/connection_home.h"
-#include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/connection_list.h"

@@ -12,9 +12,9 @@
 #include "net/acceptor.h"
 #include "net/link_shard.h"
 #include "net/socket_state.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
-#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {

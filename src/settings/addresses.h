@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/settings/settings.h"
 
 namespace tarry {

@@ -4,10 +4,10 @@
 #include <charconv>
 
 #include "settings/addresses.h"
+#include "tarrymq/io/networks.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/utf8.h"
 #include "tarrymq/settings/cluster_settings.h"

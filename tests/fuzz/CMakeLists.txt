@@ -37,7 +37,7 @@ tarry_fuzz(methods COPIES 50000 MODULES amqp)
 tarry_fuzz(properties COPIES 100000 MODULES amqp)
 tarry_fuzz(topic COPIES 20000 MODULES routing)
 tarry_fuzz(settings COPIES 100000 MODULES settings)
-tarry_fuzz(proxy_header COPIES 20000 MODULES runtime)
+tarry_fuzz(proxy_header COPIES 20000 MODULES io)
 tarry_fuzz(cluster_port COPIES 10000 MODULES cluster)
 # Segments, ack logs and their index, brought back from any bytes.
 if(NOT TARGET tarry_faults)

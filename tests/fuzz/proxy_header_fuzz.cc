@@ -1,7 +1,7 @@
 #include <string>
 
 #include "fuzz/fuzz_support.h"
-#include "tarrymq/runtime/proxy_header.h"
+#include "tarrymq/io/proxy_header.h"
 
 /// A header that comes byte by byte needs more until it is what it is at once; what is behind it
 /// changes nothing.

@@ -16,7 +16,7 @@
 #include <string>
 #include <string_view>
 
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/tls.h"
 
 namespace tarry::testing {
 

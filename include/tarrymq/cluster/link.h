@@ -5,6 +5,7 @@
 #include <memory>
 #include <string>
 
+#include "tarrymq/io/link_end.h"
 #include "tarrymq/storage/replication.h"
 
 // The connections between nodes, as the rules of the cluster see them. TCP implements them for the
@@ -26,18 +27,6 @@ class Link : public ChangeChannel {
   virtual void close() = 0;
   /// Returns the time since bytes last arrived, or 0 while arrived bytes wait to be read.
   virtual int64_t silent_ms() const = 0;
-};
-
-struct LinkEnd {
-  enum class Cause : uint8_t {
-    closed_here,
-    closed_by_peer,  // The peer closed or reset it, so its machine is alive.
-    refused,         // The peer's machine answered that nothing listens there.
-    unreachable,     // The attempt to connect timed out or found no route.
-    rejected,        // The secret, the certificate, the cluster's name or a checksum was wrong.
-  };
-  Cause cause = Cause::closed_here;
-  std::string text;  // for the log
 };
 
 /// Gets the events of one link. Each link has its own thread, so these calls may block on the disk.

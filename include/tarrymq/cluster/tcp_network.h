@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "tarrymq/cluster/link.h"
+#include "tarrymq/io/tls.h"
 #include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
-#include "tarrymq/runtime/tls.h"
 
 namespace tarry {
 

@@ -5,9 +5,9 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/io/tls.h"
 #include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
-#include "tarrymq/runtime/tls.h"
 
 namespace tarry {
 

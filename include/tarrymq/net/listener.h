@@ -6,11 +6,11 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/io/networks.h"
+#include "tarrymq/io/tls.h"
 #include "tarrymq/queue/connection_home.h"
-#include "tarrymq/runtime/networks.h"
 #include "tarrymq/runtime/passed_client.h"
 #include "tarrymq/runtime/result.h"
-#include "tarrymq/runtime/tls.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/connection_list.h"
 

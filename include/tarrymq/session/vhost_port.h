@@ -17,7 +17,7 @@
 #include "tarrymq/routing/exchange.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/task.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/runtime/tls_facts.h"
 
 namespace tarry {
 

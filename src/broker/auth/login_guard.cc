@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/runtime/networks.h"
+#include "tarrymq/io/networks.h"
 
 namespace tarry {
 namespace {

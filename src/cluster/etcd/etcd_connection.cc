@@ -7,7 +7,7 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/string_body.hpp>
 
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 
 namespace tarry::transport {
 namespace {

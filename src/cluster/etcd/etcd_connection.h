@@ -7,10 +7,10 @@
 
 #include "cluster/etcd/etcd_endpoint.h"
 #include "cluster/etcd/etcd_json.h"
-#include "cluster/transport/connector.h"
-#include "cluster/transport/socket_stream.h"
 #include "tarrymq/cluster/etcd.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/connector.h"
+#include "tarrymq/io/socket_stream.h"
+#include "tarrymq/io/tls.h"
 
 namespace tarry::transport {
 

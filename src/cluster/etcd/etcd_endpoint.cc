@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/lower_case.h"
 
 namespace tarry::transport {

@@ -4,7 +4,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/transport/socket_address.h"
+#include "tarrymq/io/socket_address.h"
 
 namespace tarry::transport {
 

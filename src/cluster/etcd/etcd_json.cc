@@ -4,7 +4,7 @@
 #include <charconv>
 #include <nlohmann/json.hpp>
 
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::transport {

@@ -4,11 +4,11 @@
 
 #include "cluster/transport/client_origin.h"
 #include "cluster/transport/greeter.h"
-#include "cluster/transport/port_listener.h"
 #include "cluster/transport/relay.h"
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/port_listener.h"
+#include "tarrymq/io/proxy_header.h"
+#include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/limit_hits.h"
-#include "tarrymq/runtime/proxy_header.h"
 
 namespace tarry::transport {
 namespace {

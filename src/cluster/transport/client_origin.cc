@@ -1,6 +1,6 @@
 #include "cluster/transport/client_origin.h"
 
-#include "tarrymq/runtime/proxy_header.h"
+#include "tarrymq/io/proxy_header.h"
 
 namespace tarry::transport {
 namespace {

@@ -4,10 +4,10 @@
 #include <memory>
 #include <optional>
 
-#include "cluster/transport/connector.h"
-#include "cluster/transport/event_loop.h"
 #include "cluster/transport/handshake.h"
-#include "cluster/transport/socket_stream.h"
+#include "tarrymq/io/connector.h"
+#include "tarrymq/io/event_loop.h"
+#include "tarrymq/io/socket_stream.h"
 
 namespace tarry::transport {
 

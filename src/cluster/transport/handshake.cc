@@ -6,7 +6,7 @@
 #include <algorithm>
 
 #include "cluster/transport/client_origin.h"
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 
 namespace tarry::transport {
 namespace {

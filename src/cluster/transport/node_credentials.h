@@ -6,8 +6,8 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/transport/socket_stream.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/socket_stream.h"
+#include "tarrymq/io/tls.h"
 
 namespace tarry {
 

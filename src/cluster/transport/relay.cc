@@ -1,6 +1,6 @@
 #include "cluster/transport/relay.h"
 
-#include "cluster/transport/socket_address.h"
+#include "tarrymq/io/socket_address.h"
 
 namespace tarry::transport {
 namespace {

@@ -3,8 +3,8 @@
 #include <functional>
 #include <vector>
 
-#include "cluster/transport/event_loop.h"
-#include "cluster/transport/socket_stream.h"
+#include "tarrymq/io/event_loop.h"
+#include "tarrymq/io/socket_stream.h"
 
 namespace tarry::transport {
 

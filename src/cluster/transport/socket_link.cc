@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <climits>
 
-#include "cluster/transport/event_loop.h"
+#include "tarrymq/io/event_loop.h"
 
 namespace tarry::transport {
 namespace {

@@ -7,8 +7,8 @@
 
 #include "cluster/transport/link_frames.h"
 #include "cluster/transport/send_queue.h"
-#include "cluster/transport/socket_stream.h"
 #include "tarrymq/cluster/link.h"
+#include "tarrymq/io/socket_stream.h"
 
 namespace tarry::transport {
 

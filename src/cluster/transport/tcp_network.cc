@@ -8,10 +8,10 @@
 #include <mutex>
 
 #include "cluster/transport/greeter.h"
-#include "cluster/transport/port_listener.h"
 #include "cluster/transport/relay.h"
 #include "cluster/transport/socket_link.h"
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/port_listener.h"
+#include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/start_thread.h"
 
 namespace tarry::transport {

@@ -5,10 +5,10 @@
 #include <boost/beast/http/read.hpp>
 #include <sstream>
 
+#include "tarrymq/io/proxy_header.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/process_memory.h"
-#include "tarrymq/runtime/proxy_header.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "http/server/handshake_turns.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/tls.h"
 
 namespace tarry::http {
 

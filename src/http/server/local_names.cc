@@ -9,8 +9,8 @@
 #include <fstream>
 #include <sstream>
 
+#include "tarrymq/io/networks.h"
 #include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/networks.h"
 
 namespace tarry::http {
 namespace {

@@ -11,8 +11,8 @@
 
 #include "http/server/core.h"
 #include "http/server/http_connection.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/limit_hits.h"
-#include "tarrymq/runtime/listening.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {

@@ -12,9 +12,9 @@
 #include <optional>
 #include <string>
 
-#include "cluster/transport/port_listener.h"
 #include "support/tls_client.h"
 #include "tarrymq/cluster/tcp_network.h"
+#include "tarrymq/io/port_listener.h"
 
 namespace tarry::transport::tests {
 

@@ -9,8 +9,8 @@
 #include "fake_management.h"
 #include "support/tls_client.h"
 #include "tarrymq/http/standby_server.h"
+#include "tarrymq/io/networks.h"
 #include "tarrymq/runtime/cluster_control.h"
-#include "tarrymq/runtime/networks.h"
 #include "test_client.h"
 
 namespace tarry::http_test {

@@ -5,7 +5,7 @@
 #include <future>
 #include <mutex>
 
-#include "tarrymq/runtime/networks.h"
+#include "tarrymq/io/networks.h"
 #include "test_client.h"
 
 namespace tarry::http {

@@ -1,6 +1,6 @@
-#include "cluster/transport/throttled_log.h"
+#include "tarrymq/io/throttled_log.h"
 
-#include "cluster/transport/event_loop.h"
+#include "tarrymq/io/event_loop.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::transport {

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/tls.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>

@@ -7,7 +7,7 @@
 #include <span>
 #include <string>
 
-#include "tarrymq/cluster/link.h"
+#include "tarrymq/io/link_end.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/descriptor.h"
 

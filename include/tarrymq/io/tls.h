@@ -2,11 +2,11 @@
 
 #include <memory>
 #include <mutex>
-#include <optional>
 #include <string>
 #include <vector>
 
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/tls_facts.h"
 
 struct ssl_st;
 struct ssl_ctx_st;
@@ -25,16 +25,6 @@ struct TlsSettings {
       "none";  // client certificates: none, peer (checked if there is one), required
   std::string user_from = "common_name";  // or dns, email, uri: where a client's certificate has
                                           // the user's name; or none
-};
-
-/// What came of a handshake. Immutable afterwards.
-struct TlsFacts {
-  std::string version, cipher;  // "TLSv1.3", "TLS_AES_256_GCM_SHA384"
-  std::string server_name;      // that the client asked for (SNI), or ""
-  std::string peer_subject, peer_issuer,
-      peer_validity;  // of the client's certificate; "" without one
-  std::optional<std::string>
-      user;  // whom a checked certificate names, if that is wanted; "" if it names nobody
 };
 
 /// Certificates, keys and rules of the TLS listeners of one kind, kept as they were last read. Any

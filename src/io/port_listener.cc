@@ -1,8 +1,8 @@
-#include "cluster/transport/port_listener.h"
+#include "tarrymq/io/port_listener.h"
 
 #include <cerrno>
 
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 
 namespace tarry::transport {
 

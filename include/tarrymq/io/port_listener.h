@@ -3,10 +3,10 @@
 #include <functional>
 #include <string>
 
-#include "cluster/transport/event_loop.h"
-#include "cluster/transport/socket_address.h"
-#include "cluster/transport/throttled_log.h"
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/event_loop.h"
+#include "tarrymq/io/listening.h"
+#include "tarrymq/io/socket_address.h"
+#include "tarrymq/io/throttled_log.h"
 
 namespace tarry::transport {
 

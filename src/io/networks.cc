@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/networks.h"
+#include "tarrymq/io/networks.h"
 
 #include <algorithm>
 #include <charconv>

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 
 #include <gtest/gtest.h>
 

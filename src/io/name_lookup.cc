@@ -1,4 +1,4 @@
-#include "cluster/transport/name_lookup.h"
+#include "tarrymq/io/name_lookup.h"
 
 #include <cstdlib>
 #include <map>

@@ -3,8 +3,8 @@
 #include <functional>
 #include <memory>
 
-#include "cluster/transport/event_loop.h"
-#include "cluster/transport/socket_address.h"
+#include "tarrymq/io/event_loop.h"
+#include "tarrymq/io/socket_address.h"
 
 namespace tarry::transport {
 

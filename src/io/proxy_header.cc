@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/proxy_header.h"
+#include "tarrymq/io/proxy_header.h"
 
 #include <algorithm>
 #include <charconv>

@@ -1,8 +1,8 @@
-#include "cluster/transport/connector.h"
+#include "tarrymq/io/connector.h"
 
 #include <cerrno>
 
-#include "cluster/transport/texts.h"
+#include "tarrymq/io/texts.h"
 
 namespace tarry::transport {
 namespace {

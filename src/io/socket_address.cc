@@ -1,4 +1,4 @@
-#include "cluster/transport/socket_address.h"
+#include "tarrymq/io/socket_address.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>
@@ -10,8 +10,8 @@
 #include <charconv>
 #include <cstring>
 
-#include "cluster/transport/texts.h"
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
+#include "tarrymq/io/texts.h"
 
 namespace tarry::transport {
 namespace {

@@ -4,8 +4,8 @@
 #include <optional>
 #include <string>
 
+#include "tarrymq/io/networks.h"
 #include "tarrymq/runtime/bytes.h"
-#include "tarrymq/runtime/networks.h"
 
 namespace tarry {
 

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/listening.h"
+#include "tarrymq/io/listening.h"
 
 #include <netdb.h>
 
@@ -8,7 +8,7 @@
 #include <cstring>
 #include <system_error>
 
-#include "tarrymq/runtime/networks.h"
+#include "tarrymq/io/networks.h"
 
 namespace tarry {
 namespace {

@@ -1,4 +1,4 @@
-#include "cluster/transport/event_loop.h"
+#include "tarrymq/io/event_loop.h"
 
 #include <pthread.h>
 #include <sys/socket.h>

@@ -1,4 +1,4 @@
-#include "cluster/transport/socket_stream.h"
+#include "tarrymq/io/socket_stream.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -6,8 +6,8 @@
 
 #include <cerrno>
 
-#include "cluster/transport/texts.h"
-#include "tarrymq/runtime/tls.h"
+#include "tarrymq/io/texts.h"
+#include "tarrymq/io/tls.h"
 
 namespace tarry::transport {
 namespace {

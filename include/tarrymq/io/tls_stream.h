@@ -6,8 +6,8 @@
 #include <memory>
 #include <string>
 
+#include "tarrymq/io/tls.h"
 #include "tarrymq/runtime/bytes.h"
-#include "tarrymq/runtime/tls.h"
 
 namespace tarry {
 

@@ -1,4 +1,4 @@
-#include "net/tls_session.h"
+#include "tarrymq/io/tls_stream.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>

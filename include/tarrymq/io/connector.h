@@ -4,9 +4,9 @@
 #include <optional>
 #include <vector>
 
-#include "cluster/transport/event_loop.h"
-#include "cluster/transport/name_lookup.h"
-#include "tarrymq/cluster/link.h"
+#include "tarrymq/io/event_loop.h"
+#include "tarrymq/io/link_end.h"
+#include "tarrymq/io/name_lookup.h"
 #include "tarrymq/runtime/descriptor.h"
 
 namespace tarry::transport {
