@@ -4,7 +4,7 @@
 
 #include "tarrymq/io/texts.h"
 
-namespace tarry::transport {
+namespace tarry {
 namespace {
 
 constexpr int64_t kLookupTimeoutMs = 6'000;  // The resolver asks its second server after 5 s.
@@ -71,4 +71,4 @@ void Connector::finish(Result<Descriptor, LinkEnd> result) {
   std::exchange(done_, nullptr)(std::move(result));
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -11,7 +11,7 @@
 #include <latch>
 #include <thread>
 
-namespace tarry::transport {
+namespace tarry {
 
 struct EventLoop::State {
   boost::asio::io_context io{1};
@@ -58,15 +58,15 @@ void EventLoop::stop() {
   if (state_->thread.joinable()) state_->thread.join();
 }
 
-struct Alarm::State {
+struct LoopTimer::State {
   explicit State(boost::asio::io_context& io) : timer(io) {}
   boost::asio::steady_timer timer;
   uint64_t setting = 0;  // Asio cannot cancel a wait that has already expired.
 };
 
-Alarm::Alarm(EventLoop& loop) : state_(std::make_shared<State>(loop.state_->io)) {}
+LoopTimer::LoopTimer(EventLoop& loop) : state_(std::make_shared<State>(loop.state_->io)) {}
 
-void Alarm::set(int64_t delay_ms, std::function<void()> ring) {
+void LoopTimer::set(int64_t delay_ms, std::function<void()> ring) {
   state_->timer.expires_after(std::chrono::milliseconds(delay_ms));
   state_->timer.async_wait([weak = std::weak_ptr(state_), setting = ++state_->setting,
                             ring = std::move(ring)](const boost::system::error_code&) {
@@ -74,7 +74,7 @@ void Alarm::set(int64_t delay_ms, std::function<void()> ring) {
   });
 }
 
-void Alarm::cancel() {
+void LoopTimer::cancel() {
   ++state_->setting;
   state_->timer.cancel();
 }
@@ -108,4 +108,4 @@ void SocketWatch::when(Event event, std::function<void()> ready) {
   state_->descriptor.async_wait(type, std::move(handler));
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -7,7 +7,7 @@
 
 #include "tarrymq/runtime/start_thread.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 struct NameLookup::Waiter : std::enable_shared_from_this<Waiter> {
   void answer(const SocketAddresses& addresses) {
@@ -91,4 +91,4 @@ NameLookup::~NameLookup() {
   waiter_->done = nullptr;
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

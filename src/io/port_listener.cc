@@ -4,7 +4,7 @@
 
 #include "tarrymq/io/texts.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 PortListener::PortListener(EventLoop& loop, Descriptor socket,
                            std::function<void(Descriptor)> on_socket)
@@ -40,4 +40,4 @@ void PortListener::accept_and_wait() {
   pause_.set(kAcceptPauseMs, [this] { accept_and_wait(); });
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

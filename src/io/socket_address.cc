@@ -13,7 +13,7 @@
 #include "tarrymq/io/listening.h"
 #include "tarrymq/io/texts.h"
 
-namespace tarry::transport {
+namespace tarry {
 namespace {
 
 bool may_be_in_host(char c) {
@@ -110,4 +110,4 @@ void reset_on_close(int socket) {
   (void)::setsockopt(socket, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

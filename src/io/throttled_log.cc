@@ -3,7 +3,7 @@
 #include "tarrymq/io/event_loop.h"
 #include "tarrymq/runtime/log.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 void ThrottledLog::warn(const std::string& line) {
   constexpr int64_t kLogPeriodMs = 30'000;
@@ -16,4 +16,4 @@ void ThrottledLog::warn(const std::string& line) {
     log_for("cluster")->warn("{}", line);
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -287,6 +287,12 @@ Result<void, std::string> TlsContext::reload(const TlsSettings& settings) {
   return {};
 }
 
+TlsHandle TlsContext::new_session() const {
+  TlsHandle session(SSL_new(current().get()));
+  if (session) SSL_set_accept_state(session.get());
+  return session;
+}
+
 int64_t TlsContext::valid_until_s() const {
   std::lock_guard lock(mutex_);
   return valid_until_s_;

@@ -2,103 +2,94 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <sys/socket.h>
 
-#include <algorithm>
 #include <cerrno>
-#include <cstring>
+
+#include "tarrymq/io/tls.h"
 
 namespace tarry {
+namespace {
 
-void TlsSession::Free::operator()(ssl_st* session) const { SSL_free(session); }
-
-TlsSession::TlsSession(const TlsContext& context, int fd)
-    : context_(context), session_(SSL_new(context.current().get())) {
-  if (session_ && SSL_set_fd(session_.get(), fd) != 1) session_.reset();
-  if (session_) SSL_set_accept_state(session_.get());
-}
-
-TlsSession::Step TlsSession::handshake() {
-  if (!session_) {
-    failure_ = "not enough memory for a TLS session";
-    return Step::failed;
-  }
+void clear_tls_errors() {
   ERR_clear_error();
   errno = 0;
-  const int done = SSL_do_handshake(session_.get());
-  if (done == 1) return Step::done;
-  const int cause = errno;
-  switch (SSL_get_error(session_.get(), done)) {
-    case SSL_ERROR_WANT_READ:
-      return Step::want_read;
-    case SSL_ERROR_WANT_WRITE:
-      return Step::want_write;
-    case SSL_ERROR_ZERO_RETURN:
-      failure_ = "the client closed the connection";
-      break;
-    case SSL_ERROR_SYSCALL:
-      failure_ = cause == 0 ? "the client closed the connection" : std::strerror(cause);
-      break;
-    default:
-      failure_ = tls_error_text();
-      // Why a certificate was refused says more than that it was.
-      if (const long why = SSL_get_verify_result(session_.get()); why != X509_V_OK) {
-        failure_ += std::string(": ") + X509_verify_cert_error_string(why);
-      }
-  }
-  return Step::failed;
 }
 
-ssize_t TlsSession::read(std::byte* at, size_t size) {
+ssize_t fail_with(int error) {
+  errno = error;
+  return -1;
+}
+
+}  // namespace
+
+void FreeTls::operator()(ssl_st* session) const { SSL_free(session); }
+
+std::unique_ptr<TlsStream> TlsStream::begin(TlsHandle session, int socket) {
+  if (!session || SSL_set_fd(session.get(), socket) != 1) return nullptr;
+  return std::unique_ptr<TlsStream>(new TlsStream(std::move(session)));
+}
+
+bool TlsStream::has_failed(int result) {
+  const int error = errno, kind = SSL_get_error(session(), result);
+  if (kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE) return false;
+  if (kind == SSL_ERROR_ZERO_RETURN || kind == SSL_ERROR_SYSCALL) {
+    failure_ = {kind == SSL_ERROR_SYSCALL ? error : 0, ""};
+    return true;
+  }
+  const int reason = ERR_GET_REASON(ERR_peek_error());
+  failure_ = {EPROTO, tls_error_text(), reason >= SSL_AD_REASON_OFFSET,
+              reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG};
+  if (const long why = SSL_get_verify_result(session());
+      why != X509_V_OK && SSL_get_verify_mode(session()) != SSL_VERIFY_NONE)
+    failure_.text += std::string(": ") + X509_verify_cert_error_string(why);
+  return true;
+}
+
+TlsStream::Step TlsStream::shake_hands() {
+  clear_tls_errors();
+  const int result = SSL_do_handshake(session());
+  if (result == 1) return Step::done;
+  if (has_failed(result)) return Step::failed;
+  return SSL_want_write(session()) ? Step::want_write : Step::want_read;
+}
+
+ssize_t TlsStream::read(std::span<std::byte> room) {
   size_t got = 0;
-  while (got < size) {
-    size_t n = 0;
-    ERR_clear_error();
-    const int ok = SSL_read_ex(session_.get(), at + got, size - got, &n);
-    if (ok == 1) {
-      got += n;
-      continue;
-    }
-    if (got > 0) break;  // the next call says the rest
-    switch (SSL_get_error(session_.get(), ok)) {
-      case SSL_ERROR_WANT_READ:
-      case SSL_ERROR_WANT_WRITE:
-        errno = EAGAIN;
-        return -1;
-      case SSL_ERROR_ZERO_RETURN:
-        return 0;
-      default:
-        errno = ECONNRESET;
-        return -1;
-    }
+  while (got < room.size() && !read_ended_) {
+    size_t bytes = 0;
+    clear_tls_errors();
+    const int result = SSL_read_ex(session(), room.data() + got, room.size() - got, &bytes);
+    got += bytes;
+    if (result == 1) continue;
+    read_ended_ = has_failed(result);
+    // The next read reports the end, so the socket has to be readable.
+    if (read_ended_) ::shutdown(SSL_get_fd(session()), SHUT_RD);
+    break;
   }
-  return static_cast<ssize_t>(got);
+  if (got > 0) return static_cast<ssize_t>(got);
+  if (!read_ended_) return fail_with(EAGAIN);
+  return failure_.error == 0 ? 0 : fail_with(failure_.error);
 }
 
-ssize_t TlsSession::write(ByteSpan bytes) {
+ssize_t TlsStream::write(ByteSpan bytes) {
   size_t sent = 0;
   while (sent < bytes.size()) {
-    size_t n = 0;
-    ERR_clear_error();
-    const int ok = SSL_write_ex(session_.get(), bytes.data() + sent, bytes.size() - sent, &n);
-    if (ok == 1) {
-      sent += n;
-      continue;
-    }
-    const int error = SSL_get_error(session_.get(), ok);
-    if (error != SSL_ERROR_WANT_WRITE && error != SSL_ERROR_WANT_READ) {
-      errno = ECONNRESET;
-      return -1;
-    }
-    if (sent > 0) break;
-    errno = EAGAIN;
-    return -1;
+    size_t taken = 0;
+    clear_tls_errors();
+    const int result = SSL_write_ex(session(), bytes.data() + sent, bytes.size() - sent, &taken);
+    sent += taken;
+    if (result == 1) continue;
+    if (has_failed(result)) return fail_with(failure_.error == 0 ? EPIPE : failure_.error);
+    if (sent == 0) return fail_with(EAGAIN);
+    break;
   }
   return static_cast<ssize_t>(sent);
 }
 
-void TlsSession::end_stream() {
+void TlsStream::end_writing() {
   ERR_clear_error();
-  (void)SSL_shutdown(session_.get());  // the peer may be gone already
+  (void)SSL_shutdown(session());  // The peer may be gone already.
 }
 
 }  // namespace tarry

@@ -6,6 +6,7 @@
 
 #include "net/tcp_link.h"
 #include "tarrymq/io/proxy_header.h"
+#include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard_handler.h"
 
@@ -115,7 +116,8 @@ void Greeting::look_for_proxy_header() {
 void Greeting::begin_tls() {
   if (kind_.tls == nullptr) return hand_over();
   state_ = State::tls;
-  tls_ = std::make_unique<TlsSession>(*kind_.tls, socket_.native_handle());
+  tls_ = TlsStream::begin(kind_.tls->new_session(), socket_.native_handle());
+  if (!tls_) return refuse("TLS handshake failed: not enough memory for a TLS session");
   wait(GreetedSocket::wait_read);
 }
 
@@ -128,17 +130,20 @@ void Greeting::go_on_with_tls() {
 }
 
 void Greeting::shake_hands() {
-  switch (tls_->handshake()) {
-    case TlsSession::Step::done:
+  switch (tls_->shake_hands()) {
+    case TlsStream::Step::done:
       break;
-    case TlsSession::Step::want_read:
+    case TlsStream::Step::want_read:
       return wait(GreetedSocket::wait_read);
-    case TlsSession::Step::want_write:
+    case TlsStream::Step::want_write:
       return wait(GreetedSocket::wait_write);
-    case TlsSession::Step::failed:
-      return refuse("TLS handshake failed: " + tls_->failure());
+    case TlsStream::Step::failed:
+      const int error = tls_->failure().error;
+      return refuse("TLS handshake failed: " + (error == 0 ? "the client closed the connection"
+                                                : error == EPROTO ? tls_->failure().text
+                                                                  : error_text(error)));
   }
-  peer_.tls = std::make_shared<const TlsFacts>(tls_->facts());
+  peer_.tls = std::make_shared<const TlsFacts>(kind_.tls->facts_of(tls_->session()));
   hand_over();
 }
 

@@ -47,7 +47,7 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
   boost::asio::ip::tcp::socket socket_;
   Connection::Peer peer_;
   std::string header_;  // of the proxy, as far as it has come
-  std::unique_ptr<TlsSession> tls_;
+  std::unique_ptr<TlsStream> tls_;
   Timer deadline_;
   State state_ = State::proxy_header;
   bool handed_over_ = false;

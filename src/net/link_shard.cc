@@ -67,7 +67,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
 }
 
 void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
-                      std::unique_ptr<TlsSession> tls) {
+                      std::unique_ptr<TlsStream> tls) {
   auto link = std::make_shared<TcpLink>(*this, std::move(socket), std::move(tls));
   links_.emplace(link.get(), link);
   link->start(std::move(peer));

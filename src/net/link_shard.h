@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/io/networks.h"
+#include "tarrymq/io/tls.h"
 #include "tarrymq/io/tls_stream.h"
 #include "tarrymq/queue/connection_home.h"
 #include "tarrymq/runtime/shard.h"
@@ -54,7 +55,7 @@ class LinkShard {
   void adopt(int fd, const ListenerKind& kind, std::optional<Connection::Peer> passed);
   /// AMQP begins.
   void begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
-             std::unique_ptr<TlsSession> tls);
+             std::unique_ptr<TlsStream> tls);
   void abort_all();
   /// Clients that are still in their greeting hold nothing, and are left to its timeout.
   void abort_clients_of(const std::string& node);

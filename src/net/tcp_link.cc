@@ -23,7 +23,7 @@ bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || 
 
 }  // namespace
 
-TcpLink::TcpLink(LinkShard& links, tcp::socket socket, std::unique_ptr<TlsSession> tls)
+TcpLink::TcpLink(LinkShard& links, tcp::socket socket, std::unique_ptr<TlsStream> tls)
     : links_(links),
       socket_(std::move(socket)),
       tls_(std::move(tls)),
@@ -104,7 +104,7 @@ bool TcpLink::receive() {
     at = links_.buffer();
     if (kept > 0) std::memcpy(at, pending_.data(), kept);
   }
-  ssize_t n = tls_ ? tls_->read(at + kept, wanted)
+  ssize_t n = tls_ ? tls_->read({at + kept, wanted})
                    : ::recv(socket_.native_handle(), at + kept, wanted, MSG_DONTWAIT);
   if (n <= 0) {
     const int error = errno;
@@ -237,7 +237,7 @@ void TcpLink::begin_drain() {
   state_ = State::draining;
   pending_ = {};
   if (!peer_closes_first_) {
-    if (tls_) tls_->end_stream();
+    if (tls_) tls_->end_writing();
     boost::system::error_code ignored;  // the peer may be gone already
     socket_.shutdown(tcp::socket::shutdown_send, ignored);
   }

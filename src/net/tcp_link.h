@@ -19,7 +19,7 @@ class TcpLink final : public OutboundPort,
                       public std::enable_shared_from_this<TcpLink> {
  public:
   /// `tls`: on that socket, its handshake done; null: none.
-  TcpLink(LinkShard& links, boost::asio::ip::tcp::socket socket, std::unique_ptr<TlsSession> tls);
+  TcpLink(LinkShard& links, boost::asio::ip::tcp::socket socket, std::unique_ptr<TlsStream> tls);
   ~TcpLink() override;
 
   /// After construction by make_shared: makes the connection and begins to read.
@@ -69,7 +69,7 @@ class TcpLink final : public OutboundPort,
 
   LinkShard& links_;
   boost::asio::ip::tcp::socket socket_;
-  const std::unique_ptr<TlsSession> tls_;  // asked for once a read or write, never once a message
+  const std::unique_ptr<TlsStream> tls_;  // asked for once a read or write, never once a message
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
   std::string via_node_;

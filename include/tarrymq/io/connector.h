@@ -9,7 +9,7 @@
 #include "tarrymq/io/name_lookup.h"
 #include "tarrymq/runtime/descriptor.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Resolves a host and tries its addresses in order, each for `timeout_ms`. The cause of a failure
 /// is `refused` only if every address that this machine has a route to has refused.
@@ -31,9 +31,9 @@ class Connector {
   size_t next_ = 0;
   Descriptor socket_;
   std::optional<SocketWatch> watch_;
-  Alarm deadline_;
+  LoopTimer deadline_;
   int error_ = 0;        // of the attempts that left this machine
   int local_error_ = 0;  // of the others
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

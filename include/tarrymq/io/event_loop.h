@@ -9,7 +9,7 @@
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/task.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// The kernel's waits use real time, so the transport does too.
 inline int64_t monotonic_us() {
@@ -33,16 +33,16 @@ class EventLoop {
   void stop();
 
  private:
-  friend class Alarm;
+  friend class LoopTimer;
   friend class SocketWatch;
   struct State;
   EventLoop();
   std::unique_ptr<State> state_;
 };
 
-class Alarm {
+class LoopTimer {
  public:
-  explicit Alarm(EventLoop& loop);
+  explicit LoopTimer(EventLoop& loop);
   /// Replaces the previous callback, if that has not run.
   void set(int64_t delay_ms, std::function<void()> ring);
   void cancel();
@@ -74,4 +74,4 @@ class SocketWatch {
   std::shared_ptr<State> state_;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

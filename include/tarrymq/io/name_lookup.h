@@ -6,7 +6,7 @@
 #include "tarrymq/io/event_loop.h"
 #include "tarrymq/io/socket_address.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Resolves a host without blocking its loop. The system's resolver cannot be interrupted, so it
 /// runs on a thread that may outlive this object. Lookups of the same host share that thread.
@@ -23,4 +23,4 @@ class NameLookup {
   std::shared_ptr<Waiter> waiter_;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -8,7 +8,7 @@
 #include "tarrymq/io/socket_address.h"
 #include "tarrymq/io/throttled_log.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Accepts connections on a listening socket. `on_socket` must not destroy it.
 class PortListener {
@@ -24,9 +24,9 @@ class PortListener {
 
   Descriptor socket_;
   SocketWatch watch_;
-  Alarm pause_;
+  LoopTimer pause_;
   std::function<void(Descriptor)> on_socket_;
   ThrottledLog log_;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -10,7 +10,7 @@
 
 #include "tarrymq/runtime/result.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// A host's name or numeric address, without brackets, and a port.
 struct HostPort {
@@ -46,4 +46,4 @@ void tune_connection(int socket, int silence_s);
 /// Makes close() reset the connection and drop the bytes that are not sent yet.
 void reset_on_close(int socket);
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -5,20 +5,13 @@
 #include <memory>
 #include <optional>
 #include <span>
-#include <string>
 
 #include "tarrymq/io/link_end.h"
+#include "tarrymq/io/tls_stream.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/descriptor.h"
 
-struct ssl_st;
-
-namespace tarry::transport {
-
-struct FreeTls {
-  void operator()(ssl_st* session) const;
-};
-using TlsHandle = std::unique_ptr<ssl_st, FreeTls>;
+namespace tarry {
 
 /// The result of a read or a write. With no bytes and no end, the socket was not ready.
 struct Transfer {
@@ -30,23 +23,18 @@ struct Transfer {
 /// while another writes.
 class SocketStream {
  public:
-  struct TlsStep {
-    enum class Status : uint8_t { done, want_read, want_write, failed, peer_has_no_tls };
-    Status status = Status::done;
-    LinkEnd failure;
-  };
-
   SocketStream() = default;
   explicit SocketStream(Descriptor socket) : socket_(std::move(socket)) {}
 
   int socket() const { return socket_.get(); }
-  ssl_st* tls() const { return tls_.get(); }
+  TlsStream* tls() const { return tls_.get(); }
   /// Gives up the socket of a stream without TLS.
   Descriptor release() { return std::move(socket_); }
 
   /// Returns false if `session` is null or there is no memory.
   bool begin_tls(TlsHandle session);
-  TlsStep shake_hands();
+  /// Says how the stream has ended, after a call of tls() has failed.
+  LinkEnd tls_end() const;
 
   /// If it does not fill `room`, it has read all that has arrived.
   Transfer read(std::span<std::byte> room);
@@ -61,12 +49,10 @@ class SocketStream {
   bool discard_input();
 
  private:
-  /// Interprets an OpenSSL call that did not succeed. Returns nothing if it has to be repeated.
-  std::optional<LinkEnd> tls_end(int result, int error);
+  Transfer transfer_of(ssize_t result) const;
 
   Descriptor socket_;
-  TlsHandle tls_;
-  std::optional<LinkEnd> tls_read_end_;
+  std::unique_ptr<TlsStream> tls_;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -6,15 +6,15 @@
 
 #include "tarrymq/runtime/printable.h"
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Describes a value of errno.
 inline std::string error_text(int error) { return std::generic_category().message(error); }
 
 /// Makes a peer's text short and harmless enough for a log line.
-inline std::string printable(std::string_view text) {
+inline std::string peer_text(std::string_view text) {
   constexpr size_t kBytesMax = 200;
-  return tarry::printable(text, kBytesMax);
+  return printable(text, kBytesMax);
 }
 
-}  // namespace tarry::transport
+}  // namespace tarry

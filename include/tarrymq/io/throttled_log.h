@@ -4,7 +4,7 @@
 #include <set>
 #include <string>
 
-namespace tarry::transport {
+namespace tarry {
 
 /// Logs warnings that a peer can cause at any rate. It writes a few different lines in each period,
 /// and each of them once. It belongs to one thread.
@@ -17,4 +17,4 @@ class ThrottledLog {
   std::set<std::string> written_;
 };
 
-}  // namespace tarry::transport
+}  // namespace tarry

@@ -5,10 +5,10 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/io/tls_stream.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/tls_facts.h"
 
-struct ssl_st;
 struct ssl_ctx_st;
 
 namespace tarry {
@@ -43,6 +43,8 @@ class TlsContext {
 
   /// For one new connection.
   Made current() const;
+  /// Returns the server's side of a new connection, or null if there is no memory.
+  TlsHandle new_session() const;
   /// When the first of the certificates that current() may show expires: seconds since 1970.
   int64_t valid_until_s() const;
   /// What `session`, whose handshake is over, has come to.

@@ -2,43 +2,55 @@
 
 #include <sys/types.h>
 
-#include <cstddef>
 #include <memory>
+#include <span>
 #include <string>
 
-#include "tarrymq/io/tls.h"
 #include "tarrymq/runtime/bytes.h"
+
+struct ssl_st;
 
 namespace tarry {
 
-/// TLS on one connected socket that does not block. read() and write() are as recv and send: what
-/// could not be done now is -1 with EAGAIN. Own shard.
-class TlsSession {
+struct FreeTls {
+  void operator()(ssl_st* session) const;
+};
+using TlsHandle = std::unique_ptr<ssl_st, FreeTls>;
+
+/// TLS on a connected socket that does not block. read() and write() answer as recv and send do.
+/// One thread may use it at a time.
+class TlsStream {
  public:
   enum class Step : uint8_t { done, want_read, want_write, failed };
+  struct Failure {
+    int error = 0;     // 0 for the end of the stream, EPROTO if TLS itself failed, or else errno
+    std::string text;  // what OpenSSL says, with EPROTO
+    bool by_peer = false, peer_has_no_tls = false;
+  };
 
-  /// `fd` outlives the session.
-  TlsSession(const TlsContext& context, int fd);
+  /// `socket` outlives the stream. Returns null if `session` is null or there is no memory.
+  static std::unique_ptr<TlsStream> begin(TlsHandle session, int socket);
 
-  Step handshake();
-  /// After a handshake that failed.
-  const std::string& failure() const { return failure_; }
-  TlsFacts facts() const { return context_.facts_of(session_.get()); }
-
-  /// Fills `size` bytes, or what has arrived. 0: the peer's end of the stream.
-  ssize_t read(std::byte* at, size_t size);
-  /// What was not taken is to be offered again, with the same bytes at its beginning.
+  Step shake_hands();
+  /// If it does not fill `room`, it has read all that has arrived.
+  ssize_t read(std::span<std::byte> room);
+  /// The next write has to begin with the bytes that this one did not take.
   ssize_t write(ByteSpan bytes);
-  /// Tells the peer that nothing comes any more.
-  void end_stream();
+  /// Tells the peer that no more bytes follow.
+  void end_writing();
+
+  ssl_st* session() const { return session_.get(); }
+  /// Describes the last call that failed.
+  const Failure& failure() const { return failure_; }
 
  private:
-  struct Free {
-    void operator()(ssl_st* session) const;
-  };
-  const TlsContext& context_;
-  std::unique_ptr<ssl_st, Free> session_;
-  std::string failure_;
+  explicit TlsStream(TlsHandle session) : session_(std::move(session)) {}
+  /// Interprets an OpenSSL call that did not succeed. Returns false if it has to be repeated.
+  bool has_failed(int result);
+
+  TlsHandle session_;
+  Failure failure_;
+  bool read_ended_ = false;
 };
 
 }  // namespace tarry

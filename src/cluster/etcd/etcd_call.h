@@ -30,7 +30,7 @@ class EtcdCall {
     size_t member = 0;
     bool repeated = false;  // The call does not wait for it.
     bool slow = false;
-    Alarm alarm;
+    LoopTimer alarm;
     std::optional<EtcdRequest> request;
   };
   using Attempts = std::list<Attempt>;
@@ -52,7 +52,7 @@ class EtcdCall {
   size_t asked_ = 0;
   Attempts attempts_;
   std::vector<std::string> failures_;  // the latest of each member
-  Alarm repeat_;
+  LoopTimer repeat_;
 };
 
 }  // namespace tarry::transport

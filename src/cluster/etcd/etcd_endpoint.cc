@@ -14,7 +14,7 @@ Result<EtcdEndpoint, std::string> parse_etcd_url(std::string_view url, bool http
   // This message does not quote the URL, because it would show the password.
   if (url.find('@') != std::string_view::npos)
     return std::string("a URL must not contain a user; use etcd_user and etcd_password_file");
-  const std::string quoted = "\"" + printable(url) + "\"";
+  const std::string quoted = "\"" + peer_text(url) + "\"";
   if (const size_t colon = url.find("://"); colon != std::string_view::npos) {
     const std::string scheme = in_lower_case(url.substr(0, colon));
     if (scheme != "http" && scheme != "https")

@@ -41,7 +41,7 @@ class EtcdInspector {
   std::function<void(EtcdHealth)> done_;
   std::vector<EtcdFinding> findings_;
   std::map<size_t, EtcdRequest> requests_;
-  Alarm deadline_;
+  LoopTimer deadline_;
 };
 
 }  // namespace tarry::transport

@@ -34,7 +34,7 @@ std::string etcd_string(const EtcdJson& object, const char* name) {
 std::vector<std::string> etcd_strings(const EtcdJson& object, const char* name) {
   std::vector<std::string> texts;
   for (const EtcdJson& value : etcd_field(object, name)) {
-    if (value.is_string()) texts.push_back(printable(value.get<std::string>()));
+    if (value.is_string()) texts.push_back(peer_text(value.get<std::string>()));
   }
   return texts;
 }
@@ -112,7 +112,7 @@ std::optional<EtcdError> etcd_error_in(std::string_view answer) {
   if (code <= 0 || code > kLastGrpcCode) return std::nullopt;
   const std::string message = etcd_string(error, "message");
   return EtcdError{static_cast<EtcdError::Code>(code),
-                   printable(message.empty() ? etcd_string(error, "error") : message)};
+                   peer_text(message.empty() ? etcd_string(error, "error") : message)};
 }
 
 std::string etcd_cluster_id_in(std::string_view answer) {
@@ -196,7 +196,7 @@ std::optional<EtcdMemberStatus> etcd_status_in(std::string_view answer) {
   EtcdMemberStatus status;
   status.id = etcd_id(etcd_field(whole, "header"), "member_id");
   if (status.id.empty()) return std::nullopt;
-  status.version = printable(etcd_string(whole, "version"));
+  status.version = peer_text(etcd_string(whole, "version"));
   status.leader = etcd_id(whole, "leader") == status.id;
   status.learner = etcd_flag(whole, "isLearner");
   status.size_bytes = static_cast<uint64_t>(std::max<int64_t>(etcd_number(whole, "dbSize"), 0));
@@ -215,7 +215,7 @@ std::vector<EtcdListedMember> etcd_members_in(std::string_view answer) {
   const EtcdJson whole = parse_etcd_json(answer);
   std::vector<EtcdListedMember> members;
   for (const EtcdJson& member : etcd_field(whole, "members")) {
-    members.push_back({etcd_id(member, "ID"), printable(etcd_string(member, "name")),
+    members.push_back({etcd_id(member, "ID"), peer_text(etcd_string(member, "name")),
                        etcd_strings(member, "clientURLs"), etcd_flag(member, "isLearner")});
   }
   return members;
@@ -229,6 +229,27 @@ bool etcd_watch_continues(std::string_view line) {
   const EtcdJson whole = parse_etcd_json(line);
   const EtcdJson& result = etcd_field(whole, "result");
   return result.is_object() && !etcd_flag(result, "canceled");
+}
+
+Result<std::string, EtcdError> etcd_result_of(Result<HttpClient::Answer, std::string> answer) {
+  if (!answer) return EtcdError{EtcdError::Code::no_answer, answer.error()};
+  if (auto error = etcd_error_in(answer->body)) return std::move(*error);
+  if (answer->status == 200) return std::move(answer->body);
+  const std::string first_line = answer->body.substr(0, answer->body.find_first_of("\r\n"));
+  const char* advice =
+      first_line.starts_with("CommonName")
+          ? "while etcd's authentication is on, etcd_cert_file must have no common name (CN)"
+          : "the URL must be a client URL of etcd 3.4 or later, and if etcd has a configuration "
+            "file, that must say enable-grpc-gateway: true";
+  return EtcdError{EtcdError::Code::no_answer, "HTTP status " + std::to_string(answer->status) +
+                                                   " (" + peer_text(first_line) + "); " + advice};
+}
+
+HttpClient::Post etcd_post(std::string path, const std::string& token, std::string body) {
+  // With the second header, a member that has no leader says so at once, and ends its watches.
+  std::string headers = "Content-Type: application/json\r\nGrpc-Metadata-Hasleader: true\r\n";
+  if (!token.empty()) headers += "Authorization: " + token + "\r\n";
+  return {std::move(path), std::move(headers), std::move(body), {}, {}};
 }
 
 }  // namespace tarry::transport

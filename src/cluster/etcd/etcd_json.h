@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "tarrymq/cluster/coordinator.h"
+#include "tarrymq/io/http_client.h"
 
 // The bodies of etcd's JSON gateway. `prefix` ends with a slash. A function that reads an answer
 // returns nothing if the answer is not what etcd sends for that request.
@@ -76,5 +77,9 @@ std::vector<EtcdListedMember> etcd_members_in(std::string_view answer);
 std::string etcd_watch_request(const std::string& prefix);
 /// Reports whether the watch goes on after this line of its stream.
 bool etcd_watch_continues(std::string_view line);
+
+/// Returns the body of a successful answer, or else what went wrong.
+Result<std::string, EtcdError> etcd_result_of(Result<HttpClient::Answer, std::string> answer);
+HttpClient::Post etcd_post(std::string path, const std::string& token, std::string body);
 
 }  // namespace tarry::transport

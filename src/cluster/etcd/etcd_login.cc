@@ -48,14 +48,13 @@ EtcdLogin::Wait EtcdLogin::await(Done done) {
   return wait;
 }
 
-void EtcdLogin::send(std::unique_ptr<EtcdConnection> idle) {
+void EtcdLogin::send(std::unique_ptr<HttpClient> idle) {
   const bool reused = idle != nullptr;
   connection_ = reused ? std::move(idle) : members_.new_connection(member_);
-  EtcdConnection::Post post;
-  post.path = "/v3/auth/authenticate";
-  post.body =
-      etcd_login_request(members_.options().access.user, members_.options().access.password);
-  post.done = [this, reused](Result<EtcdConnection::Answer, std::string> answer) {
+  const EtcdAccess& access = members_.options().access;
+  auto post =
+      etcd_post("/v3/auth/authenticate", "", etcd_login_request(access.user, access.password));
+  post.done = [this, reused](Result<HttpClient::Answer, std::string> answer) {
     if (!answer && reused) return send(nullptr);  // The server may have just closed it.
     on_answer(etcd_result_of(std::move(answer)));
   };

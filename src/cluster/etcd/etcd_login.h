@@ -6,7 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "cluster/etcd/etcd_connection.h"
+#include "cluster/etcd/etcd_json.h"
+#include "tarrymq/io/http_client.h"
 
 namespace tarry::transport {
 
@@ -38,7 +39,7 @@ class EtcdLogin {
   [[nodiscard]] Wait await(Done done);
 
  private:
-  void send(std::unique_ptr<EtcdConnection> idle);
+  void send(std::unique_ptr<HttpClient> idle);
   void on_answer(Result<std::string, EtcdError> answer);
   void finish(const std::optional<EtcdError>& error);
 
@@ -48,8 +49,8 @@ class EtcdLogin {
   int64_t token_ms_ = 0;  // when it arrived
   std::vector<std::weak_ptr<Done>> waiting_;
   bool under_way_ = false;
-  std::unique_ptr<EtcdConnection> connection_;
-  Alarm alarm_;
+  std::unique_ptr<HttpClient> connection_;
+  LoopTimer alarm_;
   EtcdError refusal_;
   int64_t refused_until_ms_ = 0;  // Until then, `refusal_` answers in etcd's place.
 };

@@ -50,13 +50,18 @@ void EtcdMembers::suspect(size_t member) {
   if (on_suspicion_) on_suspicion_(member);
 }
 
-std::unique_ptr<EtcdConnection> EtcdMembers::new_connection(size_t member) {
+std::unique_ptr<HttpClient> EtcdMembers::new_connection(size_t member) {
+  constexpr HttpClient::Advice kAdvice{
+      "; if etcd does not use TLS, write http://", "; if etcd uses TLS, write https://",
+      "; check etcd_ca_file and etcd's certificate",
+      "; if etcd requires a client certificate, check etcd_cert_file"};
+  const EtcdEndpoint& endpoint = members_[member].endpoint;
   // The time allows for one lost SYN, which TCP repeats after a second.
-  return std::make_unique<EtcdConnection>(loop_, members_[member].endpoint, tls_,
-                                          options_.patience_ms * 3 / 2);
+  return std::make_unique<HttpClient>(loop_, endpoint.where, endpoint.https ? tls_ : nullptr,
+                                      options_.patience_ms * 3 / 2, kAdvice);
 }
 
-std::unique_ptr<EtcdConnection> EtcdMembers::take_idle(size_t member, int64_t idle_ms_max) {
+std::unique_ptr<HttpClient> EtcdMembers::take_idle(size_t member, int64_t idle_ms_max) {
   std::vector<Idle>& idle = members_[member].idle;
   while (!idle.empty() && monotonic_ms() - idle.back().since_ms < idle_ms_max) {
     auto connection = std::move(idle.back().connection);
@@ -66,7 +71,7 @@ std::unique_ptr<EtcdConnection> EtcdMembers::take_idle(size_t member, int64_t id
   return nullptr;
 }
 
-void EtcdMembers::keep(size_t member, std::unique_ptr<EtcdConnection> connection) {
+void EtcdMembers::keep(size_t member, std::unique_ptr<HttpClient> connection) {
   constexpr size_t kIdleConnectionsMax = 3;
   if (!connection->is_reusable()) return;
   std::vector<Idle>& idle = members_[member].idle;

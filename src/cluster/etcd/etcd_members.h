@@ -4,9 +4,10 @@
 #include <memory>
 #include <vector>
 
-#include "cluster/etcd/etcd_connection.h"
+#include "cluster/etcd/etcd_endpoint.h"
 #include "cluster/etcd/etcd_login.h"
 #include "tarrymq/cluster/etcd.h"
+#include "tarrymq/io/http_client.h"
 
 namespace tarry::transport {
 
@@ -41,16 +42,16 @@ class EtcdMembers {
   /// meant.
   std::optional<EtcdError> foreign(size_t member) const;
 
-  std::unique_ptr<EtcdConnection> new_connection(size_t member);
+  std::unique_ptr<HttpClient> new_connection(size_t member);
   /// Returns null if no connection has answered within the last `idle_ms_max`.
-  std::unique_ptr<EtcdConnection> take_idle(size_t member, int64_t idle_ms_max);
-  void keep(size_t member, std::unique_ptr<EtcdConnection> connection);
+  std::unique_ptr<HttpClient> take_idle(size_t member, int64_t idle_ms_max);
+  void keep(size_t member, std::unique_ptr<HttpClient> connection);
 
   EtcdLogin& login(size_t member) { return *members_[member].login; }
 
  private:
   struct Idle {
-    std::unique_ptr<EtcdConnection> connection;
+    std::unique_ptr<HttpClient> connection;
     int64_t since_ms = 0;
   };
   struct Member {

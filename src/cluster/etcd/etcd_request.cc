@@ -35,15 +35,17 @@ void EtcdRequest::begin() {
                           question_.repeatable ? kEtcdIdleMs : EtcdMembers::kJustAnsweredMs));
 }
 
-void EtcdRequest::send(std::unique_ptr<EtcdConnection> idle) {
+void EtcdRequest::send(std::unique_ptr<HttpClient> idle) {
   reused_ = idle != nullptr;
   connection_ = reused_ ? std::move(idle) : members_.new_connection(member_);
   asking_ = true;
-  connection_->post({question_.path, token_, question_.body,
-                     [this](auto answer) { on_answer(std::move(answer)); }, question_.on_line});
+  auto post = etcd_post(question_.path, token_, question_.body);
+  post.done = [this](auto answer) { on_answer(std::move(answer)); };
+  post.on_line = question_.on_line;
+  connection_->post(std::move(post));
 }
 
-void EtcdRequest::on_answer(Result<EtcdConnection::Answer, std::string> answer) {
+void EtcdRequest::on_answer(Result<HttpClient::Answer, std::string> answer) {
   if (!answer && reused_ && (question_.repeatable || !may_have_arrived())) return send(nullptr);
   auto result = etcd_result_of(std::move(answer));
   if (result) members_.note_answer(member_, *result);

@@ -13,7 +13,7 @@ struct EtcdQuestion {
   std::string path, body;
   /// False for a transaction, which must not reach etcd twice.
   bool repeatable = true;
-  /// It is set for a stream, as in EtcdConnection::Post.
+  /// It is set for a stream, as in HttpClient::Post.
   std::function<bool(std::string_view)> on_line;
 };
 
@@ -40,8 +40,8 @@ class EtcdRequest {
  private:
   void begin();
   /// Makes a new connection if `idle` is null.
-  void send(std::unique_ptr<EtcdConnection> idle);
-  void on_answer(Result<EtcdConnection::Answer, std::string> answer);
+  void send(std::unique_ptr<HttpClient> idle);
+  void on_answer(Result<HttpClient::Answer, std::string> answer);
   void finish(Result<std::string, EtcdError> result);
 
   EtcdMembers& members_;
@@ -49,9 +49,9 @@ class EtcdRequest {
   const EtcdQuestion& question_;
   Done done_;
   EtcdLogin::Wait login_;
-  Alarm alarm_;
+  LoopTimer alarm_;
   std::string token_;
-  std::unique_ptr<EtcdConnection> connection_;
+  std::unique_ptr<HttpClient> connection_;
   bool reused_ = false;  // The connection has been idle, so the server may have just closed it.
   bool asking_ = false;  // It has been given to the connection, and was not rejected.
   bool rejected_once_ = false;

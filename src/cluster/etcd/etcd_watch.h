@@ -23,7 +23,7 @@ class EtcdWatch {
   std::function<void()> changed_;
   EtcdQuestion question_;
   std::optional<EtcdRequest> request_;
-  Alarm alarm_;
+  LoopTimer alarm_;
   size_t member_ = 0;
   size_t failures_ = 0;  // since a watch last worked
 };

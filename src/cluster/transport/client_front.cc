@@ -89,7 +89,7 @@ class PassingFront final : public ClientFront {
     explicit Client(EventLoop& loop) : deadline(loop) {}
     PassedClient origin;
     SocketStream stream;
-    Alarm deadline;
+    LoopTimer deadline;
     std::string proxy_header;
     std::optional<SocketWatch> header_watch;
     int64_t held_since_ms = 0;
@@ -236,7 +236,7 @@ class PassingFront final : public ClientFront {
   void change_leader(const std::optional<std::string>& address) {
     const auto leader = address ? HostPort::parse(*address) : std::nullopt;
     if (address && !leader)
-      log_.warn("the leader's address \"" + printable(*address) + "\" is not host:port");
+      log_.warn("the leader's address \"" + peer_text(*address) + "\" is not host:port");
     if (leader == leader_) return;
     leader_ = leader;
     leader_lost_ms_ = monotonic_ms();
@@ -294,7 +294,7 @@ class PassingFront final : public ClientFront {
   std::optional<HostPort> serving_leader_;  // its numeric address, while it takes clients
   int64_t leader_lost_ms_ = monotonic_ms();
   std::string last_error_;
-  Alarm retry_;
+  LoopTimer retry_;
   bool pausing_ = false;
   uint64_t next_id_ = 0;
   std::map<uint64_t, Client> clients_;
@@ -320,7 +320,7 @@ Result<std::unique_ptr<ClientFront>, std::string> ClientFront::open(ClientFrontO
     if (!port) return port.error();
     setup.ports.emplace(which, std::move(*port));
   }
-  auto loop = transport::EventLoop::start("tarry-front");
+  auto loop = EventLoop::start("tarry-front");
   if (!loop) return loop.error();
   return std::unique_ptr<ClientFront>(
       std::make_unique<transport::PassingFront>(std::move(setup), std::move(*loop)));

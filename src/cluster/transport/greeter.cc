@@ -78,18 +78,15 @@ void Greeter::begin_tls() {
 }
 
 void Greeter::go_on_with_tls() {
-  using Status = SocketStream::TlsStep::Status;
-  const auto step = stream_.shake_hands();
-  switch (step.status) {
-    case Status::done:
+  switch (stream_.tls()->shake_hands()) {
+    case TlsStream::Step::done:
       return begin_handshake();
-    case Status::want_read:
+    case TlsStream::Step::want_read:
       return watch_->when(SocketWatch::Event::readable, [this] { go_on_with_tls(); });
-    case Status::want_write:
+    case TlsStream::Step::want_write:
       return watch_->when(SocketWatch::Event::writable, [this] { go_on_with_tls(); });
-    case Status::failed:
-      return finish(step.failure);
-    case Status::peer_has_no_tls:
+    case TlsStream::Step::failed:
+      if (!stream_.tls()->failure().peer_has_no_tls) return finish(stream_.tls_end());
       return finish(LinkEnd{LinkEnd::Cause::rejected,
                             "the peer does not use TLS, but cluster_tls is set on this node"});
   }
@@ -97,7 +94,7 @@ void Greeter::go_on_with_tls() {
 
 void Greeter::begin_handshake() {
   Handshake::Setup setup{&credentials_, Handshake::fresh_nonce(), {}, {}};
-  if (stream_.tls() != nullptr) setup.session = tls_session_key(stream_.tls());
+  if (stream_.tls() != nullptr) setup.session = tls_session_key(stream_.tls()->session());
   if (setup.nonce.empty() || (stream_.tls() != nullptr && setup.session.empty()))
     return finish(LinkEnd{LinkEnd::Cause::closed_here, "OpenSSL failed: " + tls_error_text()});
   if (connector_) {

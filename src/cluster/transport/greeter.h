@@ -51,7 +51,7 @@ class Greeter {
   Handshake::Readiness ready_;
   SocketStream stream_;
   std::optional<SocketWatch> watch_;
-  Alarm deadline_;
+  LoopTimer deadline_;
   std::optional<Handshake> handshake_;
   std::string unsent_;
 };

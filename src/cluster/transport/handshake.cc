@@ -146,8 +146,8 @@ void Handshake::on_introduction(std::string_view body) {
   }
   const std::string name = setup_.credentials->cluster_name().substr(0, kNameBytesMax);
   if (body.substr(kNameAt) != name) {
-    return fail("the peer belongs to the cluster \"" + printable(body.substr(kNameAt)) +
-                "\", but cluster_name is \"" + printable(name) + "\" on this node");
+    return fail("the peer belongs to the cluster \"" + peer_text(body.substr(kNameAt)) +
+                "\", but cluster_name is \"" + peer_text(name) + "\" on this node");
   }
   if (dialing_) send(Type::proof, sign(kByDialer, origin_) + origin_);
   expected_ = dialing_ ? Type::verdict : Type::proof;

@@ -54,9 +54,9 @@ bool NodeCredentials::has_tls() const {
   return tls_ != nullptr;
 }
 
-transport::TlsHandle NodeCredentials::new_tls_session(bool dialing) const {
+TlsHandle NodeCredentials::new_tls_session(bool dialing) const {
   const std::lock_guard lock(mutex_);
-  transport::TlsHandle session(SSL_new(tls_.get()));
+  TlsHandle session(SSL_new(tls_.get()));
   if (!session) return nullptr;
   if (!dialing) {
     SSL_set_accept_state(session.get());

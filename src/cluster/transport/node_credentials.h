@@ -30,7 +30,7 @@ class NodeCredentials {
   Result<void, std::string> load_tls(const TlsSettings& settings);
   bool has_tls() const;
   /// Returns null if there is no memory.
-  transport::TlsHandle new_tls_session(bool dialing) const;
+  TlsHandle new_tls_session(bool dialing) const;
 
  private:
   const std::string cluster_name_;

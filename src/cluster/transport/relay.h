@@ -42,7 +42,7 @@ class Relay {
 
   Side client_, server_;
   std::function<void()> done_;
-  Alarm idle_;
+  LoopTimer idle_;
   int64_t active_ms_ = monotonic_ms();
 };
 

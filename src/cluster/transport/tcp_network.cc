@@ -138,7 +138,7 @@ class SocketNetwork final : public TcpNetwork {
     if (listeners_.empty()) return;  // The destructor has begun.
     const auto where = HostPort::parse(address);
     if (!where) {
-      return report(receiver, printable(address),
+      return report(receiver, peer_text(address),
                     {LinkEnd::Cause::unreachable, "the address is not of the form host:port"});
     }
     const uint64_t id = next_id_++;
@@ -239,7 +239,7 @@ Result<std::unique_ptr<TcpNetwork>, std::string> TcpNetwork::open(
   }
   auto port = open_port(options.addresses, options.port, "cluster_bind");
   if (!port) return port.error();
-  auto loop = transport::EventLoop::start("tarry-cluster");
+  auto loop = EventLoop::start("tarry-cluster");
   if (!loop) return loop.error();
   return std::unique_ptr<TcpNetwork>(std::make_unique<transport::SocketNetwork>(
       options, std::move(credentials), std::move(*loop), std::move(*port)));

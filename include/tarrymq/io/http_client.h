@@ -5,36 +5,36 @@
 #include <optional>
 #include <string>
 
-#include "cluster/etcd/etcd_endpoint.h"
-#include "cluster/etcd/etcd_json.h"
-#include "tarrymq/cluster/etcd.h"
 #include "tarrymq/io/connector.h"
 #include "tarrymq/io/socket_stream.h"
 #include "tarrymq/io/tls.h"
 
-namespace tarry::transport {
+namespace tarry {
 
-Result<TlsContext::Made, std::string> open_etcd_tls(const EtcdAccess& access);
-
-/// An HTTP/1.1 connection to a member of etcd, for one request at a time. It connects when the
+/// An HTTP/1.1 connection for one request at a time. It connects when the
 /// first request is made. Its owner limits the time, and destroys it after a failure.
-class EtcdConnection {
+class HttpClient {
  public:
   struct Answer {
     unsigned status = 0;
     std::string body;
   };
   struct Post {
-    std::string path, token, body;
+    std::string path, headers, body;  // Each header ends with CR LF.
     std::function<void(Result<Answer, std::string>)> done;
     /// If it is set, it gets the lines of a successful answer as they arrive. It returns false to
     /// end the request, and must not destroy the connection.
     std::function<bool(std::string_view)> on_line;
   };
+  /// What the caller adds to the text of a failure that has this likely cause.
+  struct Advice {
+    const char *needs_no_tls, *needs_tls, *untrusted_server, *untrusted_client;
+  };
 
-  EtcdConnection(EventLoop& loop, EtcdEndpoint endpoint, TlsContext::Made tls,
-                 int64_t connect_timeout_ms);
-  ~EtcdConnection();
+  /// `tls` is null for a connection without TLS.
+  HttpClient(EventLoop& loop, HostPort where, TlsContext::Made tls, int64_t connect_timeout_ms,
+             const Advice& advice);
+  ~HttpClient();
 
   void post(Post request);
   /// Reports whether it has begun to write the latest request.
@@ -55,9 +55,10 @@ class EtcdConnection {
   void finish(Result<Answer, std::string> result);
 
   EventLoop& loop_;
-  const EtcdEndpoint endpoint_;
+  const HostPort where_;
   const TlsContext::Made tls_;
   const int64_t connect_timeout_ms_;
+  const Advice advice_;
   std::optional<Connector> connector_;
   SocketStream stream_;
   std::optional<SocketWatch> watch_;
@@ -67,7 +68,4 @@ class EtcdConnection {
   bool may_have_sent_ = false, keep_alive_ = false, ever_heard_ = false;
 };
 
-/// Returns the body of a successful answer, or else what went wrong.
-Result<std::string, EtcdError> etcd_result_of(Result<EtcdConnection::Answer, std::string> answer);
-
-}  // namespace tarry::transport
+}  // namespace tarry
