@@ -3,11 +3,10 @@
 #include <string>
 #include <string_view>
 
-#include "http/metrics/metrics_text.h"
 #include "http/server/message.h"
 #include "tarrymq/runtime/cluster_control.h"
 
-// How the API and the metrics show the status of a cluster.
+// How the API shows the status of a cluster.
 namespace tarry::http {
 
 /// Returns a member's name in the form that RabbitMQ's tools expect, such as "tarrymq@a" for "a".
@@ -24,9 +23,5 @@ const char* role_name(NodeRole role);
 std::string why_not_confirming(const ClusterStatus& status);
 
 Json cluster_json(const ClusterStatus& status);
-void put_cluster_metrics(MetricsText& out, const ClusterStatus& status);
-/// Writes the two metrics whose labels give the version and the names of the node and the cluster.
-void put_own_identity(MetricsText& out, std::string_view version, std::string_view node,
-                      std::string_view cluster);
 
 }  // namespace tarry::http
