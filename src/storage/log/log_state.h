@@ -9,7 +9,7 @@
 #include "storage/log/log_bodies.h"
 #include "storage/log/log_list.h"
 #include "storage/log/segment.h"
-#include "storage/log/shard_store.h"
+#include "storage/log/store_shard_impl.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {
@@ -204,7 +204,7 @@ class LogState {
   void pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset);
   void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
 
-  // record_mending.cc
+  // record_repair.cc
   bool awaits_mending(const Segment& segment, uint32_t offset);
 
   // log_errors.cc

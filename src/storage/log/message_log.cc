@@ -3,7 +3,7 @@
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
 #include "storage/log/read_request.h"
-#include "storage/replication/record_mending.h"
+#include "storage/replication/record_repair.h"
 #include "storage/store_impl.h"
 
 namespace tarry {

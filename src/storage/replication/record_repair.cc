@@ -1,4 +1,4 @@
-#include "storage/replication/record_mending.h"
+#include "storage/replication/record_repair.h"
 
 #include <algorithm>
 #include <chrono>

@@ -1,4 +1,4 @@
-#include "storage/log/shard_store.h"
+#include "storage/log/store_shard_impl.h"
 
 #include <algorithm>
 #include <bit>
