@@ -2,8 +2,9 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <future>
 
-#include "storage/backup/backup_target.h"
+#include "storage/files/data_directory.h"
 #include "storage/replication/change_log.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/rocks_check.h"
@@ -11,24 +12,12 @@
 #include "storage/segment/stream_reader.h"
 #include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 
-namespace {
-
-constexpr char kTransient[] = "/transient";
-
-}  // namespace
-
 Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
-    : options(std::move(o)),
-      files(f),
-      manual(is_manual),
-      store_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
-      body_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
-      removal_thread(WorkerThread::AtStop::finish, is_manual ? 0 : 1),
+    : StoreContext(std::move(o), f, is_manual),
       remover(f, std::bind_front(&Impl::on_removal_thread, this)) {
   pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory, segment_bytes_max,
                                        std::bind_front(&Impl::on_removal_thread, this));
@@ -61,70 +50,6 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
 }
 
 Store::Impl::~Impl() = default;
-
-void Store::Impl::repair(Repairs wanted) {
-  if (wanted.empty()) return;
-  if (writing) {
-    auto steps = wanted.take_journal_steps();
-    if (!wanted.apply(files).empty()) barrier->finish_repairs(std::move(wanted));
-    if (!steps.empty()) barrier->repair_in_journal(std::move(steps));
-    return;
-  }
-  std::lock_guard guard(start_mutex);
-  repairs.take_over(std::move(wanted));
-}
-
-namespace {
-
-FileError make_directory(FileSystem& files, const std::string& path) {
-  FileError error = files.make_directory(path);
-  if (error == boost::system::errc::file_exists) return {};
-  if (error) return error;
-  return files.sync_directory(parent_directory(path));
-}
-
-}  // namespace
-
-Result<std::unique_ptr<FileLock>> take_data_directory(const std::string& data_dir,
-                                                      FileSystem& files, std::string* why) {
-  const auto failed = [&](const char* name, FileError error) {
-    if (why) *why = data_dir + name + ": " + error.message();
-    return error;
-  };
-  // Missing folders above it are made too; only the last ones are synced one by one.
-  for (size_t slash = data_dir.find('/', 1); slash != std::string::npos;
-       slash = data_dir.find('/', slash + 1)) {
-    if (FileError error = make_directory(files, data_dir.substr(0, slash))) return error;
-  }
-  if (FileError error = make_directory(files, data_dir)) return error;
-  auto lock = files.lock(data_dir + "/lock");
-  if (!lock && lock.error() == boost::system::errc::resource_unavailable_try_again) {
-    return make_error_code(StoreError::locked);
-  }
-  if (!lock) return failed("/lock", lock.error());
-  const std::string mark = std::string("/") + kIncompleteBackupName;
-  if (const auto found = files.status(data_dir + mark)) {
-    if (why) *why = "it is an incomplete backup (" + data_dir + mark + " exists)";
-    return make_error_code(StoreError::damaged);
-  } else if (found.error() != boost::system::errc::no_such_file_or_directory) {
-    return failed(mark.c_str(), found.error());
-  }
-  if (FileError error = make_directory(files, data_dir + "/queues"))
-    return failed("/queues", error);
-  // What a crashed process left in the kernel alone is made durable before anything is built on it.
-  if (FileError error = sync_tree(files, data_dir, "lock")) return error;
-  return lock;
-}
-
-void remove_leftovers(FileSystem& files, const std::string& data_dir) {
-  for (const std::string& path :
-       {data_dir + kTransient, data_dir + kSpareDirectory, data_dir + "/" + kBackupLinksName}) {
-    if (const auto removed = remove_tree(files, path); !removed)
-      log_for("storage")->warn(
-          "could not remove {}: {}; the broker will try again at the next start", path,
-          removed.error().message());
-  }
-}
 
 Store::Store() = default;
 
@@ -191,14 +116,7 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
           },
   });
   if (!rocks) return refuse(rocks.error());
-  impl.open_databases = std::move(rocks->begin_writing);
-  impl.definitions = std::move(rocks->definitions);
-  impl.due = std::move(rocks->due);
-  impl.fingerprint = std::move(rocks->fingerprint);
-  impl.checkpoint = std::move(rocks->checkpoint);
-  impl.snapshot_definitions = std::move(rocks->snapshot);
-  impl.skip_queue_ids = std::move(rocks->skip_queue_ids);
-  impl.found_definitions_sequence = rocks->found_sequence;
+  impl.databases = std::move(*rocks);
   return {};
 }
 
@@ -238,13 +156,14 @@ std::string Store::begin_writing() {
     return why;
   const std::string& data_dir = impl.options.data_dir;
   remove_leftovers(impl.files, data_dir);  // The rest may need their space.
-  if (std::string failure = impl.open_databases ? impl.open_databases() : ""; !failure.empty())
+  if (std::string failure = impl.databases.begin_writing ? impl.databases.begin_writing() : "";
+      !failure.empty())
     return failure;
-  if (impl.changes) impl.changes->begin_manifest(impl.found_definitions_sequence);
+  if (impl.changes) impl.changes->begin_manifest(impl.databases.found_sequence);
   if (std::string failure = impl.barrier->begin_inventory(); !failure.empty()) return failure;
   impl.writing = true;
   impl.repair(std::exchange(impl.repairs, {}));
-  if (!impl.open_databases) impl.barrier->enable_journal();
+  if (!impl.databases.begin_writing) impl.barrier->enable_journal();
   impl.barrier->begin_cleaning();
   impl.barrier->check_free_space_now();  // so that the alarm is on before the first client comes
   return {};
@@ -263,9 +182,10 @@ Store::~Store() {
     log_for("storage")->warn("could not truncate a segment to its used size: {}", error.message());
     clean = false;
   }
-  impl_->definitions.reset();  // writes what is left
-  const std::string definitions = impl_->fingerprint ? impl_->fingerprint() : "";
-  impl_->due.reset();
+  impl_->databases.definitions.reset();  // writes what is left
+  const std::string definitions =
+      impl_->databases.fingerprint ? impl_->databases.fingerprint() : "";
+  impl_->databases.due.reset();
   if (!clean) return;
   if (FileError error = Inventory::write(impl_->files, impl_->options.data_dir, definitions,
                                          impl_->barrier->journal().written_ends())) {
@@ -279,27 +199,29 @@ ChangeSource& replicate(Store& store, const ChangeSourceOptions& options) {
   Store::Impl& impl = store.impl();
   impl.changes = std::make_unique<ChangeLog>(
       ChangeLog::Parts{impl.files, impl.options.data_dir, *impl.barrier, impl.read_alarm,
-                       impl.snapshot_definitions, impl.manual},
+                       impl.databases.snapshot, impl.manual},
       options);
   if (impl.journal_damage > 0 || has_loss_mark(impl.files, impl.options.data_dir))
     impl.changes->found_damage_anywhere();
-  impl.barrier->replicate(impl.changes.get());
-  impl.bodies->changes = impl.changes.get();
+  impl.replicator = impl.bodies->replicator = impl.changes.get();
+  impl.barrier->replicate(impl.replicator);
   // A node that an operator has made the leader may have a queue's files without the reservation of
   // its id. If they cannot be listed, the broker refuses to start.
   const auto ids = store.queue_directories();
-  if (ids && !ids->empty() && impl.skip_queue_ids) impl.skip_queue_ids(ids->back().value + 1);
+  if (ids && !ids->empty() && impl.databases.skip_queue_ids)
+    impl.databases.skip_queue_ids(ids->back().value + 1);
   return *impl.changes;
 }
 
+StoreContext& context_of(Store& store) { return store.impl(); }
+const RocksStores& databases_of(Store& store) { return store.impl().databases; }
 bool is_replicated(Store& store) { return store.impl().changes != nullptr; }
-
 LeadCheck* lead_check_of(Store& store) { return store.impl().changes.get(); }
 
 const StoreOptions& Store::options() const { return impl_->options; }
 FileSystem& Store::files() { return impl_->files; }
-DefinitionStore& Store::definitions() { return *impl_->definitions; }
-DueStore& Store::due() { return *impl_->due; }
+DefinitionStore& Store::definitions() { return *impl_->databases.definitions; }
+DueStore& Store::due() { return *impl_->databases.due; }
 BodyFiles& Store::bodies() { return *impl_->bodies; }
 
 void Store::remove_unused_bodies(bool unknown_queues) {
@@ -312,7 +234,7 @@ std::string Store::queue_directory(QueueId id) const {
 }
 
 std::string Store::transient_directory(QueueId id) const {
-  return impl_->options.data_dir + kTransient + "/" + queue_directory_name(id.value);
+  return impl_->options.data_dir + kTransientDirectory + "/" + queue_directory_name(id.value);
 }
 
 std::string Store::unopened_log() {

@@ -103,8 +103,8 @@ struct Path {
     if (!opened) std::abort();
     store = std::move(*opened);
     auto run = [impl = &store->impl()](Task task) { impl->store_thread.run(std::move(task)); };
-    store->impl().definitions = std::make_unique<sim::SimDefinitionStore>(disk, run);
-    store->impl().due = make_due_store(std::make_unique<sim::SimDueTable>(), run);
+    store->impl().databases.definitions = std::make_unique<sim::SimDefinitionStore>(disk, run);
+    store->impl().databases.due = make_due_store(std::make_unique<sim::SimDueTable>(), run);
     BrokerOptions broker_options;
     broker_options.shards_share_thread = true;
     broker_options.stop_timeout_ms = 0;

@@ -63,10 +63,10 @@ class Machine {
     auto run = [impl = &store_->impl()](Task task) { impl->store_thread.run(std::move(task)); };
     auto definitions = std::make_unique<SimDefinitionStore>(disk_.definitions, run);
     definitions_ = definitions.get();
-    store_->impl().definitions = std::move(definitions);
-    store_->impl().due = make_due_store(std::make_unique<SimDueTable>(), run);
+    store_->impl().databases.definitions = std::move(definitions);
+    store_->impl().databases.due = make_due_store(std::make_unique<SimDueTable>(), run);
     if (limits.small_segments) store_->impl().segment_bytes(500, 500);
-    if (limits.little_memory) store_->impl().due->set_memory_budget(2);
+    if (limits.little_memory) store_->impl().databases.due->set_memory_budget(2);
     std::vector<Shard*> shards;
     for (size_t i = 0; i < order_.count; ++i) {
       shards_.push_back(std::make_unique<Shard>(ShardId(static_cast<uint16_t>(i)), clock_));

@@ -26,9 +26,9 @@ bool SimWorld::start() {
   auto run = [impl = &store_->impl()](Task task) { impl->store_thread.run(std::move(task)); };
   auto definitions = std::make_unique<SimDefinitionStore>(definitions_, run);
   definition_store_ = definitions.get();
-  store_->impl().definitions = std::move(definitions);
-  store_->impl().due = make_due_store(std::make_unique<SimDueTable>(), run);
-  store_->impl().due->set_memory_budget(due_budget_);
+  store_->impl().databases.definitions = std::move(definitions);
+  store_->impl().databases.due = make_due_store(std::make_unique<SimDueTable>(), run);
+  store_->impl().databases.due->set_memory_budget(due_budget_);
   std::vector<Shard*> shards;
   for (size_t i = 0; i < shard_count_; ++i) {
     shards_.push_back(std::make_unique<Shard>(ShardId(static_cast<uint16_t>(i)), clock_));

@@ -43,10 +43,11 @@ class StoreShard {
   /// Frees spare chunks and, if memory is short, writes out and frees the tails of all logs.
   void shed_memory();
 
+  class Impl;
+  Impl& impl() { return *impl_; }  // for the storage module
+
  private:
-  friend class MessageLog;
-  struct State;
-  std::unique_ptr<State> state_;
+  std::unique_ptr<Impl> impl_;
 };
 
 }  // namespace tarry

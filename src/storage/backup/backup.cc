@@ -20,8 +20,10 @@
 
 #include "storage/backup/backup_copy.h"
 #include "storage/backup/backup_target.h"
+#include "storage/files/directory_remover.h"
+#include "storage/log/store_context.h"
 #include "storage/rocksdb/definition_reader.h"
-#include "storage/store_impl.h"
+#include "storage/rocksdb/rocks_stores.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -50,18 +52,19 @@ class Backup {
  public:
   Backup(Store& store, const std::string& directory, BackupProgress& progress,
          const std::atomic<bool>& cancel)
-      : impl_(store.impl()),
-        files_(impl_.files),
-        data_dir_(impl_.options.data_dir),
-        staging_(data_dir_ + "/" + kBackupLinksName),
+      : store_(context_of(store)),
+        databases_(databases_of(store)),
+        files_(store_.files),
+        data_dir_(store_.options.data_dir),
+        staging_(data_dir_ + kBackupLinksDirectory),
         target_(files_, directory),
         progress_(progress),
         copier_(files_, cancel) {}
 
   std::string run() {
     if (std::string failure = target_.check(data_dir_); !failure.empty()) return failure;
-    if (impl_.backup_running.exchange(true)) return "another backup is running";
-    impl_.pool->closed = true;
+    if (store_.backup_running.exchange(true)) return "another backup is running";
+    store_.pool->closed = true;
     std::string failure = stage();
     if (failure.empty()) failure = target_.create();
     if (failure.empty()) failure = copy_files();
@@ -72,8 +75,8 @@ class Backup {
                                staging_, removed.error().message());
     }
     if (!failure.empty()) target_.discard();
-    impl_.pool->closed = false;
-    impl_.backup_running = false;
+    store_.pool->closed = false;
+    store_.backup_running = false;
     return failure;
   }
 
@@ -81,8 +84,8 @@ class Backup {
   // -- Steps 1 to 3
 
   std::string stage() {
-    return run_on(impl_.removal_thread, [this] {
-      return run_on(impl_.store_thread, [this] { return stage_on_store_thread(); });
+    return run_on(store_.removal_thread, [this] {
+      return run_on(store_.store_thread, [this] { return stage_on_store_thread(); });
     });
   }
 
@@ -97,20 +100,20 @@ class Backup {
     if (FileError error = remove_tree(files_, staging_).error())
       return cannot("remove", staging_, error);
     if (FileError error = files_.make_directory(staging_)) return cannot("create", staging_, error);
-    if (impl_.barrier->disk_alarm()) return "the disk alarm is on; free some space and try again";
+    if (store_.barrier->disk_alarm()) return "the disk alarm is on; free some space and try again";
     std::promise<std::string> linked;
     auto answer = linked.get_future();
-    if (!impl_.barrier->run([this, &linked] { linked.set_value(stage_on_barrier_thread()); }))
+    if (!store_.barrier->run([this, &linked] { linked.set_value(stage_on_barrier_thread()); }))
       return "the broker is stopping";
     if (std::string failure = answer.get(); !failure.empty()) return failure;
-    fingerprint_ = impl_.fingerprint();
+    fingerprint_ = databases_.fingerprint();
     return fingerprint_.empty() ? "the definitions cannot be read; the log has the cause" : "";
   }
 
   std::string stage_on_barrier_thread() {
     if (std::string failure = link_tree("/queues"); !failure.empty()) return failure;
     if (std::string failure = link_journal(); !failure.empty()) return failure;
-    bodies_ = impl_.bodies->pinned();
+    bodies_ = store_.bodies->pinned();
     std::erase_if(bodies_, [](const auto& body) {
       return body->health == StoredBody::Health::missing_at_start;
     });
@@ -138,7 +141,7 @@ class Backup {
   }
 
   std::string link_journal() {
-    journal_ends_ = impl_.barrier->journal().written_ends();
+    journal_ends_ = store_.barrier->journal().written_ends();
     if (FileError error = files_.make_directory(staging_ + kJournalDirectory))
       return cannot("create", staging_ + kJournalDirectory, error);
     directories_.emplace_back(kJournalDirectory);
@@ -153,7 +156,7 @@ class Backup {
   std::string link_file(const std::string& path, uint64_t size_bytes) {
     const std::string from = data_dir_ + path, to = staging_ + path;
     // A reused file is longer than its content, and the rest of it may still change.
-    const uint64_t bytes = impl_.pool->end_of(from).value_or(size_bytes);
+    const uint64_t bytes = store_.pool->end_of(from).value_or(size_bytes);
     if (const FileError error = files_.link(from, to)) {
       if (!means_no_hard_links(error)) return cannot("link", from + " to " + to, error);
       // Without hard links the bytes have to be copied now, while nothing writes.
@@ -166,7 +169,8 @@ class Backup {
   }
 
   std::string stage_definitions(const std::string& path) {
-    if (std::string failure = impl_.checkpoint(staging_ + path); !failure.empty()) return failure;
+    if (std::string failure = databases_.checkpoint(staging_ + path); !failure.empty())
+      return failure;
     directories_.push_back(path);
     const auto entries = files_.list(staging_ + path);
     if (!entries) return cannot("list", staging_ + path, entries.error());
@@ -231,7 +235,8 @@ class Backup {
     return cannot("sync", to, files_.sync_directory(to));
   }
 
-  Store::Impl& impl_;
+  StoreContext& store_;
+  const RocksStores& databases_;
   FileSystem& files_;
   const std::string data_dir_, staging_;
   BackupTarget target_;

@@ -2,13 +2,10 @@
 
 #include <string>
 
+#include "storage/files/data_directory.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
-
-/// A backup contains an empty file of this name until it is complete. A start refuses a data
-/// directory that has one.
-inline constexpr const char* kIncompleteBackupName = "backup-incomplete";
 
 /// The directory that a backup is written to. It is called `<directory>.partial` until it is
 /// complete. A crash at any point leaves it absent, empty, marked as incomplete, or complete.

@@ -4,7 +4,6 @@
 #include <random>
 #include <utility>
 
-#include "storage/replication/change_log.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
@@ -35,7 +34,7 @@ std::shared_ptr<StoredBody> BodyStore::open(BodyReference reference) {
   auto body = known.lock();
   if (body) return body;
   known = body = std::make_shared<StoredBody>(shared_from_this(), reference);
-  if (changes != nullptr && reference.persistent()) changes->found_body(reference);
+  if (replicator != nullptr && reference.persistent()) replicator->found_body(reference);
   return body;
 }
 
@@ -92,15 +91,15 @@ void BodyStore::remove_unused() {
     if (!id || unseen.erase(*id) > 0) continue;
     const bool persistent = BodyReference{*id}.persistent();
     if (!doubted_ || !persistent) {
-      if (changes != nullptr && persistent) changes->body_removed({*id});
+      if (replicator != nullptr && persistent) replicator->body_removed({*id});
       options_.on_remover([this, id] { unlink(*id, true); });
       continue;
     }
     ++kept;
     // A follower may have the intact record that refers to it.
-    if (changes == nullptr) continue;
+    if (replicator == nullptr) continue;
     if (const auto status = files_.status(directory + "/" + entry.name))
-      changes->found_body({*id, body_size_in_file(status->size_bytes)});
+      replicator->found_body({*id, body_size_in_file(status->size_bytes)});
   }
   if (kept > 0) {
     log_for("storage")->warn(
@@ -114,7 +113,7 @@ void BodyStore::remove_unused() {
     body->health = StoredBody::Health::missing_at_start;
     log_for("storage")->error("{}{} is missing; its message will be skipped{}", options_.data_dir,
                               body->reference().name(),
-                              changes != nullptr ? " unless a follower has it" : "");
+                              replicator != nullptr ? " unless a follower has it" : "");
   }
 }
 
@@ -125,7 +124,8 @@ void BodyStore::forget(const StoredBody& body) {
   if (known == by_id_.end() || !known->second.expired()) return;  // open() has replaced it
   by_id_.erase(known);
   if (closed_ || (body.recovered() && !references_known_)) return;
-  if (changes != nullptr && body.reference().persistent()) changes->body_removed(body.reference());
+  if (replicator != nullptr && body.reference().persistent())
+    replicator->body_removed(body.reference());
   options_.on_remover([this, id] { unlink(id, true); });
 }
 

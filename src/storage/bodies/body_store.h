@@ -7,12 +7,11 @@
 #include <vector>
 
 #include "storage/bodies/stored_body.h"
+#include "storage/segment/replicator.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/record.h"
 
 namespace tarry {
-
-class ChangeLog;
 
 /// The body files of a data directory. Records of any number of queues share one file, so routing,
 /// dead-lettering and redriving copy nothing. A file is unlinked when its StoredBody ends. No count
@@ -56,7 +55,7 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   void close();
 
   /// A leader sets it before any body exists. It lives until the threads of the store have ended.
-  ChangeLog* changes = nullptr;
+  Replicator* replicator = nullptr;
 
   // -- For StoredBody
 

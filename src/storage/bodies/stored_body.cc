@@ -1,7 +1,6 @@
 #include "storage/bodies/stored_body.h"
 
 #include "storage/bodies/body_store.h"
-#include "storage/replication/change_log.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/shard.h"
@@ -118,8 +117,8 @@ std::string StoredBody::write_now(ByteSpan bytes) {
   TARRY_INVARIANT(writing_ && !bytes.empty() && bytes.size() <= writing_->left());
   const uint32_t offset = writing_->written();
   std::string failure = writing_->append(bytes);
-  if (failure.empty() && store_->changes != nullptr && reference_.persistent())
-    store_->changes->body_written(reference_, offset, bytes);
+  if (failure.empty() && store_->replicator != nullptr && reference_.persistent())
+    store_->replicator->body_written(reference_, offset, bytes);
   if (failure.empty() && writing_->left() == 0) {
     writing_.reset();
     health = Health::sound;

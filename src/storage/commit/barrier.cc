@@ -6,7 +6,6 @@
 #include "storage/files/make_directories.h"
 #include "storage/files/out_of_room.h"
 #include "storage/files/read_alarm.h"
-#include "storage/replication/change_log.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -123,7 +122,7 @@ void Barrier::detach(BarrierLink& link) {
     for (auto& files : *list) files->drop();
   }
   link.outstanding.clear();
-  if (changes_ != nullptr) changes_->gate().cancel(&link);
+  if (replicator_ != nullptr) replicator_->cancel(&link);
 }
 
 void Barrier::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {
@@ -137,7 +136,7 @@ bool Barrier::wait_for_work() {
     return link->anything_unsynced || link->failing || !link->unwritten.empty();
   });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
-  if (cleaning_due() || rewrite_due() || (flush_wanted() && !any_failing_)) return !stopping_;
+  if (cleaning_due() || install_due() || (flush_wanted() && !any_failing_)) return !stopping_;
   wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
@@ -156,7 +155,7 @@ void Barrier::thread_main() {
 
 void Barrier::run_last_rounds() {
   cleans_ = false;
-  rewrites_.clear();
+  after_sync_.clear();
   run_round(true);
   if (journal_.pending()) run_round(true);  // the first one may have finished removals
 }
@@ -176,7 +175,7 @@ void Barrier::each_second() {
 
 void Barrier::apply(BarrierLink& link, Submission& submission) {
   for (BarrierCall& call : submission.calls) {
-    if (changes_ != nullptr && call.files->durable) {
+    if (replicator_ != nullptr && call.files->durable) {
       apply_and_ship(link, call);
     } else {
       apply(link, call);
@@ -392,7 +391,7 @@ void Barrier::publish(BarrierLink& link, bool synced) {
     link.outstanding.pop_front();
   }
   if (done.empty()) return;
-  if (changes_ != nullptr) return publish_when_passed(link, std::move(done));
+  if (replicator_ != nullptr) return publish_when_passed(link, std::move(done));
   link.done(std::move(done));
 }
 
@@ -467,7 +466,7 @@ bool Barrier::run_round(bool lazily_too) {
     if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
   }
   unlinks_in_round_ = 0;
-  if (changes_ != nullptr) round_began_.store(steady_clock::now(), std::memory_order_relaxed);
+  if (replicator_ != nullptr) round_began_.store(steady_clock::now(), std::memory_order_relaxed);
   for (Incoming& item : batch) {
     if (item.link) {
       apply(*item.link, *item.submission);
@@ -476,20 +475,23 @@ bool Barrier::run_round(bool lazily_too) {
       item.task();
     }
   }
-  if (changes_ != nullptr) ship_round(batch);
+  if (replicator_ != nullptr) ship_round(batch);
   drop_given_up(links);
   bool may_retry = options_.manual || lazily_too || steady_clock::now() >= next_retry_;
   write_links(links, may_retry);
-  bool everything = cleaning_due() || rewrite_due() || flush_wanted();
+  bool everything = cleaning_due() || install_due() || flush_wanted();
   if (journal_.keeps_manifest()) everything = stamp_if_syncing(links, everything, lazily_too);
   if (!journal_link_.failing) check_journal(journal_.write());
-  const bool cleans = cleaning_due(), installs = rewrite_due();
+  const bool cleans = cleaning_due(), installs = install_due();
   const std::vector<BarrierLink*> synced =
       sync_links(links, everything || cleans || installs, lazily_too);
   update_failures(links, may_retry);
   for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
   if ((cleans || installs) && synced.size() == links.size()) {
-    if (installs) install_rewrite();
+    if (installs) {
+      after_sync_.front()();
+      after_sync_.pop_front();
+    }
     if (cleans && !journal_link_.failing) clean_journal();
     update_failures(links, true);
   }

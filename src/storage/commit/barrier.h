@@ -17,17 +17,14 @@
 #include "storage/commit/journal_cleaner.h"
 #include "storage/files/repairs.h"
 #include "storage/journal/journal.h"
-#include "storage/segment/segment_files.h"
+#include "storage/segment/replicator.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
 
 struct Chunk;
-class AckRewrite;
 class Barrier;
-class ChangeLog;
-class StagedAcks;
 
 /// One thing for the barrier to do to a segment.
 struct BarrierCall {
@@ -176,14 +173,14 @@ class Barrier {
   void repair_in_journal(std::vector<Repairs::JournalStep> steps);
   /// Has the journal's bytes of a segment written to its files.
   void request_write_back(const SegmentKey& segment);
-  /// Installs a written log after the next round that syncs everything, and ends the rewrite.
-  void install_when_synced(std::shared_ptr<AckRewrite> work);
+  /// Runs `task` after a round that has synced everything, so that it may call install_acks().
+  void when_all_synced(Task task);
   /// Makes the journal forget a queue. `removed` runs on the barrier's thread once that is durable.
   void remove_queue(QueueId id, Task removed);
 
   /// Makes this the barrier of a leader, or with null that of a follower. Call it before any link
   /// is attached.
-  void replicate(ChangeLog* changes);
+  void replicate(Replicator* replicator);
   /// Does what Journal::begin_manifest() does.
   void begin_manifest(const Manifest::Progress& progress, Manifest::Ends ends);
   /// Gives the next stamp the sequence number up to which the definitions are durable.
@@ -261,8 +258,7 @@ class Barrier {
   void update_failures(const std::vector<BarrierLink*>& links, bool was_attempt);
   bool cleaning_due() const;
   void clean_journal();
-  bool rewrite_due() const { return !rewrites_.empty() && !any_failing_; }
-  void install_rewrite();
+  bool install_due() const { return !after_sync_.empty() && !any_failing_; }
   void sync_replacement();
   bool sync_due(const BarrierLink& link, bool lazily_too) const;
   void sync_streams(const std::vector<BarrierLink*>& links);
@@ -285,10 +281,10 @@ class Barrier {
   /// Removed segments whose `.gone` mark stays until the journal has forgotten them.
   std::vector<std::shared_ptr<SegmentFiles>> forgetting_;
   std::set<uint64_t> given_up_;  // the queues that this round's tasks have given up
-  std::deque<std::shared_ptr<AckRewrite>> rewrites_;
+  std::deque<Task> after_sync_;
   std::shared_ptr<SegmentFiles> replaced_;  // Its new ack log has no durable name yet.
 
-  ChangeLog* changes_ = nullptr;  // only on a leader
+  Replicator* replicator_ = nullptr;  // only on a leader
   bool footers_wait_ = false;
   Stamp reached_;
   std::atomic<uint64_t> definitions_sequence_{0};

@@ -2,19 +2,13 @@
 #include <utility>
 
 #include "storage/commit/barrier.h"
-#include "storage/log/ack_rewrite.h"
+#include "storage/segment/staged_acks.h"
 
 namespace tarry {
 
-void Barrier::install_when_synced(std::shared_ptr<AckRewrite> work) {
-  (void)run([this, work = std::move(work)] { rewrites_.push_back(work); });  // or else it is lost
-}
-
-void Barrier::install_rewrite() {
-  const std::shared_ptr<AckRewrite> work = std::move(rewrites_.front());
-  rewrites_.pop_front();
-  work->end(work->cancelled ? make_error_code(boost::system::errc::operation_canceled)
-                            : install_acks(*work->staged, work->old_end));
+void Barrier::when_all_synced(Task task) {
+  // After finish(), the task is dropped.
+  (void)run([this, task = std::move(task)]() mutable { after_sync_.push_back(std::move(task)); });
 }
 
 FileError Barrier::install_acks(StagedAcks& staged, uint64_t copied_from) {

@@ -4,14 +4,13 @@
 #include <utility>
 
 #include "storage/commit/barrier.h"
-#include "storage/replication/change_log.h"
 
 namespace tarry {
 
-void Barrier::replicate(ChangeLog* changes) {
+void Barrier::replicate(Replicator* replicator) {
   std::unique_lock lock(mutex_);
   round_over_.wait(lock, [this] { return !in_round_; });
-  changes_ = changes;
+  replicator_ = replicator;
   footers_wait_ = true;
 }
 
@@ -30,7 +29,7 @@ bool Barrier::stamp_if_syncing(const std::vector<BarrierLink*>& links, bool ever
   const bool syncs = everything || std::ranges::any_of(links, [&](const BarrierLink* link) {
                        return sync_due(*link, lazily_too);
                      });
-  if (changes_ != nullptr) reached_.position = changes_->position();
+  if (replicator_ != nullptr) reached_.position = replicator_->position();
   if ((syncs || options_.durability != Durability::fsync) &&
       std::ranges::none_of(links, &BarrierLink::failing))
     journal_.stamp({reached_, definitions_sequence_});
@@ -47,15 +46,15 @@ int64_t Barrier::round_age_ms() const {
 void Barrier::apply_and_ship(BarrierLink& link, BarrierCall& call) {
   SegmentFiles& files = *call.files;
   link.has_shipped = true;
-  if (call.kind == BarrierCall::Kind::remove) changes_->segment_removed(call.files);
+  if (call.kind == BarrierCall::Kind::remove) replicator_->segment_removed(call.files);
   const uint64_t records_end = files.records().end(), acks_end = files.acks().end();
   const size_t footers = link.footers.size();
   apply(link, call);
   if (files.dropped()) return;
-  changes_->stream_written(call.files, false, records_end);
-  changes_->stream_written(call.files, true, acks_end);
+  replicator_->stream_written(call.files, false, records_end);
+  replicator_->stream_written(call.files, true, acks_end);
   if (link.footers.size() > footers)
-    changes_->footer_written(call.files, call.offset, link.footers.back().bytes);
+    replicator_->footer_written(call.files, call.offset, link.footers.back().bytes);
 }
 
 /// The changes leave before the local write begins, so that the syncs of all nodes overlap.
@@ -67,7 +66,7 @@ void Barrier::ship_round(const std::vector<Incoming>& batch) {
     urgent |= item.link->has_shipped;
     awaited = std::max(awaited, item.link->position);
   }
-  const uint64_t position = changes_->end_round(awaited, urgent);
+  const uint64_t position = replicator_->end_round(awaited, urgent);
   for (const Incoming& item : batch) {
     if (item.applied == nullptr) continue;
     if (std::exchange(item.link->has_shipped, false))
@@ -85,7 +84,7 @@ void Barrier::publish_when_passed(BarrierLink& link,
     std::vector<std::unique_ptr<Submission>> group(std::make_move_iterator(first),
                                                    std::make_move_iterator(last));
     first = last;
-    changes_->gate().when_passed(position, &link, [&link, group = std::move(group)]() mutable {
+    replicator_->when_passed(position, &link, [&link, group = std::move(group)]() mutable {
       link.done(std::move(group));
     });
   }

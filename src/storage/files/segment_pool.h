@@ -15,6 +15,8 @@
 
 namespace tarry {
 
+inline constexpr uint32_t kSegmentBytesMax = 16u << 20;
+
 /// Files of large segments that nothing is left in, kept to be written over by new ones: blocks and
 /// pages that were written before are written again at half the price, and nothing has to be
 /// unlinked. A file comes in three steps: put() gives it a name in the pool's folder; when its old

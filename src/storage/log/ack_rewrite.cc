@@ -1,88 +1,13 @@
 #include "storage/log/ack_rewrite.h"
 
-#include <algorithm>
-#include <array>
-
-#include "storage/replication/change_log.h"
-#include "storage/store_impl.h"
-
 namespace tarry {
-namespace {
-
-constexpr size_t kStagedPieceBytes = size_t{256} << 10;
-// A larger sync would hold up those of the barrier.
-constexpr uint64_t kStagedSyncBytes = uint64_t{8} << 20;
-
-std::string next_staged_name() {
-  static std::atomic<uint64_t> serial = 0;
-  return "/acks-" + std::to_string(++serial);
-}
-
-}  // namespace
-
-StagedAcks::StagedAcks(FileSystem& files, const std::string& data_dir,
-                       std::shared_ptr<SegmentFiles> segment, ChangeLog* changes)
-    : files_(files),
-      segment_(std::move(segment)),
-      changes_(changes),
-      directory_(data_dir + kSpareDirectory),
-      path_(directory_ + next_staged_name()) {}
-
-StagedAcks::~StagedAcks() {
-  if (exists_) (void)files_.unlink(path_);  // or else the next start does it
-}
-
-FileError StagedAcks::write(ByteSpan bytes, uint64_t offset) {
-  if (!file_) {
-    if (!exists_) (void)files_.make_directory(directory_);  // The open reports a failure.
-    auto file = files_.open(path_, exists_ ? FileSystem::Open::write : FileSystem::Open::create);
-    if (!file) return file.error();
-    file_ = std::move(*file);
-    // A start may have failed to remove an earlier file of this name.
-    if (FileError error = std::exchange(exists_, true) ? FileError{} : file_->truncate(0))
-      return error;
-  }
-  return file_->pwritev({&bytes, 1}, offset);
-}
-
-FileError StagedAcks::append(ByteSpan events, bool may_wait) {
-  if (FileError error = write(events, end_)) return error;
-  if (changes_ != nullptr) changes_->acks_staged(*segment_, end_, events, may_wait);
-  digest_ = extend_digest(digest_, events);
-  end_ += events.size();
-  return end_ - synced_end_ >= kStagedSyncBytes ? sync() : FileError{};
-}
-
-FileError StagedAcks::sync() {
-  synced_end_ = end_;
-  return file_ ? std::exchange(file_, nullptr)->sync_data() : FileError{};
-}
-
-FileError StagedAcks::install(uint64_t offset) {
-  LogStream& stream = segment_->acks();
-  StreamReader old_log = stream.snapshot();
-  for (std::vector<std::byte> piece; offset < stream.end(); offset += piece.size()) {
-    piece.resize(std::min<uint64_t>(kStagedPieceBytes, stream.end() - offset));
-    if (!old_log.read(piece, offset)) return old_log.error();
-    if (FileError error = append(piece)) return error;
-  }
-  FileHeader header = stream.header();
-  header.part = old_log.parts.back().index;
-  std::array<std::byte, kFileHeaderBytes> bytes{};
-  encode_file_header(bytes.data(), header);
-  if (FileError error = write(bytes, 0)) return error;
-  if (FileError error = sync()) return error;
-  if (FileError error = stream.replace_with(path_, end_)) return error;
-  exists_ = false;
-  return {};
-}
 
 AckRewrite::AckRewrite(FileSystem& files, const std::string& data_dir, const Segment& segment,
-                       ChangeLog* changes)
-    : staged(std::make_unique<StagedAcks>(files, data_dir, segment.files, changes)),
+                       Replicator* replicator)
+    : staged(std::make_unique<StagedAcks>(files, data_dir, segment.files, replicator)),
       old_end(segment.events_offset),
       live_records(segment.count - segment.gone_count),
-      changes_(changes) {
+      replicator_(replicator) {
   // The log does not name the records that were never written, or that a start has dropped.
   state_->count = segment.count;
   state_->gone = segment.gone;
@@ -100,7 +25,7 @@ bool AckRewrite::write() {
     found_damage |= scan.whole_end < old_end;
     for (const OrdinalRun& run : state_->gone_runs()) {
       put_gone(events_, run);
-      flush(kStagedPieceBytes);
+      flush(StagedAcks::kPieceBytes);
     }
     for (uint32_t i = state_->gone_prefix; i < state_->count && !error; ++i) {
       if (!state_->is_gone(i)) put_record(i);
@@ -112,7 +37,7 @@ bool AckRewrite::write() {
     put_notes(state_->notes.urgent, DeliveryNote::urgent);
     for (uint32_t i = 0; (i = replay_.closed_moves.find(i, state_->count, true)) < state_->count;) {
       put_move_closed(events_, i++);
-      flush(kStagedPieceBytes);
+      flush(StagedAcks::kPieceBytes);
     }
     put_delivered(events_, state_->marked);
     flush(0);
@@ -133,7 +58,7 @@ bool AckRewrite::write() {
 
 void AckRewrite::end(const FileError& failure) {
   error = failure;
-  if (changes_ != nullptr) changes_->end_rewrite(*staged, !failure, found_damage);
+  if (replicator_ != nullptr) replicator_->end_rewrite(*staged, !failure, found_damage);
   staged.reset();
   ended = true;
 }
@@ -163,7 +88,7 @@ void AckRewrite::put_record(uint32_t ordinal) {
   const uint32_t counter = state_->counters.get(ordinal);
   if (counter > 0 || (park_at != 0 && !is_dying && !replay_.parked.test(ordinal)))
     put_raise(events_, {ordinal, 1}, counter);
-  flush(kStagedPieceBytes);
+  flush(StagedAcks::kPieceBytes);
 }
 
 void AckRewrite::put_notes(const Bitmap& ordinals, DeliveryNote note) {
@@ -171,7 +96,7 @@ void AckRewrite::put_notes(const Bitmap& ordinals, DeliveryNote note) {
   for (uint32_t i = state_->gone_prefix;
        (i = ordinals.find(i, state_->count, true)) < state_->count; ++i) {
     if (state_->is_gone(i) || (follows_note && extend_delivery_note(events_, i, note))) continue;
-    flush(kStagedPieceBytes);
+    flush(StagedAcks::kPieceBytes);
     put_delivery_note(events_, i, note);
     follows_note = true;
   }

@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "storage/log/log_state.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
@@ -27,13 +26,13 @@ uint64_t random_incarnation() {
 
 }  // namespace
 
-LogState::LogState(ShardStore& shard, MessageLog::Options o, uint64_t& fresh_count,
+LogState::LogState(StoreShard::Impl& shard, MessageLog::Options o, uint64_t& fresh_count,
                    uint64_t& fresh_bytes)
     : options(std::move(o)),
       shard_(shard),
       fresh_count_(fresh_count),
       fresh_bytes_(fresh_bytes),
-      segment_bytes_(shard.impl().segment_bytes_min) {}
+      segment_bytes_(shard.context().segment_bytes_min) {}
 
 Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_files) {
   auto segment = std::make_unique<Segment>();
@@ -42,9 +41,9 @@ Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_
   segment->takes_body_files = body_files;
   SegmentFiles::Identity identity{options.directory, number,       incarnation,
                                   options.queue_id,  options.lane, body_files};
-  Store::Impl& impl = shard_.impl();
-  segment->files = std::make_shared<SegmentFiles>(impl.files, impl.barrier->open_files(),
-                                                  impl.barrier->journal().index(), identity);
+  StoreContext& store = shard_.context();
+  segment->files = std::make_shared<SegmentFiles>(store.files, store.barrier->open_files(),
+                                                  store.barrier->journal().index(), identity);
   segment->files->durable = options.durable;
   segments.push_back(std::move(segment));
   return segments.back().get();
@@ -57,14 +56,14 @@ uint32_t LogState::next_segment_bytes() const {
   constexpr int64_t kShortLifeMs = 125, kLongLifeMs = 1000;
   constexpr size_t kSegmentsWithoutBacklogMax = 2;
   constexpr uint32_t kStep = 4;
-  const Store::Impl& impl = shard_.impl();
+  const StoreContext& store = shard_.context();
   const SteadyTime now = shard_.shard().steady_now();
   const bool backlog =
       segments.size() > kSegmentsWithoutBacklogMax || segments.back()->gone_count == 0;
   if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
-    return std::min(segment_bytes_ * kStep, impl.segment_bytes_max);
+    return std::min(segment_bytes_ * kStep, store.segment_bytes_max);
   if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
-  return std::max(segment_bytes_ / kStep, impl.segment_bytes_min);
+  return std::max(segment_bytes_ / kStep, store.segment_bytes_min);
 }
 
 /// The segment that takes the next record; closes the last one if it is full.
@@ -81,14 +80,14 @@ Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
     segment_bytes_ = next_segment_bytes();
   }
   segment_opened_ = shard_.shard().steady_now();
-  next_number_ = std::max<uint64_t>(next_number_, shard_.impl().origin_floor.load());
+  next_number_ = std::max<uint64_t>(next_number_, shard_.context().origin_floor.load());
   Segment* segment =
       new_segment(static_cast<uint32_t>(next_number_++), random_incarnation(), body_file);
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.
   if (options.durable && shard_.store().options().durability == Durability::fsync &&
-      segment_bytes_ == shard_.impl().segment_bytes_max)
-    segment->files->records().use_pool(shard_.impl().pool);
+      segment_bytes_ == shard_.context().segment_bytes_max)
+    segment->files->records().use_pool(shard_.context().pool);
   return *segment;
 }
 

@@ -1,12 +1,9 @@
 #include "storage/log/log_bodies.h"
 
 #include <algorithm>
-#include <optional>
 #include <utility>
 
 #include "storage/log/log_state.h"
-#include "storage/replication/follower_fetch.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -40,14 +37,16 @@ class LogBodies::Check final : public Reading {
 
   std::string run() override {
     BodyFile::Read read = body->verify(done_, kStepBytes);
-    if (read.damaged && store_.changes != nullptr && body->reference().persistent()) {
-      if (!mending_)
-        mending_.emplace(store_, *body, static_cast<uint32_t>(done_), uint32_t{kStepBytes});
-      if (std::string failure = mending_->run(read.failure); !failure.empty()) return failure;
+    if (read.damaged && store_.replicator != nullptr && body->reference().persistent()) {
+      if (!repair_)
+        repair_ = store_.replicator->repair_body(body->reference(), static_cast<uint32_t>(done_),
+                                                 kStepBytes);
+      if (std::string failure = repair_->run(read.failure); !failure.empty()) return failure;
+      if (repair_->is_intact) body->health = StoredBody::Health::unchecked;
       read = body->verify(done_, kStepBytes);
-      if (read.damaged) store_.changes->gave_up_body(body->reference());
+      if (read.damaged) store_.replicator->gave_up_body(body->reference());
     }
-    mending_.reset();
+    repair_.reset();
     if (!read.failure.empty() && !read.damaged) return read.failure;
     damage = read.failure;
     done_ += kStepBytes;
@@ -57,7 +56,7 @@ class LogBodies::Check final : public Reading {
 
  private:
   BodyStore& store_;
-  std::optional<BodyMending> mending_;
+  std::unique_ptr<DamageRepair> repair_;
 };
 
 class LogBodies::Copy final : public Reading {
@@ -116,7 +115,7 @@ LogBodies& LogState::bodies() {
   return *bodies_;
 }
 
-LogBodies::LogBodies(LogState& log) : log_(log), store_(*log.shard_.impl().bodies) {}
+LogBodies::LogBodies(LogState& log) : log_(log), store_(*log.shard_.context().bodies) {}
 
 LogBodies::~LogBodies() {
   for (const auto& reading : running_) reading->log = nullptr;

@@ -13,9 +13,7 @@
 
 #include "storage/files/out_of_room.h"
 #include "storage/log/log_state.h"
-#include "storage/replication/change_log.h"
 #include "storage/segment/compaction.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -80,15 +78,15 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
 }
 
 /// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
-Result<uint64_t> punch_unless_copied(Store::Impl& store, Compaction& work) {
-  ChangeLog* changes = work.files->durable ? store.changes.get() : nullptr;
+Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
+  Replicator* replicator = work.files->durable ? store.replicator : nullptr;
   work.was_being_copied =
-      store.backup_running || (changes != nullptr && !changes->begin_punch(*work.files));
+      store.backup_running || (replicator != nullptr && !replicator->begin_punch(*work.files));
   if (work.was_being_copied) return uint64_t{0};
   auto punched = work.punch();
-  if (changes != nullptr)
-    changes->end_punch(*work.files,
-                       punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
+  if (replicator != nullptr)
+    replicator->end_punch(*work.files,
+                          punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
   return punched;
 }
 
@@ -180,10 +178,10 @@ void LogState::seal_for_compaction(Segment& segment) {
 bool LogState::compact(Segment& segment) {
   if (segment.compaction) {
     Compaction& begun = *segment.compaction;
-    const bool may_begin = shard_.passed(begun.ticket) || shard_.impl().barrier->out_of_room();
-    if (begun.running || !may_begin || shard_.impl().backup_running) return true;
+    const bool may_begin = shard_.passed(begun.ticket) || shard_.context().barrier->out_of_room();
+    if (begun.running || !may_begin || shard_.context().backup_running) return true;
     // Bytes in the journal would overrule the holes, and the footer may be among them.
-    Barrier& barrier = *shard_.impl().barrier;
+    Barrier& barrier = *shard_.context().barrier;
     if (segment.files->records().in_journal() ||
         barrier.journal().index().holds(segment.files->key(), false)) {
       barrier.request_write_back(segment.files->key());
@@ -191,8 +189,8 @@ bool LogState::compact(Segment& segment) {
     }
     begun.running = true;
     Shard& shard = shard_.shard();
-    shard_.store().on_store_thread([work = segment.compaction, &shard, &impl = shard_.impl()] {
-      auto punched = punch_unless_copied(impl, *work);
+    shard_.store().on_store_thread([work = segment.compaction, &shard, &store = shard_.context()] {
+      auto punched = punch_unless_copied(store, *work);
       shard.post([work, punched] {
         if (work->log) work->log->compacted(*work, punched);
       });
@@ -210,12 +208,12 @@ bool LogState::compact(Segment& segment) {
     if (pressing && !segment.seal_handed && (alarm || is_large)) seal_for_compaction(segment);
     return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
   }
-  auto work = std::make_shared<Compaction>(shard_.impl().files);
+  auto work = std::make_shared<Compaction>(shard_.context().files);
   work->log = this;
   work->aim_at(segment.files, segment.end);
   work->ticket = shard_.ticket();
   if (shard_.store().options().durability == Durability::os)
-    work->sync_events_first(shard_.impl().barrier->journal());
+    work->sync_events_first(shard_.context().barrier->journal());
   work->passed = delivered_in(segment);
   work->gone_count = segment.gone_count;
   work->gone = segment.gone_runs();

@@ -4,8 +4,6 @@
 #include "storage/log/ack_rewrite.h"
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
-#include "storage/replication/change_log.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -23,14 +21,14 @@ uint64_t needed_ack_bytes(const Segment& segment) {
 
 /// A busy log may double, so that each byte which is appended causes at most one to be copied.
 bool LogState::worth_rewriting(const Segment& segment, bool at_rest) const {
-  const uint64_t slack = shard_.impl().ack_slack_bytes, needed = needed_ack_bytes(segment);
+  const uint64_t slack = shard_.context().ack_slack_bytes, needed = needed_ack_bytes(segment);
   return !segment.done_with() && !segment.removal_deferred &&
          segment.events_offset > segment.rewritten_ack_bytes + (at_rest ? 0 : slack / 2) &&
          segment.events_offset > (at_rest ? needed + needed / 4 + slack / 16 : 2 * needed + slack);
 }
 
 bool LogState::compact_acks(Segment& segment) {
-  Store::Impl& store = shard_.impl();
+  StoreContext& store = shard_.context();
   if (segment.rewrite && segment.rewrite->running) {
     const bool ended = segment.rewrite->ended;
     adopt_ack_log(segment);
@@ -41,7 +39,7 @@ bool LogState::compact_acks(Segment& segment) {
     AckRewrite& work = *segment.rewrite;
     if (!shard_.passed(work.ticket) || shard_.awaits_events(*segment.files, work.old_end))
       return true;
-    if (store.changes && !store.changes->begin_rewrite(*segment.files)) {
+    if (store.replicator && !store.replicator->begin_rewrite(*segment.files)) {
       segment.rewrite.reset();
       return true;
     }
@@ -50,7 +48,11 @@ bool LogState::compact_acks(Segment& segment) {
       const auto free_bytes = store.files.free_bytes(store.options.data_dir);
       if (free_bytes && *free_bytes < 2 * needed)
         return work->end(make_error_code(boost::system::errc::no_space_on_device));
-      if (work->write()) store.barrier->install_when_synced(work);
+      if (!work->write()) return;
+      store.barrier->when_all_synced([work, &barrier = *store.barrier] {
+        work->end(work->cancelled ? make_error_code(boost::system::errc::operation_canceled)
+                                  : barrier.install_acks(*work->staged, work->old_end));
+      });
     });
     return true;
   }
@@ -60,8 +62,8 @@ bool LogState::compact_acks(Segment& segment) {
       shard_.shard().steady_now() < next_rewrite_ ||
       std::ranges::count_if(segments, is_rewritten) >= kRewritesAtOnce)
     return true;
-  segment.rewrite = std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment,
-                                                 store.changes.get());
+  segment.rewrite =
+      std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment, store.replicator);
   segment.rewrite->ticket = shard_.ticket();
   return compact_acks(segment);
 }

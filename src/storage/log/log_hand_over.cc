@@ -2,7 +2,6 @@
 #include <utility>
 
 #include "storage/log/log_state.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -54,7 +53,7 @@ void LogState::hand_over_records(Segment& segment, Submission& submission) {
     call.elided = std::move(dead);
     call.chunk = &chunk;
     ++chunk.barrier_refs;
-    shard_.impl().unsynced_bytes.fetch_add(bytes, std::memory_order_relaxed);
+    shard_.context().unsynced_bytes.fetch_add(bytes, std::memory_order_relaxed);
     submission.calls.push_back(std::move(call));
     segment.has_files = true;
   }
@@ -286,7 +285,7 @@ bool LogState::lazy_tick() {
       // An empty queue at rest keeps neither file nor memory.
       if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0) {
         last.sealed = true;
-        segment_bytes_ = shard_.impl().segment_bytes_min;
+        segment_bytes_ = shard_.context().segment_bytes_min;
       }
       Chunk* tail = last.chunks.empty() ? nullptr : last.chunks.back();
       bool written = tail && tail->published == tail->used && tail->barrier_refs == 0;

@@ -5,10 +5,8 @@
 #include "storage/format/unknown_content.h"
 #include "storage/log/log_state.h"
 #include "storage/log/read_request.h"
-#include "storage/replication/change_log.h"
 #include "storage/segment/compaction.h"
 #include "storage/segment/stream_reader.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -270,7 +268,8 @@ Fetch LogState::read(const Position& position, Fetched& out) {
 
 void LogState::report_damage(const Segment& segment, uint32_t offset, uint32_t records) {
   damaged += records;
-  if (shard_.impl().changes) shard_.impl().changes->gave_up_records(segment.files->key());
+  if (shard_.context().replicator)
+    shard_.context().replicator->gave_up_records(segment.files->key());
   log_for("storage")->error("{}: segment {:08x} of {} is damaged at byte {}: {} messages skipped",
                             options.label, segment.number, options.directory, offset, records);
 }
@@ -363,6 +362,34 @@ void LogState::pass_over_damage(Segment& segment, uint32_t next, uint32_t next_o
   cursor_.offset = next_offset;
   cursor_.chunk = nullptr;
   shard_.list_sweep(*this);
+}
+
+/// Returns true while a leader tries to repair the records at this place. It tries each place once.
+bool LogState::awaits_mending(const Segment& segment, uint32_t offset) {
+  constexpr size_t kRememberedMax = 64;
+  if (!shard_.context().replicator || !options.durable || offset < kFileHeaderBytes ||
+      offset >= segment.published_offset)
+    return false;
+  for (const auto& mending : mendings_) {
+    if (mending->segment == segment.number && mending->offset == offset)
+      return mending->repair != nullptr;
+  }
+  if (mendings_.size() >= kRememberedMax && !mendings_.front()->repair)
+    mendings_.erase(mendings_.begin());
+  const auto reading = mendings_.emplace_back(std::make_shared<RepairReading>());
+  reading->files = segment.files;
+  reading->segment = segment.number;
+  reading->offset = offset;
+  reading->repair =
+      shard_.context().replicator->repair_records(segment.files, offset, segment.published_offset);
+  start_reading(reading);
+  return true;
+}
+
+void RepairReading::finish() {
+  const bool is_intact = std::exchange(repair, nullptr)->is_intact;
+  if (Segment* repaired = is_intact ? log->find(segment) : nullptr) log->forget_windows(*repaired);
+  if (log->waker) log->waker();
 }
 
 }  // namespace tarry

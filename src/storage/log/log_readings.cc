@@ -4,7 +4,6 @@
 
 #include "storage/log/log_state.h"
 #include "storage/log/read_request.h"
-#include "storage/store_impl.h"
 
 namespace tarry {
 
@@ -52,14 +51,14 @@ void LogState::reading_failed(const std::shared_ptr<LogReading>& reading,
   }
   reading->release_memory();
   read_failure = failure;
-  shard_.impl().read_alarm.raise(this, options.label + ": " + failure);
+  shard_.context().read_alarm.raise(this, options.label + ": " + failure);
   if (waker) waker();
 }
 
 void LogState::end_read_failure() {
   failed_.reset();
   read_failure.clear();
-  shard_.impl().read_alarm.clear(this);
+  shard_.context().read_alarm.clear(this);
 }
 
 }  // namespace tarry

@@ -3,28 +3,39 @@
 #include <algorithm>
 
 #include "storage/format/unknown_content.h"
-#include "storage/replication/change_log.h"
 #include "storage/segment/record_scanner.h"
 #include "storage/segment/segment_survey.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 
-LogRecovery::LogRecovery(LogState& log, ShardStore& shard)
+void StoreContext::repair(Repairs wanted) {
+  if (wanted.empty()) return;
+  if (writing) {
+    auto steps = wanted.take_journal_steps();
+    if (!wanted.apply(files).empty()) barrier->finish_repairs(std::move(wanted));
+    if (!steps.empty()) barrier->repair_in_journal(std::move(steps));
+    return;
+  }
+  std::lock_guard guard(start_mutex);
+  repairs.take_over(std::move(wanted));
+}
+
+LogRecovery::LogRecovery(LogState& log, StoreShard::Impl& shard)
     : log_(log),
       shard_(shard),
-      files_(shard.impl().files),
-      journal_(shard.impl().barrier->journal().index()),
-      inventory_(shard.impl().inventory.of(log.options.directory)) {}
+      files_(shard.context().files),
+      journal_(shard.context().barrier->journal().index()),
+      inventory_(shard.context().inventory.of(log.options.directory)) {}
 
 FileError LogState::recover(std::string& why) {
   LogRecovery recovery(*this, shard_);
   const FileError error = recovery.run();
-  if (!error) shard_.impl().repair(std::move(recovery.repairs));
-  if (damaged > 0) shard_.impl().bodies->doubt_references();
-  if (damaged > 0 && shard_.impl().changes) shard_.impl().changes->found_damage(options.queue_id);
+  if (!error) shard_.context().repair(std::move(recovery.repairs));
+  if (damaged > 0) shard_.context().bodies->doubt_references();
+  if (damaged > 0 && shard_.context().replicator)
+    shard_.context().replicator->found_damage(options.queue_id);
   why = recovery.failure;
   return error;
 }
@@ -114,7 +125,7 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
   log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
-  return shard_.impl().changes && segment.count > 0 ? tell_followers(opening) : FileError{};
+  return shard_.context().replicator && segment.count > 0 ? tell_followers(opening) : FileError{};
 }
 
 FileError LogRecovery::tell_followers(Opening& opening) {
@@ -124,8 +135,8 @@ FileError LogRecovery::tell_followers(Opening& opening) {
   extent.acks_end = static_cast<uint32_t>(std::min<uint64_t>(segment.events_offset, UINT32_MAX));
   extent.acks_digest = digest_of_acks(opening.acks, extent.acks_end);
   if (opening.acks.error()) return error_of(opening.acks);
-  shard_.impl().changes->found_segment(segment.files, extent,
-                                       kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
+  shard_.context().replicator->found_segment(
+      segment.files, extent, kHeadBytes + opening.summary.index_bytes + kTrailerBytes);
   return {};
 }
 

@@ -17,7 +17,7 @@ namespace tarry {
 /// and sealed for good. It changes no file itself, and any failed open or read makes it give up.
 class LogRecovery {
  public:
-  LogRecovery(LogState& log, ShardStore& shard);
+  LogRecovery(LogState& log, StoreShard::Impl& shard);
   [[nodiscard]] FileError run();
 
   std::string failure;  // after an error: the file and the cause
@@ -117,7 +117,7 @@ class LogRecovery {
   }
 
   LogState& log_;
-  ShardStore& shard_;
+  StoreShard::Impl& shard_;
   FileSystem& files_;
   JournalIndex& journal_;
   const Inventory::Sizes* const inventory_;  // of this log at the last clean stop; null: unknown

@@ -3,7 +3,6 @@
 #include <atomic>
 
 #include "storage/log/log_recovery.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -157,7 +156,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         Position position{segment.number, i, offset};
         log_.recovered_origins.push_back({origin, position});
         log_.open_moves_[origin] = position;
-        keep_numbers_above(origin, shard_.impl().origin_floor);
+        keep_numbers_above(origin, shard_.context().origin_floor);
         ++segment.open_moves;
       }
     }
@@ -177,7 +176,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
 }
 
 void LogRecovery::add_body(Opening& opening, const Position& position, uint32_t record_bytes) {
-  BodyStore& bodies = *shard_.impl().bodies;
+  BodyStore& bodies = *shard_.context().bodies;
   const bool inside = uint64_t{position.offset} + record_bytes <= opening.summary.footer_offset;
   std::vector<std::byte> record(inside ? record_bytes : 0);
   if (!opening.records.read(record, position.offset)) return;

@@ -5,7 +5,6 @@
 
 #include "storage/format/unknown_content.h"
 #include "storage/log/log_recovery.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -65,8 +64,8 @@ void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
 
 /// Without the inventory of a follower, a lost end would look like a torn tail.
 void LogRecovery::report_lost_ends() {
-  const auto& held = shard_.impl().inventory.held();
-  if (!log_.options.durable || shard_.impl().writing) return;
+  const auto& held = shard_.context().inventory.held();
+  if (!log_.options.durable || shard_.context().writing) return;
   for (auto one = held.lower_bound(key_of(0)), last = held.upper_bound(key_of(UINT32_MAX));
        one != last; ++one) {
     const Segment* segment = log_.find(one->first.number);
@@ -82,11 +81,11 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   // An earlier leader may have used numbers of which this node has never heard.
   constexpr uint32_t kNumbersBetweenLeaders = 1000;
   const Clock& clock = shard_.shard().clock();
-  const bool leads = shard_.impl().changes != nullptr;
+  const bool leads = shard_.context().replicator != nullptr;
   const uint32_t gap = leads ? kNumbersBetweenLeaders : 0;
   const WallTime now = leads ? std::max(clock.system_now(), clock.wall_now()) : clock.system_now();
   log_.next_number_ = std::max<uint64_t>(
-      {number_from_clock(now) + gap, shard_.impl().segment_floor.load(), log_.next_number_});
+      {number_from_clock(now) + gap, shard_.context().segment_floor.load(), log_.next_number_});
   if (log_.options.durable) {
     for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
       log_.next_number_ = std::max(log_.next_number_, uint64_t{segment.number} + 1 + gap);
@@ -94,8 +93,8 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
     }
   }
   // Most small queues are only in the journal, and need no call to the file system.
-  const auto& directories = shard_.impl().found_directories;
-  const bool has_none = log_.options.durable && !shard_.impl().writing && directories &&
+  const auto& directories = shard_.context().found_directories;
+  const bool has_none = log_.options.durable && !shard_.context().writing && directories &&
                         !std::ranges::binary_search(*directories, log_.options.queue_id);
   const auto entries =
       has_none ? std::vector<DirectoryEntry>() : files_.list(log_.options.directory);
@@ -109,8 +108,8 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
     auto name = SegmentFileName::parse(entry.name);
     if (!name) continue;
     log_.next_number_ = std::max(log_.next_number_, uint64_t{name->number} + 1 + gap);
-    if (entry.name.ends_with(".damaged")) shard_.impl().bodies->doubt_references();
-    if (entry.name.ends_with(".damaged") && !shard_.impl().writing) {
+    if (entry.name.ends_with(".damaged")) shard_.context().bodies->doubt_references();
+    if (entry.name.ends_with(".damaged") && !shard_.context().writing) {
       log_for("storage")->warn(
           "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
           log_.options.label, log_.options.directory, entry.name);
@@ -280,7 +279,7 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log, const Found& f
     const std::string base = segment_base_name(log_.options.directory, number);
     PartFile part;
     if (FileError error = open_part(LogStream::part_name(base, ack_log, index), part)) return error;
-    shard_.impl().pool->forget_end(part.path);  // of an earlier opening by this process
+    shard_.context().pool->forget_end(part.path);  // of an earlier opening by this process
     const HeaderCheck check = part.check;
     if (index == 0 && check != HeaderCheck::good && out.journal.begins_at(kFileHeaderBytes)) {
       // A crash came before the file's first sync. The header is written again with those bytes.

@@ -2,7 +2,6 @@
 
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
-#include "storage/store_impl.h"
 
 namespace tarry {
 

@@ -19,7 +19,7 @@ class LogReading;
 class ReadRequest;
 class ParkedReading;
 class ErrorReading;
-class RecordMending;
+class RepairReading;
 
 /// Bytes of a segment read back from disk.
 struct ReadWindow {
@@ -39,7 +39,7 @@ struct ReadWindow {
 /// goes to the barrier, memory), log_recovery.cc (open).
 class LogState {
  public:
-  LogState(ShardStore& shard, MessageLog::Options options, uint64_t& fresh_count,
+  LogState(StoreShard::Impl& shard, MessageLog::Options options, uint64_t& fresh_count,
            uint64_t& fresh_bytes);
   ~LogState();
 
@@ -131,7 +131,7 @@ class LogState {
   friend class LogRecovery;
   friend class ReadRequest;
   friend class ErrorReading;
-  friend class RecordMending;
+  friend class RepairReading;
   struct FailedReadings {
     explicit FailedReadings(std::function<void()> retry) : timer(std::move(retry)) {}
     Timer timer;
@@ -203,8 +203,6 @@ class LogState {
   void skipped_damage(ReadRequest& request);
   void pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset);
   void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
-
-  // record_repair.cc
   bool awaits_mending(const Segment& segment, uint32_t offset);
 
   // log_errors.cc
@@ -250,7 +248,7 @@ class LogState {
   bool adopt_ack_log(Segment& segment);
   void finish_rewrite(Segment& segment);
 
-  ShardStore& shard_;
+  StoreShard::Impl& shard_;
   uint64_t& fresh_count_;
   uint64_t& fresh_bytes_;
   Cursor cursor_;
@@ -278,7 +276,7 @@ class LogState {
   std::vector<std::shared_ptr<ReadRequest>> reading_;
   std::vector<std::shared_ptr<ParkedReading>> parked_readings_;
   std::vector<std::shared_ptr<ErrorReading>> error_readings_;
-  std::vector<std::shared_ptr<RecordMending>> mendings_;
+  std::vector<std::shared_ptr<RepairReading>> mendings_;
   std::unique_ptr<FailedReadings> failed_;  // null while all reads succeed
   std::map<std::pair<uint32_t, uint64_t>, std::string> read_errors_;  // by segment and place
 };

@@ -3,8 +3,6 @@
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
 #include "storage/log/read_request.h"
-#include "storage/replication/record_repair.h"
-#include "storage/store_impl.h"
 
 namespace tarry {
 
@@ -32,7 +30,7 @@ void LogState::destroy() {
   cursor_ = {};
   peeked_bytes_ = 0;
   fresh_count_ = fresh_bytes_ = unhanded_bytes = 0;
-  auto& floor = shard_.impl().segment_floor;
+  auto& floor = shard_.context().segment_floor;
   uint32_t seen = floor.load();
   // A log that has used up its numbers must leave some to the next one.
   const auto next = static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2));
@@ -45,14 +43,14 @@ MessageLog::~MessageLog() = default;
 
 Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options options) {
   std::unique_ptr<MessageLog> log(new MessageLog);
-  log->state_ = std::make_unique<State>(*shard.state_, std::move(options), log->fresh_count_,
+  log->state_ = std::make_unique<State>(shard.impl(), std::move(options), log->fresh_count_,
                                         log->fresh_bytes_);
   std::string why;
   if (FileError error = log->state_->recover(why)) {
     if (log->state_->options.durable) {
-      Store::Impl& impl = shard.store().impl();
-      std::lock_guard lock(impl.start_mutex);
-      if (impl.unopened_log.empty()) impl.unopened_log = log->state_->options.label + ": " + why;
+      StoreContext& store = context_of(shard.store());
+      std::lock_guard lock(store.start_mutex);
+      if (store.unopened_log.empty()) store.unopened_log = log->state_->options.label + ": " + why;
     }
     return error;
   }

@@ -6,7 +6,6 @@
 
 #include "storage/log/log_state.h"
 #include "storage/log/read_request.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {

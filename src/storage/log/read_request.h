@@ -3,6 +3,7 @@
 #include <memory>
 #include <string>
 
+#include "storage/segment/replicator.h"
 #include "storage/segment/segment_files.h"
 #include "tarrymq/runtime/process_memory.h"
 
@@ -67,6 +68,17 @@ class ErrorReading final : public LogReading {
   std::shared_ptr<SegmentFiles> files;
   uint64_t place = 0;  // where its length is
   std::string text;
+};
+
+/// Has a leader's damaged records repaired, from one offset on.
+class RepairReading final : public LogReading {
+ public:
+  std::string run() override { return repair->run(files->records().path(offset) + " is damaged"); }
+  void finish() override;
+
+  std::shared_ptr<SegmentFiles> files;
+  uint32_t offset = 0;
+  std::unique_ptr<DamageRepair> repair;  // null once it has finished
 };
 
 }  // namespace tarry

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "storage/log/log_state.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -21,10 +20,11 @@ constexpr uint64_t kRestingBytesMin = 32u << 10;
 
 }  // namespace
 
-ShardStore::ShardStore(Store& store, Shard& shard)
+StoreShard::Impl::Impl(Store& store, Shard& shard)
     : store_(store),
+      context_(context_of(store)),
       shard_(shard),
-      alive_(std::make_shared<ShardStore*>(this)),
+      alive_(std::make_shared<Impl*>(this)),
       dirty_(&LogState::listed_dirty),
       spillable_(&LogState::listed_spillable),
       sweep_(&LogState::listed_sweep),
@@ -41,19 +41,19 @@ ShardStore::ShardStore(Store& store, Shard& shard)
       if (*alive) (*alive)->wake_resting();
     });
   };
-  impl().barrier->attach(link_);
+  context_.barrier->attach(link_);
   // A new leader may be the only node that has what it finds, so the first ticket covers that.
-  if (impl().changes) submit(true);
+  if (context_.replicator) submit(true);
 }
 
-ShardStore::~ShardStore() {
+StoreShard::Impl::~Impl() {
   *alive_ = nullptr;
   note_behind_with_spills(false);
   if (!dirty_.empty() || !calls_.empty()) submit(true);
-  impl().barrier->detach(link_);
+  context_.barrier->detach(link_);
   // Reads on their way post to the shard, which may end right after this.
-  impl().store_thread.wait();
-  impl().body_thread.wait();
+  context_.store_thread.wait();
+  context_.body_thread.wait();
   for (Chunk* chunk : orphans_) {
     chunk->barrier_refs = 0;
     free_chunk_data(*chunk);
@@ -61,72 +61,72 @@ ShardStore::~ShardStore() {
   }
 }
 
-void ShardStore::when_durable(Task task) {
+void StoreShard::Impl::when_durable(Task task) {
   waiters_.push_back({ticket(), std::move(task)});
   wake();
 }
 
-void ShardStore::list_dirty(LogState& log, bool owes) {
+void StoreShard::Impl::list_dirty(LogState& log, bool owes) {
   owes_ |= owes;
   if (dirty_.add(log) || log.urgent) wake();
 }
 
-void ShardStore::list_spillable(LogState& log) {
+void StoreShard::Impl::list_spillable(LogState& log) {
   if (spillable_.add(log)) list_lazy(log);
 }
 
-void ShardStore::list_sweep(LogState& log) {
+void StoreShard::Impl::list_sweep(LogState& log) {
   if (sweep_.add(log)) wake();
 }
 
-void ShardStore::list_lazy(LogState& log) {
+void StoreShard::Impl::list_lazy(LogState& log) {
   if (lazy_.add(log)) arm_lazy_timer();
 }
 
-void ShardStore::arm_lazy_timer() {
+void StoreShard::Impl::arm_lazy_timer() {
   if (!lazy_timer_.scheduled())
     shard_.timers().schedule(lazy_timer_, shard_.steady_now().plus_ms(kLazyMs));
 }
 
-void ShardStore::list_resting(LogState& log) {
+void StoreShard::Impl::list_resting(LogState& log) {
   if (log.disk_bytes() >= kRestingBytesMin) resting_.insert(&log);
 }
 
-void ShardStore::wake_resting() {
+void StoreShard::Impl::wake_resting() {
   for (LogState* log : std::exchange(resting_, {})) list_lazy(*log);
 }
 
-void ShardStore::forget(LogState& log) {
+void StoreShard::Impl::forget(LogState& log) {
   resting_.erase(&log);
   long_reads_.forget(log);
   for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
 }
 
-void ShardStore::add_call(BarrierCall call, bool durable) {
+void StoreShard::Impl::add_call(BarrierCall call, bool durable) {
   calls_.push_back(std::move(call));
   calls_durable_ |= durable;
   wake();
 }
 
-Chunk* ShardStore::new_chunk(uint32_t bytes) {
+Chunk* StoreShard::Impl::new_chunk(uint32_t bytes) {
   auto* chunk = new Chunk;
   chunk->capacity = bytes;
   chunk->data = pool_.take(bytes);
   TARRY_INVARIANT(chunk->data != nullptr);  // out of memory
-  impl().tail_bytes.fetch_add(bytes, std::memory_order_relaxed);
+  context_.tail_bytes.fetch_add(bytes, std::memory_order_relaxed);
   if (memory_short()) wake();
   return chunk;
 }
 
-void ShardStore::free_chunk_data(Chunk& chunk) {
+void StoreShard::Impl::free_chunk_data(Chunk& chunk) {
   if (!chunk.data) return;
   TARRY_INVARIANT(chunk.barrier_refs == 0);
   pool_.give_back(chunk.data, chunk.capacity);
-  impl().tail_bytes.fetch_sub(chunk.capacity, std::memory_order_relaxed);
+  context_.tail_bytes.fetch_sub(chunk.capacity, std::memory_order_relaxed);
   chunk.data = nullptr;
 }
 
-void ShardStore::drop_chunk(Chunk* chunk) {
+void StoreShard::Impl::drop_chunk(Chunk* chunk) {
   if (chunk->barrier_refs > 0) {
     chunk->segment = nullptr;
     orphans_.insert(chunk);
@@ -136,33 +136,33 @@ void ShardStore::drop_chunk(Chunk* chunk) {
   delete chunk;
 }
 
-uint32_t ShardStore::chunk_bytes_max() const {
+uint32_t StoreShard::Impl::chunk_bytes_max() const {
   const uint64_t each = process_memory.sizes.open_chunk_bytes / (lazy_.size() + 1);
   return static_cast<uint32_t>(
       std::bit_floor(std::clamp<uint64_t>(each, ChunkPool::kSmallest, ChunkPool::kLargest)));
 }
 
-void ShardStore::shed_memory() {
+void StoreShard::Impl::shed_memory() {
   pool_.trim();
   wake();
 }
 
-bool ShardStore::memory_short() const {
+bool StoreShard::Impl::memory_short() const {
   if (process_memory.reached(MemoryLevel::shedding)) return true;
-  return store_.impl().tail_bytes.load(std::memory_order_relaxed) >
-         std::min(store_.options().tail_memory_bytes / 4 * 3,
-                  store_.impl().barrier->backlog_bytes_max());
+  return context_.tail_bytes.load(std::memory_order_relaxed) >
+         std::min(context_.options.tail_memory_bytes / 4 * 3,
+                  context_.barrier->backlog_bytes_max());
 }
 
-bool ShardStore::disk_is_behind() const {
-  const Store::Impl& all = store_.impl();
-  const bool spills_wait = all.shards_behind_with_spills.load(std::memory_order_relaxed) > 0;
-  return (spills_wait ? all.tail_bytes : all.unsynced_bytes).load(std::memory_order_relaxed) >
-         std::min(store_.options().tail_memory_bytes, all.barrier->backlog_bytes_max());
+bool StoreShard::Impl::disk_is_behind() const {
+  const bool spills_wait = context_.shards_behind_with_spills.load(std::memory_order_relaxed) > 0;
+  return (spills_wait ? context_.tail_bytes : context_.unsynced_bytes)
+             .load(std::memory_order_relaxed) >
+         std::min(context_.options.tail_memory_bytes, context_.barrier->backlog_bytes_max());
 }
 
-std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
-                                                  uint64_t ack_offset) const {
+std::optional<std::string> StoreShard::Impl::event_text(const SegmentFiles& files,
+                                                        uint64_t ack_offset) const {
   for (const HandedEvents& handed : handed_events_) {
     if (handed.files != &files || ack_offset < handed.offset) continue;
     size_t at = ack_offset - handed.offset;
@@ -172,32 +172,33 @@ std::optional<std::string> ShardStore::event_text(const SegmentFiles& files,
   return {};
 }
 
-bool ShardStore::awaits_events(const SegmentFiles& files, uint64_t ack_offset) const {
+bool StoreShard::Impl::awaits_events(const SegmentFiles& files, uint64_t ack_offset) const {
   return std::ranges::any_of(handed_events_, [&](const HandedEvents& handed) {
     return handed.files == &files && handed.offset < ack_offset;
   });
 }
 
-void ShardStore::move_events(const SegmentFiles& files, uint64_t from, uint64_t to) {
+void StoreShard::Impl::move_events(const SegmentFiles& files, uint64_t from, uint64_t to) {
   for (HandedEvents& handed : handed_events_) {
     if (handed.files == &files) handed.offset = handed.offset - from + to;
   }
 }
 
-void ShardStore::send(std::unique_ptr<Submission> submission) {
+void StoreShard::Impl::send(std::unique_ptr<Submission> submission) {
   for (BarrierCall& call : submission->calls) {
     if (call.kind == BarrierCall::Kind::events) {
       handed_events_.push_back({call.files.get(), call.events_offset, call.events});
     }
   }
   // Publishers stop at twice this amount, and should not wait for the lazy sync then.
-  submission->sync |= submission->durable && impl().unsynced_bytes.load(std::memory_order_relaxed) >
-                                                 store_.options().tail_memory_bytes / 2;
-  impl().barrier->submit(link_, std::move(submission));
+  submission->sync |=
+      submission->durable && context_.unsynced_bytes.load(std::memory_order_relaxed) >
+                                 context_.options.tail_memory_bytes / 2;
+  context_.barrier->submit(link_, std::move(submission));
 }
 
 /// Hands over everything that is dirty on this shard; closes the epoch.
-void ShardStore::submit(bool sync) {
+void StoreShard::Impl::submit(bool sync) {
   auto submission = std::make_unique<Submission>();
   submission->epoch = epoch_;
   submission->sync = sync;
@@ -215,7 +216,7 @@ void ShardStore::submit(bool sync) {
   send(std::move(submission));
 }
 
-void ShardStore::submit_some(LogState& log, bool new_spill_file) {
+void StoreShard::Impl::submit_some(LogState& log, bool new_spill_file) {
   auto submission = std::make_unique<Submission>();
   submission->durable = log.hand_over(*submission);
   if (submission->calls.empty()) return;
@@ -227,9 +228,9 @@ void ShardStore::submit_some(LogState& log, bool new_spill_file) {
   send(std::move(submission));
 }
 
-void ShardStore::hand_over_now(LogState& log) { submit_some(log); }
+void StoreShard::Impl::hand_over_now(LogState& log) { submit_some(log); }
 
-void ShardStore::send_calls() {
+void StoreShard::Impl::send_calls() {
   if (calls_.empty()) return;
   auto submission = std::make_unique<Submission>();
   submission->durable = calls_durable_;
@@ -238,14 +239,14 @@ void ShardStore::send_calls() {
   send(std::move(submission));
 }
 
-void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
+void StoreShard::Impl::take_back(std::vector<std::unique_ptr<Submission>> done) {
   for (auto& submission : done) {
     for (BarrierCall& call : submission->calls) {
       if (call.kind == BarrierCall::Kind::events) handed_events_.pop_front();
       Chunk* chunk = call.chunk;
       if (!chunk) continue;
       --chunk->barrier_refs;
-      impl().unsynced_bytes.fetch_sub(call.bytes.size(), std::memory_order_relaxed);
+      context_.unsynced_bytes.fetch_sub(call.bytes.size(), std::memory_order_relaxed);
       if (chunk->segment) {
         uint32_t end = call.offset + static_cast<uint32_t>(call.bytes.size());
         chunk->published = end - chunk->start;
@@ -265,7 +266,7 @@ void ShardStore::take_back(std::vector<std::unique_ptr<Submission>> done) {
   if (!waiters_.empty() || behind_with_spills_) wake();
 }
 
-void ShardStore::run_waiters() {
+void StoreShard::Impl::run_waiters() {
   while (!waiters_.empty() && passed(waiters_.front().ticket)) {
     Task task = std::move(waiters_.front().task);
     waiters_.pop_front();
@@ -273,12 +274,12 @@ void ShardStore::run_waiters() {
   }
 }
 
-void ShardStore::sweep_logs() {
+void StoreShard::Impl::sweep_logs() {
   for (LogState* log : sweep_.take()) log->sweep();
 }
 
 /// Writes out what may stay in memory only while there is plenty of it.
-void ShardStore::relieve_memory() {
+void StoreShard::Impl::relieve_memory() {
   const size_t count = std::min(spillable_.size(), kSpillsAtOnce);
   for (size_t n = 0; n < count && new_spill_files_ < kNewSpillFilesMax; ++n) {
     LogState& log = *spillable_.take(1).front();
@@ -288,12 +289,12 @@ void ShardStore::relieve_memory() {
   }
 }
 
-void ShardStore::note_behind_with_spills(bool behind) {
+void StoreShard::Impl::note_behind_with_spills(bool behind) {
   if (std::exchange(behind_with_spills_, behind) == behind) return;
-  behind ? ++impl().shards_behind_with_spills : --impl().shards_behind_with_spills;
+  behind ? ++context_.shards_behind_with_spills : --context_.shards_behind_with_spills;
 }
 
-void ShardStore::on_turn_end() {
+void StoreShard::Impl::on_turn_end() {
   run_waiters();
   // First, since the removal of a segment stands for the events about it that are not written any
   // more.
@@ -312,18 +313,18 @@ void ShardStore::on_turn_end() {
   arm_timers();
 }
 
-void ShardStore::arm_timers() {
+void StoreShard::Impl::arm_timers() {
   if ((!dirty_.empty() || !calls_.empty()) && !age_timer_.scheduled()) {
     shard_.timers().schedule(age_timer_, shard_.steady_now().plus_ms(kHandOverMs));
   }
 }
 
-void ShardStore::on_age_timer() {
+void StoreShard::Impl::on_age_timer() {
   age_due_ = true;  // done at this turn's end, when nothing is lent out
   wake();
 }
 
-void ShardStore::on_lazy_timer() {
+void StoreShard::Impl::on_lazy_timer() {
   for (LogState* log : lazy_.take(kTicksPerTurn)) {
     const bool alarm = store_.disk_alarm();  // if so, the tick gives back all that it can
     if (log->lazy_tick()) {
@@ -341,15 +342,14 @@ void ShardStore::on_lazy_timer() {
   }
 }
 
-StoreShard::StoreShard(Store& store, Shard& shard)
-    : state_(std::make_unique<State>(store, shard)) {}
+StoreShard::StoreShard(Store& store, Shard& shard) : impl_(std::make_unique<Impl>(store, shard)) {}
 StoreShard::~StoreShard() = default;
-Shard& StoreShard::shard() { return state_->shard(); }
-Store& StoreShard::store() { return state_->store(); }
-Ticket StoreShard::ticket() const { return state_->ticket(); }
-bool StoreShard::passed(Ticket ticket) const { return state_->passed(ticket); }
-void StoreShard::when_durable(Task task) { state_->when_durable(std::move(task)); }
-void StoreShard::shed_memory() { state_->shed_memory(); }
-bool StoreShard::disk_is_behind() const { return state_->disk_is_behind(); }
+Shard& StoreShard::shard() { return impl_->shard(); }
+Store& StoreShard::store() { return impl_->store(); }
+Ticket StoreShard::ticket() const { return impl_->ticket(); }
+bool StoreShard::passed(Ticket ticket) const { return impl_->passed(ticket); }
+void StoreShard::when_durable(Task task) { impl_->when_durable(std::move(task)); }
+void StoreShard::shed_memory() { impl_->shed_memory(); }
+bool StoreShard::disk_is_behind() const { return impl_->disk_is_behind(); }
 
 }  // namespace tarry

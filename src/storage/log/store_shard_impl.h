@@ -7,10 +7,10 @@
 #include <unordered_set>
 #include <vector>
 
-#include "storage/commit/barrier.h"
 #include "storage/commit/chunk.h"
 #include "storage/log/log_list.h"
 #include "storage/log/long_reads.h"
+#include "storage/log/store_context.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
@@ -21,10 +21,10 @@ class LogState;
 
 /// What is behind a StoreShard: the logs with something to write, the tickets, the chunk memory.
 /// Own shard only, but for what `link.done` posts.
-class ShardStore : public TurnHook {
+class StoreShard::Impl : public TurnHook {
  public:
-  ShardStore(Store& store, Shard& shard);
-  ~ShardStore() override;
+  Impl(Store& store, Shard& shard);
+  ~Impl() override;
 
   Ticket ticket() const { return owes_ ? epoch_ : epoch_ - 1; }
   bool passed(Ticket ticket) const { return ticket <= passed_; }
@@ -71,10 +71,9 @@ class ShardStore : public TurnHook {
   LongReads& long_reads() { return long_reads_; }
   Shard& shard() { return shard_; }
   Store& store() { return store_; }
-  Store::Impl& impl() { return store_.impl(); }
+  StoreContext& context() { return context_; }
 
  private:
-  friend struct ShardStoreTest;
   void wake() { shard_.at_turn_end(TurnStage::storage, *this); }
   void submit(bool sync);
   void submit_some(LogState& log, bool new_spill_file = false);
@@ -91,9 +90,10 @@ class ShardStore : public TurnHook {
   void wake_resting();
 
   Store& store_;
+  StoreContext& context_;
   Shard& shard_;
   BarrierLink link_;
-  std::shared_ptr<ShardStore*> alive_;  // null pointee: destroyed
+  std::shared_ptr<Impl*> alive_;  // null pointee: destroyed
   ChunkPool pool_;
   LongReads long_reads_{shard_};
   std::unordered_set<Chunk*> orphans_;
@@ -121,10 +121,6 @@ class ShardStore : public TurnHook {
   };
   std::deque<Waiter> waiters_;
   Timer age_timer_, lazy_timer_;
-};
-
-struct StoreShard::State : ShardStore {
-  using ShardStore::ShardStore;
 };
 
 }  // namespace tarry

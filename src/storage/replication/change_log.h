@@ -17,7 +17,7 @@
 #include "storage/format/change_codec.h"
 #include "storage/replication/pass_gate.h"
 #include "storage/rocksdb/rocks_stores.h"
-#include "storage/segment/segment_files.h"
+#include "storage/segment/replicator.h"
 #include "tarrymq/runtime/lead_check.h"
 #include "tarrymq/storage/replication.h"
 
@@ -26,7 +26,6 @@ namespace tarry {
 class Barrier;
 class FollowerFeed;
 class ReadAlarm;
-class StagedAcks;
 
 /// A follower's answer to a fetch. It is empty if the follower lacks the bytes, and nothing if the
 /// connection has ended.
@@ -63,8 +62,8 @@ struct ChangeCatalog {
 
 /// Puts all durable changes of a leader's store into one order, and gives them to the feeds of its
 /// followers (REPLICATION.md). It keeps no change after that: a follower that has missed some
-/// compares its store with the catalog. Any thread may call it, unless a function says otherwise.
-class ChangeLog final : public ChangeSource, public LeadCheck {
+/// compares its store with the catalog. Any thread may call it.
+class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator {
  public:
   struct Parts {
     FileSystem& files;
@@ -92,23 +91,51 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   bool led_after(Mark mark) const override { return gate_.passed() > mark; }
   void when_led_after(Mark mark, Task task) override;
 
-  PassGate& gate() { return gate_; }
-  bool is_manual() const { return parts_.manual; }
-
-  // -- The start
-
   void found_segment(std::shared_ptr<SegmentFiles> files, const SegmentExtent& extent,
-                     uint32_t footer_bytes);
-  void found_body(BodyReference body);
-  void found_damage(uint64_t queue_id);
+                     uint32_t footer_bytes) override;
+  void found_body(BodyReference body) override;
+  void found_damage(uint64_t queue_id) override;
+  std::unique_ptr<DamageRepair> repair_records(std::shared_ptr<SegmentFiles> files, uint32_t offset,
+                                               uint32_t end) override;
+  std::unique_ptr<DamageRepair> repair_body(BodyReference body, uint32_t offset,
+                                            uint32_t bytes) override;
+  void gave_up_records(const SegmentKey& segment) override;
+  void gave_up_body(BodyReference body) override;
+  void stream_written(const std::shared_ptr<SegmentFiles>& files, bool ack_log,
+                      uint64_t offset) override;
+  void footer_written(const std::shared_ptr<SegmentFiles>& files, uint32_t offset,
+                      ByteSpan footer) override;
+  void segment_removed(const std::shared_ptr<SegmentFiles>& files) override;
+  uint64_t end_round(uint64_t awaited, bool urgent) override;
+  void when_passed(uint64_t position, const void* owner, Task task) override {
+    gate_.when_passed(position, owner, std::move(task));
+  }
+  void cancel(const void* owner) override { gate_.cancel(owner); }
+  void body_written(BodyReference body, uint32_t offset, ByteSpan bytes) override;
+  void body_removed(BodyReference body) override;
+  bool begin_punch(const SegmentFiles& files) override;
+  void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) override;
+  bool begin_rewrite(const SegmentFiles& files) override;
+  void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
+                   bool may_wait) override;
+  void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged) override;
+
+  // -- For the store
+
   void found_damage_anywhere();
   /// Returns "", or why this node should let another one lead.
   std::string yield_if_damaged();
   /// `definitions` is the sequence number of their database.
   void begin_manifest(uint64_t definitions);
+  void definitions_written(const std::string& batch);
+  /// Runs a task as when_passed() does, for all definitions that were written so far.
+  void when_definitions_passed(Task task);
+  void queue_removed(uint64_t queue_id);
 
-  // -- Damage that a log finds
+  // -- For repairs
 
+  const Parts& parts() const { return parts_; }
+  bool waits_for(const std::string& member) const { return gate_.waits_for(member); }
   struct Fetch {
     std::string member;
     std::future<FetchedBytes> answer;  // It is not valid if no follower could be asked.
@@ -116,39 +143,6 @@ class ChangeLog final : public ChangeSource, public LeadCheck {
   };
   /// Asks a follower that is not among the `useless` ones for its copy of some bytes.
   Fetch fetch(const Change& wanted, uint32_t bytes, const std::set<std::string>& useless);
-  void gave_up_records(const SegmentKey& segment);
-  void gave_up_body(BodyReference body);
-
-  // -- The barrier's thread. The pointers and the bytes must live until end_round().
-
-  /// Notes what was added to a stream from `offset` on.
-  void stream_written(const std::shared_ptr<SegmentFiles>& files, bool ack_log, uint64_t offset);
-  void footer_written(const std::shared_ptr<SegmentFiles>& files, uint32_t offset, ByteSpan footer);
-  void segment_removed(const std::shared_ptr<SegmentFiles>& files);
-  /// Sends the round's changes, and returns their position, or 0 if there are none. `awaited` is
-  /// the highest earlier position that somebody has begun to wait for. With `urgent`, somebody
-  /// waits for the round's own changes.
-  uint64_t end_round(uint64_t awaited, bool urgent);
-
-  // -- The other threads of the store
-
-  void definitions_written(const std::string& batch);
-  /// Runs a task as PassGate::when_passed() does, for all definitions that were written so far.
-  void when_definitions_passed(Task task);
-  /// It blocks while an awaited follower is far behind, which slows the publisher down.
-  void body_written(BodyReference body, uint32_t offset, ByteSpan bytes);
-  void body_removed(BodyReference body);
-  void queue_removed(uint64_t queue_id);
-  /// Returns false if the segment is being copied, and must stay as it is for now.
-  bool begin_punch(const SegmentFiles& files);
-  /// `gone` is empty if no holes were made.
-  void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone);
-  /// Is like begin_punch(), and also returns false while a follower runs an earlier release.
-  bool begin_rewrite(const SegmentFiles& files);
-  /// With `may_wait`, it blocks as body_written() does.
-  void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes, bool may_wait);
-  /// If the log was installed, the barrier's thread calls it between two rounds.
-  void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged);
 
  private:
   friend class FollowerFeed;

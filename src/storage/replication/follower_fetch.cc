@@ -17,7 +17,7 @@ bool FollowerFetch::ask(const Change& wanted, uint32_t bytes) {
   if (asked_.answer.valid()) return true;
   // A silent follower gets another chance as long as it is in sync.
   asked_.may_come |=
-      std::erase_if(silent_, [this](const auto& name) { return log_.gate().waits_for(name); }) > 0;
+      std::erase_if(silent_, [this](const auto& name) { return log_.waits_for(name); }) > 0;
   return false;
 }
 
@@ -25,7 +25,7 @@ FollowerFetch::Outcome FollowerFetch::get(const Change& wanted, uint32_t bytes,
                                           std::vector<std::byte>& out) {
   constexpr int kWaitsMax = 5;  // With the pauses between the calls, that is about two seconds.
   // Most answers come within this time, and then no alarm is raised.
-  const std::chrono::milliseconds patience(log_.is_manual() ? 0 : 200);
+  const std::chrono::milliseconds patience(log_.parts().manual ? 0 : 200);
   for (;;) {
     if (!asked_.answer.valid() && !ask(wanted, bytes))
       return asked_.may_come ? Outcome::waiting : Outcome::nobody_left;
@@ -43,42 +43,40 @@ FollowerFetch::Outcome FollowerFetch::get(const Change& wanted, uint32_t bytes,
   }
 }
 
-BodyMending::BodyMending(BodyStore& store, StoredBody& body, uint32_t offset, uint32_t bytes)
-    : store_(store),
+BodyRepair::BodyRepair(ChangeLog& log, BodyReference body, uint32_t offset, uint32_t bytes)
+    : store_(log.parts()),
       body_(body),
-      fetch_(*store.changes),
+      fetch_(log),
       offset_(offset),
-      size_(std::min(bytes, body.reference().size - offset)) {}
+      size_(std::min(bytes, body.size - offset)) {}
 
 /// A follower verifies the blocks of a body as it reads them.
-std::string BodyMending::run(const std::string& damage) {
+std::string BodyRepair::run(const std::string& damage) {
   while (bytes_.size() < size_) {
     const auto got = static_cast<uint32_t>(bytes_.size());
-    const auto outcome =
-        fetch_.get(Change::about_body(ChangeKind::fetch_body, body_.reference(), offset_ + got),
-                   size_ - got, bytes_);
+    const auto outcome = fetch_.get(
+        Change::about_body(ChangeKind::fetch_body, body_, offset_ + got), size_ - got, bytes_);
     if (outcome == FollowerFetch::Outcome::nobody_left) return {};
     if (outcome == FollowerFetch::Outcome::waiting) return FollowerFetch::waiting_text(damage);
   }
-  const std::string path = store_.options().data_dir + body_.reference().name();
+  const std::string path = store_.data_dir + body_.name();
   const FileError error = write(path);
   // On a full disk, the queue has to go on, because only its consumers can make room.
   if (error)
     return means_out_of_room(error) ? "" : "cannot repair " + path + ": " + error.message();
-  body_.health = StoredBody::Health::unchecked;
+  is_intact = true;
   log_for("storage")->error("{}, and was repaired with a follower's copy", damage);
   return {};
 }
 
-FileError BodyMending::write(const std::string& path) {
-  FileSystem& files = store_.files();
+FileError BodyRepair::write(const std::string& path) {
+  FileSystem& files = store_.files;
   auto file = files.open(path, FileSystem::Open::create);
   if (!file) return file.error();
-  if (FileError error = BodyEncoder(body_.reference(), offset_).append(**file, bytes_))
-    return error;
+  if (FileError error = BodyEncoder(body_, offset_).append(**file, bytes_)) return error;
   if (FileError error = (*file)->sync_data()) return error;
   file->reset();
-  return files.sync_directory(store_.options().data_dir + kBodiesDirectory);
+  return files.sync_directory(store_.data_dir + kBodiesDirectory);
 }
 
 }  // namespace tarry

@@ -5,7 +5,6 @@
 #include <string>
 #include <vector>
 
-#include "storage/bodies/body_store.h"
 #include "storage/replication/change_log.h"
 
 namespace tarry {
@@ -38,20 +37,17 @@ class FollowerFetch {
   std::set<std::string> useless_, silent_;
 };
 
-/// Replaces a range of a damaged or missing body file with a follower's. It blocks.
-class BodyMending {
+/// Replaces a range of a damaged or missing body file with a follower's.
+class BodyRepair final : public DamageRepair {
  public:
-  /// `offset` must be the start of a block.
-  BodyMending(BodyStore& store, StoredBody& body, uint32_t offset, uint32_t bytes);
-
-  /// Returns "" when it has done what it can, or why it has to be called again.
-  std::string run(const std::string& damage);
+  BodyRepair(ChangeLog& log, BodyReference body, uint32_t offset, uint32_t bytes);
+  std::string run(const std::string& damage) override;
 
  private:
   [[nodiscard]] FileError write(const std::string& path);
 
-  BodyStore& store_;
-  StoredBody& body_;
+  const ChangeLog::Parts& store_;
+  const BodyReference body_;
   FollowerFetch fetch_;
   const uint32_t offset_, size_;
   std::vector<std::byte> bytes_;

@@ -4,37 +4,13 @@
 #include <chrono>
 #include <utility>
 
-#include "storage/log/log_state.h"
+#include "storage/commit/barrier.h"
 #include "storage/segment/record_scanner.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
 
-/// Returns true while a leader tries to repair the records at this place. It tries each place once.
-bool LogState::awaits_mending(const Segment& segment, uint32_t offset) {
-  constexpr size_t kRememberedMax = 64;
-  if (!shard_.impl().changes || !options.durable || offset < kFileHeaderBytes ||
-      offset >= segment.published_offset)
-    return false;
-  for (const auto& mending : mendings_) {
-    if (mending->segment == segment.number && mending->offset() == offset)
-      return !mending->finished();
-  }
-  if (mendings_.size() >= kRememberedMax && mendings_.front()->finished())
-    mendings_.erase(mendings_.begin());
-  start_reading(mendings_.emplace_back(std::make_shared<RecordMending>(
-      shard_.impl(), segment.files, offset, segment.published_offset)));
-  return true;
-}
-
-RecordMending::RecordMending(Store::Impl& store, std::shared_ptr<SegmentFiles> files,
-                             uint32_t offset, uint32_t end)
-    : store_(store), files_(std::move(files)), offset_(offset), end_(end), fetch_(*store.changes) {
-  segment = files_->key().number;
-}
-
-std::string RecordMending::run() {
+std::string RecordRepair::run(const std::string& damage) {
   if (readable_.valid()) return await_write();
   while (intact_bytes() == 0) {
     if (!bytes_.empty() && !lacks_rest_of_first_record()) {
@@ -45,15 +21,14 @@ std::string RecordMending::run() {
     const auto outcome =
         fetch_.get(change_of(ChangeKind::fetch_records, *files_, at), end_ - at, bytes_);
     if (outcome == FollowerFetch::Outcome::nobody_left) return {};
-    if (outcome == FollowerFetch::Outcome::waiting)
-      return FollowerFetch::waiting_text(files_->records().path(offset_) + " is damaged");
+    if (outcome == FollowerFetch::Outcome::waiting) return FollowerFetch::waiting_text(damage);
   }
   if (std::string failure = drop_what_is_intact_here(); !failure.empty()) return failure;
-  is_intact_ = bytes_.empty();  // Then only what the log had read was wrong.
-  return !is_intact_ && write() ? await_write() : "";
+  is_intact = bytes_.empty();  // Then only what the log had read was wrong.
+  return !is_intact && write() ? await_write() : "";
 }
 
-size_t RecordMending::intact_bytes() const {
+size_t RecordRepair::intact_bytes() const {
   size_t bytes = 0;
   while (const auto head = check_record(ByteSpan(bytes_).subspan(bytes), files_->seed())) {
     if (head->kind == RecordKind::footer) break;
@@ -63,14 +38,14 @@ size_t RecordMending::intact_bytes() const {
   return bytes;
 }
 
-bool RecordMending::lacks_rest_of_first_record() const {
+bool RecordRepair::lacks_rest_of_first_record() const {
   if (bytes_.size() < kHeadBytes) return false;
   const RecordHead head = load_head(bytes_.data());
   return head_makes_sense(head) && head.length > bytes_.size() && head.length <= end_ - offset_;
 }
 
 /// The nodes compact their copies separately, so what is intact here may differ, and has to stay.
-std::string RecordMending::drop_what_is_intact_here() {
+std::string RecordRepair::drop_what_is_intact_here() {
   StreamReader reader = files_->records().snapshot();
   RecordScanner scanner(reader, end_, files_->seed());
   size_t bytes = 0;
@@ -82,8 +57,8 @@ std::string RecordMending::drop_what_is_intact_here() {
 }
 
 /// The journal takes the bytes, because the damaged ones may be in it or in a file.
-bool RecordMending::write() {
-  Barrier& barrier = *store_.barrier;
+bool RecordRepair::write() {
+  Barrier& barrier = store_.barrier;
   const bool taken =
       barrier.run([&barrier, files = files_, offset = offset_, bytes = std::move(bytes_)] {
         Journal& journal = barrier.journal();
@@ -100,26 +75,19 @@ bool RecordMending::write() {
   return taken;
 }
 
-std::string RecordMending::await_write() {
+std::string RecordRepair::await_write() {
   const std::chrono::milliseconds patience(store_.manual ? 0 : 200);
   const std::string path = files_->records().path(offset_);
   if (readable_.wait_for(patience) != std::future_status::ready) {
     // On a full disk, the queue has to go on, because only its consumers can make room.
-    return store_.barrier->out_of_room() ? ""
-                                         : path + " is damaged, and its repair is not written yet";
+    return store_.barrier.out_of_room() ? ""
+                                        : path + " is damaged, and its repair is not written yet";
   }
-  is_intact_ = true;
-  store_.barrier->request_write_back(files_->key());
+  is_intact = true;
+  store_.barrier.request_write_back(files_->key());
   log_for("storage")->error("{} was damaged at byte {}, and was repaired with a follower's copy",
                             path, offset_);
   return {};
-}
-
-void RecordMending::finish() {
-  finished_ = true;
-  bytes_ = std::vector<std::byte>();
-  if (Segment* repaired = is_intact_ ? log->find(segment) : nullptr) log->forget_windows(*repaired);
-  if (log->waker) log->waker();
 }
 
 }  // namespace tarry

@@ -5,24 +5,16 @@
 #include <string>
 #include <vector>
 
-#include "storage/log/read_request.h"
 #include "storage/replication/follower_fetch.h"
-#include "tarrymq/storage/store.h"
 
 namespace tarry {
 
 /// Replaces a leader's damaged records, from one offset on, with a follower's intact ones.
-class RecordMending final : public LogReading {
+class RecordRepair final : public DamageRepair {
  public:
-  /// `end` is where the segment's written records end.
-  RecordMending(Store::Impl& store, std::shared_ptr<SegmentFiles> files, uint32_t offset,
-                uint32_t end);
-
-  std::string run() override;
-  void finish() override;
-
-  uint32_t offset() const { return offset_; }
-  bool finished() const { return finished_; }
+  RecordRepair(ChangeLog& log, std::shared_ptr<SegmentFiles> files, uint32_t offset, uint32_t end)
+      : store_(log.parts()), files_(std::move(files)), offset_(offset), end_(end), fetch_(log) {}
+  std::string run(const std::string& damage) override;
 
  private:
   /// Returns how many of the fetched bytes are intact records, which a skip record may end.
@@ -33,14 +25,12 @@ class RecordMending final : public LogReading {
   bool write();
   std::string await_write();
 
-  Store::Impl& store_;
+  const ChangeLog::Parts& store_;
   const std::shared_ptr<SegmentFiles> files_;
   const uint32_t offset_, end_;
   FollowerFetch fetch_;
   std::vector<std::byte> bytes_;
   std::future<void> readable_;
-  bool is_intact_ = false;
-  bool finished_ = false;  // It belongs to the shard.
 };
 
 }  // namespace tarry

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "storage/files/data_directory.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/rocks_check.h"

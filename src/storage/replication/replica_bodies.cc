@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "storage/files/data_directory.h"
 #include "storage/replication/set_aside.h"
 
 namespace tarry {

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "storage/files/data_directory.h"
+
 namespace tarry {
 
 ReplicaDisk::ReplicaDisk(const StoreOptions& options, FileSystem& files, bool manual,

@@ -5,7 +5,9 @@
 #include <string>
 #include <vector>
 
-#include "storage/store_impl.h"
+#include "storage/commit/barrier.h"
+#include "storage/files/directory_remover.h"
+#include "tarrymq/runtime/worker_thread.h"
 
 namespace tarry {
 

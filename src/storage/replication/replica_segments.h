@@ -6,9 +6,9 @@
 #include <optional>
 #include <set>
 
-#include "storage/log/ack_rewrite.h"
 #include "storage/replication/replica_disk.h"
 #include "storage/segment/segment_survey.h"
+#include "storage/segment/staged_acks.h"
 
 namespace tarry {
 

@@ -4,11 +4,11 @@
 #include <array>
 #include <set>
 
+#include "storage/files/data_directory.h"
 #include "storage/files/make_directories.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/segment/stream_reader.h"
-#include "storage/store_impl.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/replication.h"
 

@@ -84,4 +84,6 @@ struct RocksStores {
 /// destructor writes the definitions that still wait. Tasks that run later, or never, do no harm.
 Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options);
 
+const RocksStores& databases_of(Store& store);
+
 }  // namespace tarry
