@@ -100,18 +100,22 @@ def hand_over(cluster: Cluster, leader: Node) -> Iterator[float]:
 Outage = Callable[[Cluster, Node], contextlib.AbstractContextManager[float]]
 
 
+def time_outage(cluster: Cluster, outage: Outage) -> float:
+    """Returns the seconds from the fault to the next confirm."""
+    cluster.etcd.start()
+    leader = cluster.start()[0]
+    next_confirm([leader], cluster.check_alive)
+    with outage(cluster, leader) as began:
+        return next_confirm(cluster.others(leader), cluster.check_alive, PATIENCE_S) - began
+
+
 def time_outages(cluster: Cluster, outage: Outage, rounds: int, remark: str = "") -> None:
-    seconds, title = [], outage.__name__.replace("_", " ") + remark
-    for _ in range(rounds):
-        cluster.etcd.start()
-        leader = cluster.start()[0]
-        next_confirm([leader], cluster.check_alive)
-        try:
-            with outage(cluster, leader) as began:
-                seconds.append(next_confirm(cluster.others(leader), cluster.check_alive, PATIENCE_S) - began)
-        except pytest.skip.Exception as why:
-            print(f"{title}: {why}")
-            return
+    title = outage.__name__.replace("_", " ") + remark
+    try:
+        seconds = [time_outage(cluster, outage) for _ in range(rounds)]
+    except pytest.skip.Exception as why:
+        print(f"{title}: {why}")
+        return
     print(f"{title}: median {statistics.median(seconds):.2f} s, maximum {max(seconds):.2f} s of {rounds}", flush=True)
 
 
@@ -123,15 +127,20 @@ def failover(network: Network, options: argparse.Namespace) -> None:
             time_outages(cluster, outage, options.rounds)
 
 
-def queues(network: Network, options: argparse.Namespace) -> None:
-    with temporary_cluster(network) as cluster, publisher(cluster.form()[0]) as client:
-        for first in range(0, options.queues, 1000):
-            names = [f"queue{number}" for number in range(first, min(first + 1000, options.queues))]
+def fill_queues(leader: Node, count: int) -> None:
+    with publisher(leader) as client:
+        for first in range(0, count, 1000):
+            names = [f"queue{number}" for number in range(first, min(first + 1000, count))]
             for name in names:
                 client.method(1, 50, 10, b"\0\0" + short(name) + b"\x12" + table(None), flush=False)   # no-wait
             for name in names:
                 client.send(name, bytes(100))
             client.wait_for_confirms()
+
+
+def queues(network: Network, options: argparse.Namespace) -> None:
+    with temporary_cluster(network) as cluster:
+        fill_queues(cluster.form()[0], options.queues)
         for outage in killed_leader, hand_over:
             time_outages(cluster, outage, options.rounds, f" with {options.queues:,} queues")
 

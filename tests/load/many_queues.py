@@ -80,7 +80,7 @@ def send_confirmed(wire: Wire, encoded: list[tuple[int, bytearray]]) -> None:
             received = received[whole:]
 
 
-def publish(broker: Broker, names: list[str], turn: int, batch_size: int) -> str:
+def publish(broker: Broker, names: list[str], turn: int, batch_size: int) -> float:
     """Publishes one message to each queue, and returns the rate."""
     wire = connect(broker)
     wire.confirm(1)
@@ -92,7 +92,7 @@ def publish(broker: Broker, names: list[str], turn: int, batch_size: int) -> str
         wire.out = bytearray()
     seconds = seconds_of(lambda: send_confirmed(wire, encoded))
     wire.close()
-    return f"{len(names) / seconds:,.0f}/s"
+    return len(names) / seconds
 
 
 def get_from_each(wire: Wire, names: list[str]) -> list[Delivery]:
@@ -215,7 +215,7 @@ def run(broker: Broker) -> None:
     empty = allocated_bytes(broker)
     start()
     show(f"declarations of {len(names):,} queues", f"{len(names) / seconds_of(lambda: declare(broker, names)):,.0f}/s")
-    show(f"publishes in confirmed batches of {BATCH:,}", publish(broker, names, 1, BATCH))
+    show(f"publishes in confirmed batches of {BATCH:,}", f"{publish(broker, names, 1, BATCH):,.0f}/s")
     measure_pages(broker, names)
     measure_metrics(broker, names)
     show("peak memory", f"{broker.peak_mib():,.0f} MiB")
@@ -225,7 +225,7 @@ def run(broker: Broker) -> None:
     show("  beyond that of an empty broker", f"{(used - empty) / len(names):,.0f} bytes for each queue")
     show("start after the stop", f"{seconds_of(start):.2f} s")
     take_messages(broker, names, 1)
-    show("publishes to the same queues again", publish(broker, names, 2, BATCH))
+    show("publishes to the same queues again", f"{publish(broker, names, 2, BATCH):,.0f}/s")
     crash = broker.kill()
     check(not crash, crash)
     show("start after kill -9", f"{seconds_of(start):.2f} s")

@@ -1,34 +1,26 @@
-#!/usr/bin/python3
-"""Measures what a broker takes on machines of 128, 256 and 512 MiB, and prints the table of docs/sizing.md.
+"""Measures what a broker with default settings takes on a small machine, for `tools/bench manual small`.
 
-    tests/load/sizing.py --broker build/release/tarrymq [--sizes 128 256 512] [--seconds 2]
-
-Each figure comes from a new broker with default settings on one core. The script fails if a broker is killed or loses
-a message. tarrymqperf must be in the broker's directory.
+A measurement fails if the broker is killed or loses a message.
 """
-import argparse
 import contextlib
 import json
 import os
-import resource
 import statistics
 import subprocess
-import sys
 from typing import Any, Iterator
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-from harness import Broker, check  # noqa: E402
-from harness.client import connect, receive  # noqa: E402
-from harness.small_machine import MIB, SmallMachine  # noqa: E402
-from harness.wire import Gone, Wire, short, table  # noqa: E402
+from harness import PERF, Broker, check
+from harness.client import connect, receive
+from harness.small_machine import MIB, SmallMachine
+from harness.wire import Gone, Wire, short, table
 
 QUEUE_STEP, QUEUES_MAX, CONNECTIONS_MAX = 100, 50_000, 10_000
-PERSISTENT = ("--durable", "--persistent", "--confirm-window", "1000")
+PERSISTENT = ("--durable", "--persistent")
 
 
 @contextlib.contextmanager
-def small_broker(binary: str, memory_mib: int) -> Iterator[Broker]:
-    broker = Broker(program=binary)
+def small_broker(memory_mib: int) -> Iterator[Broker]:
+    broker = Broker()
     try:
         with SmallMachine(broker, memory_mib, one_core=True):
             yield broker.start()
@@ -40,15 +32,14 @@ def perf(broker: Broker, *args: str) -> Any:
     """Runs tarrymqperf on the cores that the broker does not use, if there are any."""
     cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.pid) or os.sched_getaffinity(0)
     return json.loads(subprocess.check_output(
-        ["taskset", "-c", ",".join(map(str, cores)), os.path.join(os.path.dirname(broker.program), "tarrymqperf"),
+        ["taskset", "-c", ",".join(map(str, cores)), PERF, "--confirm-window", "1000",
          "--uri", f"amqp://guest:guest@127.0.0.1:{broker.amqp}/", "--json-only", *args], timeout=120))
 
 
-def rate(broker: Broker, seconds: float, *args: str) -> str:
-    runs = [perf(broker, "--seconds", str(seconds), "--size", "1000", "--prefetch", "1000", "--ack-batch", "100",
-                 *args, "throughput")["received_per_s"] for _ in range(3)]
-    print(f"messages/s: {runs}", file=sys.stderr)
-    return f"{round(statistics.median(runs), -3):,}"
+def rate(broker: Broker, rounds: int, seconds: float, *args: str) -> float:
+    return float(statistics.median(
+        perf(broker, "--seconds", str(seconds), "--size", "1024", "--prefetch", "1000", "--ack-batch", "100", *args,
+             "throughput")["received_per_s"] for _ in range(rounds)))
 
 
 def queues(broker: Broker) -> str:
@@ -106,28 +97,3 @@ def largest_message(broker: Broker) -> str:
                 return f"{size // MIB} MiB"
         size //= 2
     raise AssertionError("not even a message of 1 MiB gets through")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--broker", required=True)
-    parser.add_argument("--sizes", type=int, nargs="+", default=[128, 256, 512], help="memory in MiB")
-    parser.add_argument("--seconds", type=float, default=2, help="length of each run that measures a rate")
-    args = parser.parse_args()
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    lines = ["| Machine | Transient messages/s | Persistent messages/s | Queues | Connections | Largest message |",
-             "|---|---:|---:|---:|---:|---:|"]
-    for size in args.sizes:
-        cells = [f"{size} MiB, 1 core"]
-        for measure in (lambda broker: rate(broker, args.seconds, "--confirm-window", "1000"),
-                        lambda broker: rate(broker, args.seconds, *PERSISTENT), queues, connections, largest_message):
-            with small_broker(args.broker, size) as broker:
-                cells.append(measure(broker))
-            print(" | ".join(cells), file=sys.stderr, flush=True)
-        lines.append("| " + " | ".join(cells) + " |")
-    print("\n".join(lines))
-
-
-if __name__ == "__main__":
-    main()

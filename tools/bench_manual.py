@@ -1,0 +1,288 @@
+"""Measures the figures of docs/performance.md for `tools/bench manual`, and prints the page's tables.
+
+The tables go to standard output, and all else to standard error. A figure that could not be measured reads "failed".
+"""
+import argparse
+import contextlib
+import datetime
+import multiprocessing
+import os
+import platform
+import re
+import resource
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from pathlib import Path
+from typing import Any, Callable, Iterator, Sequence
+
+import pytest
+
+sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+import many_queues  # noqa: E402
+import measure  # noqa: E402
+import sizing  # noqa: E402
+from cluster_rig import Cluster, in_sync, run_apart  # noqa: E402
+from harness import PROGRAM, Broker, check  # noqa: E402
+
+Figures = dict[str, float]   # by the keys of tarrymqperf's result
+Cell = Callable[[Figures], str]
+Lines = Iterator[str]
+
+FAILED = "failed"
+TITLES = {"tarrymq": "TarryMQ", "rabbitmq": "RabbitMQ, classic queues", "quorum": "RabbitMQ, quorum queues"}
+MANY, BUSY = "50 durable queues at full speed", "One busy queue, persistent messages of 1 KiB"
+
+
+def number(value: float, digits: int = 2) -> str:
+    return f"{float(f'{value:.{digits}g}'):,.10g}"
+
+
+def rate(value: float) -> str:
+    return number(value, 3) + "/s"
+
+
+def duration(seconds: float) -> str:
+    return f"{number(seconds)} s" if seconds >= 1 else f"{number(seconds * 1e3)} ms"
+
+
+def size(count: float) -> str:
+    return f"{number(count / 2**20)} MiB" if count >= 2**20 else f"{number(count / 2**10)} KiB"
+
+
+def cell(key: str, form: Callable[[float], str] = rate, factor: float = 1) -> Cell:
+    return lambda found: form(found[key] * factor)
+
+
+def times(prefix: str) -> Cell:
+    return lambda found: " and ".join(number(found[f"{prefix}{part}_us"] / 1e3) for part in ("p50", "p99")) + " ms"
+
+
+RATE, CONFIRM = cell("received_per_s"), times("confirm_")
+CPU = cell("broker_cpu_ns_per_message", lambda us: f"{number(us)} µs", 1e-3)
+MEMORY_EACH = cell("heap_bytes_each", size)
+
+
+def row(*cells: str) -> str:
+    return "| " + " | ".join(cells) + " |"
+
+
+def head(*titles: str, align: str = "---:") -> str:
+    return f"\n{row(*titles)}\n|---|" + f"{align}|" * (len(titles) - 1)
+
+
+def attempt(work: Callable[..., Any], *arguments: Any) -> Any:
+    """Returns None after an error, so that the other measurements go on."""
+    try:
+        return work(*arguments)
+    except (Exception, pytest.skip.Exception):
+        traceback.print_exc()
+        return None
+
+
+def on_a_cluster(work: Callable[..., Any], *arguments: Any) -> Any:
+    """Calls work(cluster, *arguments) in a child that has three new nodes, and returns its result."""
+    results = multiprocessing.get_context("fork").SimpleQueue()
+
+    def case(cluster: Cluster) -> None:
+        cluster.form()
+        results.put(work(cluster, *arguments))
+
+    run_apart(case)
+    return results.get()
+
+
+def fdatasync_seconds() -> float:
+    with tempfile.TemporaryFile(buffering=0) as file:
+        def overwrite() -> None:
+            os.pwrite(file.fileno(), os.urandom(4096), 0)
+            os.fdatasync(file.fileno())
+
+        return float(statistics.median(many_queues.seconds_of(overwrite) for _ in range(1000)))
+
+
+def output(*command: str) -> str:
+    return subprocess.check_output(command, text=True, timeout=60).strip()
+
+
+def rabbitmq_version(program: Path) -> str:
+    """Reads it from a folder's name, because `rabbitmqctl version` leaves an epmd running."""
+    return next(program.resolve().parents[1].glob("plugins/rabbit-[0-9]*")).name.removeprefix("rabbit-")
+
+
+def field(text: str, name: str) -> str:
+    return str(re.findall(rf"^{name}\s*:\s*(.*)", text, re.M)[0])
+
+
+class Manual:
+    def __init__(self, options: argparse.Namespace, brokers: list[str], scenarios: dict[str, Any],
+                 run: Callable[[str, Sequence[str], int], dict[str, Figures]]) -> None:
+        """`run` takes a scenario's name, the brokers and the rounds. Its result omits the brokers that failed."""
+        self.options, self.brokers, self.scenarios, self.run = options, brokers, scenarios, run
+        self.queue_count = max(100, int(100_000 * options.scale))
+
+    def print_sections(self, names: list[str]) -> int:
+        sections = {"machine": ("Machine and method", self.machine),
+                    "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
+                    "retries": ("Retries and backlogs", self.retries), "queues": ("Very many queues", self.queues),
+                    "small": ("Small machines", self.small), "tls": ("TLS", self.tls),
+                    "cluster": ("Cluster", self.cluster)}
+        if unknown := set(names) - set(sections):
+            sys.exit(f"There is no section {', '.join(sorted(unknown))}. The sections are {', '.join(sections)}.")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        page, failed = sys.stdout, False
+
+        def print_section(title: str, lines: Lines) -> bool:
+            print(f"\n## {title}", file=page, flush=True)
+            complete = True
+            for line in lines:
+                print(line, file=page, flush=True)
+                complete &= FAILED not in line
+            return complete
+
+        with contextlib.redirect_stdout(sys.stderr):
+            for name in names or sections:
+                began, (title, section) = time.monotonic(), sections[name]
+                complete = attempt(print_section, title, section())
+                print(f"Section {name} {'took' if complete else 'failed after'} {time.monotonic() - began:.0f} s.")
+                failed |= not complete
+        return int(failed)
+
+    def compare(self, name: str, *rows: tuple[str, Cell]) -> Lines:
+        """Runs a scenario on all brokers that it applies to, and gives each a column."""
+        brokers = [broker for broker in self.brokers if broker in self.scenarios[name].brokers]
+        found = attempt(self.run, name, brokers, self.options.rounds) or {}
+        for title, form in rows:
+            yield row(title, *(form(found[broker]) if broker in found else FAILED if broker in brokers else ""
+                               for broker in self.brokers))
+
+    def alone(self, name: str, *rows: tuple[str, Cell], broker: str = "tarrymq") -> Lines:
+        """Runs a scenario only once, because later rounds would reuse the memory of the first."""
+        found = attempt(self.run, name, [broker], 1)
+        return (row(title, form(found[broker]) if found else FAILED) for title, form in rows)
+
+    def many(self) -> Lines:
+        yield head("Workload", *(TITLES[broker] for broker in self.brokers))
+        yield from self.compare("M1", (MANY, RATE), ("Time to confirm at that speed", CONFIRM))
+        yield from self.compare("M2", ("20 durable queues at 5,000/s in all: time to confirm", CONFIRM),
+                                ("CPU time for each of those messages", CPU))
+        yield from self.compare("M3", ("50 queues with transient messages at full speed", RATE))
+        yield from self.compare("L1", ("One persistent message of 16 bytes at a time: time to confirm", times("")))
+
+    def busy(self) -> Lines:
+        yield head("Workload", *(TITLES[broker] for broker in self.brokers))
+        yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
+        yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
+        yield from self.compare("T5", ("Persistent messages of 64 KiB", RATE))
+        yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
+                                ("99th percentile of a retry's lateness", cell("lag_p99_ms", duration, 1e-3)))
+
+    def retries(self) -> Lines:
+        restart = "Start after `kill -9` with them", cell("restart_ms", duration, 1e-3)
+        memory = "Additional memory while they wait", cell("heap_growth_bytes", size)
+        backlog, parked = (f"{self.scenarios[name].count * self.options.scale:,.0f}" for name in ("B1r", "P1r"))
+        yield head("Workload", "Result")
+        yield from self.alone("R3", ("Lateness of a retry at 2,000/s: median", cell("lag_p50_ms", duration, 1e-3)),
+                              ("Its 99th percentile", cell("lag_p99_ms", duration, 1e-3)))
+        yield from self.alone("R2", ("Dead-lettering after three retries of 1 ms", cell("dead_per_s")))
+        yield from self.alone("P1r", (f"Publishing and rejecting {parked} messages", cell("rejected_per_s")), memory,
+                              restart)
+        yield from self.alone("B1r", (f"Publishing {backlog} messages without a consumer", cell("fill_per_s")), memory,
+                              restart, ("Consuming them", cell("drain_per_s")))
+
+    def queues(self) -> Lines:
+        names = [f"many-queues.orders.{n}" for n in range(self.queue_count)]
+
+        def timed(title: str, work: Callable[..., object], *arguments: object) -> str:
+            return row(title, duration(many_queues.seconds_of(lambda: work(*arguments))))
+
+        yield head(f"With {len(names):,} queues", "Result")
+        with Broker() as broker:
+            yield timed("Declaring them all", many_queues.declare, broker, names)
+            yield row("Publishing the first message to each", rate(many_queues.publish(broker, names, 1, 1000)))
+            yield row("Peak memory", size(broker.peak_mib() * 2**20))
+            yield timed("One page of `/api/queues`", broker.api, "queues?page=1&page_size=100")
+            yield timed("Reading `/metrics/per-object`", many_queues.scrape, broker, [])
+            yield timed("Stop", many_queues.stop, broker)
+            yield row("Disk space", size(many_queues.allocated_bytes(broker)))
+            yield timed("Start after a clean stop", broker.start)
+            many_queues.take_messages(broker, names, 1)
+            yield row("Publishing to the same queues again", rate(many_queues.publish(broker, names, 2, 1000)))
+            check(not broker.kill(), "the broker ended by itself")
+            yield timed("Start after `kill -9`", broker.start)
+            yield timed("Setting a retry rule for them all", broker.api, "retry-rules/%2F/all",
+                        {"pattern": "^many", "min": 1000, "limit": 5}, "PUT")
+            many_queues.take_messages(broker, names, 2)
+
+    def small(self) -> Lines:
+        def speed(*arguments: str) -> Callable[[Broker], str]:
+            seconds = max(0.5, 2 * self.options.scale)
+            return lambda broker: rate(sizing.rate(broker, self.options.rounds, seconds, *arguments))
+
+        def confined(memory_mib: int, work: Callable[[Broker], str]) -> str:
+            with sizing.small_broker(memory_mib) as broker:
+                return work(broker)
+
+        columns = speed(), speed(*sizing.PERSISTENT), sizing.queues, sizing.connections, sizing.largest_message
+        yield head("Memory", "Transient messages", "Persistent messages", "Queues", "Connections", "Largest message")
+        for memory_mib in 128, 256, 512:
+            yield row(f"{memory_mib} MiB", *(attempt(confined, memory_mib, work) or FAILED for work in columns))
+        yield head("Idle object", "Memory")
+        yield from self.alone("Q1p", ("Empty durable queue", MEMORY_EACH))
+        yield from self.alone("C1", ("Connection with one channel", MEMORY_EACH))
+
+    def tls(self) -> Lines:
+        yield head("With TLS", "Result")
+        for name, title in ("M1", MANY), ("T3", BUSY):
+            found = attempt(self.run, name, ["tarrymq", "tls"], self.options.rounds) or {}
+            share = len(found) == 2 and found["tls"]["received_per_s"] / found["tarrymq"]["received_per_s"]
+            yield row(title, f"{share:.0%} of the rate without TLS" if share else FAILED)
+        yield from self.alone("C1", ("Opening connections, one at a time", cell("made_per_s")),
+                              ("Memory of an idle connection with one channel", MEMORY_EACH), broker="tls")
+
+    def cluster(self) -> Lines:
+        def speed(cluster: Cluster, name: str) -> Figures:
+            results = []
+            for _ in range(self.options.rounds):
+                arguments = self.scenarios[name].command("tarrymq", self.options.scale)
+                perf = measure.start_perf(cluster.wait_until_in_sync(), name, *arguments)
+                results.append(measure.result_of(perf))
+                check(perf.process.returncode == 0, f"tarrymqperf found a fault: {results[-1]}")
+                check(len(in_sync(cluster.status())) == len(cluster.nodes), "a follower fell out of sync")
+            return {key: statistics.median(each[key] for each in results) for key in results[0] if key != "scenario"}
+
+        def failover(cluster: Cluster, outage: Any, queues: int) -> str:
+            measure.fill_queues(cluster.leader(), queues)
+            return duration(statistics.median(measure.time_outage(cluster, outage) for _ in range(self.options.rounds)))
+
+        yield head("On three nodes", "Rate", "Time to confirm")
+        for name, title, cells in (("M1", MANY, (RATE, CONFIRM)), ("T3", BUSY, (RATE, CONFIRM)),
+                                   ("L1", "One persistent message of 16 bytes at a time", (lambda _: "", times("")))):
+            found = attempt(on_a_cluster, speed, name)
+            yield row(title, *(form(found) if found else FAILED for form in cells))
+        yield head("Failover", "Time until the next confirm")
+        for title, outage, queues in (
+                ("The leader hands over.", measure.hand_over, 100),
+                ("The leader's process is killed.", measure.killed_leader, 100),
+                ("The leader's machine is lost.", measure.lost_machine, 100),
+                (f"A leader with {self.queue_count:,} queues is killed.", measure.killed_leader, self.queue_count)):
+            yield row(title, attempt(on_a_cluster, failover, outage, queues) or FAILED)
+
+    def machine(self) -> Lines:
+        facts: dict[str, Callable[[], str]] = {
+            "Date": lambda: datetime.date.today().isoformat(),
+            "Processor": lambda: field(output("lscpu"), "Model name") + f", {len(os.sched_getaffinity(0))} cores",
+            "Memory": lambda: f"{os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') / 2**30:.0f} GiB",
+            "System": lambda: f"{platform.freedesktop_os_release()['PRETTY_NAME']}, Linux "
+                              + ".".join(platform.release().split(".")[:2]),
+            "File system": lambda: output("findmnt", "-fno", "FSTYPE", "-T", tempfile.gettempdir()),
+            "Median time of an `fdatasync`": lambda: duration(fdatasync_seconds()),
+            "TarryMQ": lambda: output(PROGRAM, "--version").split()[1],
+            "etcd": lambda: field(output("etcd", "--version"), "etcd Version")}
+        if set(self.brokers) - {"tarrymq"}:
+            facts["RabbitMQ"] = lambda: rabbitmq_version(self.options.rabbitmq)
+        yield head("Part", "This run", align="---")
+        yield from (row(title, attempt(fact) or FAILED) for title, fact in facts.items())
