@@ -160,7 +160,7 @@ def the_setup_keeps_the_data_of_the_first_node(machines: list[Machine]) -> None:
 
 
 def the_documented_fields_and_metrics_exist(machines: list[Machine]) -> None:
-    status, section = machines[1].broker.api("cluster"), cluster_section("http-api.md")
+    status, section = machines[1].broker.api("cluster"), cluster_section("reference/http-api.md")
     for title, fields in (("the status", set(status) - {"clustered"}), ("a member", set(status["members"][0])),
                           ("an etcd member", set(status["etcd_members"][0]))):
         table = section.partition("| Field of " + title)[2].partition("\n\n")[0]

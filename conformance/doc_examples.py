@@ -4,6 +4,7 @@ own_word.py and amqplib/own_word.js run the remaining examples. This script also
 the installed links. Run it with `tools/test conformance/doc_examples.py`.
 """
 import contextlib
+import glob
 import json
 import os
 import re
@@ -223,7 +224,8 @@ def test_every_example_is_tested() -> None:
 def test_the_readme_lists_every_page() -> None:
     with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as readme:
         table = readme.read().partition("## Documentation")[2]
-    missing = [name for name in os.listdir(os.path.join(ROOT, "docs")) if f"(docs/{name})" not in table]
+    names = glob.glob("**/*.md", root_dir=os.path.join(ROOT, "docs"), recursive=True)
+    missing = [name for name in names if f"(docs/{name})" not in table]
     check(not missing, f"the README's table lacks {missing}")
 
 

@@ -406,7 +406,7 @@ def command_checks() -> list[Check]:
                 ("masstransit", "submit-order", "submit-order_error", "submit-order_skipped", "web1_shop_bus_yryyyy"))]
 
 
-FRAMEWORK_PAGES = tuple(f"docs/{name}.md" for name in (
+FRAMEWORK_PAGES = tuple(f"docs/frameworks/{name}.md" for name in (
     "amqplib", "celery", "laravel", "masstransit", "nestjs", "pika", "spring-amqp", "symfony-messenger"))
 
 

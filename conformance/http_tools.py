@@ -252,11 +252,11 @@ def nagios_checks(world):
 
 
 def curl_examples(world):
-    """Runs the curl lines of docs/http-api.md as they are written."""
+    """Runs the curl lines of docs/reference/http-api.md as they are written."""
     need("curl")
-    with open(os.path.join(ROOT, "docs", "http-api.md")) as file:
+    with open(os.path.join(ROOT, "docs", "reference", "http-api.md")) as file:
         lines = [line.strip() for line in file if line.strip().startswith("curl ")]
-    check(len(lines) >= 4, "docs/http-api.md has %d curl lines" % len(lines))
+    check(len(lines) >= 4, "docs/reference/http-api.md has %d curl lines" % len(lines))
     world.admin("declare", "queue", "name=orders", "durable=true", 'arguments={"x-delayed-retry-min": 500}')
     for line in lines:
         command = line.replace("15672", str(world.broker.http)).replace("curl ", "curl -f ", 1)
@@ -310,7 +310,7 @@ def world():
     ("rabbitmqadmin closes a connection", admin_closes_connections),
     ("fields of connections, channels, consumers and queues", fields_of_what_is_open),
     ("Nagios' checks", nagios_checks),
-    ("the curl examples of docs/http-api.md", curl_examples),
+    ("the curl examples of docs/reference/http-api.md", curl_examples),
     ("Prometheus' parser", prometheus_parses),
     ("the figures of the Grafana dashboard", dashboard_names),
 ])

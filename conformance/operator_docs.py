@@ -32,9 +32,9 @@ from harness import BUILD, DEADLINE_S, ROOT, Broker, cases, check, free_ports, n
 pytestmark = pytest.mark.clients
 
 PAGES = {
-    name: Path(ROOT, "docs", name + ".md").read_text()
-    for name in ("configuration", "limits", "security", "http-api", "command-line", "monitoring", "operations",
-                 "compatibility", "clustering")
+    Path(name).name: Path(ROOT, "docs", name + ".md").read_text()
+    for name in ("configuration", "reference/settings", "security", "reference/http-api", "reference/command-line",
+                 "monitoring", "operations", "reference/compatibility", "clustering")
 }
 RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()

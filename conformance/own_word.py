@@ -1,4 +1,4 @@
-"""What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-rules 35, 36, 41).
+"""What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-spec 35, 36, 41).
 
 It runs several examples of docs/retries.md and docs/dead-letters.md; doc_examples.py runs the others. Every wait is for
 an event, with a deadline.

@@ -1,4 +1,4 @@
-"""Tests retry rules and overrides on queues that were declared without retries (retry-rules 43 to 45).
+"""Tests retry rules and overrides on queues that were declared without retries (retry-spec 43 to 45).
 
 One case runs the examples of docs/existing-queues.md. Run it with `tools/test conformance/retry_rules.py`.
 """

@@ -1,4 +1,4 @@
-"""Waiting messages and redrives over HTTP (retry-rules 37, 38, 42), with kills in the middle.
+"""Waiting messages and redrives over HTTP (retry-spec 37, 38, 42), with kills in the middle.
 
 Run it with `tools/test conformance/waiting.py`. TARRY_TEST_WAITING is how many wait when pages are timed.
 A message counts as lost or doubled by its number in the body. Every wait is for an event, with a deadline.

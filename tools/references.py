@@ -1,6 +1,6 @@
 """Finds references that lead nowhere, for tools/check_style.
 
-It checks citations of docs/retry-rules.md, paths of Markdown files in any text, and the links of Markdown files.
+It checks citations of the retry specification, paths of Markdown files in any text, and the links of Markdown files.
 """
 import os
 import posixpath
@@ -8,17 +8,19 @@ import re
 import urllib.parse
 from typing import Iterator
 
-RULES_PAGE = "docs/retry-rules.md"
+RULES_PAGE = "docs/internals/retry-specification.md"
 # These two files have to spell out what the check refuses.
 UNCHECKED = {"tools/references.py", "tools/references_test.py"}
-FORMER_NAMES = {"retry-spec": RULES_PAGE, "design-notes": "docs/crash-safety.md",
-                "http-api H": "docs/http-api.md"}
+FORMER_NAMES = {"design-notes": "docs/internals/crash-safety.md", "http-api H": "docs/reference/http-api.md"}
 
 # Blanks, or a line break with the marker of a comment that continues.
 GAP = r"(?:[ \t]*\n[ \t]*(?://[/!]?|#|\*(?!/))?[ \t]*|[ \t]+)"
 JOIN = rf"(?:,?{GAP}(?:and|or|to){GAP}|,{GAP}|-)"
 KIND = rf"(?:(?:rule|section)s?{GAP})"
-CITATION = re.compile(rf"retry-rules(?:\.md)?(?:,?{GAP}(?={KIND})|{GAP})({KIND}?\d+(?:{JOIN}{KIND}?\d+)*)\b")
+NUMBERS = rf"(?:,?{GAP}(?={KIND})|{GAP})({KIND}?\d+(?:{JOIN}{KIND}?\d+)*)\b"
+CITATION = re.compile(rf"retry-spec(?:ification\.md)?{NUMBERS}")
+# "retry-rules" is also a route of the HTTP API, so it is refused only in front of a number.
+FORMER_CITATION = re.compile(rf"retry-rules{NUMBERS}")
 TEST_NAME = re.compile(r"\bRules?(\d+(?:(?:And|To)\d+)*)_")
 
 # A path is skipped if it is part of a URL or pattern, or if its start is computed.
@@ -97,6 +99,8 @@ class Tree:
         for name, page in FORMER_NAMES.items():
             for match in re.finditer(rf"{name}\b", text):
                 yield match.start(), f"{name} is not in the repository: cite {page}"
+        for match in FORMER_CITATION.finditer(text):
+            yield match.start(), "retry-rules is not in the repository: cite retry-spec"
         yield from self.citations(text)
         if path.endswith(".md"):
             yield from self.links(path, text)

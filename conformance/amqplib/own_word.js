@@ -1,5 +1,5 @@
 'use strict';
-// amq.retry from Node.js (retry-rules 35), as docs/retries.md shows it. Usage: node own_word.js AMQP_URL. A line
+// amq.retry from Node.js (retry-spec 35), as docs/retries.md shows it. Usage: node own_word.js AMQP_URL. A line
 // "PASS|FAIL amqplib-own-word: name" for each check. Every wait is for an event, with a deadline.
 
 const fs = require('fs');

@@ -1,4 +1,4 @@
-"""An ordinary Celery application. framework_pages.py inserts the examples of docs/celery.md at the mark."""
+"""An ordinary Celery application. framework_pages.py inserts the examples of docs/frameworks/celery.md at the mark."""
 import os
 from typing import Any
 

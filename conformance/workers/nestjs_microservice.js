@@ -1,5 +1,5 @@
 'use strict';
-// An ordinary service on Nest's own transport. framework_pages.py inserts the example of docs/nestjs.md at the mark.
+// An ordinary service on Nest's own transport. framework_pages.py inserts the example of docs/frameworks/nestjs.md at the mark.
 /* eslint no-unused-vars: ['error', {varsIgnorePattern: '^(NestFactory|Transport|tap)$'}] -- The example uses these. */
 require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');

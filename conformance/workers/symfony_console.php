@@ -1,5 +1,5 @@
 <?php
-// An ordinary Symfony application. framework_pages.py puts messenger.yaml and the class of docs/symfony-messenger.md beside
+// An ordinary Symfony application. framework_pages.py puts messenger.yaml and the class of docs/frameworks/symfony-messenger.md beside
 // it. The handler appends "NAME ATTEMPT SECONDS" to the file $LEDGER for each call.
 namespace App;
 

@@ -42,7 +42,7 @@ PeerError no_vhost(std::string_view name);
 PeerError no_queue(std::string_view name, std::string_view vhost);
 PeerError no_exchange(std::string_view name, std::string_view vhost);
 PeerError locked_queue(std::string_view name, std::string_view vhost);
-/// 403 for everything that names amq.retry-... (retry-rules 20).
+/// 403 for everything that names amq.retry-... (retry-spec 20).
 PeerError internal_queue(std::string_view name, std::string_view vhost);
 PeerError default_exchange_refused();
 

@@ -18,7 +18,7 @@ struct BootTime {
 };
 BootTime boot_time_now();
 
-/// What is kept of broker time from one run to the next (retry-rules 29).
+/// What is kept of broker time from one run to the next (retry-spec 29).
 struct StoredTime {
   int64_t offset_ns = 0;  // broker time minus the system's wall clock
   int64_t broker_ns = 0;  // broker time when it was written; the next run starts no earlier

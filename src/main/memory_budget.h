@@ -14,7 +14,7 @@ struct MachineSize {
   size_t cores = 1;
 };
 
-/// Every size that follows from memory_limit_bytes. docs/memory.md lists the rules.
+/// Every size that follows from memory_limit_bytes. docs/internals/budgets.md lists the rules.
 struct MemoryBudget {
   uint64_t alarm_bytes = 0;  // publishers are blocked above it
   /// The shares are fractions of this. It equals alarm_bytes, unless that is too small for any

@@ -13,7 +13,7 @@ namespace tarry {
 class Store;
 
 /// Limits the work that the queues of one shard do without a client's request, and shares it among
-/// them. docs/flow-control.md describes the rules. Only its own shard may use it.
+/// them. docs/internals/scheduling.md describes the rules. Only its own shard may use it.
 class BackgroundWork final : public TurnHook {
  public:
   /// Each kind has its own budget, so that retries do not wait for the disk behind dead letters.

@@ -10,7 +10,7 @@
 
 namespace tarry {
 
-/// Describes a message that dies (retry-rules section 6). All texts and spans are borrowed.
+/// Describes a message that dies (retry-spec section 6). All texts and spans are borrowed.
 struct Death {
   std::string_view queue;  // the queue in which it dies
   DeathReason reason{};
@@ -20,7 +20,7 @@ struct Death {
   uint8_t hops = 0;     // dead-letter stages since a client published it
   std::optional<std::string_view> new_routing_key;
   uint64_t delivery_count = 0;  // the count that its last delivery carried, or 0
-  std::string_view last_error;  // the error text that a consumer gave (retry-rules 35), or ""
+  std::string_view last_error;  // the error text that a consumer gave (retry-spec 35), or ""
 };
 
 /// The message as it goes to the dead-letter exchange.
@@ -33,8 +33,8 @@ struct Rewritten {
   bool has_delivery_count = false;
 };
 
-/// Rewrites x-death and the related headers (retry-rules 30), and finds the queues that the cycle
-/// rule forbids (retry-rules 31). It has no side effects.
+/// Rewrites x-death and the related headers (retry-spec 30), and finds the queues that the cycle
+/// rule forbids (retry-spec 31). It has no side effects.
 Rewritten rewrite_dead_letter(const Death& death);
 
 /// Returns true if a consumer caused such a death. A cycle with one is not automatic.

@@ -16,7 +16,7 @@
 
 namespace tarry {
 
-/// Moves dead messages to the dead-letter exchange, or drops them if there is none (retry-rules 30
+/// Moves dead messages to the dead-letter exchange, or drops them if there is none (retry-spec 30
 /// to 32). The messages of a delayed exchange leave in the same way. A message goes through these
 /// states:
 ///
@@ -24,7 +24,8 @@ namespace tarry {
 ///                 ^                                       |
 ///                 '------- try_held() <------ held <------'
 ///
-/// The source keeps its record until the targets have stored theirs (docs/crash-safety.md).
+/// The source keeps its record until the targets have stored theirs
+/// (docs/internals/crash-safety.md).
 class DeadLetterStage {
  public:
   DeadLetterStage(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers)

@@ -7,7 +7,7 @@
 
 namespace tarry {
 
-/// Counts the messages that a queue drops, and logs them at most once a second (retry-rules 32).
+/// Counts the messages that a queue drops, and logs them at most once a second (retry-spec 32).
 class DropLog {
  public:
   explicit DropLog(QueueContext& queue) : queue_(queue) {}

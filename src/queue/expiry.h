@@ -12,7 +12,7 @@
 
 namespace tarry {
 
-/// Kills ready messages when their TTL ends, wherever they are in the queue (retry-rules 26). Most
+/// Kills ready messages when their TTL ends, wherever they are in the queue (retry-spec 26). Most
 /// messages expire in the order of the log, so it is enough to watch the head of each lane. The
 /// others get an entry in an index. Waiting messages expire in WaitingMessages.
 class Expiry {

@@ -9,7 +9,7 @@
 namespace tarry {
 
 /// Stores messages that have waited in another broker, and parks each for the rest of its delay
-/// (retry-rules 37). `done` runs once they are durable. If one cannot be stored, those before it
+/// (retry-spec 37). `done` runs once they are durable. If one cannot be stored, those before it
 /// stay.
 void park_given_messages(const QueueParts& parts, std::span<const GivenMessage> messages,
                          std::function<void(WaitingOutcome)> done);

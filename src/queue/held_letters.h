@@ -13,7 +13,7 @@
 namespace tarry {
 
 /// Remembers the dead letters that no target has taken, and says when to try them again
-/// (retry-rules 41). Their messages stay in the log, marked as dying, so a crash changes nothing.
+/// (retry-spec 41). Their messages stay in the log, marked as dying, so a crash changes nothing.
 /// They are tried in rounds, in the order of the logs, and a try that fails writes nothing.
 class HeldLetters {
  public:

@@ -96,17 +96,17 @@ void Intake::publish(const PublishRequest& request) {
   }
 }
 
-/// Applies the overflow settings reject-publish and reject-publish-dlx (retry-rules 25).
+/// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25).
 Intake::Room Intake::check_room(const PublishRequest& request) {
   if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
   // The messages that a consumer takes at the end of this turn do not count.
   const Consumer* consumer = consumers_.next();
   if (consumer && consumer->capacity() > lanes_.unpaced()) return Room::enough;
   bool stored = false;
-  // A redriven message needs no dead letter, because its source keeps it (retry-rules 38).
+  // A redriven message needs no dead letter, because its source keeps it (retry-spec 38).
   if (queue_.settings().overflow == Overflow::reject_publish_dlx && !is_redriven(request)) {
     // The source of a refused dead letter may send it again, after a crash or because it holds it
-    // (retry-rules 41). This queue's dead-letter target would then get it twice.
+    // (retry-spec 41). This queue's dead-letter target would then get it twice.
     if (request.origin && queue_.has_dead_letter_exchange()) return Room::to_die;
     stored = dead_letters_.kill_refused(request, header_to_store(request));
   }
@@ -115,7 +115,7 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
   return Room::none;
 }
 
-/// A queue that counts deliveries removes a client's x-delivery-count (retry-rules 15). The result
+/// A queue that counts deliveries removes a client's x-delivery-count (retry-spec 15). The result
 /// is valid until the next call.
 ByteSpan Intake::header_to_store(const PublishRequest& request) {
   if (!request.has_delivery_count || !queue_.counts_deliveries()) return request.header;

@@ -148,7 +148,7 @@ void Lane::add_requeued(RequeuedRuns::Entry entry) {
 }
 
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
-/// them and is then requeued takes its old place among them (retry-rules 24).
+/// them and is then requeued takes its old place among them (retry-spec 24).
 bool Lane::requeued_comes_first() const {
   if (requeued.empty()) return false;
   if (requeued.front().urgent) return true;

@@ -58,7 +58,7 @@ class OpenArrivals {
 };
 
 /// Keeps the runs that were requeued without a delay, in their old order, but the urgent ones
-/// first (retry-rules 24).
+/// first (retry-spec 24).
 class RequeuedRuns {
  public:
   struct Entry {
@@ -100,7 +100,7 @@ class RequeuedRuns {
   uint64_t body_bytes_ = 0;
 };
 
-/// Holds runs that were requeued while the disk refused writes (retry-rules 28). They are delivered
+/// Holds runs that were requeued while the disk refused writes (retry-spec 28). They are delivered
 /// in rotation, and only as many as the owner allows.
 class PacedRuns {
  public:
@@ -131,7 +131,7 @@ class PacedRuns {
   bool pacing_ = true;
 };
 
-/// Keeps the retries whose delay is over, in the order of their due times (retry-rules 24).
+/// Keeps the retries whose delay is over, in the order of their due times (retry-spec 24).
 class DueReturns {
  public:
   struct Key {

@@ -23,7 +23,7 @@ struct Head {
 };
 
 /// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
-/// (retry-rules 24). A lane is created with its first message.
+/// (retry-spec 24). A lane is created with its first message.
 class Lanes {
  public:
   using List = std::vector<std::unique_ptr<Lane>>;

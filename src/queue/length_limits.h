@@ -8,7 +8,7 @@
 
 namespace tarry {
 
-// These functions apply max-length and max-length-bytes (retry-rules 25). They keep no state.
+// These functions apply max-length and max-length-bytes (retry-spec 25). They keep no state.
 
 /// Returns true if the queue refuses new messages when it is full, instead of dropping old ones.
 inline bool refuses_when_full(const QueueSettings& settings) {

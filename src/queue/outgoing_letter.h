@@ -20,7 +20,7 @@ struct OutgoingLetter {
   void send(QueueContext& queue, uint64_t token);
 };
 
-/// Makes the dead letter of a record (retry-rules 30). The queue must have a dead-letter exchange.
+/// Makes the dead letter of a record (retry-spec 30). The queue must have a dead-letter exchange.
 OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& record,
                                 DeathReason reason, uint32_t delivery_count,
                                 std::string_view last_error);

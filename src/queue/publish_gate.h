@@ -13,7 +13,7 @@
 namespace tarry {
 
 /// Decides when the publishers of one shard must wait, and resumes them in the order in which they
-/// stopped. docs/flow-control.md describes the rules. Only its own shard may use it.
+/// stopped. docs/internals/scheduling.md describes the rules. Only its own shard may use it.
 class PublishGate final : public TurnHook {
  public:
   PublishGate(Shard& shard, QueueShard& home, StoreShard& store);

@@ -58,7 +58,7 @@ class QueueContext {
 
   const QueueSettings& settings() const { return settings_; }
   void set_settings(QueueSettings settings);
-  /// Returns true if deliveries carry the delivery counter (retry-rules 14).
+  /// Returns true if deliveries carry the delivery counter (retry-spec 14).
   bool counts_deliveries() const { return counts_deliveries_; }
   /// Returns the queue's message TTL, or UINT64_MAX if it has none.
   uint64_t ttl_ms() const { return ttl_ms_; }

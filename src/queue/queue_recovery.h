@@ -12,7 +12,7 @@ namespace tarry {
 void recover_queue(const QueueParts& parts, std::vector<std::pair<Origin, QueueId>>& origins);
 
 /// Finishes a move out of this queue whose copy recovery has found in `holders`
-/// (docs/crash-safety.md). Returns false if nothing is left to do for it.
+/// (docs/internals/crash-safety.md). Returns false if nothing is left to do for it.
 bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
                              std::vector<QueueId> holders);
 

@@ -14,7 +14,7 @@
 
 namespace tarry {
 
-/// Decides what happens to a message that comes back to a queue with retries (retry-rules 17). It
+/// Decides what happens to a message that comes back to a queue with retries (retry-spec 17). It
 /// dies if it is over the delivery limit, too old or expired. Otherwise it gets its delay and waits
 /// in WaitingMessages.
 ///
@@ -25,7 +25,7 @@ class Retries {
   Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
           const Expiry& expiry, WaitingMessages& waiting);
 
-  /// Returns true if the queue delays messages that come back this way (retry-rules 39).
+  /// Returns true if the queue delays messages that come back this way (retry-spec 39).
   bool delays(Outcome outcome) const;
   /// Returns how many messages wait, including the undecided ones.
   uint64_t waiting_count() const { return waiting_.count() + undecided_.size(); }

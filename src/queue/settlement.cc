@@ -155,7 +155,7 @@ void Settlement::requeue(Lane& lane, const SettleRun& settled) {
   add_requeued(lane, {settled.run, counter, true, settled.body_bytes, ticket});
 }
 
-/// A counter must be on the disk before a client sees it (retry-rules 16), so the run may be
+/// A counter must be on the disk before a client sees it (retry-spec 16), so the run may be
 /// delivered only when the returned ticket has passed.
 Ticket Settlement::store_counter(Lane& lane, const Run& run, uint32_t counter) {
   lane.log->requeue(run, counter, true);

@@ -10,7 +10,7 @@
 namespace tarry {
 
 /// Counts the messages that are with consumers, and carries out what consumers do with them
-/// (retry-rules sections 2 and 3). A settled message is removed, requeued at once, given to Retries
+/// (retry-spec sections 2 and 3). A settled message is removed, requeued at once, given to Retries
 /// or killed.
 class Settlement {
  public:
@@ -39,7 +39,7 @@ class Settlement {
   void take_back(ConsumerId consumer, std::span<const Delivery> deliveries);
 
   /// Call this when the queue begins to count deliveries. It stores the counters that were only in
-  /// memory, so that a crash cannot lower them once they have been shown (retry-rules 44).
+  /// memory, so that a crash cannot lower them once they have been shown (retry-spec 44).
   void begin_counting();
 
   void check_disk() { paced_.check_disk(); }

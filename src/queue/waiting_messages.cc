@@ -137,7 +137,7 @@ void WaitingMessages::resume() {
   if (!waits_for_room_ || lanes_.returns_count() >= returns_max() / 2) return;
   if (!dead_letters_.has_room() || errands_.companion_is_being_emptied()) return;
   waits_for_room_ = false;
-  // The time in which consumers left no room does not count as the broker's lag (retry-rules 40).
+  // The time in which consumers left no room does not count as the broker's lag (retry-spec 40).
   if (std::exchange(returns_full_, false)) room_since_ms_ = queue_.now_ms();
   companion_->resume();
 }
@@ -195,7 +195,7 @@ bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
 
 /// Postponing a large backlog over and over would take a core, and its entries would circle through
 /// the index on the disk. They stay due instead, until there is room or one of them may expire
-/// (retry-rules 25). If this returns true, a turn follows when it may no longer be.
+/// (retry-spec 25). If this returns true, a turn follows when it may no longer be.
 bool WaitingMessages::may_rest() {
   if (admitted_.count > 0 || !is_full_for(postponed_bytes_, {})) return false;
   if (expiry_.unchecked_count() >= kPostponedPerSecondMax) return true;
@@ -232,7 +232,7 @@ void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
   dead_letters_.kill_undelivered(lane, entry.position, DeathReason::expired, entry.counter);
 }
 
-/// The retry waits for its delay once more (retry-rules 25), or for as many as it takes to pass
+/// The retry waits for its delay once more (retry-spec 25), or for as many as it takes to pass
 /// now. Nothing is written, because a start that finds the queue full computes the same time.
 void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
   const uint64_t period_ms = std::max<uint64_t>(entry.delay_ms, 1);

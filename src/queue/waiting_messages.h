@@ -23,7 +23,7 @@ void describe_record(ParkEvent& event, const RecordView& record);
 void log_due_time(Lane& lane, DueEntry& entry);
 
 /// Owns a queue's companion, `amq.retry-<queue>`, and handles each message whose wait is over
-/// (retry-rules 23 to 26). The message returns to its lane, is postponed because the queue is full,
+/// (retry-spec 23 to 26). The message returns to its lane, is postponed because the queue is full,
 /// or expires. The messages of a delayed exchange go to the dead-letter stage, which sends them on.
 class WaitingMessages {
  public:
@@ -47,7 +47,7 @@ class WaitingMessages {
   uint64_t owed_since_ms() const;
 
   /// Adds a message whose park event has just been logged. It returns only after that event is
-  /// durable, so that no delivery carries a counter that a crash could lower (retry-rules 16).
+  /// durable, so that no delivery carries a counter that a crash could lower (retry-spec 16).
   void park(const DueEntry& entry);
   /// Adds a message whose counter has not been raised, so it needs no barrier.
   void park_at_once(const DueEntry& entry) {

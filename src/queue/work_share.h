@@ -9,7 +9,7 @@
 
 namespace tarry {
 
-/// Keeps the background work of one queue within its shard's budget (docs/flow-control.md).
+/// Keeps the background work of one queue within its shard's budget (docs/internals/scheduling.md).
 class WorkShare {
  public:
   explicit WorkShare(QueueContext& queue);

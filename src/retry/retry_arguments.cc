@@ -158,7 +158,7 @@ Result<RetryArguments, std::string> check_retry_arguments(std::string_view queue
   result.settings.jitter_percent = static_cast<uint8_t>(jitter.value_or(0));
   result.settings.type = retry_type(*type);
 
-  // -1 is what clients written for RabbitMQ send for "no limit" (retry-rules 3).
+  // -1 is what clients written for RabbitMQ send for "no limit" (retry-spec 3).
   const auto declared_limit = lookup(kLimit);
   const bool minus_one = declared_limit && std::holds_alternative<int64_t>(*declared_limit) &&
                          std::get<int64_t>(*declared_limit) == -1;

@@ -409,7 +409,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   // from no longer, so that one who only consumes, or has done with publishing, is not held up.
   std::optional<std::string> alarm_;
   bool publisher_ = false, told_blocked_ = false, stopped_ = false;
-  bool held_up_ = false;  // it waits for on_room() (docs/flow-control.md)
+  bool held_up_ = false;  // it waits for on_room() (docs/internals/scheduling.md)
   bool resumed_ = false;  // it has waited, and has not published since
   bool published_in_read_ = false;
   uint64_t copied_bytes_ = 0, copied_bytes_max_ = 0;  // in this read

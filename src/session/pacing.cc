@@ -1,4 +1,4 @@
-// Keeps one connection, or a crowd of them, from making a turn long (docs/flow-control.md).
+// Keeps one connection, or a crowd of them, from making a turn long (docs/internals/scheduling.md).
 #include <utility>
 
 #include "session/connection_impl.h"

@@ -68,8 +68,8 @@ void Channel::check_transaction_memory() {
 }
 
 /// Publishes first; once they are stored (durably, where that is owed) the settlements; once those
-/// are durable, commit-ok. The other order could lose messages in a crash (docs/crash-safety.md,
-/// row "tx").
+/// are durable, commit-ok. The other order could lose messages in a crash
+/// (docs/internals/crash-safety.md, row "tx").
 void Channel::on(const method::TxCommit&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));

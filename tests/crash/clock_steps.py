@@ -1,4 +1,4 @@
-"""The wall clock is set back and forward by a day while messages wait: never early, never stuck (retry-rules 29).
+"""The wall clock is set back and forward by a day while messages wait: never early, never stuck (retry-spec 29).
 
     tools/test tests/crash/clock_steps.py [-k NAME]
 

@@ -3,7 +3,7 @@
     tools/test tests/fault/disk_faults.py [-k NAME]
 
 While it lasts: nothing unstored is confirmed (the publish is nacked, or its confirm waits, or the connection is told that
-it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-rules 28), and
+it is blocked), consumers go on, a rejection is requeued at once with a warning that names the queue (retry-spec 28), and
 the log says what is wrong. Afterwards everything goes on by itself: publishes are confirmed, declarations answered. Then
 kill -9: what was confirmed is there, what was acknowledged is not back.
 Cases that name a place run once with the messages in the journal and once with them in segment files.

@@ -8,8 +8,8 @@ namespace {
 
 void check_log(StorageWorld& world) { world.check(); }
 
-// Rows 1 to 8 of the crash table (docs/crash-safety.md) in one log, each step followed by a barrier now
-// and then.
+// Rows 1 to 8 of the crash table (docs/internals/crash-safety.md) in one log, each step followed by
+// a barrier now and then.
 TEST(StorageCrash, PublishSettleRequeueAndPark) {
   crash_everywhere(
       "publish, settle, requeue, park",
@@ -39,7 +39,7 @@ TEST(StorageCrash, PublishSettleRequeueAndPark) {
       check_log);
 }
 
-// A settlement that was confirmed, and a dead letter that is held (retry-rules 35, 41), survive
+// A settlement that was confirmed, and a dead letter that is held (retry-spec 35, 41), survive
 // wherever it crashes.
 TEST(StorageCrash, Rule41_WhatIsDyingStaysSoUntilItIsGone) {
   crash_everywhere(

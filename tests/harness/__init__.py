@@ -1,4 +1,4 @@
-"""What the Python tests share. docs/contributing.md explains how to write and run a case."""
+"""What the Python tests share. docs/internals/contributing.md explains how to write and run a case."""
 from .broker import BUILD, CTL, DUMP, PERF, PROGRAM, ROOT, Broker, DidNotStart
 from .checks import DEADLINE_S, Fail, check, holds_within, need, parameter, skip, until
 from .http_client import Http, Response, quote

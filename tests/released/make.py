@@ -3,7 +3,7 @@
 
     tests/released/make.py BIN_DIR NAME [WORK_DIR]
 
-docs/storage-versions.md describes the files. expected.json is derived from this script's actions and the documented
+docs/internals/storage-versions.md describes the files. expected.json is derived from this script's actions and the documented
 rules, not from the broker's answers.
 """
 import json

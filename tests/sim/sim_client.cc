@@ -207,7 +207,7 @@ void SimClient::publish_one(bool in_transaction) {
   }
   const bool nowhere = publish.copies.empty();
   const std::string body = body_of(number);
-  // A client's own count must not be believed (retry-rules 15).
+  // A client's own count must not be believed (retry-spec 15).
   if (random_.one_in(10)) {
     FieldTable headers;
     headers.set("x-delivery-count", FieldValue::int64(99));

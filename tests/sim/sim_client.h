@@ -123,7 +123,7 @@ class SimClient {
   uint64_t now_ms() { return link_->shard().now().floor_ms(); }
   uint64_t now_rounded_up_ms() {
     return link_->shard().now().ceil_ms();
-  }  // what a delay is counted from (retry-rules 23)
+  }  // what a delay is counted from (retry-spec 23)
   std::string who() const;
   void trace(const std::string& what) const { world_.trace(who() + what); }
 

@@ -51,7 +51,7 @@ void SimClient::settle_one(uint64_t tag, Verdict verdict, bool multiple) {
   when_taken([this, tag, multiple, settlement] { apply(tag, multiple, settlement); });
 }
 
-/// By a publish to amq.retry (retry-rules 35).
+/// By a publish to amq.retry (retry-spec 35).
 void SimClient::settle_by_word(uint64_t tag, Verdict verdict) {
   auto held = held_.find(tag);
   if (held == held_.end()) return;

@@ -230,7 +230,7 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   if (!found) return fault(name(key) + " was delivered, but can't be there");
   Copy& copy = *found;
   const QueueSpec& spec = queues_[key.queue];
-  // Where the broker shows none, it is what a client has written there (retry-rules 15).
+  // Where the broker shows none, it is what a client has written there (retry-spec 15).
   auto counter = spec.shows_counter() ? static_cast<uint32_t>(seen.counter.value_or(0)) : 0;
   if (copy.holder != 0) fault(name(key) + " is with two consumers");
   if (spec.limit && spec.shows_counter() && counter > *spec.limit) {
@@ -283,7 +283,7 @@ Model::Place Model::after_return(const CopyKey& key, const Copy& copy, const Set
   return place;
 }
 
-/// What a return makes of it (retry-rules 34 and 39, sections 2 and 3).
+/// What a return makes of it (retry-spec 34 and 39, sections 2 and 3).
 Model::Place Model::after_counted_return(const CopyKey& key, const Copy& copy,
                                          const Settlement& how, uint64_t now_ms) const {
   const QueueSpec& spec = queues_[key.queue];

@@ -33,15 +33,15 @@ struct QueueSpec {
   bool transient = false;  // not durable: a restart takes it with all that it holds
   uint64_t max_length = 0;
   bool reject_publish = false;
-  bool at_least_once = false;  // a dead letter that its target refuses is held (retry-rules 41)
+  bool at_least_once = false;  // a dead letter that its target refuses is held (retry-spec 41)
   uint8_t max_priority = 0;
   bool shows_counter() const { return retry_min > 0 || limit || quorum; }
-  /// As retry-rules 1 and 2 say, on purpose not by the broker's own function.
+  /// As retry-spec 1 and 2 say, on purpose not by the broker's own function.
   uint64_t delay_ms(uint64_t n) const;
-  /// With jitter (retry-rules 33).
+  /// With jitter (retry-spec 33).
   uint64_t shortest_ms(uint64_t n) const;
   uint64_t longest_ms(uint64_t n) const;
-  /// Whether such a return is delayed (retry-rules 39 and section 2).
+  /// Whether such a return is delayed (retry-spec 39 and section 2).
   bool waits(Return how) const;
   uint64_t capped(double delay) const;
 };
@@ -66,7 +66,7 @@ enum class Verdict : uint8_t { ack, requeue, reject };
 struct Settlement {
   Verdict verdict = Verdict::ack;
   Return how = Return::reject;  // requeue
-  // By a publish to amq.retry (retry-rules 35); reject then means x-retry-permanent.
+  // By a publish to amq.retry (retry-spec 35); reject then means x-retry-permanent.
   bool word = false;
   std::optional<uint64_t> delay_ms = {};
   std::string error = {};
@@ -147,12 +147,12 @@ class Model {
 
   // -- Operators
 
-  /// What waits in a queue is redelivered now, dead-lettered now or dropped (retry-rules 37); until
+  /// What waits in a queue is redelivered now, dead-lettered now or dropped (retry-spec 37); until
   /// the answer, also what comes to wait meanwhile.
   enum class Act : uint8_t { redeliver, dead_letter, drop };
   void act_sent(size_t queue, Act act);
   void act_done(size_t queue);
-  /// What is in a queue moves to its `redriven_to` (retry-rules 38), until it has ended.
+  /// What is in a queue moves to its `redriven_to` (retry-spec 38), until it has ended.
   void redrive_sent(size_t queue);
   void redrive_ended(size_t queue);
   bool acting(size_t queue) const { return acting_.contains(queue); }
@@ -162,7 +162,7 @@ class Model {
   // -- The world
 
   /// The disk takes nothing for a while, or fails: publishes may be refused, and a rejected message
-  /// may come back without its delay (retry-rules 28). Over: with the next checkpoint or crash.
+  /// may come back without its delay (retry-spec 28). Over: with the next checkpoint or crash.
   void disk_trouble(bool on);
   void crashed();
   /// Everything is quiet and durable.
@@ -175,7 +175,7 @@ class Model {
   void begin_drain() { draining_ = true; }
   /// Everything was drained and is quiet: what is missing?
   /// `postponed_too`: also where a full queue may have sent a return back for another period
-  /// (retry-rules 25).
+  /// (retry-spec 25).
   void check_end(uint64_t now_ms, bool postponed_too);
   uint64_t longest_postponement_ms() const;
   /// Whether the first look must pass over it: it may still wait for room.
@@ -198,7 +198,7 @@ class Model {
     bool maybe_dead = false;           // or it died instead
     bool final = false;                // dead, and its settlement said so durably
     std::string error = {};            // the last that a consumer gave
-    // A return that the disk refuses leaves the message ready and as it was (retry-rules 28).
+    // A return that the disk refuses leaves the message ready and as it was (retry-spec 28).
     std::optional<uint32_t> counter_before = {};  // set if a return led here
     std::string error_before = {};
     bool in_trouble = false;

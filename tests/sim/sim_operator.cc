@@ -3,8 +3,8 @@
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
 
-// What operators do meanwhile: with what waits (retry-rules 37), redrives (retry-rules 38),
-// and retry rules (retry-rules 43).
+// What operators do meanwhile: with what waits (retry-spec 37), redrives (retry-spec 38),
+// and retry rules (retry-spec 43).
 
 namespace tarry::sim {
 

@@ -15,7 +15,7 @@ std::string by_reason(const Json& counts) {
   return out.empty() ? "none" : out;
 }
 
-/// What has happened since the broker started (retry-rules 40).
+/// What has happened since the broker started (retry-spec 40).
 void show_so_far(const Json& queue) {
   const Json stats = queue.value("retry_stats", Json::object());
   const auto number = [&](const char* key) { return cell(stats.value(key, Json(0))); };

@@ -22,9 +22,9 @@ ByteSpan rewrite_delivered_header(std::string& buffer, ByteSpan stored,
                                   std::optional<uint32_t> counter, std::string_view last_error);
 
 /// Returns the content header that a consumer gets, which is `stored` or lies in `buffer`. It has
-/// the counter if the queue shows one (retry-rules 14) and the last consumer's error text
-/// (retry-rules 35). A message that arrived before its queue began to count may still have a
-/// client's x-delivery-count, which is removed here (retry-rules 15).
+/// the counter if the queue shows one (retry-spec 14) and the last consumer's error text
+/// (retry-spec 35). A message that arrived before its queue began to count may still have a
+/// client's x-delivery-count, which is removed here (retry-spec 15).
 inline ByteSpan delivered_header(std::string& buffer, ByteSpan stored,
                                  std::optional<uint32_t> counter, std::string_view last_error) {
   const bool sets_count = counter && (*counter > 0 || may_have_delivery_count(stored));

@@ -81,7 +81,7 @@ struct FieldValue {
   std::string_view type_name() const;  // as RabbitMQ's wording: signedint, long, longstr, bool, ...
 
   /// Compares integers with integers and floats with floats by value, whatever their width, and
-  /// everything else by type and value (retry-rules 6).
+  /// everything else by type and value (retry-spec 6).
   bool equivalent(const FieldValue& other) const;
   friend bool operator==(const FieldValue&, const FieldValue&) = default;
 };

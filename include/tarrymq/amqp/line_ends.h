@@ -4,7 +4,8 @@
 #include <string_view>
 
 // A name that a program reads from a file often ends with CR or LF. These characters are no part of
-// the name of a queue or exchange, wherever a client uses it (docs/protocol-decisions.md).
+// the name of a queue or exchange, wherever a client uses it
+// (docs/internals/protocol-decisions.md).
 
 namespace tarry {
 

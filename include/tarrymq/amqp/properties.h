@@ -51,13 +51,13 @@ std::string with_headers(ByteSpan header_payload, const FieldTable& headers);
 /// that is there). Appends to `out`; does not decode the table. Hot path of redeliveries.
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,
                                 const PropertiesView& view, int64_t count);
-/// The same with `x-last-error` too, as a long string (retry-rules 35), replacing one that is
+/// The same with `x-last-error` too, as a long string (retry-spec 35), replacing one that is
 /// there. `count` 0: without a new x-delivery-count.
 void append_with_last_error(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                             int64_t count, std::string_view last_error);
 /// The header payload without the entries of that name at the top level of its header table; all
 /// else byte for byte (a table that becomes empty stays). For BCC, and x-delivery-count of a client
-/// (retry-rules 15). Appends to `out`.
+/// (retry-spec 15). Appends to `out`.
 void append_without_header(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                            std::string_view name);
 /// The header payload without its expiration property, and with other headers (dead-lettering).

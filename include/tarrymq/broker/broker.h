@@ -64,7 +64,7 @@ class Broker {
   /// Connections get 320 ("broker forced connection closure with reason 'shutdown'"). Blocks until
   /// all have ended, goodbye_timeout_ms at most. Who has not answered by then is for the listener
   /// to end, which gives back what is unacknowledged: before stop(), so that it is stored as
-  /// returned (retry-rules 16).
+  /// returned (retry-spec 16).
   virtual void close_connections() = 0;
   /// Everything that is in memory goes to the disk; connections that are still there are closed as
   /// above first. Blocks, stop_timeout_ms at most (and the good-bye); the shards must still run.

@@ -65,13 +65,13 @@ struct ParameterInfo {
   std::string component, vhost, name;  // global ones: component and vhost are ""
   std::string value_json;
 };
-/// Gives retries to the queues whose names match a pattern (retry-rules 43).
+/// Gives retries to the queues whose names match a pattern (retry-spec 43).
 struct RetryRuleInfo {
   std::string vhost, name, pattern;
   int64_t priority = 0;
   RetryOverride settings;
 };
-/// A queue's retry settings, and the three sources that they are merged from (retry-rules 43).
+/// A queue's retry settings, and the three sources that they are merged from (retry-spec 43).
 struct RetryInfo {
   RetryOverride changes, declared, rule_settings;
   std::string rule;      // name, "" if none
@@ -110,7 +110,7 @@ struct RedriveInfo {
 };
 struct ImportReport {
   std::vector<std::string>
-      skipped;  // one line each: what was left out and why (retry-rules 7 and 21)
+      skipped;  // one line each: what was left out and why (retry-spec 7 and 21)
 };
 /// Says what a listing covers. The vhost "" stands for all vhosts.
 struct Scope {

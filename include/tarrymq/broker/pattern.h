@@ -12,8 +12,9 @@
 
 namespace tarry {
 
-/// A regular expression in PCRE's syntax, which may match any part of a name. docs/patterns.md
-/// describes the details. Copies share the compiled expression, and any thread may use them.
+/// A regular expression in PCRE's syntax, which may match any part of a name.
+/// docs/reference/patterns.md describes the details. Copies share the compiled expression, and any
+/// thread may use them.
 ///
 /// RE2 matches every expression that it supports, in linear time. PCRE2 matches the others, such
 /// as lookaheads, and may take only a limited number of steps.

@@ -39,7 +39,7 @@ class ConnectionHome {
     return found == sinks_.end() ? nullptr : found->second;
   }
 
-  /// Returns true if this shard has no room for more publishes (docs/flow-control.md).
+  /// Returns true if this shard has no room for more publishes (docs/internals/scheduling.md).
   virtual bool publishes_held_up() const = 0;
   /// Counts `bytes` that a connection has published. Returns true if it must now wait for room.
   virtual bool publisher_must_wait(PublishShare& share, uint64_t bytes) = 0;

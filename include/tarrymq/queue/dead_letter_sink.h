@@ -12,7 +12,7 @@
 
 namespace tarry {
 
-/// A dead letter ready to be routed: headers already rewritten (retry-rules 30). Also a message
+/// A dead letter ready to be routed: headers already rewritten (retry-spec 30). Also a message
 /// that a holding queue sends on: it moves in the same way. Borrowed parts live for the call.
 struct DeadLetter {
   QueueHandle* source = nullptr;  // outlives the answer
@@ -31,8 +31,9 @@ struct DeadLetter {
   uint32_t counter = 0;          // of a redrive: deliveries before
   Origin origin;  // origin.queue 0: no source record (a publish that was refused); publish without
   std::vector<std::string>
-      cycle_queues;  // must not be entered: the cycle would be automatic (retry-rules 31)
-  std::vector<QueueId> already_in;  // recovery: these targets hold it (docs/crash-safety.md)
+      cycle_queues;  // must not be entered: the cycle would be automatic (retry-spec 31)
+  std::vector<QueueId>
+      already_in;  // recovery: these targets hold it (docs/internals/crash-safety.md)
 };
 
 enum class DeadLetterResult : uint8_t {

@@ -21,9 +21,9 @@ struct Delivery {
   uint32_t counter = 0;  // deliveries before this one
   bool redelivered = false;
   bool show_counter =
-      false;  // put x-delivery-count into the headers (retry-rules 14; never when counter is 0)
+      false;  // put x-delivery-count into the headers (retry-spec 14; never when counter is 0)
   std::string_view
-      last_error;  // put x-last-error into the headers (retry-rules 35); "": no. Lives for the call
+      last_error;  // put x-last-error into the headers (retry-spec 35); "": no. Lives for the call
 
   std::optional<uint32_t> shown_counter() const {
     return show_counter ? std::optional(counter) : std::nullopt;

@@ -189,7 +189,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .field = "messages_persistent",
      .metric = "messages_persistent",
      .rabbitmq_metric = "messages_persistent"},
-    {.figure = Figure::dead_lettering,  // retry-rules 41
+    {.figure = Figure::dead_lettering,  // retry-spec 41
      .help = "Dead letters that are in transit or held until a queue accepts them",
      .field = "messages_dead_lettering",
      .metric = "messages_dead_lettering"},
@@ -363,7 +363,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .message_stat = "reject",
      .metric = "rejected_total"},
 
-    // -- Retries and dead letters (retry-rules section 8)
+    // -- Retries and dead letters (retry-spec section 8)
     {.figure = Figure::retries_scheduled,
      .kind = FigureKind::counter,
      .help = "Retries scheduled for rejected messages",
@@ -384,7 +384,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .retry_stat = "postponed",
      .in_companion = true,
      .retry_metric = "tarrymq_retries_postponed_total"},
-    // Time in which consumers left no room for the retry is not counted (retry-rules 40).
+    // Time in which consumers left no room for the retry is not counted (retry-spec 40).
     {.figure = Figure::retry_lag,
      .kind = FigureKind::counter,
      .unit = FigureUnit::duration_ms,

@@ -29,7 +29,7 @@ struct PublishRequest {
   uint8_t hops = 0;
   uint32_t counter = 0;      // Earlier deliveries, if a redrive keeps the message's count.
   uint32_t ttl_ms = kNoTtl;  // From the expiration property.
-  /// The headers contain x-delivery-count, which a queue that counts removes (retry-rules 15).
+  /// The headers contain x-delivery-count, which a queue that counts removes (retry-spec 15).
   bool has_delivery_count = false;
   const Origin* origin = nullptr;  // Set if the message moves here from another queue.
   // A publisher that wants a confirm sets the remaining fields. The numbers are then not 0.
@@ -66,14 +66,14 @@ enum class Outcome : uint8_t {
   timed_out,       // The consumer timeout has passed.
   // These two return the message to its place and do not count the delivery.
   not_delivered,  // The message never reached the client.
-  put_back,       // The HTTP API has peeked at the message (retry-rules 42).
+  put_back,       // The HTTP API has peeked at the message (retry-spec 42).
 };
 
 /// Consecutive deliveries that are settled together. They share a lane, a counter and a consumer.
 ///
 /// Every delivery and every get is settled exactly once, even if the client does not acknowledge.
 /// In that case the outcome is `auto_ack` once the socket has taken the last byte
-/// (docs/crash-safety.md), and otherwise channel_closed or not_delivered.
+/// (docs/internals/crash-safety.md), and otherwise channel_closed or not_delivered.
 struct SettleRun {
   Run run;
   uint8_t lane = 0;
@@ -95,7 +95,7 @@ struct SettleRun {
   }
 };
 
-/// A consumer's settlement of one delivery by a publish to `amq.retry` (retry-rules 35).
+/// A consumer's settlement of one delivery by a publish to `amq.retry` (retry-spec 35).
 struct OwnWord {
   SettleRun delivery;                // Covers exactly one message.
   std::optional<uint64_t> delay_ms;  // Replaces the computed delay, if the queue has retries.

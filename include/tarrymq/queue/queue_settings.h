@@ -41,7 +41,7 @@ struct QueueSettings {
   std::optional<std::string> dead_letter_exchange;  // "" is the default exchange
   std::optional<std::string> dead_letter_routing_key;
   bool dead_letter_at_least_once =
-      false;  // what no target takes is held, not dropped (retry-rules 41)
+      false;  // what no target takes is held, not dropped (retry-spec 41)
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
   RetrySettings retry;  // only meaningful when retry_enabled

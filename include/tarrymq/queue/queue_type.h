@@ -11,7 +11,7 @@ namespace tarry {
 enum class QueueType : uint8_t {
   classic,
   /// Works like a classic queue, but it stores every message as a persistent one, and its
-  /// redeliveries always carry x-delivery-count (retry-rules 14).
+  /// redeliveries always carry x-delivery-count (retry-spec 14).
   quorum,
   /// Keeps the messages of a delayed exchange until their x-delay is over, and then routes them
   /// through that exchange. The broker creates it, and nobody can consume from it.

@@ -12,7 +12,7 @@
 
 namespace tarry {
 
-// Dead letters moved back by their queue (retry-rules 38). The queue finds and moves them; the
+// Dead letters moved back by their queue (retry-spec 38). The queue finds and moves them; the
 // broker keeps the order durably, starts it again after a restart, and shows it.
 
 struct RedriveFilter {

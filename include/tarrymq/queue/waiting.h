@@ -11,7 +11,7 @@
 
 namespace tarry {
 
-// What an operator sees of a queue's waiting messages, and does to them (retry-rules 37). Values,
+// What an operator sees of a queue's waiting messages, and does to them (retry-spec 37). Values,
 // as they cross threads. Instants are broker time in ms.
 
 /// Entries of a page at most, and bytes of payloads in one: what goes beyond is shown without its
@@ -85,7 +85,7 @@ enum class WaitingAct : uint8_t {
   redeliver,
   dead_letter,
   drop,
-  retime,  // the queue's own: its message-ttl has changed (retry-rules 26)
+  retime,  // the queue's own: its message-ttl has changed (retry-spec 26)
   tidy,    // the queue's own: entries of messages that recovery found on their way out
 };
 

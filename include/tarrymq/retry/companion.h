@@ -30,10 +30,10 @@ CompanionGate gate_of(StoreShard& store);
 inline constexpr size_t kDrainCountMax = 4096;
 
 /// The waiting messages of one queue, `amq.retry-<queue>`, ordered by due time, with the one timer
-/// that wakes their owner (retry-rules 19, 23, 26, 29). It holds places and instants only: records
+/// that wakes their owner (retry-spec 19, 23, 26, 29). It holds places and instants only: records
 /// stay where they lie, and the ack log is the truth, so an entry may be stale when it is drained
 /// (the owner asks its log). An entry is drained no earlier than its due time and not before its
-/// ticket has passed, so that no delivery carries a counter that is not on disk (retry-rules 16).
+/// ticket has passed, so that no delivery carries a counter that is not on disk (retry-spec 16).
 /// Own shard only.
 class Companion {
  public:
@@ -46,7 +46,7 @@ class Companion {
   Companion(const Companion&) = delete;
   Companion& operator=(const Companion&) = delete;
 
-  /// Adds a message whose park event the log has taken, also one that is postponed (retry-rules
+  /// Adds a message whose park event the log has taken, also one that is postponed (retry-spec
   /// 25). `entry.due_ms` is the earlier of due time and expiry, `entry.kind` the owner's word for
   /// which of the two it is. `ticket`: the StoreShard's, drawn after MessageLog::park; for a queue
   /// that is not durable use park_at_once.
@@ -77,7 +77,7 @@ class Companion {
   std::optional<uint64_t> next_due_ms() const;
   std::optional<uint64_t> last_due_ms() const;
 
-  // -- For operators (retry-rules 37): what waits behind the barrier is not seen yet
+  // -- For operators (retry-spec 37): what waits behind the barrier is not seen yet
 
   /// Entries whose park event is not durable yet, as far as is known.
   uint64_t gated_count() const { return gated_.size(); }

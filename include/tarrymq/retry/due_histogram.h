@@ -9,7 +9,7 @@ namespace tarry {
 
 /// How many of a companion's entries come due when: exact counts in buckets of equal width, so that
 /// the n-th entry is found without walking to it, and an operator sees the shape of what waits
-/// (retry-rules 37). A bucket is 1 ms wide until more than kBucketsMax are in use, then twice as
+/// (retry-spec 37). A bucket is 1 ms wide until more than kBucketsMax are in use, then twice as
 /// wide, and so on; 1 ms again once nothing waits. Pure. A few ns an entry in the common flow,
 /// where one comes behind or near the one before.
 class DueHistogram {

@@ -15,7 +15,7 @@
 namespace tarry {
 
 /// Longest name, in bytes, of a queue with retries: its companion's name is a short string too
-/// (retry-rules 5).
+/// (retry-spec 5).
 inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 
 /// Ends the refusal of a limit of -1 beside retries.
@@ -42,14 +42,14 @@ struct RetryArguments {
   RetrySettings settings;  // meaningful when enabled
   std::optional<uint64_t> delivery_limit;  // as declared; none: not declared, or -1 without retries
   /// The limit that the arguments alone lead to: the declared one, else 20 with retries, else none
-  /// (retry-rules 1).
+  /// (retry-spec 1).
   std::optional<uint64_t> own_limit() const {
     if (delivery_limit || !enabled) return delivery_limit;
     return kDefaultDeliveryLimit;
   }
 };
 
-/// Checks the retry arguments of a queue declaration (retry-rules 3, 4, 5) before anything is
+/// Checks the retry arguments of a queue declaration (retry-spec 3, 4, 5) before anything is
 /// created. The error is the text of a 406 PRECONDITION_FAILED: it names the argument, what it was
 /// and what is allowed. Arguments: x-delayed-retry-{min,multiplier,max,jitter,max-age,type},
 /// x-delivery-limit, and of others' arguments x-message-deduplication and x-queue-type as far as

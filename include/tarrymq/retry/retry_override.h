@@ -14,8 +14,8 @@
 
 namespace tarry {
 
-/// Retry settings of which each may be unset. An override (retry-rules 36), a retry rule and a
-/// preview have this form. Ranges are those of the arguments (retry-rules, sections 1 and 7).
+/// Retry settings of which each may be unset. An override (retry-spec 36), a retry rule and a
+/// preview have this form. Ranges are those of the arguments (retry-spec, sections 1 and 7).
 struct RetryOverride {
   std::optional<uint64_t> min_ms, multiplier, max_ms, limit, jitter_percent, max_age_ms;
   bool empty() const { return *this == RetryOverride(); }
@@ -42,7 +42,7 @@ inline constexpr std::array<RetryKey, 6> kRetryKeys{{
 RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback);
 
 /// Sets one value by its key in the HTTP API: min, multiplier, max, limit, jitter or max_age
-/// (retry-rules, section 8). The error names the key, what the value was and what is allowed.
+/// (retry-spec, section 8). The error names the key, what the value was and what is allowed.
 Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view key,
                                           const ArgumentValue& value);
 

@@ -30,7 +30,7 @@ enum class ExchangeType : uint8_t {
   fanout,
   topic,
   headers,
-  retry,    // x-retry, the pre-declared amq.retry (retry-rules 35): nobody declares one, it has no
+  retry,    // x-retry, the pre-declared amq.retry (retry-spec 35): nobody declares one, it has no
             // bindings
   delayed,  // x-delayed-message: routes as its x-delayed-type once a message's x-delay is over
   consistent_hash,  // x-consistent-hash: one destination by hash; binding keys are weights

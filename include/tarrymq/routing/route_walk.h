@@ -21,7 +21,7 @@ class RouteLookup {
   /// Null if missing; else lives until the walk returns. Never asked for "" (the default exchange).
   virtual const Exchange* find_exchange(std::string_view name) = 0;
   /// The queue that the default exchange leads to; 0 if there is none or it may not be reached
-  /// (amq.retry-, retry-rules 20).
+  /// (amq.retry-, retry-spec 20).
   virtual QueueId find_queue(std::string_view name) = 0;
   /// Takes out the queues that have been deleted but still have bindings.
   virtual void drop_deleted(std::vector<QueueId>& /*queues*/) {}

@@ -15,14 +15,14 @@ struct SteadyTime {
 
 /// An instant of broker time, in nanoseconds since the Unix epoch. Broker time is the wall clock at
 /// start plus a stored offset and runs steadily from there, so that a step of the system's wall
-/// clock moves no due time (retry-rules 29). Due times, expiries and publish times are broker time;
+/// clock moves no due time (retry-spec 29). Due times, expiries and publish times are broker time;
 /// on disk they are whole milliseconds.
 struct WallTime {
   int64_t ns = 0;
   friend constexpr auto operator<=>(WallTime, WallTime) = default;
   /// The millisecond that this instant lies in: compare a due time with this one ("now >= due").
   constexpr uint64_t floor_ms() const { return static_cast<uint64_t>(ns / 1'000'000); }
-  /// Rounded up: start a delay from this one, so that it is never early (retry-rules 23).
+  /// Rounded up: start a delay from this one, so that it is never early (retry-spec 23).
   constexpr uint64_t ceil_ms() const { return static_cast<uint64_t>((ns + 999'999) / 1'000'000); }
   static constexpr WallTime from_ms(uint64_t ms) { return {static_cast<int64_t>(ms) * 1'000'000}; }
 };

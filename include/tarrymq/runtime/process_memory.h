@@ -29,8 +29,8 @@ enum class MemoryLevel : uint8_t {
   refusing,  // new definitions are refused
 };
 
-/// What all parts of the process know about its memory (docs/memory.md). The daemon sets the sizes
-/// before it starts a thread, and keeps the level up to date.
+/// What all parts of the process know about its memory (docs/internals/budgets.md). The daemon sets
+/// the sizes before it starts a thread, and keeps the level up to date.
 struct ProcessMemory {
   MemorySizes sizes;
   std::atomic<MemoryLevel> level{MemoryLevel::normal};

@@ -8,19 +8,19 @@
 
 namespace tarry {
 
-/// A publish to this exchange settles the delivery whose tag is the routing key (retry-rules 35).
+/// A publish to this exchange settles the delivery whose tag is the routing key (retry-spec 35).
 /// The session handles it, and the exchange has no bindings.
 inline constexpr std::string_view kRetryExchange = "amq.retry";
 
 /// The companion `amq.retry-<queue>` holds the messages of a queue that wait for a retry
-/// (retry-rules 18).
+/// (retry-spec 18).
 inline constexpr std::string_view kCompanionPrefix = "amq.retry-";
 
 inline std::string companion_name(std::string_view queue) {
   return std::string(kCompanionPrefix).append(queue);
 }
 
-/// True for every name with the prefix, whether or not that companion exists (retry-rules 20).
+/// True for every name with the prefix, whether or not that companion exists (retry-spec 20).
 inline bool is_companion_name(std::string_view name) { return name.starts_with(kCompanionPrefix); }
 
 /// Returns the name of the queue that owns a companion. Requires is_companion_name(companion).

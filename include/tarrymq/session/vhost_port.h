@@ -121,7 +121,7 @@ class VhostAnswer {
 
 /// Port: a vhost as a session sees it, implemented by broker. Any shard. Every operation checks
 /// permissions (configure, write, read: 403 with the RabbitMQ wording), reserved names and
-/// amq.retry- (retry-rules 20) itself.
+/// amq.retry- (retry-spec 20) itself.
 class VhostPort {
  public:
   virtual ~VhostPort() = default;

@@ -107,7 +107,7 @@ class DueIndex {
   /// Drops all entries.
   virtual void clear() = 0;
 
-  // -- Looking and taking out, for operators (retry-rules 37)
+  // -- Looking and taking out, for operators (retry-spec 37)
 
   /// The sequence of the entry that was added last; later ones have greater ones.
   virtual uint64_t last_sequence() const = 0;

@@ -34,12 +34,12 @@ enum class Fetch : uint8_t {
   pending,  // being read from disk; the log's waker is called when it is worth asking again
 };
 
-/// What a rejection leaves behind (retry-rules 19, FORMAT.md "park").
+/// What a rejection leaves behind (retry-spec 19, FORMAT.md "park").
 struct ParkEvent {
   uint64_t due_ms = 0;  // broker time
   uint64_t rejected_ms = 0;
   uint32_t counter = 0;    // after this rejection
-  uint32_t delay_ms = 0;   // the period, for a postponement by overflow (retry-rules 25)
+  uint32_t delay_ms = 0;   // the period, for a postponement by overflow (retry-spec 25)
   std::string_view error;  // kept to 4 KiB; empty: the one before holds on
   // Of the record, as far as the caller knows it: saves recovery a look at each.
   bool no_ttl = false;        // it has no time to live of its own
@@ -49,7 +49,7 @@ struct ParkEvent {
   std::optional<uint32_t> entry_body_bytes = {};
 };
 
-/// A record that goes through the dead-letter stage, also when a crash comes between (retry-rules
+/// A record that goes through the dead-letter stage, also when a crash comes between (retry-spec
 /// 35, 41).
 struct DyingEvent {
   uint8_t reason = 0;           // the owner's word
@@ -132,7 +132,7 @@ struct TtlSearch {
 /// No call on an open log blocks. A change is in memory, in order, when its call returns. It is
 /// durable once a ticket that the shard took after it has passed (store_shard.h). Non-durable logs
 /// and non-persistent records promise no durability. storage/FORMAT.md describes the bytes on disk,
-/// and docs/crash-safety.md says what a crash leaves.
+/// and docs/internals/crash-safety.md says what a crash leaves.
 class MessageLog {
  public:
   struct Options {

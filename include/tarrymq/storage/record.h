@@ -31,7 +31,7 @@ struct Run {
 };
 
 /// Where a moved record (dead letter, redrive) came from, so that recovery can finish or forget the
-/// move (docs/crash-safety.md).
+/// move (docs/internals/crash-safety.md).
 struct Origin {
   QueueId queue;
   uint8_t lane = 0;

@@ -350,7 +350,7 @@ class DefinitionsParser {
   }
 
   void add_policy(PolicyInfo info, bool for_operators) {
-    // retry-rules 7: the policy is kept without what cannot come from one.
+    // retry-spec 7: the policy is kept without what cannot come from one.
     for (const RemovedKey& removed : remove_unknown_keys(info, for_operators))
       note(removed.key + " left out: " + removed.reason);
     if (info.definition.empty()) return leave_out("none of its settings is supported");

@@ -30,7 +30,7 @@ std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);
 /// Does what UserOperations::put does. Only the import at the start may replace a protected user.
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,
                 bool even_if_protected, const Answer<bool>& answer);
-/// Replaces the override of a live queue (retry-rules 36), or removes it if `changes` has no value.
+/// Replaces the override of a live queue (retry-spec 36), or removes it if `changes` has no value.
 /// The answer comes when that is durable and in effect. Only the first shard may call it. An import
 /// has no `login` and needs no right.
 void change_retry_override(Core& core, const Login* login, const std::string& vhost,

@@ -58,7 +58,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   return info;
 }
 
-/// After retries are turned off, the companion stays until nothing waits (retry-rules 45).
+/// After retries are turned off, the companion stays until nothing waits (retry-spec 45).
 bool has_companion(const QueueIndex::Item& queue) {
   const QueueFigures& figures = *queue.figures;
   if (figures[Figure::delayed] > 0) return queue.identity->type != QueueType::holding;
@@ -76,7 +76,7 @@ QueueNumbers companion_numbers(const QueueNumbers& owner) {
   return numbers;
 }
 
-/// A companion is listed like any other queue, but as an internal one (retry-rules 21).
+/// A companion is listed like any other queue, but as an internal one (retry-spec 21).
 QueueInfo companion_info(const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
   QueueInfo info;
@@ -311,7 +311,7 @@ class QueueManager final : public QueueOperations {
   }
 
  private:
-  /// retry-rules 21: an operator may empty or delete a companion; those that wait are gone, and it
+  /// retry-spec 21: an operator may empty or delete a companion; those that wait are gone, and it
   /// comes back by itself.
   void drop_companion(const Login& login, std::string vhost, std::string name, bool if_empty,
                       Answer<uint64_t> answer) {

@@ -21,7 +21,7 @@ struct Policy {
 using SharedPolicy = std::shared_ptr<const Policy>;
 using PolicySet = RuleSet<Policy>;
 
-/// Checks pattern, apply-to and every key (retry-rules 7). Errors: 400 with the reason to show.
+/// Checks pattern, apply-to and every key (retry-spec 7). Errors: 400 with the reason to show.
 Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy);
 
 struct RemovedKey {
@@ -40,7 +40,7 @@ const Policy* ruling_policy(const PolicySet& policies, std::string_view name, Po
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
 /// Arguments and policies together: numbers: the lower wins; dead-letter exchange and key,
 /// overflow: the argument wins. The default delivery limit is filled in where retries are on and
-/// nobody said one (retry-rules 7).
+/// nobody said one (retry-spec 7).
 QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
                                  const FieldTable& definition);
 

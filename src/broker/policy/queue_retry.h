@@ -1,6 +1,6 @@
 #pragma once
 
-// Merges the override, the arguments and the retry rule of a queue (retry-rules 43). These
+// Merges the override, the arguments and the retry rule of a queue (retry-spec 43). These
 // functions need the registry's lock, and a shared one is enough.
 
 #include <string>
@@ -34,7 +34,7 @@ std::string dead_letter_obstacle(const Vhost& vhost, const QueueEntry& entry);
 bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry);
 /// Returns true if the queue's argument, or else its policy, has the delivery limit -1.
 bool asks_for_no_limit(const QueueEntry& entry);
-/// Logs a warning if the queue matches a rule that has to leave it alone (retry-rules 44).
+/// Logs a warning if the queue matches a rule that has to leave it alone (retry-spec 44).
 void log_if_rule_skips(const QueueEntry& entry);
 
 }  // namespace tarry

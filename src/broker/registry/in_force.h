@@ -1,6 +1,6 @@
 #pragma once
 
-// Orders management requests relative to what clients do on other shards (docs/answers.md).
+// Orders management requests relative to what clients do on other shards (docs/guarantees.md).
 
 #include <functional>
 #include <string_view>

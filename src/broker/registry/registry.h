@@ -50,12 +50,12 @@ struct QueueEntry {
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared
   QueueSettings declared;        // by the arguments alone
-  RetryOverride retry_override;  // retry-rules 36
+  RetryOverride retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
   uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
   ConnectionId exclusive_owner;  // 0: not exclusive
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
-  /// (retry-rules 18).
+  /// (retry-spec 18).
   std::optional<uint64_t> companion_gone_at;
   std::string policy, operator_policy;
   FieldTable definition;          // of both policies, merged

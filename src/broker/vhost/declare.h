@@ -33,7 +33,7 @@ struct ExistingQueue {
   bool durable, auto_delete;
   const FieldTable& arguments;
 };
-/// Compares the flags and each argument that this broker knows, numbers by value (retry-rules 6).
+/// Compares the flags and each argument that this broker knows, numbers by value (retry-spec 6).
 /// The caller checks exclusiveness.
 Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
                                                const QueueDeclare& declare,

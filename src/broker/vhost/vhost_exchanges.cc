@@ -21,7 +21,8 @@ const char* in_words(bool on) { return on ? "'true'" : "'false'"; }
 
 std::string in_quotes(std::string_view word) { return "'" + std::string(word) + "'"; }
 
-/// Arguments that have no meaning here are stored but not compared (docs/protocol-decisions.md).
+/// Arguments that have no meaning here are stored but not compared
+/// (docs/internals/protocol-decisions.md).
 Result<void, PeerError> check_equivalent(const std::string& vhost, const ExchangeDeclare& declare,
                                          const ExchangeSpec& existing) {
   std::string whose = exchange_named(declare.name, vhost);

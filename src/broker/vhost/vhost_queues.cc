@@ -316,7 +316,7 @@ void VhostFace::delete_queue(const Actor& actor, std::string queue, bool if_unus
   }
   lock.unlock();
   if (!entry) {
-    // Deleting what is not there is no error (docs/protocol-decisions.md).
+    // Deleting what is not there is no error (docs/internals/protocol-decisions.md).
     if (entry.error().code == 404)
       answer_deleted(queue, 0, keys, answer);
     else

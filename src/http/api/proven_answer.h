@@ -11,7 +11,7 @@ class LeadCheck;
 namespace tarry::http {
 
 /// Returns a responder that holds the success of a change back until this node has proved that it
-/// still led its cluster after this call (docs/answers.md).
+/// still led its cluster after this call (docs/guarantees.md).
 Responder prove_lead_first(LeadCheck& check, std::shared_ptr<Request> request, Responder responder);
 
 }  // namespace tarry::http

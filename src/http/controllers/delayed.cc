@@ -1,4 +1,4 @@
-// What waits in a queue's companion: list, redeliver, dead-letter, drop, and park more (retry-rules
+// What waits in a queue's companion: list, redeliver, dead-letter, drop, and park more (retry-spec
 // 37).
 #include <charconv>
 

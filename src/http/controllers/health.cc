@@ -88,7 +88,7 @@ Response ready_to_serve(Context& context, const Request& request) {
 }
 
 /// Fails when the oldest due message of any companion is late by more than the limit (ours;
-/// retry-rules 23 is the reason why some ms of lateness are the rule). What only finds no room in
+/// retry-spec 23 is the reason why some ms of lateness are the rule). What only finds no room in
 /// its queue, since nobody consumes what came back before, is not late.
 Response retries_on_time(Context& context, const Request& request) {
   const std::string& text = request.capture(0);

@@ -104,7 +104,7 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
     return responder.send(std::move(*refusal));
   }
   if (message.exchange.empty() && is_companion_name(message.routing_key)) {
-    return responder.send(Response::json(Json{{"routed", false}}));  // retry-rules 20
+    return responder.send(Response::json(Json{{"routed", false}}));  // retry-spec 20
   }
   context.broker.exchanges->publish(
       login_of(*request), std::move(message), [responder](Result<bool, PeerError> result) {

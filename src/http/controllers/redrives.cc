@@ -1,4 +1,4 @@
-// Redrives: dead letters back to where they died, or elsewhere (retry-rules 38).
+// Redrives: dead letters back to where they died, or elsewhere (retry-spec 38).
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/management/retries.h"

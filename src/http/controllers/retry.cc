@@ -1,4 +1,4 @@
-// A queue's retries: what was declared, the override, the preview of a schedule (retry-rules 36 and
+// A queue's retries: what was declared, the override, the preview of a schedule (retry-spec 36 and
 // section 8).
 #include <charconv>
 

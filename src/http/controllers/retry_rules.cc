@@ -1,4 +1,4 @@
-// Retry rules (retry-rules 43 to 45 and section 8).
+// Retry rules (retry-spec 43 to 45 and section 8).
 #include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
@@ -115,7 +115,7 @@ bool query_asks_for_dry_run(const Request& request, BodyReader& reader) {
   return asked;
 }
 
-/// A 204 has no body, so the numbers that retry-rules 44 asks for are also in the headers.
+/// A 204 has no body, so the numbers that retry-spec 44 asks for are also in the headers.
 Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
   // Another request may have deleted the rule meanwhile.
   const auto state =

@@ -1,4 +1,4 @@
-// The Prometheus routes (retry-rules section 8). Metrics have our own names, and also RabbitMQ's
+// The Prometheus routes (retry-spec section 8). Metrics have our own names, and also RabbitMQ's
 // where dashboards and alert rules rely on those.
 #include <algorithm>
 

@@ -11,7 +11,7 @@
 
 namespace tarry {
 
-/// Redelivers, dead-letters or drops waiting messages (retry-rules 37). It visits the messages that
+/// Redelivers, dead-letters or drops waiting messages (retry-spec 37). It visits the messages that
 /// were waiting when it began, in order of due time. It takes its matches out of the companion in
 /// small groups and handles each group in the same turn, so a message is always in the companion,
 /// in the queue, or in a move that knows its origin.
@@ -84,7 +84,7 @@ class WaitingAction final : public QueueErrand {
   uint64_t moving_bytes_ = 0;
 };
 
-/// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-rules 26).
+/// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-spec 26).
 void retime_waiting(const QueueParts& parts);
 
 /// Removes the companion's entry of a message that recovery has found on its way to another queue.

@@ -14,7 +14,7 @@ inline WaitingId waiting_id_of(const DueEntry& entry) {
   return {entry.due_ms, entry.lane, entry.position.segment, entry.position.ordinal};
 }
 
-/// Lists one page of the waiting messages (retry-rules 37). The companion's histogram locates the
+/// Lists one page of the waiting messages (retry-spec 37). The companion's histogram locates the
 /// page, so page 10,000 costs as much as page 1.
 class WaitingListing final : public QueueErrand {
  public:

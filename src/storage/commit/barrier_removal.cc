@@ -26,7 +26,7 @@ bool is_known_to(const Journal& journal, const SegmentFiles& files) {
 
 /// The ack log gets another name, so that a start knows that the segment did not vanish by itself.
 /// Then the segment's file goes; the ack log, without which everything in it would be back, only
-/// when that is durable (docs/crash-safety.md, "segment empty").
+/// when that is durable (docs/internals/crash-safety.md, "segment empty").
 ///
 /// Whoever settled its last record waits until the directory says so durably: by the ack log's name
 /// or, where there is no ack log, by the removal alone, which is tried until it succeeds. A segment

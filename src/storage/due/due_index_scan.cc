@@ -6,7 +6,7 @@
 #include "tarrymq/runtime/log.h"
 
 // Looking at a due index without taking from it, and taking entries out wherever they lie
-// (retry-rules 37).
+// (retry-spec 37).
 
 namespace tarry {
 namespace {

@@ -1,4 +1,4 @@
-// The error texts that consumers left (retry-rules 35): in memory until their events are written,
+// The error texts that consumers left (retry-spec 35): in memory until their events are written,
 // then in the ack log. They are read as records are: without blocking, or by the store's thread.
 #include <algorithm>
 #include <utility>

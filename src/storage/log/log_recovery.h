@@ -12,9 +12,10 @@
 
 namespace tarry {
 
-/// Opens what a former run left in a log's directory (docs/crash-safety.md). Blocks; costs segments
-/// and ack logs, but for unsealed tails, which are read through, cut behind their last whole record
-/// and sealed for good. It changes no file itself, and any failed open or read makes it give up.
+/// Opens what a former run left in a log's directory (docs/internals/crash-safety.md). Blocks;
+/// costs segments and ack logs, but for unsealed tails, which are read through, cut behind their
+/// last whole record and sealed for good. It changes no file itself, and any failed open or read
+/// makes it give up.
 class LogRecovery {
  public:
   LogRecovery(LogState& log, StoreShard::Impl& shard);

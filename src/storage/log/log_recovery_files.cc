@@ -16,7 +16,7 @@ bool not_there(const FileError& error) {
 }
 
 /// Segment numbers start above the clock, so that a number whose files are long gone, or never
-/// were, is not given again (docs/crash-safety.md): half seconds since 2025.
+/// were, is not given again (docs/internals/crash-safety.md): half seconds since 2025.
 uint32_t number_from_clock(WallTime now) {
   constexpr int64_t k2025 = 1'735'689'600;
   int64_t halves = now.ns / 500'000'000 - 2 * k2025;

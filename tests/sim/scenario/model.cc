@@ -149,7 +149,7 @@ bool Model::apply(const Event& event) {
   std::sort(copies_.begin(), copies_.end());
   for (int queue = 0; queue < kQueues; ++queue) {
     choose_active_consumer(queue);
-    // Turning retries on creates the companion anew (retry-rules 44).
+    // Turning retries on creates the companion anew (retry-spec 44).
     if (!retries(queue)) queues_[queue].companion_removed = 0;
   }
   if (before) note_unwritten(*before);

@@ -1,4 +1,4 @@
-// A move is routed, reaches each of its targets, and ends (retry-rules 30 to 32, 38 and 41).
+// A move is routed, reaches each of its targets, and ends (retry-spec 30 to 32, 38 and 41).
 #include <algorithm>
 
 #include "sim/scenario/model.h"
@@ -127,7 +127,7 @@ Message Model::rewritten(const Copy& copy) const {
 Copy Model::arrival(const Copy& from, int queue) {
   constexpr int kOrdersPerRound = 256;
   Message content = rewritten(from);
-  if (counts(queue)) content.delivery_count = 0;  // retry-rules 15
+  if (counts(queue)) content.delivery_count = 0;  // retry-spec 15
   const bool published = from.trip == Trip::publish;
   queues_[queue].publishes += published;
   Copy copy;

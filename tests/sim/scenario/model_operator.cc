@@ -1,4 +1,4 @@
-// These are the rules for waiting messages and redrives (retry-rules 37 and 38).
+// These are the rules for waiting messages and redrives (retry-spec 37 and 38).
 #include <algorithm>
 
 #include "sim/scenario/model.h"

@@ -20,7 +20,7 @@ std::vector<int> smallest(const std::vector<T>& values, Wanted wanted, Key key) 
   return best;
 }
 
-/// See retry-rules 35 and 39.
+/// See retry-spec 35 and 39.
 bool is_delayed(Verdict verdict, int type) {
   switch (verdict) {
     case Verdict::reject:
@@ -76,14 +76,14 @@ void Model::offer_queue(int queue, Events& events) const {
     events.push_back({&Model::remove_queue, queue});
 }
 
-/// See retry-rules 24.
+/// See retry-spec 24.
 std::vector<int> Model::heads(int queue) const {
   return smallest(
       copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
       [](const Copy& c) { return std::tuple(-c.priority, c.due == 0, c.due, c.order, c.rank); });
 }
 
-/// See retry-rules 25.
+/// See retry-spec 25.
 std::vector<int> Model::victims(int queue) const {
   return smallest(
       copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
@@ -209,7 +209,7 @@ void Model::note_delivery(Copy& copy) const {
   copy.last_shown = copy.counter;
 }
 
-/// See retry-rules, sections 2 and 3.
+/// See retry-spec, sections 2 and 3.
 void Model::settle(Copy& copy) {
   const int queue = copy.queue;
   // A consumer's own delay was accepted while retries were on, so it holds even if they are off
@@ -245,7 +245,7 @@ void Model::settle(Copy& copy) {
   queues_[queue].companion_removed = 0;
 }
 
-/// See retry-rules 1, 2 and 35.
+/// See retry-spec 1, 2 and 35.
 int Model::retry_delay(const Copy& copy, int attempt) const {
   const int64_t cap = std::min(setting(copy.queue, Option::max), kNever / 2);
   if (copy.settlement.delay != kUnset)
@@ -257,7 +257,7 @@ int Model::retry_delay(const Copy& copy, int attempt) const {
   return static_cast<int>(std::min(delay, cap));
 }
 
-/// See retry-rules 25.
+/// See retry-spec 25.
 bool Model::come_due(int index, int) {
   Copy& copy = copies_[index];
   Counters& counters = queues_[copy.queue].counters;

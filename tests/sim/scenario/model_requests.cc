@@ -16,7 +16,7 @@ bool same_declaration(const Step& a, const Step& b) {
                     b.options.begin());
 }
 
-/// See retry-rules 4 and 39.
+/// See retry-spec 4 and 39.
 bool lacks_min(const Step& step) {
   return !step.has(Option::min) && step[Option::type] != kDisabled &&
          (step.has(Option::multiplier) || step.has(Option::max) || step.has(Option::max_age) ||
@@ -314,7 +314,7 @@ bool Model::unbind(int number) {
   return answer(number, "ok");
 }
 
-/// See retry-rules 22.
+/// See retry-spec 22.
 bool Model::purge_or_remove(int number) {
   const Step& step = request(number).step;
   const int queue = step.queue;

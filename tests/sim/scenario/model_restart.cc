@@ -24,7 +24,7 @@ bool Model::crash_is_near() const {
   return false;
 }
 
-/// A counter that a client has seen never goes down (retry-rules 16).
+/// A counter that a client has seen never goes down (retry-spec 16).
 void Model::keep_counter(const Copy& seen) {
   std::erase_if(unwritten_, [&](const Version& version) {
     const std::vector<Copy>& copies = catalog_->versions[version.copies];

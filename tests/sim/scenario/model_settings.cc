@@ -1,4 +1,4 @@
-// These are the rules for policies, overrides and retry rules (retry-rules 36 and 43 to 45).
+// These are the rules for policies, overrides and retry rules (retry-spec 36 and 43 to 45).
 #include <algorithm>
 
 #include "sim/scenario/model.h"

@@ -1,4 +1,5 @@
-// Plays random scenarios and checks them against a model. docs/simulation.md describes its use.
+// Plays random scenarios and checks them against a model. docs/internals/simulation.md describes
+// its use.
 #include <gtest/gtest.h>
 
 #include <charconv>

@@ -18,7 +18,7 @@ enum class Place {
   settling,  // the client has settled it, and the queue has not heard of that yet
   leaving,   // it is about to be routed to other queues
   routed,    // its targets are chosen, and it reaches them one by one
-  held,      // no target took it (retry-rules 41)
+  held,      // no target took it (retry-spec 41)
   gone,
 };
 
@@ -39,8 +39,8 @@ struct Copy {
   int last_shown = 0;        // the x-delivery-count of its last delivery
   int due = 0, period = 0;   // of its latest delay, which it keeps until it is settled
   int stored_due = 0;        // differs from `due` while it is postponed, and is 0 otherwise
-  int admitted = 0;          // a queue that may postpone it has let it in (retry-rules 25)
-  int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-rules 31)
+  int admitted = 0;          // a queue that may postpone it has let it in (retry-spec 25)
+  int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-spec 31)
   int may_escape_redrive = 0;
 
   int actor = kUnset, consumer = 0;  // who holds it

@@ -132,7 +132,7 @@ TEST_F(Persistence, ExportedDefinitionsAreRabbitMqsShape) {
   EXPECT_EQ(dump["vhosts"][0]["name"], "/");
   EXPECT_EQ(dump["permissions"][0]["configure"], ".*");
   EXPECT_EQ(dump["exchanges"].size(), 3u);
-  ASSERT_EQ(dump["queues"].size(), 2u);  // The companion is left out (retry-rules 21).
+  ASSERT_EQ(dump["queues"].size(), 2u);  // The companion is left out (retry-spec 21).
   EXPECT_EQ(dump["queues"][1]["durable"], false);
   EXPECT_EQ(dump["queues"][0]["arguments"], json({{"x-delayed-retry-min", 500},
                                                   {"x-delivery-limit", 5},

@@ -1,4 +1,4 @@
-// amq.retry as an exchange, the retry override, and the dead-letter strategy (retry-rules 35, 36,
+// amq.retry as an exchange, the retry override, and the dead-letter strategy (retry-spec 35, 36,
 // 41).
 #include "broker_fixture.h"
 #include "tarrymq/broker/management/definitions.h"

@@ -16,9 +16,9 @@
 namespace tarry {
 namespace {
 
-/// Maps the first column of every table in docs/limits.md to the second.
+/// Maps the first column of every table in docs/reference/settings.md to the second.
 std::map<std::string, std::string> limits_table() {
-  std::ifstream in(test::source_path("docs/limits.md"));
+  std::ifstream in(test::source_path("docs/reference/settings.md"));
   std::map<std::string, std::string> rows;
   for (std::string line; std::getline(in, line);) {
     if (!line.starts_with("| ")) continue;
@@ -62,7 +62,7 @@ TEST(LimitsTable, HasWhatIsFixedAsTheProgramHasIt) {
 }
 
 TEST(LimitsTable, NamesEachCounter) {
-  std::ifstream in(test::source_path("docs/limits.md"));
+  std::ifstream in(test::source_path("docs/reference/settings.md"));
   std::stringstream text;
   text << in.rdbuf();
   for (const LimitHits& limit : limit_hits()) {

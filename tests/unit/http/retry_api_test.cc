@@ -1,4 +1,4 @@
-// /api/queues/{vhost}/{queue}/retry and /api/retry-preview (retry-rules 36 and section 8).
+// /api/queues/{vhost}/{queue}/retry and /api/retry-preview (retry-spec 36 and section 8).
 #include <gtest/gtest.h>
 
 #include "management_world.h"

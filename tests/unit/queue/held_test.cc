@@ -1,4 +1,4 @@
-// x-dead-letter-strategy at-least-once (retry-rules 41).
+// x-dead-letter-strategy at-least-once (retry-spec 41).
 #include <gtest/gtest.h>
 
 #include <set>

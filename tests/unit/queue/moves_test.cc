@@ -1,4 +1,4 @@
-// Dead letters on their way, and what a crash leaves of them (retry-rules 31 and 32).
+// Dead letters on their way, and what a crash leaves of them (retry-spec 31 and 32).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

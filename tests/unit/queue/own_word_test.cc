@@ -1,4 +1,4 @@
-// Settlements by a publish to amq.retry (retry-rules 35), and retry lag (40).
+// Settlements by a publish to amq.retry (retry-spec 35), and retry lag (40).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

@@ -1,4 +1,4 @@
-// Dead letters go back (retry-rules 38).
+// Dead letters go back (retry-spec 38).
 #include <gtest/gtest.h>
 
 #include <set>

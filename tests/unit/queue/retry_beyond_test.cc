@@ -1,4 +1,4 @@
-// Jitter, age and x-delayed-retry-type (retry-rules 33, 34 and 39).
+// Jitter, age and x-delayed-retry-type (retry-spec 33, 34 and 39).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

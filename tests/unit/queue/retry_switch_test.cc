@@ -1,4 +1,4 @@
-// Retries that are turned on and off while the queue is in use (retry-rules 44 and 45).
+// Retries that are turned on and off while the queue is in use (retry-spec 44 and 45).
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-// Rejections with a delay and the delivery counter (retry-rules, sections 2, 3 and 5).
+// Rejections with a delay and the delivery counter (retry-spec, sections 2, 3 and 5).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

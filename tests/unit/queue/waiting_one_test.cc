@@ -1,4 +1,4 @@
-// One waiting message, looked at by its id, and one part of a page (retry-rules 37).
+// One waiting message, looked at by its id, and one part of a page (retry-spec 37).
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"

@@ -1,4 +1,4 @@
-// What operators see of waiting messages, and do to them (retry-rules 37).
+// What operators see of waiting messages, and do to them (retry-spec 37).
 #include <gtest/gtest.h>
 
 #include <set>

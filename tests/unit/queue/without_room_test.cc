@@ -1,4 +1,4 @@
-// A queue on a disk without free space (retry-rules 28). tests/fault/full_disk_retries.py covers
+// A queue on a disk without free space (retry-spec 28). tests/fault/full_disk_retries.py covers
 // writes and reads that fail.
 #include <set>
 

@@ -1,4 +1,4 @@
-// Tests the rules of docs/flow-control.md by counting turns and bytes.
+// Tests the rules of docs/internals/scheduling.md by counting turns and bytes.
 #include <gtest/gtest.h>
 
 #include <future>

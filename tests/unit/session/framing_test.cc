@@ -1,5 +1,5 @@
 // Frames out of turn, malformed or too large, and how connections and channels end
-// (docs/protocol-decisions.md).
+// (docs/internals/protocol-decisions.md).
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -72,7 +72,8 @@ TEST_P(Framing, SecondChannelOpenIs504) {
   expect_connection_close(504, "second 'channel.open' seen", method_id::channel_open);
 }
 
-// channel_max limits how many channels are open, not their numbers (docs/protocol-decisions.md).
+// channel_max limits how many channels are open, not their numbers
+// (docs/internals/protocol-decisions.md).
 TEST_P(Framing, ChannelNumbersMayBeAboveChannelMax) {
   open();
   open_channel(2048);

@@ -1,4 +1,4 @@
-// Publishes to amq.retry (retry-rules 35).
+// Publishes to amq.retry (retry-spec 35).
 #include "unit/session/harness.h"
 
 namespace tarry::testing {

@@ -1,4 +1,4 @@
-// A delivery that stays unacknowledged for too long closes its channel (retry-rules 12).
+// A delivery that stays unacknowledged for too long closes its channel (retry-spec 12).
 #include "unit/session/harness.h"
 
 namespace tarry::testing {

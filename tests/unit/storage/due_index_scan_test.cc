@@ -1,4 +1,4 @@
-// Looking at a due index, and taking entries out of turn (retry-rules 37).
+// Looking at a due index, and taking entries out of turn (retry-spec 37).
 #include <gtest/gtest.h>
 
 #include <deque>

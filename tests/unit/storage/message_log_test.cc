@@ -226,7 +226,7 @@ TEST_F(MessageLogTest, ParkedAnewCountsOnlyTheLastPark) {
   EXPECT_EQ(log_->recovered_parked()[0].due_ms, 20u);
   EXPECT_EQ(log_->recovered_parked()[0].counter, 2u);
   EXPECT_EQ(log_->park_error(a), "one");  // the last that was told
-  // An instant requeue ends the parking and keeps the raised counter (retry-rules 24).
+  // An instant requeue ends the parking and keeps the raised counter (retry-spec 24).
   log_->take_back(a);
   log_->requeue({a, 1}, 3, true);
   commit();

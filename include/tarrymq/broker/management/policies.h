@@ -11,7 +11,7 @@ class PolicyOperations {
   virtual std::optional<PolicyInfo> find(std::string_view vhost, std::string_view name,
                                          bool operator_policy) = 0;
   /// 400: bad pattern, unknown or bad key; delayed-retry-* keys with a reason that points at the
-  /// retry override (retry-rules 7). 404: no such vhost.
+  /// retry override (retry-spec 7). 404: no such vhost.
   virtual void put(PolicyInfo policy, bool operator_policy, Answer<bool> answer) = 0;
   virtual void remove(std::string vhost, std::string name, bool operator_policy,
                       Answer<void> answer) = 0;

@@ -4,7 +4,7 @@
 
 namespace tarry {
 
-/// A queue, or the companion of a queue with retries (retry-rules 21). A companion has `internal`
+/// A queue, or the companion of a queue with retries (retry-spec 21). A companion has `internal`
 /// and `owner` set and no arguments. Its waiting messages count as ready, not as delayed.
 struct QueueInfo {
   std::string vhost, name;
@@ -35,7 +35,7 @@ struct QueueSummary {
   uint64_t id;
 };
 enum class GetMode : uint8_t {
-  ack_requeue_true,      // peek: back to the old place, counter untouched (retry-rules 42)
+  ack_requeue_true,      // peek: back to the old place, counter untouched (retry-spec 42)
   reject_requeue_true,   // a rejection with requeue: counts, may be delayed or dead-lettered
   ack_requeue_false,     // taken
   reject_requeue_false,  // dead-lettered
@@ -62,7 +62,7 @@ class QueueOperations {
                        std::function<void(QueueLook)> answer) = 0;
   virtual void declare(const Login& login, std::string vhost, QueueDeclare declare,
                        Answer<bool> answer) = 0;
-  /// Of a companion: its waiting messages are dropped (retry-rules 21). 404 if missing. The answer:
+  /// Of a companion: its waiting messages are dropped (retry-spec 21). 404 if missing. The answer:
   /// messages taken.
   virtual void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
                       bool if_empty, Answer<uint64_t> answer) = 0;

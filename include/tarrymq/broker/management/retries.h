@@ -5,7 +5,7 @@
 
 namespace tarry {
 
-/// Overrides, waiting messages and redrives (retry-rules 36 to 38). To look at or act on waiting
+/// Overrides, waiting messages and redrives (retry-spec 36 to 38). To look at or act on waiting
 /// messages, a user needs the right to read the queue. Parking and redriving also need the right to
 /// write to the default exchange.
 class RetryOperations {
