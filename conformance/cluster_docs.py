@@ -168,7 +168,7 @@ def the_documented_fields_and_metrics_exist(machines: list[Machine]) -> None:
         check(named == fields, f"the fields of {title} and their table differ in {named ^ fields}")
     metric = r"\btarrymq_cluster_\w+"
     served = set(re.findall(metric, machines[0].metrics()))
-    named = set(re.findall(metric, cluster_section("monitoring.md")))
+    named = set(re.findall(metric, cluster_section("reference/metrics.md")))
     check(named == served, f"the metrics and their table differ in {named ^ served}")
     alerted = set(re.findall(metric, Path(ROOT, "config", "prometheus-alerts.yml").read_text()))
     check(alerted <= served, f"the alert rules read {alerted - served}")

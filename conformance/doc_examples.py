@@ -1,6 +1,6 @@
 """Runs the README's worker and the examples of the pages on retries, dead letters and migration, exactly as written.
 
-own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the README's table of pages and
+own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the index of the pages and
 the installed links. Run it with `tools/test conformance/doc_examples.py`.
 """
 import contextlib
@@ -221,12 +221,12 @@ def test_every_example_is_tested() -> None:
 
 
 @pytest.mark.core
-def test_the_readme_lists_every_page() -> None:
-    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as readme:
-        table = readme.read().partition("## Documentation")[2]
+def test_the_index_lists_every_page() -> None:
+    check("(docs/README.md)" in pages(("README.md",)), "the README does not lead to the index")
+    index = pages(("docs/README.md",))
     names = glob.glob("**/*.md", root_dir=os.path.join(ROOT, "docs"), recursive=True)
-    missing = [name for name in names if f"(docs/{name})" not in table]
-    check(not missing, f"the README's table lacks {missing}")
+    missing = [name for name in names if name != "README.md" and f"({name})" not in index]
+    check(not missing, f"the index lacks {missing}")
 
 
 @pytest.mark.core

@@ -1,4 +1,4 @@
-"""No frame that the broker sends is larger than the frame_max of its connection (docs/frame-size.md).
+"""No frame that the broker sends is larger than the frame_max of its connection (docs/reference/compatibility.md).
 
 Run it with `tools/test conformance/frame_size.py`.
 """

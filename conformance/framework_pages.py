@@ -24,7 +24,7 @@ from sources import npm_packages
 
 pytestmark = pytest.mark.clients
 
-DELAYS_S = (0.5, 1, 2)  # Every page's rule has this schedule.
+DELAYS_S = (0.5, 1, 2)  # The rule has this schedule.
 Check = tuple[str, Callable[[Any], None]]
 
 
@@ -39,10 +39,15 @@ def check_schedule(calls: list[Call], count: int) -> None:
         check(after.seconds - before.seconds >= delay, f"attempt {after.attempt} was early: {calls}")
 
 
-def check_coverage(rig: Rig, page: str, work_queues: set[str]) -> None:
+def run_rule_commands(rig: Rig, page: str) -> None:
+    """The commands are the same for all frameworks, and the framework's page gives their pattern."""
+    shell(rig.broker, example(f"{page}-queues", FRAMEWORK_PAGES) + example("rule", FRAMEWORK_PAGES))
+
+
+def check_coverage(rig: Rig, work_queues: set[str]) -> None:
     queues = rig.queues()
     for field in ("retry_rule", "policy"):
-        covered = {name for name, queue in queues.items() if queue.get(field) == page}
+        covered = {name for name, queue in queues.items() if queue.get(field) == "work"}
         check(covered == work_queues, f"the {field} covers {covered} of {list(queues)}")
 
 
@@ -111,8 +116,8 @@ class Framework:
         self.start()
         self.rig.expect(self.queue)
         self.run_to_the_end("first", 1)
-        shell(self.rig.broker, self.example("rule"))
-        check_coverage(self.rig, self.page, {self.queue})
+        run_rule_commands(self.rig, self.page)
+        check_coverage(self.rig, {self.queue})
 
     def retries(self) -> None:
         self.send("flaky")
@@ -136,7 +141,7 @@ class Framework:
         self.start_over()
         self.start(with_type=True)
         self.rig.expect(self.queue)
-        check_coverage(self.rig, self.page, {self.queue})
+        check_coverage(self.rig, {self.queue})
         self.send("stuck-again")
         self.rig.calls("stuck-again", 1)
         killed = time.monotonic()
@@ -360,9 +365,9 @@ class Symfony(Framework):
         self.rig.expect(self.queue)
         self.run_to_the_end("first", 1)
         self.rig.kill_worker()
-        shell(self.rig.broker, self.example("rule"))
+        run_rule_commands(self.rig, self.page)
         self.start()
-        check_coverage(self.rig, self.page, {self.queue})
+        check_coverage(self.rig, {self.queue})
 
     def retries(self) -> None:
         super().retries()
@@ -380,7 +385,7 @@ class Symfony(Framework):
         self.start_unchanged()
         self.rig.expect(self.queue)
         self.run_to_the_end("hopeless-by-default", 2)
-        check_coverage(self.rig, self.page, {self.queue})
+        check_coverage(self.rig, {self.queue})
         for _ in range(2):
             self.check_dead_letter("hopeless-by-default", "rejected")
         check(self.scheduled() == 0, "a retry was scheduled")
@@ -394,8 +399,8 @@ def commands_of(names: tuple[str, ...], rig: Rig) -> None:
         rig.channel.queue_declare(work_queue, durable=True)
     for name in other_queues:
         rig.channel.queue_declare(name, durable=True)
-    shell(rig.broker, example(f"{page}-rule", FRAMEWORK_PAGES))
-    check_coverage(rig, page, {work_queue})
+    run_rule_commands(rig, page)
+    check_coverage(rig, {work_queue})
 
 
 def command_checks() -> list[Check]:
@@ -407,7 +412,7 @@ def command_checks() -> list[Check]:
 
 
 FRAMEWORK_PAGES = tuple(f"docs/frameworks/{name}.md" for name in (
-    "amqplib", "celery", "laravel", "masstransit", "nestjs", "pika", "spring-amqp", "symfony-messenger"))
+    "README", "amqplib", "celery", "laravel", "masstransit", "nestjs", "pika", "spring-amqp", "symfony-messenger"))
 
 
 @pytest.fixture(scope="module")

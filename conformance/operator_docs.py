@@ -33,14 +33,16 @@ pytestmark = pytest.mark.clients
 
 PAGES = {
     Path(name).name: Path(ROOT, "docs", name + ".md").read_text()
-    for name in ("configuration", "reference/settings", "security", "reference/http-api", "reference/command-line",
-                 "monitoring", "operations", "reference/compatibility", "clustering")
+    for name in ("install", "sizing", "security", "operations", "monitoring", "troubleshooting", "clustering",
+                 "reference/settings", "reference/command-line", "reference/http-api", "reference/metrics",
+                 "reference/definitions", "reference/compatibility")
 }
 RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()
 # http_tools.py runs the curl lines of http-api.md, and cluster_docs.py the examples of clustering.md.
-# The other two pages have no examples.
-PAGES_WITH_EXAMPLES = ("configuration", "security", "command-line", "monitoring", "operations")
+# tests/crash/quorum_priorities.py runs the one in compatibility.md.
+PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "operations", "troubleshooting",
+                       "definitions")
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
@@ -233,7 +235,7 @@ def code_of(text: str) -> list[str]:
     return lines + [span for prose in parts[::2] for span in re.findall(r"`([^`]+)`", prose)]
 
 
-# prometheus.py checks the names in this last section of monitoring.md, many of which need traffic or do not exist.
+# prometheus.py checks the names in this last section of metrics.md, many of which need traffic or do not exist.
 RABBITMQ_METRICS = "\n## RabbitMQ's dashboards and alert rules"
 # cluster_docs.py checks the fields and metrics in these sections, which only the nodes of a cluster have.
 CLUSTER_SECTION = re.compile(r"^### Clusters$.*?(?=^## )", re.M | re.S)

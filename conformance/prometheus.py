@@ -261,10 +261,11 @@ def answers_are_like_rabbitmq(scraper: Scraper) -> None:
 
 
 def page_is_right(scraper: Scraper) -> None:
-    section = Path(ROOT, "docs", "monitoring.md").read_text().partition("\n## RabbitMQ's dashboards and alert rules")[2]
+    page = Path(ROOT, "docs", "reference", "metrics.md").read_text()
+    section = page.partition("\n## RabbitMQ's dashboards and alert rules")[2]
     offered, _, left_out = section.partition("\n### What is left out")
     unlisted = [pattern for pattern in LEFT_OUT if f"`{pattern}`" not in left_out]
-    check(not unlisted, f"monitoring.md does not list {unlisted}")
+    check(not unlisted, f"metrics.md does not list {unlisted}")
     families = re.findall(r"`(\w+)`", " ".join(re.findall(r"^\| (`[^|]*) \|", offered, re.M)))
     families = [name for name in families if not name.startswith("rabbitmq_")]
     check(len(families) > 20, f"found only the families {families}")
@@ -273,7 +274,7 @@ def page_is_right(scraper: Scraper) -> None:
     names = {one.name.removesuffix("_sum") for route in (SUMS, EACH, detailed(*families))
              for one in scraper.scrape(route)} | {"rabbitmq_endpoint", "rabbitmq_cluster"}
     unknown = [name for name in re.findall(r"`(rabbitmq_[\w*]+)`", offered) if not fnmatch.filter(names, name)]
-    check(not unknown, f"monitoring.md names {unknown}")
+    check(not unknown, f"metrics.md names {unknown}")
 
 
 def totals_survive_their_channels(folder: str) -> None:
@@ -380,7 +381,7 @@ def busy_broker() -> Iterator[Broker]:
     ("every route names the cluster and itself", identity_is_on_every_route),
     ("public dashboards and alert rules find their series", public_queries_find_their_series),
     ("names, types and labels are RabbitMQ's", answers_are_like_rabbitmq),
-    ("monitoring.md says what there is and what is left out", page_is_right),
+    ("metrics.md says what there is and what is left out", page_is_right),
 ])
 def test_with_known_traffic(case, busy_broker):
     with contextlib.closing(Scraper(busy_broker.http)) as scraper:

@@ -1,6 +1,6 @@
 """Tests retry rules and overrides on queues that were declared without retries (retry-spec 43 to 45).
 
-One case runs the examples of docs/existing-queues.md. Run it with `tools/test conformance/retry_rules.py`.
+One case runs the rules' examples in docs/retries.md. Run it with `tools/test conformance/retry_rules.py`.
 """
 import contextlib
 import time
@@ -387,7 +387,7 @@ def a_rule_reaches_all_of_many_queues_while_others_are_deleted(w: World) -> None
 def test_the_examples_of_the_page(w: World) -> None:
     need("curl")
     w.declare("shop.orders")
-    w.declare("invoices")
+    w.declare("orders")
     check("shop.orders" in shell(w.broker, example("rule-dry-run")), "the dry run does not name the queue")
     same(w.call("GET", "retry-rules"), [])
     shell(w.broker, example("rule-commands"))
@@ -396,9 +396,9 @@ def test_the_examples_of_the_page(w: World) -> None:
     w.queue("failed-messages")
     check('"queues":1' in shell(w.broker, example("rule-http")), "the rule covers no queue")
     same(w.call("GET", "retry-rules"), [])
-    for command, enabled in zip(example("override-plain").splitlines(), (True, True, False), strict=True):
+    for command, enabled in zip(example("override-commands").splitlines(), (True, True, False), strict=True):
         shell(w.broker, command)
-        same(w.retry("invoices")["enabled"], enabled)
+        same(w.retry("orders")["enabled"], enabled)
 
 
 @pytest.fixture

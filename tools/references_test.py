@@ -2,7 +2,7 @@
 import references
 
 TREE = {
-    "docs/internals/retry-specification.md": "# Rules\n\n## 1. First\n\n1. One.\n2. Two.\n\n## 2. Second\n\n3. Three.\n",
+    references.RULES_PAGE: "# Rules\n\n## 1. First\n\n1. One.\n2. Two.\n\n## 2. Second\n\n3. Three.\n",
     "docs/guide.md": "# Guide\n\n## The `x-max` limit, again\n\n## Tests\n\n## Tests\n\n```sh\n# comment\n```\n",
     "src/storage/FORMAT.md": "# Format\n",
     "config/settings.toml": "",

@@ -36,7 +36,7 @@ struct DescriptorBudget {
   }
 };
 
-/// Splits the limit by the rule in docs/file-descriptors.md. If the limit is too small, the error
+/// Splits the limit by the rule in docs/internals/budgets.md. If the limit is too small, the error
 /// names the smallest one that works.
 Result<DescriptorBudget, std::string> split_descriptors(const DescriptorDemand& demand);
 

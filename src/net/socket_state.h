@@ -13,7 +13,7 @@ bool socket_closed_by_peer(int fd);
 int64_t socket_unanswered_ms(int fd);
 
 /// Limits the kernel's buffers of a new socket, because they count towards a container's memory.
-/// The more `connections` are open, the less it gets (docs/connections.md).
+/// The more `connections` are open, the less it gets (docs/internals/budgets.md).
 void limit_socket_buffers(int fd, size_t memory_limit, size_t connections);
 
 }  // namespace tarry

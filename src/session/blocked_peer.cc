@@ -1,5 +1,5 @@
 // A publisher that an alarm has stopped is not read, so reading cannot show that it is gone. This
-// file finds that out in other ways (docs/connections.md).
+// file finds that out in other ways (docs/troubleshooting.md).
 #include <utility>
 
 #include "session/connection_impl.h"

@@ -1,4 +1,4 @@
-// Keeps a connection within the memory that all connections share (docs/connections.md).
+// Keeps a connection within the memory that all connections share (docs/internals/budgets.md).
 #include "tarrymq/runtime/connection_memory.h"
 
 #include <utility>

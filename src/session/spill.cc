@@ -1,5 +1,5 @@
 // Writes a channel's unfinished messages and transactions to files, and refuses what does not fit
-// (docs/large-messages.md).
+// (docs/internals/budgets.md).
 #include <utility>
 
 #include "session/channel.h"

@@ -2,7 +2,7 @@
 
 #include "tarrymq/runtime/process_memory.h"
 
-// When unfinished messages and transactions leave memory (docs/large-messages.md).
+// When unfinished messages and transactions leave memory (docs/internals/budgets.md).
 
 namespace tarry {
 

@@ -1,4 +1,4 @@
-"""Publishers go away or reconnect while an alarm blocks them (docs/connections.md).
+"""Publishers go away or reconnect while an alarm blocks them (docs/troubleshooting.md).
 
     tools/test tests/fault/blocked_publishers.py [-k NAME]
 

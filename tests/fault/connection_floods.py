@@ -1,4 +1,4 @@
-"""Clients open more connections than the broker has file descriptors (docs/file-descriptors.md).
+"""Clients open more connections than the broker has file descriptors (docs/internals/budgets.md).
 
     tools/test tests/fault/connection_floods.py [-k NAME]
 

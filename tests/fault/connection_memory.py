@@ -1,4 +1,4 @@
-"""Hundreds of clients use a broker with 128 MiB at once (docs/connections.md).
+"""Hundreds of clients use a broker with 128 MiB at once (docs/internals/budgets.md).
 
     tools/test tests/fault/connection_memory.py [-k NAME]
 

@@ -2,7 +2,7 @@
 
 Each case runs at one size and at ten times that size. It fails if one of its steps then takes more than fifteen times
 the CPU time, or keeps a worker in one long turn. At the full sizes, it also fails if a neighbour waited longer than
-50 ms, which needs an otherwise idle machine. docs/scale.md describes the method and the parameters.
+50 ms, which needs an otherwise idle machine. docs/internals/scheduling.md describes the method and the parameters.
 
     tools/test tests/load/scale.py
     TARRY_TEST_FULL_SIZE=1 tools/test tests/load/scale.py -n 0 -s --timeout 0

@@ -3,8 +3,8 @@
 
     tests/released/make.py BIN_DIR NAME [WORK_DIR]
 
-docs/internals/storage-versions.md describes the files. expected.json is derived from this script's actions and the documented
-rules, not from the broker's answers.
+docs/internals/storage-versions.md describes the files. expected.json is derived from this script's actions and the
+documented rules, not from the broker's answers.
 """
 import json
 import os

@@ -32,8 +32,7 @@ struct DeadLetter {
   Origin origin;  // origin.queue 0: no source record (a publish that was refused); publish without
   std::vector<std::string>
       cycle_queues;  // must not be entered: the cycle would be automatic (retry-spec 31)
-  std::vector<QueueId>
-      already_in;  // recovery: these targets hold it (docs/internals/crash-safety.md)
+  std::vector<QueueId> already_in;  // recovery: these targets hold it (crash-safety.md)
 };
 
 enum class DeadLetterResult : uint8_t {

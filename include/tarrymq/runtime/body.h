@@ -11,7 +11,7 @@ namespace tarry {
 
 class Shard;
 
-/// A body that is kept in a file instead of memory (docs/large-messages.md). It is written once,
+/// A body that is kept in a file instead of memory (docs/internals/budgets.md). It is written once,
 /// from start to end, and any shard may read it afterwards. The file exists as long as somebody
 /// holds this object or a stored record refers to it. No call blocks.
 class BodyFile : public std::enable_shared_from_this<BodyFile> {

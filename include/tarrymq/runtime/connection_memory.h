@@ -8,7 +8,7 @@
 
 namespace tarry {
 
-/// The parts of the memory limit that all AMQP connections share (docs/connections.md).
+/// The parts of the memory limit that all AMQP connections share (docs/internals/budgets.md).
 struct ConnectionMemory {
   /// A lower memory limit only raises the alarm earlier. Consumers must still be able to work.
   static constexpr size_t kLimitMin = 32 << 20;

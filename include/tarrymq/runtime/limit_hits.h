@@ -16,7 +16,7 @@ enum class Limit : uint8_t {
   message_bytes,      // a body above max_message_bytes: 406
   unfinished,         // no room for an unfinished message or transaction: 406
   table_depth,        // a field table nested deeper than 64: 501
-  connection_share,   // a share of memory_limit_bytes is used up (docs/connections.md): 506
+  connection_share,   // a share of memory_limit_bytes is used up (docs/internals/budgets.md): 506
   pattern_steps,      // a regular expression that takes too long (docs/reference/patterns.md)
   http_connections,   // more than 1024 to the HTTP ports: one of them is closed
   http_header,        // a header above 32 KiB: 431

@@ -164,7 +164,7 @@ FileError BodyStore::make_directory() {
 }
 
 bool BodyStore::take_descriptor() {
-  constexpr int kDescriptorsMax = 4;  // part of the reserve in docs/file-descriptors.md
+  constexpr int kDescriptorsMax = 4;  // part of the reserve in docs/internals/budgets.md
   if (++descriptors_ <= kDescriptorsMax) return true;
   --descriptors_;
   return false;

@@ -16,8 +16,8 @@ enum class RestoreOutcome : uint8_t {
 using RestoreReport =
     std::function<void(RestoreOutcome, const std::string& path, const std::string& text)>;
 
-/// Puts the `*.damaged` files of a data directory back into their logs (docs/damaged-files.md), and
-/// reports once for each of them. It takes the directory's lock and changes neither the journal
+/// Puts the `*.damaged` files of a data directory back into their logs (docs/troubleshooting.md),
+/// and reports once for each of them. It takes the directory's lock and changes neither the journal
 /// nor a file that a log uses. After a crash at any point, the broker can start and another run
 /// finishes the work.
 void restore_damaged_files(FileSystem& files, const std::string& data_dir,
