@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "storage/bodies/stored_body.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {

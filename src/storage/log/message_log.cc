@@ -2,7 +2,7 @@
 
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 
 namespace tarry {
 

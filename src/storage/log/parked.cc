@@ -5,7 +5,7 @@
 #include <array>
 
 #include "storage/log/log_state.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {

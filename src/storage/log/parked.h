@@ -9,7 +9,7 @@
 #include "storage/format/bitmap.h"
 #include "storage/format/segment_index.h"
 #include "storage/log/ack_replay.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 #include "storage/segment/log_stream.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/storage/message_log.h"

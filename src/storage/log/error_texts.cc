@@ -5,7 +5,7 @@
 
 #include "storage/format/ack_events.h"
 #include "storage/log/log_state.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 
 namespace tarry {
 namespace {

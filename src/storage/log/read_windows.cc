@@ -4,7 +4,7 @@
 #include "storage/format/ack_events.h"
 #include "storage/format/unknown_content.h"
 #include "storage/log/log_state.h"
-#include "storage/log/read_request.h"
+#include "storage/log/log_readings.h"
 #include "storage/segment/compaction.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/invariant.h"
