@@ -62,6 +62,15 @@ struct Submission {
   bool new_spill_file = false;  // It gives a transient log its file.
   uint64_t position = 0;        // On a leader, it goes back only when this has passed.
   std::vector<BarrierCall> calls;
+
+  BarrierCall& add(BarrierCall::Kind kind, std::shared_ptr<SegmentFiles> files,
+                   uint32_t offset = 0) {
+    BarrierCall& call = calls.emplace_back();
+    call.kind = kind;
+    call.files = std::move(files);
+    call.offset = offset;
+    return call;
+  }
 };
 
 /// A shard as the barrier knows it.

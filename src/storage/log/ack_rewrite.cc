@@ -1,5 +1,8 @@
 #include "storage/log/ack_rewrite.h"
 
+#include "storage/log/parked.h"
+#include "storage/log/store_shard_impl.h"
+
 namespace tarry {
 
 AckRewrite::AckRewrite(FileSystem& files, const std::string& data_dir, const Segment& segment,
@@ -108,6 +111,25 @@ void AckRewrite::flush(size_t bytes_min) {
   seal_events(events_, staged->segment()->seed());
   if (!error) error = staged->append(events_, true);
   events_.clear();
+}
+
+bool adopt_ack_log(Segment& segment, StoreShard::Impl& shard) {
+  if (!segment.rewrite || segment.files->acks().replacements() == segment.ack_replacements)
+    return false;
+  ++segment.ack_replacements;
+  AckRewrite& work = *segment.rewrite;
+  const auto moved = [&work](uint64_t offset) { return offset - work.old_end + work.new_end; };
+  for (uint32_t i = 0; i < segment.count && segment.errors.text_bytes() > 0; ++i) {
+    const ErrorPlace place = segment.errors.place(i);
+    if (place.bytes == 0) continue;
+    segment.errors.set(i, place.offset < work.old_end
+                              ? work.errors.place(i)
+                              : ErrorPlace{moved(place.offset), place.bytes});
+  }
+  segment.events_offset = moved(segment.events_offset);
+  shard.move_events(*segment.files, work.old_end, work.new_end);
+  if (segment.parked) segment.parked->ack_end = work.new_end;
+  return true;
 }
 
 }  // namespace tarry

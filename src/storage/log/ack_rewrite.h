@@ -53,4 +53,8 @@ class AckRewrite {
   std::vector<std::byte> read_, events_;
 };
 
+/// Changes the segment's offsets if the barrier has replaced its ack log, and then returns true.
+/// What was read from the log just before must not be used in that case.
+bool adopt_ack_log(Segment& segment, StoreShard::Impl& shard);
+
 }  // namespace tarry

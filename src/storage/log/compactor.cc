@@ -1,9 +1,11 @@
-// Decides when a segment's ack log is rewritten, and moves the shard over to the new one.
-#include <algorithm>
+#include "storage/log/compactor.h"
 
+#include <algorithm>
+#include <utility>
+
+#include "storage/files/out_of_room.h"
 #include "storage/log/ack_rewrite.h"
-#include "storage/log/log_state.h"
-#include "storage/log/parked.h"
+#include "storage/segment/compaction.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -17,27 +19,135 @@ uint64_t needed_ack_bytes(const Segment& segment) {
          segment.errors.text_bytes();
 }
 
+/// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
+Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
+  Replicator* replicator = work.files->durable ? store.replicator : nullptr;
+  work.was_being_copied =
+      store.backup_running || (replicator != nullptr && !replicator->begin_punch(*work.files));
+  if (work.was_being_copied) return uint64_t{0};
+  auto punched = work.punch();
+  if (replicator != nullptr)
+    replicator->end_punch(*work.files,
+                          punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
+  return punched;
+}
+
 }  // namespace
 
+bool Compactor::worth_compacting(const Segment& segment, bool pressing) const {
+  // Below three quarters gone it costs more than it gives; after a first time, when half of the
+  // rest went too. At rest and during a disk alarm the space matters more than the cost.
+  const uint32_t rest = segment.count - segment.compacted_gone;
+  const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
+  return (log_.options.durable || pressing) && segment.has_files &&
+         segment.end >= Compaction::kWorthBytes &&
+         segment.gone_count > segment.compacted_gone + (pressing ? rest / 8 : usual) &&
+         (pressing || reader_.delivered_in(segment) >= segment.count) &&
+         segment.files->records().single_part();
+}
+
+bool Compactor::may_compact(const Segment& segment) const {
+  return segment.seal_handed && segment.open_moves == 0 && !segment.all_gone() &&
+         std::ranges::none_of(segment.chunks, [&](const Chunk* chunk) {
+           return chunk->published != chunk->used || chunk->barrier_refs > 0 ||
+                  chunk->end_ordinal <= reader_.delivered_in(segment);
+         });
+}
+
+/// Holes need the index in the footer. At rest or during an alarm no publisher comes to fill the
+/// segment, so one waiting message would keep all of it.
+void Compactor::seal_for_compaction(Segment& segment) {
+  segment.sealed = true;
+  log_.touch(segment, true);
+  log_.shard.when_durable([] {});  // nothing else asks for a sync if the log is transient
+}
+
+bool Compactor::compact_records(Segment& segment) {
+  StoreContext& store = log_.store();
+  Barrier& barrier = *store.barrier;
+  if (segment.compaction) {
+    Compaction& begun = *segment.compaction;
+    const bool may_begin = log_.shard.passed(begun.ticket) || barrier.out_of_room();
+    if (begun.running || !may_begin || store.backup_running) return true;
+    // Bytes in the journal would overrule the holes, and the footer may be among them.
+    if (segment.files->records().in_journal() ||
+        barrier.journal().index().holds(segment.files->key(), false)) {
+      barrier.request_write_back(segment.files->key());
+      return true;
+    }
+    begun.running = true;
+    store.store_thread.run([this, work = segment.compaction, &shard = log_.shard.shard(), &store] {
+      shard.post([this, work, punched = punch_unless_copied(store, *work)] {
+        if (!work->abandoned) finish_compaction(*work, punched);
+      });
+    });
+    return true;
+  }
+  const bool alarm = barrier.disk_alarm(), pressing = alarm || at_rest();
+  const bool is_large = segment.end >= 2 * Compaction::kWorthBytes && !segment.all_gone();
+  if (!worth_compacting(segment, alarm || (is_large && at_rest())))
+    return is_large && !pressing && worth_compacting(segment, true);
+  // Cleaning the journal may yet give it a file, and during an alarm nothing else would ask again.
+  const bool has_file = segment.files->records().on_disk();
+  if (!has_file && (alarm || !is_large)) return alarm;
+  if (!may_compact(segment) || (!has_file && !pressing)) {
+    if (pressing && !segment.seal_handed && (alarm || is_large)) seal_for_compaction(segment);
+    return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
+  }
+  auto work = std::make_shared<Compaction>(store.files);
+  work->aim_at(segment.files, segment.end);
+  work->ticket = log_.shard.ticket();
+  if (store.options.durability == Durability::os) work->sync_events_first(barrier.journal());
+  work->passed = reader_.delivered_in(segment);
+  work->gone_count = segment.gone_count;
+  work->gone = segment.gone_runs();
+  segment.compaction = std::move(work);
+  return true;
+}
+
+void Compactor::finish_compaction(Compaction& work, const Result<uint64_t>& punched) {
+  Segment* segment = log_.find(work.segment);
+  if (!segment || segment->compaction.get() != &work) return;
+  const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
+  const bool again = work.was_being_copied || (needs_room && log_.store().barrier->disk_alarm());
+  if (!punched && !again) {
+    log_for("storage")->warn("{}: could not reclaim space in {}: {}", log_.options.label, work.path,
+                             punched.error().message());
+  } else if (punched && *punched > 0) {
+    segment->hole_bytes = *punched;
+  }
+  // Also if it came to nothing: not tried again for the same.
+  if (!again) segment->compacted_gone = work.gone_count;
+  // Its windows have records where there are holes now, and a walk may go from one into the other.
+  reader_.forget(*segment);
+  segment->compaction.reset();
+  log_.wake();
+}
+
 /// A busy log may double, so that each byte which is appended causes at most one to be copied.
-bool LogState::worth_rewriting(const Segment& segment, bool at_rest) const {
-  const uint64_t slack = shard_.context().ack_slack_bytes, needed = needed_ack_bytes(segment);
+bool Compactor::worth_rewriting(const Segment& segment, bool at_rest) const {
+  const uint64_t slack = log_.store().ack_slack_bytes, needed = needed_ack_bytes(segment);
   return !segment.done_with() && !segment.removal_deferred &&
          segment.events_offset > segment.rewritten_ack_bytes + (at_rest ? 0 : slack / 2) &&
          segment.events_offset > (at_rest ? needed + needed / 4 + slack / 16 : 2 * needed + slack);
 }
 
-bool LogState::compact_acks(Segment& segment) {
-  StoreContext& store = shard_.context();
+void Compactor::events_handed_over(const Segment& segment) {
+  quiet_ticks_ = 0;
+  if (!log_.listed_lazy && worth_rewriting(segment, true)) log_.list_lazy();
+}
+
+bool Compactor::compact_acks(Segment& segment) {
+  StoreContext& store = log_.store();
   if (segment.rewrite && segment.rewrite->running) {
     const bool ended = segment.rewrite->ended;
-    adopt_ack_log(segment);
+    adopt_ack_log(segment, log_.shard);
     if (ended) finish_rewrite(segment);
     return true;
   }
   if (segment.rewrite) {
     AckRewrite& work = *segment.rewrite;
-    if (!shard_.passed(work.ticket) || shard_.awaits_events(*segment.files, work.old_end))
+    if (!log_.shard.passed(work.ticket) || log_.shard.awaits_events(*segment.files, work.old_end))
       return true;
     if (store.replicator && !store.replicator->begin_rewrite(*segment.files)) {
       segment.rewrite.reset();
@@ -58,43 +168,24 @@ bool LogState::compact_acks(Segment& segment) {
   }
   if (!worth_rewriting(segment, true)) return false;
   const auto is_rewritten = [](const auto& one) { return one->rewrite != nullptr; };
-  if (!worth_rewriting(segment, at_rest() || shard_.store().disk_alarm()) || !store.writing ||
-      shard_.shard().steady_now() < next_rewrite_ ||
-      std::ranges::count_if(segments, is_rewritten) >= kRewritesAtOnce)
+  if (!worth_rewriting(segment, at_rest() || log_.store().barrier->disk_alarm()) ||
+      !store.writing || log_.shard.shard().steady_now() < next_rewrite_ ||
+      std::ranges::count_if(log_.segments, is_rewritten) >= kRewritesAtOnce)
     return true;
   segment.rewrite =
       std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment, store.replicator);
-  segment.rewrite->ticket = shard_.ticket();
+  segment.rewrite->ticket = log_.shard.ticket();
   return compact_acks(segment);
 }
 
-bool LogState::adopt_ack_log(Segment& segment) {
-  if (!segment.rewrite || segment.files->acks().replacements() == segment.ack_replacements)
-    return false;
-  ++segment.ack_replacements;
-  AckRewrite& work = *segment.rewrite;
-  const auto moved = [&work](uint64_t offset) { return offset - work.old_end + work.new_end; };
-  for (uint32_t i = 0; i < segment.count && segment.errors.text_bytes() > 0; ++i) {
-    const ErrorPlace place = segment.errors.place(i);
-    if (place.bytes == 0) continue;
-    segment.errors.set(i, place.offset < work.old_end
-                              ? work.errors.place(i)
-                              : ErrorPlace{moved(place.offset), place.bytes});
-  }
-  segment.events_offset = moved(segment.events_offset);
-  shard_.move_events(*segment.files, work.old_end, work.new_end);
-  if (segment.parked) segment.parked->ack_end = work.new_end;
-  std::erase_if(read_errors_, [&](const auto& one) { return one.first.first == segment.number; });
-  return true;
-}
-
-void LogState::finish_rewrite(Segment& segment) {
+void Compactor::finish_rewrite(Segment& segment) {
   const std::shared_ptr<AckRewrite> work = std::exchange(segment.rewrite, nullptr);
   if (work->error) {
-    if (std::exchange(next_rewrite_, shard_.shard().steady_now().plus_ms(kRewritePauseMs)) ==
+    if (std::exchange(next_rewrite_, log_.shard.shard().steady_now().plus_ms(kRewritePauseMs)) ==
         SteadyTime{}) {
       log_for("storage")->warn("{}: could not compact {}: {}; the broker will try again",
-                               options.label, segment.files->acks().path(), work->error.message());
+                               log_.options.label, segment.files->acks().path(),
+                               work->error.message());
     }
     return;
   }
@@ -106,9 +197,10 @@ void LogState::finish_rewrite(Segment& segment) {
       Segment::kAckBytesPerRecord, fixed_bytes / std::max(work->live_records, 1u)));
   if (work->found_damage) {
     log_for("storage")->error(
-        "{}: {} was damaged; after a restart, messages that were delayed there may be delivered "
+        "{}: {} was log_.damaged; after a restart, messages that were delayed there may be "
+        "delivered "
         "early",
-        options.label, segment.files->acks().path());
+        log_.options.label, segment.files->acks().path());
   }
 }
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "storage/log/log_state.h"
+#include "storage/log/log_context.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -11,12 +11,12 @@ namespace tarry {
 /// Goes through a body in steps, so that other work of the store's thread runs in between.
 class LogBodies::Reading : public LogReading, public std::enable_shared_from_this<Reading> {
  public:
-  void finish() final {
-    if (!outdated && damage.empty() && done_ < body->size())
-      return log->start_reading(shared_from_this());
+  explicit Reading(uint32_t number) : LogReading(Kind::other, number) {}
+  void finish(LogContext& log, Segment* current) final {
+    if (current != nullptr && damage.empty() && done_ < body->size())
+      return log.readings.start(shared_from_this());
     finished = true;
-    std::erase(log->bodies().running_, shared_from_this());
-    if (log->waker) log->waker();
+    log.wake();
   }
 
   bool finished = false;  // belongs to the shard, which may look at the rest only when it is set
@@ -31,7 +31,8 @@ class LogBodies::Reading : public LogReading, public std::enable_shared_from_thi
 
 class LogBodies::Check final : public Reading {
  public:
-  Check(BodyStore& store, std::shared_ptr<StoredBody> checked) : store_(store) {
+  Check(BodyStore& store, uint32_t number, std::shared_ptr<StoredBody> checked)
+      : Reading(number), store_(store) {
     body = std::move(checked);
   }
 
@@ -61,9 +62,8 @@ class LogBodies::Check final : public Reading {
 
 class LogBodies::Copy final : public Reading {
  public:
-  Copy(BodyStore& store, std::shared_ptr<SegmentFiles> files, uint32_t offset,
-       const RecordHead& head)
-      : store_(store), files_(std::move(files)), offset_(offset), head_(head) {}
+  Copy(BodyStore& store, const Segment& of, uint32_t offset, const RecordHead& head)
+      : Reading(of.number), store_(store), files_(of.files), offset_(offset), head_(head) {}
 
   std::string run() override {
     std::string failure = body ? copy_step() : begin();
@@ -110,16 +110,7 @@ class LogBodies::Copy final : public Reading {
   uint32_t checksum_ = 0;
 };
 
-LogBodies& LogState::bodies() {
-  if (!bodies_) bodies_ = std::make_unique<LogBodies>(*this);
-  return *bodies_;
-}
-
-LogBodies::LogBodies(LogState& log) : log_(log), store_(*log.shard_.context().bodies) {}
-
-LogBodies::~LogBodies() {
-  for (const auto& reading : running_) reading->log = nullptr;
-}
+LogBodies::LogBodies(LogContext& log) : log_(log), store_(*log.store().bodies) {}
 
 Origin LogBodies::pin_of(const Position& position) const {
   return {QueueId{log_.options.queue_id}, log_.options.lane, position.segment, position.ordinal};
@@ -139,13 +130,6 @@ Body LogBodies::body_of(const Position& position, const std::byte* record, const
   return Body(*entry.body);
 }
 
-void LogBodies::start(Entry& entry, const Position& position, std::shared_ptr<Reading> reading) {
-  reading->segment = position.segment;
-  running_.push_back(reading);
-  entry.reading = std::move(reading);
-  log_.start_reading(entry.reading);
-}
-
 Fetch LogBodies::check(const Position& position) {
   Entry& entry = entries_.at(position);
   if (!entry.body) return Fetch::ok;  // copy_out() has just looked at it
@@ -159,7 +143,8 @@ Fetch LogBodies::check(const Position& position) {
     }
   }
   if (entry.body->health == StoredBody::Health::sound) return Fetch::ok;
-  start(entry, position, std::make_shared<Check>(store_, entry.body));
+  entry.reading = std::make_shared<Check>(store_, position.segment, entry.body);
+  log_.readings.start(entry.reading);
   return Fetch::pending;
 }
 
@@ -174,9 +159,10 @@ Fetch LogBodies::copy_out(const Segment& segment, uint32_t offset, const RecordH
     if (copy->body->health == StoredBody::Health::sound) return Fetch::ok;
     // The copy cannot be read, so a new one is made. The old one may be lent out in this turn.
     gone_[position] = std::exchange(entry, {});
-    log_.shard_.list_sweep(log_);
+    log_.list_sweep();
   }
-  start(entry, position, std::make_shared<Copy>(store_, segment.files, offset, head));
+  entry.reading = std::make_shared<Copy>(store_, segment, offset, head);
+  log_.readings.start(entry.reading);
   return Fetch::pending;
 }
 
@@ -189,7 +175,7 @@ void LogBodies::take_gone(const Segment& segment, OrdinalRun run) {
     if (entry->second.reading) entry->second.reading->outdated = true;
     if (entry->second.body) disk_bytes_ -= entry->second.body->size();
     gone_.insert(entries_.extract(entry));
-    log_.shard_.list_sweep(log_);
+    log_.list_sweep();
   }
 }
 
@@ -200,13 +186,13 @@ void LogBodies::sweep() {
   if (!gone_.empty() && log_.options.durable) {
     const auto pins = releasing_.emplace_back(std::make_shared<std::vector<Origin>>());
     for (const auto& entry : gone_) pins->push_back(pin_of(entry.first));
-    log_.shard_.when_durable([unpin, pins] { unpin(*pins); });
-    log_.shard_.list_lazy(log_);
+    log_.shard.when_durable([unpin, pins] { unpin(*pins); });
+    log_.list_lazy();
   }
   gone_.clear();
   // A full disk may need this space to store the settlements. If the process dies first, the next
   // start reports the bodies of these settled messages as missing, and nothing is lost.
-  if (log_.shard_.store().refuses_appends()) {
+  if (log_.store().barrier->refuses_appends()) {
     for (const auto& pins : releasing_) unpin(*pins);
   }
   std::erase_if(releasing_, [](const auto& pins) { return pins->empty(); });

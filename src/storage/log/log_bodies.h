@@ -5,22 +5,18 @@
 #include <vector>
 
 #include "storage/bodies/stored_body.h"
-#include "storage/log/log_readings.h"
+#include "storage/log/segment.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {
 
 class BodyStore;
-struct Segment;
 
 /// The body files of one log's records. A log creates it with its first large message. It belongs
 /// to the log's shard.
 class LogBodies {
  public:
-  explicit LogBodies(LogState& log);
-  ~LogBodies();
-  LogBodies(const LogBodies&) = delete;
-  LogBodies& operator=(const LogBodies&) = delete;
+  explicit LogBodies(LogContext& log);
 
   /// Notes a record that was appended or recovered.
   void add(const Position& position, std::shared_ptr<StoredBody> body);
@@ -53,13 +49,11 @@ class LogBodies {
     std::shared_ptr<StoredBody> body;  // null if the record holds its body itself
     std::shared_ptr<Reading> reading;  // the check of `body`, or else the copy
   };
-  void start(Entry& entry, const Position& position, std::shared_ptr<Reading> reading);
   Origin pin_of(const Position& position) const;
 
-  LogState& log_;
+  LogContext& log_;
   BodyStore& store_;
   std::map<Position, Entry> entries_, gone_;
-  std::vector<std::shared_ptr<Reading>> running_;
   std::vector<std::shared_ptr<std::vector<Origin>>> releasing_;  // pins that wait for the barrier
   uint64_t disk_bytes_ = 0;
 };

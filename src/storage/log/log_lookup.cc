@@ -1,15 +1,57 @@
-// Records out of their turn: by ordinal alone, or fresh ones from behind the cursor.
+// Records out of their turn: by their position or ordinal, or fresh ones from behind the cursor.
 #include <algorithm>
 
-#include "storage/log/log_state.h"
-#include "storage/log/log_readings.h"
+#include "storage/log/log_reader.h"
 
 namespace tarry {
+
+/// A record is given up only after a second look that goes to the disk: giving up loses a message.
+Fetch LogReader::read(const Position& position, Fetched& out) {
+  Segment* segment = log_.find(position.segment);
+  if (!segment || position.ordinal >= segment->count || segment->is_gone(position.ordinal))
+    return Fetch::none;
+  uint32_t offset = 0;
+  LocatedRecord at;
+  Fetch result = find_record(*segment, position, offset, at);
+  if (result == Fetch::none && segment->compaction && segment->compaction->running)
+    return Fetch::pending;
+  const auto doubt = std::find(doubted_.begin(), doubted_.end(), position);
+  if (result == Fetch::none && doubt == doubted_.end()) {
+    doubted_.push_back(position);
+    forget(*segment);
+    return read(position, out);
+  }
+  if (result == Fetch::none && awaits_repair(*segment, offset)) return Fetch::pending;
+  if (result != Fetch::pending && doubt != doubted_.end()) doubted_.erase(doubt);
+  if (result == Fetch::none) {
+    log_.report_damage(*segment, offset, 1);
+    log_.gone(*segment, {position.ordinal, 1});
+    if (segment->all_gone()) log_.list_sweep();
+  }
+  if (result != Fetch::ok) return result;
+  fill(*segment, position.ordinal, offset, at, out);
+  if (out.record.body.in_file()) [[unlikely]] {
+    result = log_.bodies->check(out.position);
+    if (result == Fetch::none) log_.settle({out.position, 1});
+    if (result != Fetch::ok) return result;
+  }
+  return out.has_error ? errors_.load(*segment, position.ordinal) : Fetch::ok;
+}
+
+Fetch LogReader::find_record(Segment& segment, const Position& position, uint32_t& offset,
+                             LocatedRecord& at) {
+  offset = position.offset;
+  const Fetch result = offset == 0 ? resolve(segment, position.ordinal, offset) : Fetch::ok;
+  if (result != Fetch::ok) return result;
+  const Fetch found = windows_.locate(segment, position.ordinal, offset, Use::elsewhere, at);
+  // The record was settled and its space given back, but the ack log does not say so.
+  return found == Fetch::ok && at.head.kind == RecordKind::skip ? Fetch::none : found;
+}
 
 /// Finds where a record starts when only its ordinal is known: walks from the nearest place known
 /// to be at or before it (a chunk in memory, an earlier look-up, the cursor, the segment's first
 /// record). One look-up after the other in ascending order costs one step each.
-Fetch LogState::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
+Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
   uint32_t at_ordinal = segment.first_ordinal, at_offset = segment.first_offset;
   const auto start_from = [&](uint32_t from_ordinal, uint32_t from_offset) {
     if (from_ordinal <= ordinal && from_ordinal >= at_ordinal && from_offset >= kFileHeaderBytes) {
@@ -33,12 +75,11 @@ Fetch LogState::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
   bool on_disk = false;
   uint32_t marked = at_offset;
   while (at_ordinal < ordinal) {
-    Located at;
+    LocatedRecord at;
     const bool written = on_disk && at_offset < segment.published_offset;
-    walking_from_start_ = on_disk;
-    Fetch result = written ? locate_on_disk(segment, at_ordinal, at_offset, false, at)
-                           : locate(segment, at_ordinal, at_offset, false, at);
-    walking_from_start_ = false;
+    const Use use = on_disk ? Use::walk : Use::elsewhere;
+    Fetch result = written ? windows_.locate_on_disk(segment, at_ordinal, at_offset, use, at)
+                           : windows_.locate(segment, at_ordinal, at_offset, use, at);
     // A chunk still has what on disk is the beginning of one long skip record: a walk that comes
     // out of it ends up inside of that. As it was written, the segment can be walked from its
     // start.
@@ -76,86 +117,64 @@ Fetch LogState::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset) {
 /// What is not whole at this place may be records that were settled and never came to the disk, or
 /// damage: either is no reason to give up those behind it. Goes to the next whole one, which the
 /// store's thread looks for once.
-Fetch LogState::pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset) {
+Fetch LogReader::pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset) {
   if (!segment.gaps) segment.gaps = std::make_unique<std::map<uint32_t, LookUps::Place>>();
   if (auto known = segment.gaps->find(offset); known != segment.gaps->end()) {
     ordinal = known->second.ordinal;
     offset = known->second.offset;
     return Fetch::ok;
   }
-  for (auto& request : reading_) {
-    if (request->finds_gap && request->segment == segment.number && request->start == offset)
-      return Fetch::pending;
-  }
-  if (!awaits_mending(segment, offset)) look_behind_damage(segment, ordinal, offset, true);
+  look_behind_damage(LogReading::Kind::gap, segment, ordinal, offset);
   return Fetch::pending;
 }
 
-void LogState::found_gap(ReadRequest& request) {
-  Segment* segment = find(request.segment);
-  if (segment && segment->gaps) {
-    const bool found = request.next < request.count;
-    (*segment->gaps)[request.start] = found ? LookUps::Place{request.next, request.next_offset}
-                                            : LookUps::Place{segment->count, segment->end};
-  }
-}
-
-bool LogState::is_fresh(const Position& position) const {
-  const Segment* segment = find(position.segment);
+bool LogReader::is_fresh(const Position& position) const {
+  const Segment* segment = log_.find(position.segment);
   const uint32_t ordinal = position.ordinal;
   if (!segment || ordinal >= segment->count || ordinal < delivered_in(*segment)) return false;
   return !segment->is_gone(ordinal) && !segment->not_fresh.test(ordinal);
 }
 
-bool LogState::take_fresh(const Position& position, uint32_t body_bytes) {
+bool LogReader::take_fresh(const Position& position, uint32_t body_bytes) {
   if (!is_fresh(position)) return false;
-  hide_from_cursor(*find(position.segment), position.ordinal, body_bytes);
+  hide_from_cursor(*log_.find(position.segment), position.ordinal, body_bytes);
   return true;
 }
 
-void LogState::hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes) {
+void LogReader::hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes) {
   segment.not_fresh.set(ordinal);
   // The quick way of the cursor looks at no bits.
   if (&segment == cursor_.segment) cursor_.chunk = nullptr;
   peeked_bytes_ = 0;
-  --fresh_count_;
-  fresh_bytes_ =
-      fresh_count_ == 0 ? 0 : fresh_bytes_ - std::min<uint64_t>(fresh_bytes_, body_bytes);
-  ++activity_;
+  --log_.fresh_count;
+  log_.fresh_bytes = log_.fresh_count == 0
+                         ? 0
+                         : log_.fresh_bytes - std::min<uint64_t>(log_.fresh_bytes, body_bytes);
+  log_.active = true;
 }
 
-Position LogState::end_position() const {
-  if (segments.empty()) return {};
-  return {segments.back()->number, segments.back()->count, 0};
-}
-
-bool LogState::cursor_has_passed(const Position& position) const {
-  return cursor_.segment && std::pair(position.segment, position.ordinal) <
-                                std::pair(cursor_.segment->number, cursor_.ordinal);
-}
-
-bool LogState::restore_fresh(const Position& position, uint32_t body_bytes) {
-  Segment* segment = find(position.segment);
+bool LogReader::restore_fresh(const Position& position, uint32_t body_bytes) {
+  Segment* segment = log_.find(position.segment);
   const uint32_t ordinal = position.ordinal;
   if (!segment || ordinal < delivered_in(*segment) || segment->is_gone(ordinal)) return false;
   if (!segment->not_fresh.reset(ordinal)) return false;
-  ++fresh_count_;
-  fresh_bytes_ += body_bytes;
+  ++log_.fresh_count;
+  log_.fresh_bytes += body_bytes;
   urgent_from_ = std::min(urgent_from_, position);
   // The cursor has not passed it, so the delivered mark is right again.
   if (!segment->found_undelivered.test(ordinal))
-    put_note(*segment, ordinal, DeliveryNote::delivered);
+    log_.put_note(*segment, ordinal, DeliveryNote::delivered);
   return true;
 }
 
-Fetch LogState::next_fresh_in(Segment& segment, const Position& from, Fetched& out) {
+Fetch LogReader::next_fresh_in(Segment& segment, const Position& from, Fetched& out) {
   if (segment.number < from.segment || segment.all_gone()) return Fetch::none;
   uint32_t ordinal = delivered_in(segment);
   if (segment.number == from.segment) ordinal = std::max(ordinal, from.ordinal);
   for (; ordinal < segment.count; ++ordinal) {
     if (segment.is_gone(ordinal) || segment.not_fresh.test(ordinal)) continue;
     uint32_t offset = 0;
-    Located at;
+    LocatedRecord at;
     const Fetch result = find_record(segment, {segment.number, ordinal, 0}, offset, at);
     if (result == Fetch::none) continue;  // the cursor will report it
     if (result == Fetch::ok) fill(segment, ordinal, offset, at, out);
@@ -164,18 +183,10 @@ Fetch LogState::next_fresh_in(Segment& segment, const Position& from, Fetched& o
   return Fetch::none;
 }
 
-Fetch LogState::next_fresh(const Position& from, Fetched& out) {
-  for (auto& segment : segments) {
-    if (const Fetch result = next_fresh_in(*segment, from, out); result != Fetch::none)
-      return result;
-  }
-  return Fetch::none;
-}
-
-Fetch LogState::next_recovered(TtlSearch& search, Fetched& out) {
-  auto it = std::lower_bound(segments.begin(), segments.end(), search.from.segment,
+Fetch LogReader::next_recovered(TtlSearch& search, Fetched& out) {
+  auto it = std::lower_bound(log_.segments.begin(), log_.segments.end(), search.from.segment,
                              [](const auto& s, uint32_t n) { return s->number < n; });
-  for (; it != segments.end(); ++it) {
+  for (; it != log_.segments.end(); ++it) {
     Segment& segment = **it;
     if (!segment.found_ttl) {
       if (delivered_in(segment) < segment.count) search.greatest_expiry_ms = UINT64_MAX;
@@ -193,33 +204,21 @@ Fetch LogState::next_recovered(TtlSearch& search, Fetched& out) {
   return Fetch::none;
 }
 
-Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
-  return state_->next_recovered(search, out);
-}
-
-bool MessageLog::has_recovered_ttl() const {
-  return std::ranges::any_of(state_->segments, &Segment::found_ttl);
-}
-
-Position MessageLog::end_position() const { return state_->end_position(); }
-
-bool MessageLog::cursor_has_passed(const Position& position) const {
-  return state_->cursor_has_passed(position);
-}
-
-bool MessageLog::restore_fresh(const Position& position, uint32_t body_bytes) {
-  may_have_urgent_ |= is_urgent(position);
-  return state_->restore_fresh(position, body_bytes);
-}
-
-bool MessageLog::is_fresh(const Position& position) const { return state_->is_fresh(position); }
-
-Fetch MessageLog::next_fresh(const Position& from, Fetched& out) {
-  return state_->next_fresh(from, out);
-}
-
-bool MessageLog::take_fresh(const Position& position, uint32_t body_bytes) {
-  return state_->take_fresh(position, body_bytes);
+Fetch LogReader::peek_urgent(Fetched& out) {
+  auto it = std::ranges::lower_bound(log_.segments, urgent_from_.segment, {}, &Segment::number);
+  for (; it != log_.segments.end(); ++it) {
+    Segment& segment = **it;
+    uint32_t i = delivered_in(segment);
+    if (segment.number == urgent_from_.segment) i = std::max(i, urgent_from_.ordinal);
+    for (; (i = segment.notes.urgent.find(i, segment.count, true)) < segment.count; ++i) {
+      urgent_from_ = {segment.number, i, 0};
+      if (!is_fresh(urgent_from_)) continue;
+      if (const Fetch fetch = read(urgent_from_, out); fetch != Fetch::none) return fetch;
+      hide_from_cursor(segment, i, 0);  // It is damaged, and read() has reported it.
+    }
+  }
+  urgent_from_ = log_.end_position();
+  return Fetch::none;
 }
 
 }  // namespace tarry

@@ -1,198 +1,44 @@
+#include "storage/log/log_reader.h"
+
 #include <algorithm>
-#include <random>
 #include <utility>
 
-#include "storage/log/log_state.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/random.h"
-#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
-namespace {
 
-// A segment of which nothing was ever written costs no disk: it may go on longer before its number
-// is used up.
-constexpr uint32_t kUnwrittenSegmentBytesMax = 64u << 20;
-constexpr uint64_t kUnhandedBytesMax = 1u << 20;
-
-uint64_t random_incarnation() {
-  static thread_local std::mt19937_64 engine{random_seed()};
-  for (;;) {
-    uint64_t value = engine();
-    if (checksum_seed(value) != 0) return value;
-  }
-}
-
-}  // namespace
-
-LogState::LogState(StoreShard::Impl& shard, MessageLog::Options o, uint64_t& fresh_count,
-                   uint64_t& fresh_bytes)
-    : options(std::move(o)),
-      shard_(shard),
-      fresh_count_(fresh_count),
-      fresh_bytes_(fresh_bytes),
-      segment_bytes_(shard.context().segment_bytes_min) {}
-
-Segment* LogState::new_segment(uint32_t number, uint64_t incarnation, bool body_files) {
-  auto segment = std::make_unique<Segment>();
-  segment->log = this;
-  segment->number = number;
-  segment->takes_body_files = body_files;
-  SegmentFiles::Identity identity{options.directory, number,       incarnation,
-                                  options.queue_id,  options.lane, body_files};
-  StoreContext& store = shard_.context();
-  segment->files = std::make_shared<SegmentFiles>(store.files, store.barrier->open_files(),
-                                                  store.barrier->journal().index(), identity);
-  segment->files->durable = options.durable;
-  segments.push_back(std::move(segment));
-  return segments.back().get();
-}
-
-/// Segments stay small while consumers keep up, because a segment that is emptied soon leaves the
-/// journal without ever getting a file. They grow with a backlog, and with the rate, which keeps
-/// their numbers from running out.
-uint32_t LogState::next_segment_bytes() const {
-  constexpr int64_t kShortLifeMs = 125, kLongLifeMs = 1000;
-  constexpr size_t kSegmentsWithoutBacklogMax = 2;
-  constexpr uint32_t kStep = 4;
-  const StoreContext& store = shard_.context();
-  const SteadyTime now = shard_.shard().steady_now();
-  const bool backlog =
-      segments.size() > kSegmentsWithoutBacklogMax || segments.back()->gone_count == 0;
-  if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
-    return std::min(segment_bytes_ * kStep, store.segment_bytes_max);
-  if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
-  return std::max(segment_bytes_ / kStep, store.segment_bytes_min);
-}
-
-/// The segment that takes the next record; closes the last one if it is full.
-Segment& LogState::open_segment(uint32_t bytes, bool body_file) {
-  Segment* last = segments.empty() ? nullptr : segments.back().get();
-  if (last && !last->sealed) {
-    uint64_t end = uint64_t{last->end} + bytes;
-    uint32_t limit = last->has_files ? last->target_bytes : kUnwrittenSegmentBytesMax;
-    const bool fits = end <= limit || last->count == 0;
-    if (fits && (!body_file || last->takes_body_files)) return *last;
-    last->sealed = true;
-    touch(*last, false);
-    shard_.list_sweep(*this);
-    segment_bytes_ = next_segment_bytes();
-  }
-  segment_opened_ = shard_.shard().steady_now();
-  next_number_ = std::max<uint64_t>(next_number_, shard_.context().origin_floor.load());
-  Segment* segment =
-      new_segment(static_cast<uint32_t>(next_number_++), random_incarnation(), body_file);
-  segment->target_bytes = segment_bytes_;
-  // Where nobody waits for fdatasync, there is nothing to be had from it.
-  if (options.durable && shard_.store().options().durability == Durability::fsync &&
-      segment_bytes_ == shard_.context().segment_bytes_max)
-    segment->files->records().use_pool(shard_.context().pool);
-  return *segment;
-}
-
-Chunk& LogState::chunk_for(Segment& segment, uint32_t bytes) {
-  Chunk* chunk = shard_.new_chunk(std::max(chunk_bytes_, bytes));
-  chunk_bytes_ = std::min(chunk_bytes_ * 2, shard_.chunk_bytes_max());
-  shard_.list_lazy(*this);
-  chunk->segment = &segment;
-  chunk->start = segment.end;
-  chunk->first_ordinal = chunk->end_ordinal = segment.count;
-  segment.chunks.push_back(chunk);
-  return *chunk;
-}
-
-Result<Position> LogState::append(const RecordParts& parts) {
-  if (options.durable && shard_.store().refuses_appends()) [[unlikely]] {
-    return make_error_code(StoreError::disk_full);
-  }
-  uint32_t bytes = record_bytes(parts);
-  if (bytes == 0) return boost::system::errc::make_error_code(boost::system::errc::message_size);
-  Segment* segment = segments.empty() ? nullptr : segments.back().get();
-  if (!segment || segment->sealed || segment->target_bytes < segment->end + uint64_t{bytes} ||
-      parts.body.in_file()) [[unlikely]] {
-    if (next_number_ >= UINT32_MAX) {
-      if (std::exchange(next_number_, UINT64_MAX) != UINT64_MAX) {
-        log_for("storage")->error(
-            "{} has used up its segment numbers and refuses new messages; declare it anew, or "
-            "restart the broker once it is empty",
-            options.label);
-      }
-      return make_error_code(StoreError::disk_full);
-    }
-    segment = &open_segment(bytes, parts.body.in_file());
-    if (parts.body.in_file())
-      bodies().add({segment->number, segment->count},
-                   static_cast<StoredBody&>(parts.body.file()).shared());
-  }
-  Chunk* chunk = segment->chunks.empty() ? nullptr : segment->chunks.back();
-  if (!chunk || !chunk->data || chunk->start + chunk->used != segment->end ||
-      chunk->capacity - chunk->used < bytes) [[unlikely]] {
-    chunk = &chunk_for(*segment, bytes);
-  }
-  last_published_ms_ = std::max(last_published_ms_, parts.published_ms);
-  Position position{segment->number, segment->count, segment->end};
-  encode_record(chunk->data + chunk->used, parts, position.ordinal, last_published_ms_, bytes);
-  chunk->used += bytes;
-  chunk->end_ordinal = ++segment->count;
-  segment->end += bytes;
-  ++fresh_count_;
-  fresh_bytes_ += parts.body.size();
-  unhanded_bytes += bytes;
-  if (parts.origin) [[unlikely]] {
-    ++segment->open_moves;
-    segment->unhanded_origins.push_back(position.ordinal);
-    open_moves_[*parts.origin] = position;
-  }
-  if (!segment->dirty) touch(*segment, false);
-  if (options.durable) {
-    urgent |= unhanded_bytes >= kUnhandedBytesMax;
-    if (parts.persistent || urgent) {
-      shard_.list_dirty(*this, parts.persistent);
-    } else {
-      shard_.list_spillable(*this);
-    }
-  } else {
-    shard_.list_spillable(*this);
-  }
-  return position;
-}
-
-Segment* LogState::find(uint32_t number) const {
-  if (segments.empty()) return nullptr;
-  if (segments.back()->number == number) return segments.back().get();
-  if (segments.front()->number == number) return segments.front().get();
-  auto it = std::lower_bound(segments.begin(), segments.end(), number,
-                             [](const auto& s, uint32_t n) { return s->number < n; });
-  return it != segments.end() && (*it)->number == number ? it->get() : nullptr;
-}
-
-uint32_t LogState::delivered_in(const Segment& segment) const {
+uint32_t LogReader::delivered_in(const Segment& segment) const {
   // At recovery the cursor begins behind what is gone or parked.
   if (!cursor_.segment || segment.number > cursor_.segment->number) return segment.first_ordinal;
   return &segment == cursor_.segment ? cursor_.ordinal : segment.count;
 }
 
-void LogState::fill(const Segment& segment, uint32_t ordinal, uint32_t offset, const Located& at,
-                    Fetched& out) {
+bool LogReader::has_passed(const Position& position) const {
+  return cursor_.segment && std::pair(position.segment, position.ordinal) <
+                                std::pair(cursor_.segment->number, cursor_.ordinal);
+}
+
+void LogReader::fill(const Segment& segment, uint32_t ordinal, uint32_t offset,
+                     const LocatedRecord& at, Fetched& out) {
   out.record = decode_record(at.bytes, at.head);
   out.position = {segment.number, ordinal, offset};
   if (at.head.has_body_file() || at.copied) [[unlikely]]
-    out.record.body = bodies().body_of(out.position, at.bytes, at.head);
+    out.record.body = log_.make_bodies().body_of(out.position, at.bytes, at.head);
   out.counter = out.record.counter;
   if (!segment.counters.empty()) out.counter = std::max(out.counter, segment.counters.get(ordinal));
   out.redelivered = out.counter > 0 || segment.found_delivered(ordinal);
   out.has_error = !segment.errors.empty() && segment.errors.has(ordinal);
 }
 
-Fetch LogState::peeked(Segment& segment, Fetched& found) {
+Fetch LogReader::peeked(Segment& segment, Fetched& found) {
   peeked_body_ = static_cast<uint32_t>(found.record.body.size());
-  Fetch fetch = with_error(segment, found);
+  Fetch fetch = found.has_error ? errors_.load(segment, found.position.ordinal) : Fetch::ok;
   if (found.record.body.in_file() && fetch == Fetch::ok) [[unlikely]] {
-    fetch = bodies_->check(found.position);
+    fetch = log_.bodies->check(found.position);
     if (fetch == Fetch::none) {
       take();
-      settle({found.position, 1});
+      log_.settle({found.position, 1});
       return peek_slow(found);
     }
   }
@@ -201,12 +47,12 @@ Fetch LogState::peeked(Segment& segment, Fetched& found) {
   return fetch;
 }
 
-Fetch LogState::peek(Fetched& out) {
+Fetch LogReader::peek(Fetched& out) {
   const Chunk* chunk = cursor_.chunk;
   if (!chunk || cursor_.offset - chunk->start >= chunk->used) [[unlikely]]
     return peek_slow(out);
   Segment& segment = *cursor_.segment;
-  Located at;
+  LocatedRecord at;
   at.bytes = chunk->data + (cursor_.offset - chunk->start);
   at.head = load_head(at.bytes);
   fill(segment, cursor_.ordinal, cursor_.offset, at, out);
@@ -214,51 +60,52 @@ Fetch LogState::peek(Fetched& out) {
   return peeked(segment, out);
 }
 
-/// What a skip record covers is gone for good, whatever the ack log says (its events may be what is
-/// damaged).
-void LogState::pass_over_skip(Segment& segment, OrdinalRun run) {
-  const uint32_t end = std::min(run.first + run.count, segment.count);
+/// Makes the fresh ones among these records gone, and returns how many there were.
+uint32_t LogReader::lose_fresh(Segment& segment, uint32_t first, uint32_t end) {
   uint32_t lost = 0;
-  for (uint32_t i = std::max(run.first, segment.gone_prefix); i < end; ++i) {
+  for (uint32_t i = std::max(first, segment.gone_prefix); i < end; ++i) {
     if (segment.is_gone(i) || segment.not_fresh.test(i)) continue;
-    gone(segment, {i, 1});
+    log_.gone(segment, {i, 1});
     ++lost;
   }
-  fresh_count_ -= std::min<uint64_t>(fresh_count_, lost);
-  if (fresh_count_ == 0) fresh_bytes_ = 0;
+  log_.fresh_count -= std::min<uint64_t>(log_.fresh_count, lost);
+  if (log_.fresh_count == 0) log_.fresh_bytes = 0;
+  return lost;
 }
 
 /// The cursor came to the end though there should be more: damaged files disagree with each other.
-Fetch LogState::lost_count() {
-  ++damaged;
-  log_for("storage")->error("{}: {} messages are missing from {}", options.label, fresh_count_,
-                            options.directory);
-  fresh_count_ = fresh_bytes_ = 0;
+Fetch LogReader::lost_count() {
+  ++log_.damaged;
+  log_for("storage")->error("{}: {} messages are missing from {}", log_.options.label,
+                            log_.fresh_count, log_.options.directory);
+  log_.fresh_count = log_.fresh_bytes = 0;
   return Fetch::none;
 }
 
-Fetch LogState::peek_slow(Fetched& out) {
+Fetch LogReader::peek_slow(Fetched& out) {
   peeked_bytes_ = 0;
-  while (fresh_count_ > 0) {
-    if (!cursor_.segment) enter(*segments.front());
+  while (log_.fresh_count > 0) {
+    if (!cursor_.segment) enter(*log_.segments.front());
     Segment& segment = *cursor_.segment;
     if (cursor_.ordinal >= segment.count) {
-      auto it = std::upper_bound(segments.begin(), segments.end(), segment.number,
+      auto it = std::upper_bound(log_.segments.begin(), log_.segments.end(), segment.number,
                                  [](uint32_t n, const auto& s) { return n < s->number; });
-      if (it == segments.end()) return lost_count();
+      if (it == log_.segments.end()) return lost_count();
       enter(**it);
-      shard_.list_sweep(*this);
+      log_.list_sweep();
       continue;
     }
-    Located at;
-    Fetch result = locate(segment, cursor_.ordinal, cursor_.offset, true, at);
+    LocatedRecord at;
+    Fetch result = windows_.locate(segment, cursor_.ordinal, cursor_.offset, Use::at_cursor, at);
     if (result == Fetch::pending) return result;
     if (result == Fetch::none) {
       if (skip_damage() == Fetch::pending) return Fetch::pending;
       continue;
     }
     if (at.head.kind == RecordKind::skip) {
-      pass_over_skip(segment, {cursor_.ordinal, at.head.ttl_ms});
+      // What it covers is gone for good, whatever the ack log says, which may be what is damaged.
+      lose_fresh(segment, cursor_.ordinal,
+                 std::min(cursor_.ordinal + at.head.ttl_ms, segment.count));
       cursor_.ordinal += at.head.ttl_ms;
       cursor_.offset += at.head.header_bytes;
       continue;
@@ -269,7 +116,7 @@ Fetch LogState::peek_slow(Fetched& out) {
       cursor_.offset += at.head.length;
       continue;
     }
-    if (segment.not_fresh.empty() && listed_lazy)
+    if (segment.not_fresh.empty() && log_.listed_lazy)
       cursor_.chunk = segment.find_chunk(cursor_.offset);
     fill(segment, cursor_.ordinal, cursor_.offset, at, out);
     peeked_bytes_ = at.head.length;
@@ -278,21 +125,182 @@ Fetch LogState::peek_slow(Fetched& out) {
   return Fetch::none;
 }
 
-void LogState::take() {
+void LogReader::take() {
   TARRY_INVARIANT(peeked_bytes_ != 0);
   ++cursor_.ordinal;
   cursor_.offset += peeked_bytes_;
-  --fresh_count_;
-  fresh_bytes_ -= std::min<uint64_t>(fresh_bytes_, peeked_body_);
+  --log_.fresh_count;
+  log_.fresh_bytes -= std::min<uint64_t>(log_.fresh_bytes, peeked_body_);
   peeked_bytes_ = 0;
-  ++activity_;
+  log_.active = true;
   const Chunk* chunk = cursor_.chunk;
   if (!chunk || cursor_.offset - chunk->start >= chunk->used) [[unlikely]] {
     // Next record elsewhere: the chunk may be done with. When the cursor just caught up, that is
     // cheap to find out.
-    if (fresh_count_ > 0) shard_.list_sweep(*this);
-    shard_.list_lazy(*this);
+    if (log_.fresh_count > 0) log_.list_sweep();
+    log_.list_lazy();
   }
+}
+
+void LogReader::skip_all() {
+  Segment* last = log_.segments.empty() ? nullptr : log_.segments.back().get();
+  cursor_ = last ? LogCursor{last, last->count, last->end, nullptr} : LogCursor{};
+  peeked_bytes_ = 0;
+  log_.fresh_count = log_.fresh_bytes = 0;
+}
+
+void LogReader::leave_segment(size_t index) {
+  const auto& segments = log_.segments;
+  if (cursor_.segment != segments[index].get()) return;
+  TARRY_INVARIANT(index + 1 < segments.size() || log_.fresh_count == 0);
+  cursor_ = {};
+  if (index + 1 < segments.size()) {
+    enter(*segments[index + 1]);
+  } else if (index > 0) {
+    // What is left was passed long ago (parked or out): it must not be served as fresh again.
+    Segment& before = *segments[index - 1];
+    cursor_ = {&before, before.count, before.end, nullptr};
+  }
+}
+
+void LogReader::sweep() {
+  constexpr size_t kErrorTextsKept = 16;
+  windows_.sweep();
+  errors_.trim(kErrorTextsKept);
+}
+
+void LogReader::tick(bool idle) {
+  windows_.tick(idle);
+  if (!idle) return;
+  cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark
+  errors_.trim(0);
+}
+
+// -- Damage
+
+/// Looks for the next whole record behind damage.
+class LogReader::Search final : public LogReading {
+ public:
+  Search(LogReader& reader, Kind of_kind, const Segment& in, uint32_t ordinal, uint32_t offset)
+      : LogReading(of_kind, in.number, offset, in.published_offset - offset),
+        reader_(reader),
+        files_(in.files),
+        ordinal_(ordinal),
+        count_(in.count) {}
+
+  std::string run() override {
+    std::vector<std::byte> rest(bytes);
+    if (std::string failure = read_records(*files_, start, rest); !failure.empty()) return failure;
+    for (size_t at = 1; !found_ && at + kHeadBytes <= rest.size(); ++at) {
+      RecordHead head = load_head(rest.data() + at);
+      if (head.ordinal <= ordinal_ || head.ordinal >= count_ || !head_makes_sense(head)) continue;
+      if (head.kind != RecordKind::footer &&
+          check_record(ByteSpan(rest).subspan(at), files_->seed()))
+        found_ = {head.ordinal, static_cast<uint32_t>(start + at)};
+    }
+    return {};
+  }
+
+  void finish(LogContext& log, Segment* current) override {
+    if (current != nullptr) apply(*current);  // or else whoever waits for it asks again
+    log.wake();
+  }
+
+ private:
+  void apply(Segment& in) {
+    const LookUps::Place next = found_.value_or(LookUps::Place{in.count, in.end});
+    if (kind == Kind::gap) {
+      if (in.gaps) (*in.gaps)[static_cast<uint32_t>(start)] = next;
+      return;
+    }
+    // A purge may have taken the cursor elsewhere.
+    const LogCursor& cursor = reader_.cursor_;
+    const bool there =
+        cursor.segment == &in && cursor.ordinal == ordinal_ && cursor.offset == start;
+    // What was written meanwhile has not been looked at: the next peek asks again.
+    const bool grown = !found_ && in.published_offset > start + bytes;
+    if (there && !grown) reader_.pass_over_damage(in, next.ordinal, next.offset);
+  }
+
+  LogReader& reader_;
+  const std::shared_ptr<SegmentFiles> files_;
+  const uint32_t ordinal_, count_;
+  std::optional<LookUps::Place> found_;
+};
+
+/// Has a leader's damaged records repaired, from one offset on.
+class LogReader::Repair final : public LogReading {
+ public:
+  Repair(LogReader& reader, const Segment& of, uint32_t offset)
+      : LogReading(Kind::other, of.number, offset),
+        reader_(reader),
+        files_(of.files),
+        work_(reader.log_.store().replicator->repair_records(files_, offset, of.published_offset)) {
+  }
+
+  std::string run() override { return work_->run(files_->records().path(start) + " is damaged"); }
+  void finish(LogContext& log, Segment* current) override {
+    if (std::exchange(work_, nullptr)->is_intact && current != nullptr) reader_.forget(*current);
+    log.wake();
+  }
+  bool finished() const { return !work_; }
+
+ private:
+  LogReader& reader_;
+  const std::shared_ptr<SegmentFiles> files_;
+  std::unique_ptr<DamageRepair> work_;
+};
+
+/// The record at the cursor is damaged: goes to the next whole one, which the store's thread looks
+/// for.
+Fetch LogReader::skip_damage() {
+  Segment& segment = *cursor_.segment;
+  if (cursor_.offset >= segment.published_offset) {
+    pass_over_damage(segment, segment.count, segment.end);
+    return Fetch::ok;
+  }
+  look_behind_damage(LogReading::Kind::cursor_damage, segment, cursor_.ordinal, cursor_.offset);
+  return Fetch::pending;
+}
+
+void LogReader::look_behind_damage(LogReading::Kind kind, Segment& segment, uint32_t ordinal,
+                                   uint32_t offset) {
+  if (log_.readings.has(kind, segment, offset) || awaits_repair(segment, offset)) return;
+  log_.readings.start(std::make_shared<Search>(*this, kind, segment, ordinal, offset));
+}
+
+void LogReader::pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset) {
+  const uint32_t from = cursor_.ordinal, start = cursor_.offset;
+  if (next == segment.count && segment.published_offset < segment.end) {
+    // What follows is still in memory, perhaps in a chunk the beginning of which is written.
+    for (const Chunk* chunk : segment.chunks) {
+      if (chunk->first_ordinal < from || !chunk->data) continue;
+      next = chunk->first_ordinal;
+      next_offset = chunk->start;
+      break;
+    }
+  }
+  if (const uint32_t lost = lose_fresh(segment, from, next); lost > 0)
+    log_.report_damage(segment, start, lost);  // or else what is damaged had been settled
+  cursor_.ordinal = next;
+  cursor_.offset = next_offset;
+  cursor_.chunk = nullptr;
+  log_.list_sweep();
+}
+
+/// Returns true while a leader tries to repair the records at this place. It tries each place once.
+bool LogReader::awaits_repair(const Segment& segment, uint32_t offset) {
+  constexpr size_t kRememberedMax = 64;
+  if (!log_.store().replicator || !log_.options.durable || offset < kFileHeaderBytes ||
+      offset >= segment.published_offset)
+    return false;
+  for (const auto& repair : repairs_) {
+    if (repair->segment == segment.number && repair->start == offset) return !repair->finished();
+  }
+  if (repairs_.size() >= kRememberedMax && repairs_.front()->finished())
+    repairs_.erase(repairs_.begin());
+  log_.readings.start(repairs_.emplace_back(std::make_shared<Repair>(*this, segment, offset)));
+  return true;
 }
 
 }  // namespace tarry

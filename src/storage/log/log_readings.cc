@@ -1,64 +1,83 @@
-// Runs a log's reads on the store's thread, and repeats those that fail. A failed read says nothing
-// about the bytes on disk, so it stays pending until it succeeds or its records are gone.
+#include "storage/log/log_readings.h"
+
 #include <algorithm>
 
-#include "storage/log/log_state.h"
-#include "storage/log/log_readings.h"
+#include "storage/log/ack_rewrite.h"
+#include "storage/log/log_context.h"
 
 namespace tarry {
 
-void LogState::start_reading(const std::shared_ptr<LogReading>& reading) {
-  reading->log = this;
-  reading->running = true;
-  shard_.store().on_store_thread([reading, &shard = shard_.shard()] {
+LogReadings::~LogReadings() {
+  for (const auto& reading : pending_) reading->owner_ = nullptr;
+  if (failure_) log_.store().read_alarm.clear(this);
+}
+
+void LogReadings::start(std::shared_ptr<LogReading> reading, bool nothing_to_read) {
+  reading->owner_ = this;
+  reading->failed_ = false;
+  pending_.push_back(reading);
+  if (!nothing_to_read) return send(reading);
+  log_.shard.shard().post([reading = std::move(reading)] {
+    if (reading->owner_) reading->owner_->take_back(reading, {});
+  });
+}
+
+bool LogReadings::has(LogReading::Kind kind, const Segment& segment, uint64_t start) const {
+  return std::ranges::any_of(pending_, [&](const auto& one) {
+    return one->kind == kind && one->segment == segment.number && one->start == start;
+  });
+}
+
+const std::string& LogReadings::failure() const {
+  static const std::string none;
+  return failure_ ? failure_->text : none;
+}
+
+void LogReadings::send(const std::shared_ptr<LogReading>& reading) {
+  reading->running_ = true;
+  log_.store().store_thread.run([reading, &shard = log_.shard.shard()] {
     shard.post([reading, failure = reading->run()] {
-      if (reading->log) reading->log->reading_back(reading, failure);
+      if (reading->owner_) reading->owner_->take_back(reading, failure);
     });
   });
 }
 
-void LogState::reading_back(const std::shared_ptr<LogReading>& reading,
+void LogReadings::take_back(const std::shared_ptr<LogReading>& reading,
                             const std::string& failure) {
-  reading->running = false;
-  Segment* segment = find(reading->segment);
-  reading->outdated |= segment == nullptr;
-  if (segment != nullptr) adopt_ack_log(*segment);
-  const bool again = !reading->outdated && reading->reads_acks() &&
-                     reading->ack_replacements != segment->ack_replacements;
-  if (!failure.empty() && !reading->outdated && !again) return reading_failed(reading, failure);
-  if (failed_) {
-    std::erase(failed_->readings, reading);
-    if (failed_->readings.empty()) end_read_failure();
+  reading->running_ = false;
+  Segment* segment = log_.find(reading->segment);
+  if (segment != nullptr) adopt_ack_log(*segment, log_.shard);
+  if (reading->outdated) segment = nullptr;
+  reading->acks_replaced = segment != nullptr && reading->ack_replacements &&
+                           *reading->ack_replacements != segment->ack_replacements;
+  if (!failure.empty() && segment != nullptr && !reading->acks_replaced)
+    return fail(*reading, failure);
+  std::erase(pending_, reading);
+  if (failure_ && std::ranges::none_of(pending_, &LogReading::failed_)) {
+    failure_.reset();
+    log_.store().read_alarm.clear(this);
   }
-  if (again) return reading->begin_again();
-  reading->finish();
+  reading->finish(log_, segment);
 }
 
-void LogState::reading_failed(const std::shared_ptr<LogReading>& reading,
-                              const std::string& failure) {
-  if (!failed_) {
-    failed_ = std::make_unique<FailedReadings>([this] {
-      for (const auto& failed : failed_->readings) {
-        if (!failed->running) start_reading(failed);
+void LogReadings::fail(LogReading& reading, const std::string& failure) {
+  if (!failure_) {
+    failure_ = std::make_unique<Failure>([this] {
+      for (const auto& one : pending_) {
+        if (one->failed_ && !one->running_) send(one);
       }
     });
   }
-  if (std::ranges::count(failed_->readings, reading) == 0) failed_->readings.push_back(reading);
-  if (!failed_->timer.scheduled()) {
-    Shard& shard = shard_.shard();
-    shard.timers().schedule(failed_->timer,
-                            shard.steady_now().plus_ms(retry_pause_ms(++failed_->attempts)));
+  if (!failure_->timer.scheduled()) {
+    Shard& shard = log_.shard.shard();
+    shard.timers().schedule(failure_->timer,
+                            shard.steady_now().plus_ms(retry_pause_ms(++failure_->attempts)));
   }
-  reading->release_memory();
-  read_failure = failure;
-  shard_.context().read_alarm.raise(this, options.label + ": " + failure);
-  if (waker) waker();
-}
-
-void LogState::end_read_failure() {
-  failed_.reset();
-  read_failure.clear();
-  shard_.context().read_alarm.clear(this);
+  reading.failed_ = true;
+  reading.release_memory();
+  failure_->text = failure;
+  log_.store().read_alarm.raise(this, log_.options.label + ": " + failure);
+  log_.wake();
 }
 
 }  // namespace tarry

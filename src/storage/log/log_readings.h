@@ -1,84 +1,80 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
+#include <vector>
 
-#include "storage/segment/replicator.h"
-#include "storage/segment/segment_files.h"
-#include "tarrymq/runtime/process_memory.h"
+#include "storage/log/segment.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 
-class LogState;
+class LogReadings;
 
-/// A read that the store's thread does for a log (log_readings.cc). It holds no descriptor while it
-/// waits. The members here belong to the shard; those of a derived class belong to the store's
-/// thread until the reading is back.
+/// A read that the store's thread does for a log. It holds no descriptor while it waits. The
+/// members here belong to the shard; those of a derived class belong to the store's thread until
+/// the reading is back.
 class LogReading {
  public:
+  /// The first three read records: a window, or what follows damage that the cursor or a look-up
+  /// has met.
+  enum class Kind : uint8_t { window, cursor_damage, gap, error_text, parked, other };
+
+  LogReading(Kind k, uint32_t number, uint64_t from = 0, uint32_t size = 0)
+      : kind(k), segment(number), start(from), bytes(size) {}
   virtual ~LogReading() = default;
   /// Makes one attempt on the store's thread. Returns "", or the file and the cause of the failure.
   virtual std::string run() = 0;
-  /// Gives the result to the log, on its shard.
-  virtual void finish() = 0;
+  /// Gives the result to the log, on its shard. `current` is null if the reading is outdated.
+  virtual void finish(LogContext& log, Segment* current) = 0;
   /// Called after a failure, so that an unreadable file does not keep other logs waiting.
   virtual void release_memory() {}
-  virtual bool reads_acks() const { return false; }
-  /// Takes the place of finish() if the ack log that it has read was replaced meanwhile.
-  virtual void begin_again() {}
+  bool reads_records() const { return kind <= Kind::gap; }
 
-  LogState* log = nullptr;  // null once the log is gone
-  uint32_t segment = 0;
-  bool running = false;
-  uint32_t ack_replacements = 0;  // of the segment when the offsets were taken
-  bool outdated = false;  // the segment has changed or gone, so the result must not be used
-};
-
-/// Reads a window of records, or looks for the next whole record behind damage.
-class ReadRequest final : public LogReading {
- public:
-  std::string run() override { return resyncs ? resync() : read_window(); }
-  void finish() override;
-  void release_memory() override { claim.set(0); }
-
-  std::shared_ptr<SegmentFiles> files;
-  uint32_t start = 0, bytes = 0;
-  MemoryClaim claim{process_memory.read_windows};
-  bool is_long = false;
-  std::unique_ptr<std::byte[]> data;
-  // resync(): where the damage is, how many ordinals there are, and what was found (count:
-  // nothing).
-  bool resyncs = false;
-  bool finds_gap = false;  // it was not the cursor that came by
-  uint32_t ordinal = 0, count = 0, next = 0, next_offset = 0;
+  const Kind kind;
+  const uint32_t segment;
+  const uint64_t start;
+  const uint32_t bytes;
+  /// A reading of the ack log sets it to the segment's count when it takes its offsets.
+  std::optional<uint32_t> ack_replacements;
+  bool acks_replaced = false;  // Those offsets no longer hold, so the result must not be used.
+  bool outdated = false;       // The same, because the segment has changed or gone.
 
  private:
-  std::string read_window();
-  std::string resync();
+  friend class LogReadings;
+  LogReadings* owner_ = nullptr;  // null once the log is gone
+  bool running_ = false, failed_ = false;
 };
 
-/// Reads an error text from a segment's ack log.
-class ErrorReading final : public LogReading {
+/// Runs a log's reads on the store's thread, and repeats those that fail. A failed read says
+/// nothing about the bytes on disk, so it stays pending until it succeeds or its records are gone.
+class LogReadings {
  public:
-  std::string run() override;
-  void finish() override;
-  bool reads_acks() const override { return true; }
-  void begin_again() override;
+  explicit LogReadings(LogContext& log) : log_(log) {}
+  ~LogReadings();
 
-  std::shared_ptr<SegmentFiles> files;
-  uint64_t place = 0;  // where its length is
-  std::string text;
-};
+  /// A reading with `nothing_to_read` only goes through the shard's queue.
+  void start(std::shared_ptr<LogReading> reading, bool nothing_to_read = false);
+  const std::vector<std::shared_ptr<LogReading>>& pending() const { return pending_; }
+  bool has(LogReading::Kind kind, const Segment& segment, uint64_t start) const;
+  /// See MessageLog::read_failure().
+  const std::string& failure() const;
 
-/// Has a leader's damaged records repaired, from one offset on.
-class RepairReading final : public LogReading {
- public:
-  std::string run() override { return repair->run(files->records().path(offset) + " is damaged"); }
-  void finish() override;
+ private:
+  struct Failure {
+    explicit Failure(std::function<void()> retry) : timer(std::move(retry)) {}
+    Timer timer;
+    uint32_t attempts = 0;
+    std::string text;
+  };
+  void send(const std::shared_ptr<LogReading>& reading);
+  void take_back(const std::shared_ptr<LogReading>& reading, const std::string& failure);
+  void fail(LogReading& reading, const std::string& failure);
 
-  std::shared_ptr<SegmentFiles> files;
-  uint32_t offset = 0;
-  std::unique_ptr<DamageRepair> repair;  // null once it has finished
+  LogContext& log_;
+  std::vector<std::shared_ptr<LogReading>> pending_;
+  std::unique_ptr<Failure> failure_;  // null while all reads succeed
 };
 
 }  // namespace tarry

@@ -30,12 +30,11 @@ LogRecovery::LogRecovery(LogState& log, StoreShard::Impl& shard)
       inventory_(shard.context().inventory.of(log.options.directory)) {}
 
 FileError LogState::recover(std::string& why) {
-  LogRecovery recovery(*this, shard_);
+  LogRecovery recovery(*this, shard);
   const FileError error = recovery.run();
-  if (!error) shard_.context().repair(std::move(recovery.repairs));
-  if (damaged > 0) shard_.context().bodies->doubt_references();
-  if (damaged > 0 && shard_.context().replicator)
-    shard_.context().replicator->found_damage(options.queue_id);
+  if (!error) store().repair(std::move(recovery.repairs));
+  if (damaged > 0) store().bodies->doubt_references();
+  if (damaged > 0 && store().replicator) store().replicator->found_damage(options.queue_id);
   why = recovery.failure;
   return error;
 }
@@ -72,9 +71,8 @@ FileError LogRecovery::run() {
   }
   report_lost_ends();
   if (std::ranges::any_of(log_.segments, &Segment::done_with)) shard_.list_sweep(log_);
-  if (std::ranges::any_of(log_.segments, [this](const auto& one) {
-        return log_.worth_rewriting(*one, true) || log_.worth_compacting(*one, true);
-      }))
+  if (std::ranges::any_of(
+          log_.segments, [this](const auto& one) { return log_.compactor.has_work_at_rest(*one); }))
     shard_.list_lazy(log_);
   shard_.list_resting(log_);
   return {};
@@ -124,7 +122,7 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   }
   segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
-  log_.last_published_ms_ = std::max(log_.last_published_ms_, opening.summary.last_published_ms);
+  log_.writer.publish_from(opening.summary.last_published_ms);
   return shard_.context().replicator && segment.count > 0 ? tell_followers(opening) : FileError{};
 }
 

@@ -13,9 +13,7 @@ namespace {
 void keep_numbers_above(const Origin& origin, std::atomic<uint32_t>& floor) {
   // The origin has not been verified yet, and no clock gives a number in the upper half.
   if (origin.queue == QueueId{} || origin.segment > UINT32_MAX / 2) return;
-  uint32_t seen = floor.load();
-  while (seen <= origin.segment && !floor.compare_exchange_weak(seen, origin.segment + 1)) {
-  }
+  raise_floor(floor, origin.segment + 1);
 }
 
 }  // namespace
@@ -87,8 +85,8 @@ FileError LogRecovery::take_stock(Opening& opening) {
                summary.skipped == 0 && summary.origins == 0 && summary.body_files == 0 &&
                summary.persistent == summary.count;
   if (plain) {
-    log_.fresh_count_ += summary.count;
-    log_.fresh_bytes_ += summary.body_bytes;
+    log_.fresh_count += summary.count;
+    log_.fresh_bytes += summary.body_bytes;
     return {};
   }
   if (segment.all_gone() && summary.origins == 0) {
@@ -155,7 +153,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
         origin.body_bytes = run.body_bytes;
         Position position{segment.number, i, offset};
         log_.recovered_origins.push_back({origin, position});
-        log_.open_moves_[origin] = position;
+        log_.open_moves[origin] = position;
         keep_numbers_above(origin, shard_.context().origin_floor);
         ++segment.open_moves;
       }
@@ -170,8 +168,8 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
       add_parked(opening, run, i, offset);
       continue;
     }
-    ++log_.fresh_count_;
-    log_.fresh_bytes_ += run.body_bytes;
+    ++log_.fresh_count;
+    log_.fresh_bytes += run.body_bytes;
   }
 }
 
@@ -184,7 +182,7 @@ void LogRecovery::add_body(Opening& opening, const Position& position, uint32_t 
   // The damage is reported when the record's turn comes.
   if (!head || head->kind != RecordKind::record || !head->has_body_file())
     return bodies.doubt_references();
-  log_.bodies().add(position, bodies.open(body_reference(record.data(), *head)));
+  log_.make_bodies().add(position, bodies.open(body_reference(record.data(), *head)));
 }
 
 void LogRecovery::add_dying(Opening& opening, const Position& position, uint32_t body_bytes) {

@@ -84,11 +84,11 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   const bool leads = shard_.context().replicator != nullptr;
   const uint32_t gap = leads ? kNumbersBetweenLeaders : 0;
   const WallTime now = leads ? std::max(clock.system_now(), clock.wall_now()) : clock.system_now();
-  log_.next_number_ = std::max<uint64_t>(
-      {number_from_clock(now) + gap, shard_.context().segment_floor.load(), log_.next_number_});
+  log_.writer.number_from(
+      std::max(number_from_clock(now) + gap, shard_.context().segment_floor.load()));
   if (log_.options.durable) {
     for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
-      log_.next_number_ = std::max(log_.next_number_, uint64_t{segment.number} + 1 + gap);
+      log_.writer.number_from(uint64_t{segment.number} + 1 + gap);
       found[segment.number].journal = std::move(segment);
     }
   }
@@ -107,7 +107,7 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   for (const DirectoryEntry& entry : *entries) {
     auto name = SegmentFileName::parse(entry.name);
     if (!name) continue;
-    log_.next_number_ = std::max(log_.next_number_, uint64_t{name->number} + 1 + gap);
+    log_.writer.number_from(uint64_t{name->number} + 1 + gap);
     if (entry.name.ends_with(".damaged")) shard_.context().bodies->doubt_references();
     if (entry.name.ends_with(".damaged") && !shard_.context().writing) {
       log_for("storage")->warn(

@@ -1,35 +1,161 @@
+#include "storage/log/log_writer.h"
+
 #include <algorithm>
+#include <random>
 #include <utility>
 
-#include "storage/log/log_state.h"
-#include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/random.h"
+#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
 
+// A segment of which nothing was ever written costs no disk: it may go on longer before its number
+// is used up.
+constexpr uint32_t kUnwrittenSegmentBytesMax = 64u << 20;
+constexpr uint64_t kUnhandedBytesMax = 1u << 20;
 // What was written stays in memory for a cursor that is close behind, up to this much a log.
 constexpr uint64_t kKeptBytesMax = 1u << 20;
-constexpr size_t kOtherWindowsKept = 8;
-constexpr size_t kErrorTextsKept = 16;
 constexpr size_t kLargeRemovalsPerTick = 16;
 constexpr uint32_t kLargeSegmentBytes = 1u << 20;
 
-}  // namespace
+uint64_t random_incarnation() {
+  static thread_local std::mt19937_64 engine{random_seed()};
+  for (;;) {
+    uint64_t value = engine();
+    if (checksum_seed(value) != 0) return value;
+  }
+}
 
 /// What is gone already is told in one call before the next thing that is written behind it.
-void LogState::tell_dead(Segment& segment, Submission& submission) {
+void tell_dead(Segment& segment, Submission& submission) {
   if (!segment.dead.bytes) return;
-  BarrierCall call;
-  call.kind = BarrierCall::Kind::dead;
-  call.files = segment.files;
-  call.offset = segment.dead.offset;
+  BarrierCall& call = submission.add(BarrierCall::Kind::dead, segment.files, segment.dead.offset);
   call.dead_bytes = segment.dead.bytes;
   call.ordinals = segment.dead.ordinals;
-  submission.calls.push_back(std::move(call));
   segment.dead = {};
 }
 
-void LogState::hand_over_records(Segment& segment, Submission& submission) {
+bool chunk_dead(const Segment& segment, const Chunk& chunk) {
+  if (chunk.end_ordinal <= segment.gone_prefix) return true;
+  if (segment.gone.empty()) return false;
+  return segment.gone.find(std::max(chunk.first_ordinal, segment.gone_prefix), chunk.end_ordinal,
+                           false) == chunk.end_ordinal;
+}
+
+}  // namespace
+
+/// Segments stay small while consumers keep up, because a segment that is emptied soon leaves the
+/// journal without ever getting a file. They grow with a backlog, and with the rate, which keeps
+/// their numbers from running out.
+uint32_t LogWriter::next_segment_bytes() const {
+  constexpr int64_t kShortLifeMs = 125, kLongLifeMs = 1000;
+  constexpr size_t kSegmentsWithoutBacklogMax = 2;
+  constexpr uint32_t kStep = 4;
+  const StoreContext& store = log_.store();
+  const SteadyTime now = log_.shard.shard().steady_now();
+  const bool backlog =
+      log_.segments.size() > kSegmentsWithoutBacklogMax || log_.segments.back()->gone_count == 0;
+  if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
+    return std::min(segment_bytes_ * kStep, store.segment_bytes_max);
+  if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
+  return std::max(segment_bytes_ / kStep, store.segment_bytes_min);
+}
+
+/// The segment that takes the next record; closes the last one if it is full.
+Segment& LogWriter::open_segment(uint32_t bytes, bool body_file) {
+  Segment* last = log_.segments.empty() ? nullptr : log_.segments.back().get();
+  if (last && !last->sealed) {
+    uint64_t end = uint64_t{last->end} + bytes;
+    uint32_t limit = last->has_files ? last->target_bytes : kUnwrittenSegmentBytesMax;
+    const bool fits = end <= limit || last->count == 0;
+    if (fits && (!body_file || last->takes_body_files)) return *last;
+    last->sealed = true;
+    log_.touch(*last, false);
+    log_.list_sweep();
+    segment_bytes_ = next_segment_bytes();
+  }
+  segment_opened_ = log_.shard.shard().steady_now();
+  number_from(log_.store().origin_floor.load());
+  Segment* segment =
+      log_.new_segment(static_cast<uint32_t>(next_number_++), random_incarnation(), body_file);
+  segment->target_bytes = segment_bytes_;
+  // Where nobody waits for fdatasync, there is nothing to be had from it.
+  if (log_.options.durable && log_.store().options.durability == Durability::fsync &&
+      segment_bytes_ == log_.store().segment_bytes_max)
+    segment->files->records().use_pool(log_.store().pool);
+  return *segment;
+}
+
+Chunk& LogWriter::chunk_for(Segment& segment, uint32_t bytes) {
+  Chunk* chunk = log_.shard.new_chunk(std::max(chunk_bytes_, bytes));
+  chunk_bytes_ = std::min(chunk_bytes_ * 2, log_.shard.chunk_bytes_max());
+  log_.list_lazy();
+  chunk->segment = &segment;
+  chunk->start = segment.end;
+  chunk->first_ordinal = chunk->end_ordinal = segment.count;
+  segment.chunks.push_back(chunk);
+  return *chunk;
+}
+
+Result<Position> LogWriter::append(const RecordParts& parts) {
+  if (log_.options.durable && log_.store().barrier->refuses_appends()) [[unlikely]] {
+    return make_error_code(StoreError::disk_full);
+  }
+  uint32_t bytes = record_bytes(parts);
+  if (bytes == 0) return boost::system::errc::make_error_code(boost::system::errc::message_size);
+  Segment* segment = log_.segments.empty() ? nullptr : log_.segments.back().get();
+  if (!segment || segment->sealed || segment->target_bytes < segment->end + uint64_t{bytes} ||
+      parts.body.in_file()) [[unlikely]] {
+    if (next_number_ >= UINT32_MAX) {
+      if (std::exchange(next_number_, UINT64_MAX) != UINT64_MAX) {
+        log_for("storage")->error(
+            "{} has used up its segment numbers and refuses new messages; declare it anew, or "
+            "restart the broker once it is empty",
+            log_.options.label);
+      }
+      return make_error_code(StoreError::disk_full);
+    }
+    segment = &open_segment(bytes, parts.body.in_file());
+    if (parts.body.in_file())
+      log_.make_bodies().add({segment->number, segment->count},
+                             static_cast<StoredBody&>(parts.body.file()).shared());
+  }
+  Chunk* chunk = segment->chunks.empty() ? nullptr : segment->chunks.back();
+  if (!chunk || !chunk->data || chunk->start + chunk->used != segment->end ||
+      chunk->capacity - chunk->used < bytes) [[unlikely]] {
+    chunk = &chunk_for(*segment, bytes);
+  }
+  publish_from(parts.published_ms);
+  Position position{segment->number, segment->count, segment->end};
+  encode_record(chunk->data + chunk->used, parts, position.ordinal, last_published_ms_, bytes);
+  chunk->used += bytes;
+  chunk->end_ordinal = ++segment->count;
+  segment->end += bytes;
+  ++log_.fresh_count;
+  log_.fresh_bytes += parts.body.size();
+  unhanded_bytes_ += bytes;
+  if (parts.origin) [[unlikely]] {
+    ++segment->open_moves;
+    segment->unhanded_origins.push_back(position.ordinal);
+    log_.open_moves[*parts.origin] = position;
+  }
+  if (!segment->dirty) log_.touch(*segment, false);
+  if (log_.options.durable) {
+    log_.urgent |= unhanded_bytes_ >= kUnhandedBytesMax;
+    if (parts.persistent || log_.urgent) {
+      log_.list_dirty(parts.persistent);
+    } else {
+      log_.shard.list_spillable(log_);
+    }
+  } else {
+    log_.shard.list_spillable(log_);
+  }
+  return position;
+}
+
+void LogWriter::hand_over_records(Segment& segment, Submission& submission) {
   for (size_t i = 0; i < segment.chunks.size() && segment.handed_ordinal < segment.count; ++i) {
     Chunk& chunk = *segment.chunks[i];
     if (chunk.end_ordinal <= segment.handed_ordinal) continue;
@@ -38,23 +164,19 @@ void LogState::hand_over_records(Segment& segment, Submission& submission) {
     std::vector<OrdinalRun> dead = segment.elidable(first, chunk.end_ordinal);
     if (!chunk.data || (dead.size() == 1 && dead[0].count == count)) {
       note_dead(segment, chunk);
-      shard_.list_sweep(*this);
+      log_.list_sweep();
       continue;
     }
     tell_dead(segment, submission);
     segment.handed_offset += bytes;
     segment.handed_ordinal += count;
-    unhanded_bytes -= bytes;
-    BarrierCall call;
-    call.kind = BarrierCall::Kind::records;
-    call.files = segment.files;
-    call.offset = from;
+    unhanded_bytes_ -= bytes;
+    BarrierCall& call = submission.add(BarrierCall::Kind::records, segment.files, from);
     call.bytes = {chunk.data + (from - chunk.start), bytes};
     call.elided = std::move(dead);
     call.chunk = &chunk;
     ++chunk.barrier_refs;
-    shard_.context().unsynced_bytes.fetch_add(bytes, std::memory_order_relaxed);
-    submission.calls.push_back(std::move(call));
+    log_.store().unsynced_bytes.fetch_add(bytes, std::memory_order_relaxed);
     segment.has_files = true;
   }
   segment.unhanded_origins.clear();
@@ -62,107 +184,88 @@ void LogState::hand_over_records(Segment& segment, Submission& submission) {
 
 /// Says how far the cursor is, if something below is still out, so that a restart marks it as
 /// redelivered.
-void LogState::put_mark(Segment& segment) {
-  uint32_t delivered = std::min(delivered_in(segment), segment.handed_ordinal);
+void LogWriter::put_mark(Segment& segment) {
+  uint32_t delivered = std::min(reader_.delivered_in(segment), segment.handed_ordinal);
   if (delivered <= segment.marked || segment.gone_prefix >= delivered || segment.all_gone()) return;
   segment.marked = delivered;
-  segment.last_gone = SIZE_MAX;
-  put_delivered(segment.events, delivered);
+  put_delivered(segment.next_event(), delivered);
 }
 
-bool LogState::hand_over_segment(Segment& segment, Submission& submission) {
+bool LogWriter::hand_over_segment(Segment& segment, Submission& submission) {
   segment.dirty = false;
   segment.last_note_end = 0;
   hand_over_records(segment, submission);
   if (segment.done_with()) {
-    shard_.list_sweep(*this);  // its files go; there is nothing to add to them
+    log_.list_sweep();  // its files go; there is nothing to add to them
     return false;
   }
   if (!segment.has_files) {
-    segment.events.clear();  // about records that were never written
-    segment.last_gone = SIZE_MAX;
+    segment.take_events();  // about records that were never written
     segment.errors.clear();
     return false;
   }
-  if (writes_events()) put_mark(segment);
+  if (log_.writes_events()) put_mark(segment);
   if (!segment.events.empty()) {
-    BarrierCall call;
-    call.kind = BarrierCall::Kind::events;
-    call.files = segment.files;
+    BarrierCall& call = submission.add(BarrierCall::Kind::events, segment.files);
     call.events_offset = segment.events_offset;
     segment.events_offset += segment.events.size();
-    quiet_ticks_ = 0;
-    if (!listed_lazy && worth_rewriting(segment, true)) shard_.list_lazy(*this);
-    call.events = std::make_shared<std::vector<std::byte>>(std::move(segment.events));
-    segment.events.clear();
-    segment.last_gone = SIZE_MAX;
-    submission.calls.push_back(std::move(call));
+    compactor_.events_handed_over(segment);
+    call.events = std::make_shared<std::vector<std::byte>>(segment.take_events());
   }
   if (segment.sealed && !segment.seal_handed) {
     tell_dead(segment, submission);
-    BarrierCall call;
-    call.kind = BarrierCall::Kind::seal;
-    call.files = segment.files;
-    call.offset = segment.end;
-    submission.calls.push_back(std::move(call));
+    submission.add(BarrierCall::Kind::seal, segment.files, segment.end);
     segment.seal_handed = true;
   }
   return true;
 }
 
-bool LogState::hand_over(Submission& submission) {
-  urgent = false;
+bool LogWriter::hand_over(Submission& submission) {
+  log_.urgent = false;
   std::vector<Segment*> batch;
-  batch.swap(dirty_segments_);
+  batch.swap(log_.dirty_segments);
   bool any = false;
   for (Segment* segment : batch) any |= hand_over_segment(*segment, submission);
   batch.clear();
-  if (dirty_segments_.empty()) batch.swap(dirty_segments_);  // keeps the memory for the next time
-  return any && options.durable;
+  if (log_.dirty_segments.empty())
+    batch.swap(log_.dirty_segments);  // keeps the memory for the next time
+  return any && log_.options.durable;
 }
 
-bool LogState::chunk_dead(const Segment& segment, const Chunk& chunk) const {
-  if (chunk.end_ordinal <= segment.gone_prefix) return true;
-  if (segment.gone.empty()) return false;
-  return segment.gone.find(std::max(chunk.first_ordinal, segment.gone_prefix), chunk.end_ordinal,
-                           false) == chunk.end_ordinal;
-}
-
-void LogState::free_chunk(Segment& segment, size_t index) {
+void LogWriter::free_chunk(Segment& segment, size_t index) {
   Chunk* chunk = segment.chunks[index];
-  if (cursor_.chunk == chunk) cursor_.chunk = nullptr;
+  reader_.leave_chunk(*chunk);
   segment.chunks.erase(segment.chunks.begin() + static_cast<ptrdiff_t>(index));
-  shard_.drop_chunk(chunk);
+  log_.shard.drop_chunk(chunk);
 }
 
-void LogState::remove_files(Segment& segment) {
+void LogWriter::remove_files(Segment& segment) {
   if (!segment.has_files) return;
   BarrierCall call;
   call.kind = BarrierCall::Kind::remove;
   call.files = segment.files;
   // Space of it that is being given back: the store's thread may punch holes into the file yet.
   call.recycle = !segment.compaction && segment.compacted_gone == 0;
-  shard_.add_call(std::move(call), options.durable);
+  log_.shard.add_call(std::move(call), log_.options.durable);
 }
 
 /// Confirms wait while the barrier removes files, so the segments of a long queue go a few at a
 /// time after a purge. Their ack logs say meanwhile that the records are gone.
-void LogState::defer_removals() {
-  if (shard_.store().disk_alarm()) return;
+void LogWriter::defer_removals() {
+  if (log_.store().barrier->disk_alarm()) return;
   size_t removals = 0;
-  for (auto& segment : segments) {
+  for (auto& segment : log_.segments) {
     // Only a dirty segment is sure to hand its events over.
     if (!segment->done_with() || !segment->has_files || segment->end < kLargeSegmentBytes ||
-        (writes_events() && !segment->dirty))
+        (log_.writes_events() && !segment->dirty))
       continue;
     segment->removal_deferred = ++removals > kLargeRemovalsPerTick;
   }
 }
 
-/// Lets the next sweep remove some of the deferred segments. Returns true if others remain.
-bool LogState::release_removals() {
-  size_t left = shard_.store().disk_alarm() ? segments.size() : kLargeRemovalsPerTick;
-  for (auto& segment : segments) {
+bool LogWriter::release_removals() {
+  size_t left = log_.store().barrier->disk_alarm() ? log_.segments.size() : kLargeRemovalsPerTick;
+  for (auto& segment : log_.segments) {
     if (!segment->removal_deferred) continue;
     if (left-- == 0) return true;
     segment->removal_deferred = false;
@@ -172,7 +275,7 @@ bool LogState::release_removals() {
 
 /// A dead chunk whose turn to be handed over it is needs no place any longer. False: earlier ones
 /// come first.
-bool LogState::note_dead(Segment& segment, Chunk& chunk) {
+bool LogWriter::note_dead(Segment& segment, Chunk& chunk) {
   uint32_t end = chunk.start + chunk.used;
   if (segment.handed_offset < chunk.start || segment.handed_offset >= end) return false;
   uint32_t bytes = end - segment.handed_offset, count = chunk.end_ordinal - segment.handed_ordinal;
@@ -181,17 +284,17 @@ bool LogState::note_dead(Segment& segment, Chunk& chunk) {
   segment.dead.ordinals.count += count;
   segment.handed_offset += bytes;
   segment.handed_ordinal += count;
-  unhanded_bytes -= bytes;
+  unhanded_bytes_ -= bytes;
   chunk.published = chunk.used;
   return true;
 }
 
 /// Frees what is no longer needed in memory; returns true if the whole segment is done with.
 /// `kept`: bytes that are kept for the cursor in the segments before it, and with this one.
-bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
+bool LogWriter::sweep_segment(Segment& segment, uint64_t& kept) {
   if (segment.done_with()) return true;
-  uint32_t delivered = delivered_in(segment);
-  bool open = &segment == segments.back().get() && !segment.sealed;
+  uint32_t delivered = reader_.delivered_in(segment);
+  bool open = &segment == log_.segments.back().get() && !segment.sealed;
   for (size_t i = 0; i < segment.chunks.size();) {
     Chunk& chunk = *segment.chunks[i];
     bool tail = open && i + 1 == segment.chunks.size();
@@ -205,17 +308,17 @@ bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
       continue;
     }
     // Nothing is appended to a full chunk, and an idle log needs none.
-    if (written && (!tail || !listed_lazy || chunk.used == chunk.capacity)) {
+    if (written && (!tail || !log_.listed_lazy || chunk.used == chunk.capacity)) {
       if (!behind) kept += chunk.capacity;
-      if (behind || kept > kKeptBytesMax || shard_.memory_short()) {
+      if (behind || kept > kKeptBytesMax || log_.shard.memory_short()) {
         free_chunk(segment, i);
         continue;
       }
     } else if (!tail && chunk.barrier_refs == 0 && behind && segment.unhanded_origins.empty() &&
                chunk_dead(segment, chunk)) {
-      if (cursor_.chunk == &chunk) cursor_.chunk = nullptr;
-      shard_.free_chunk_data(
-          chunk);  // the range is told to the barrier when what follows is written
+      reader_.leave_chunk(chunk);
+      // The barrier is told of the range when what follows is written.
+      log_.shard.free_chunk_data(chunk);
       if (note_dead(segment, chunk)) continue;
     }
     ++i;
@@ -223,116 +326,57 @@ bool LogState::sweep_segment(Segment& segment, uint64_t& kept) {
   return false;
 }
 
-void LogState::sweep() {
-  lent_.clear();
-  drop_long_windows(std::exchange(ticked_, false));
-  if (read_errors_.size() > kErrorTextsKept) read_errors_.clear();
-  if (windows_.size() > kOtherWindowsKept) windows_.resize(kOtherWindowsKept);
+void LogWriter::sweep() {
   uint64_t kept = 0;
-  const size_t before_it = segments.size();
-  for (size_t i = 0; i < segments.size();) {
-    Segment& segment = *segments[i];
+  for (size_t i = 0; i < log_.segments.size();) {
+    Segment& segment = *log_.segments[i];
     if (!sweep_segment(segment, kept)) {
       ++i;
       continue;
     }
-    if (cursor_.segment == &segment) {
-      TARRY_INVARIANT(i + 1 < segments.size() || fresh_count_ == 0);
-      cursor_ = {};
-      if (i + 1 < segments.size()) {
-        enter(*segments[i + 1]);
-      } else if (i > 0) {
-        // What is left was passed long ago (parked or out): it must not be served as fresh again.
-        Segment& before = *segments[i - 1];
-        cursor_ = {&before, before.count, before.end, nullptr};
-      }
-    }
-    if (segment.handed_offset < segment.end) unhanded_bytes -= segment.end - segment.handed_offset;
+    reader_.leave_segment(i);
+    if (segment.handed_offset < segment.end) unhanded_bytes_ -= segment.end - segment.handed_offset;
     remove_files(segment);
     while (!segment.chunks.empty()) free_chunk(segment, segment.chunks.size() - 1);
-    std::erase(dirty_segments_, &segment);
-    segments.erase(segments.begin() + static_cast<ptrdiff_t>(i));
+    std::erase(log_.dirty_segments, &segment);
+    log_.segments.erase(log_.segments.begin() + static_cast<ptrdiff_t>(i));
   }
-  if (bodies_) bodies_->sweep();
-  if (kept > 0 && !shard_.memory_short()) shard_.list_spillable(*this);
-  if (size_watcher && segments.size() != before_it) size_watcher();
+  if (log_.bodies) log_.bodies->sweep();
+  if (kept > 0 && !log_.shard.memory_short()) log_.shard.list_spillable(log_);
 }
 
-bool LogState::lazy_tick() {
-  bool idle = activity_ == activity_at_tick_;
-  activity_at_tick_ = activity_;
-  ticked_ = true;
-  quiet_ticks_ = idle ? quiet_ticks_ + 1 : 0;
-  bool more = !idle || (bodies_ && bodies_->releasing());
-  more |= release_removals();
-  for (auto& segment : segments) {
-    if (writes_events() && segment->has_files && segment->marked < delivered_in(*segment) &&
-        segment->gone_prefix < delivered_in(*segment)) {
-      touch(*segment, false);
-      shard_.list_dirty(*this, false);
-    }
-    more |= compact(*segment);
-    more |= compact_acks(*segment);
+bool LogWriter::rest() {
+  chunk_bytes_ = ChunkPool::kSmallest;
+  if (log_.segments.empty()) return false;
+  Segment& last = *log_.segments.back();
+  // An empty queue at rest keeps neither file nor memory.
+  if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0) {
+    last.sealed = true;
+    segment_bytes_ = log_.store().segment_bytes_min;
   }
-  if (idle) {
-    cursor_.chunk = nullptr;  // the next take() then asks for a tick, which writes its mark
-    window_ = {};
-    windows_.clear();
-    read_errors_.clear();
-    chunk_bytes_ = ChunkPool::kSmallest;
-    if (!segments.empty()) {
-      Segment& last = *segments.back();
-      // An empty queue at rest keeps neither file nor memory.
-      if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0) {
-        last.sealed = true;
-        segment_bytes_ = shard_.context().segment_bytes_min;
-      }
-      Chunk* tail = last.chunks.empty() ? nullptr : last.chunks.back();
-      bool written = tail && tail->published == tail->used && tail->barrier_refs == 0;
-      if (written) free_chunk(last, last.chunks.size() - 1);
-      more |= tail && !written && tail->barrier_refs > 0;  // the disk takes its time
-    }
-  }
-  shard_.list_sweep(*this);
-  if (size_watcher) size_watcher();
-  return more;
+  if (last.chunks.empty()) return false;
+  const Chunk& tail = *last.chunks.back();
+  if (tail.barrier_refs > 0) return true;
+  if (tail.published == tail.used) free_chunk(last, last.chunks.size() - 1);
+  return false;
 }
 
-void LogState::release_all_chunks() {
-  for (auto& segment : segments) {
+void LogWriter::release_all_chunks() {
+  for (auto& segment : log_.segments) {
     while (!segment->chunks.empty()) free_chunk(*segment, segment->chunks.size() - 1);
   }
 }
 
-void LogState::hand_over_all() {
-  if (!options.durable) return;
-  sweep();
-  // Delivered marks usually wait for the next sync, but none follows a stop.
-  for (auto& segment : segments) {
-    if (segment->marked < delivered_in(*segment)) touch(*segment, false);
-  }
-  shard_.owe_durability();
-  if (!dirty_segments_.empty()) shard_.hand_over_now(*this);
-  shard_.send_calls();
-}
-
-uint64_t LogState::memory_bytes() const {
-  uint64_t bytes = sizeof *this + window_.bytes + (bodies_ ? bodies_->memory_bytes() : 0);
-  for (const ReadWindow& window : windows_) bytes += window.bytes;
-  for (const auto& segment : segments) bytes += segment->memory_bytes();
-  return bytes;
-}
-
-uint64_t LogState::disk_bytes() const {
-  uint64_t bytes = bodies_ ? bodies_->disk_bytes() : 0;
-  for (const auto& segment : segments) {
-    if (!segment->has_files) continue;
-    // Holes also cover records that were settled before they had to be written.
-    const uint64_t holes = segment->hole_bytes;
-    bytes +=
-        (holes > 0 ? segment->end - holes : segment->published_offset) + segment->events_offset;
-  }
-  return bytes;
+void LogWriter::destroy() {
+  for (auto& segment : log_.segments) remove_files(*segment);
+  log_.shard.send_calls();
+  release_all_chunks();
+  log_.dirty_segments.clear();
+  log_.segments.clear();
+  unhanded_bytes_ = 0;
+  // A log that has used up its numbers must leave some to the next one.
+  raise_floor(log_.store().segment_floor,
+              static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2)));
 }
 
 }  // namespace tarry

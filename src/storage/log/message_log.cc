@@ -1,41 +1,39 @@
 #include "tarrymq/storage/message_log.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "storage/log/log_state.h"
-#include "storage/log/parked.h"
-#include "storage/log/log_readings.h"
 
 namespace tarry {
 
-LogState::~LogState() {
-  for (auto& request : reading_) request->log = nullptr;
-  for (auto& reading : parked_readings_) reading->log = nullptr;
-  for (auto& reading : error_readings_) reading->log = nullptr;
-  for (auto& mending : mendings_) mending->log = nullptr;
-  if (failed_) end_read_failure();
-  release_all_chunks();
-  shard_.forget(*this);
+void LogState::sweep() {
+  const size_t before = segments.size();
+  reader.sweep();
+  writer.sweep();
+  if (size_watcher && segments.size() != before) size_watcher();
 }
 
-/// Unlinks the files that were made and forgets the rest.
-void LogState::destroy() {
-  destroyed = true;
-  for (auto& segment : segments) remove_files(*segment);
-  shard_.send_calls();
-  if (bodies_) bodies_->release_all();
-  release_all_chunks();
-  shard_.forget(*this);
-  dirty_segments_.clear();
-  segments.clear();
-  open_moves_.clear();
-  cursor_ = {};
-  peeked_bytes_ = 0;
-  fresh_count_ = fresh_bytes_ = unhanded_bytes = 0;
-  auto& floor = shard_.context().segment_floor;
-  uint32_t seen = floor.load();
-  // A log that has used up its numbers must leave some to the next one.
-  const auto next = static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX / 2));
-  while (seen < next && !floor.compare_exchange_weak(seen, next)) {
+bool LogState::lazy_tick() {
+  const bool idle = !std::exchange(active, false);
+  reader.tick(idle);
+  compactor.tick(idle);
+  bool more = !idle || (bodies && bodies->releasing());
+  more |= writer.release_removals();
+  for (auto& segment : segments) {
+    const uint32_t delivered = reader.delivered_in(*segment);
+    if (writes_events() && segment->has_files && segment->marked < delivered &&
+        segment->gone_prefix < delivered) {
+      touch(*segment, false);
+      list_dirty(false);
+    }
+    more |= compactor.compact_records(*segment);
+    more |= compactor.compact_acks(*segment);
   }
+  if (idle) more |= writer.rest();
+  list_sweep();
+  if (size_watcher) size_watcher();
+  return more;
 }
 
 MessageLog::MessageLog() = default;
@@ -61,39 +59,56 @@ Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options 
   return log;
 }
 
-Result<Position> MessageLog::append(const RecordParts& parts) { return state_->append(parts); }
-Fetch MessageLog::peek(Fetched& out) { return state_->peek(out); }
-void MessageLog::take() { state_->take(); }
-Fetch MessageLog::read(const Position& position, Fetched& out) {
-  return state_->read(position, out);
+Result<Position> MessageLog::append(const RecordParts& parts) {
+  return state_->writer.append(parts);
 }
+Fetch MessageLog::peek(Fetched& out) { return state_->reader.peek(out); }
+void MessageLog::take() { state_->reader.take(); }
+Fetch MessageLog::read(const Position& position, Fetched& out) {
+  return state_->reader.read(position, out);
+}
+bool MessageLog::take_fresh(const Position& position, uint32_t body_bytes) {
+  return state_->reader.take_fresh(position, body_bytes);
+}
+bool MessageLog::restore_fresh(const Position& position, uint32_t body_bytes) {
+  may_have_urgent_ |= is_urgent(position);
+  return state_->reader.restore_fresh(position, body_bytes);
+}
+Fetch MessageLog::next_fresh(const Position& from, Fetched& out) {
+  for (auto& segment : state_->segments) {
+    if (const Fetch result = state_->reader.next_fresh_in(*segment, from, out);
+        result != Fetch::none)
+      return result;
+  }
+  return Fetch::none;
+}
+Fetch MessageLog::next_recovered(TtlSearch& search, Fetched& out) {
+  return state_->reader.next_recovered(search, out);
+}
+bool MessageLog::has_recovered_ttl() const {
+  return std::ranges::any_of(state_->segments, &Segment::found_ttl);
+}
+Fetch MessageLog::peek_urgent(Fetched& out) {
+  const Fetch fetch = state_->reader.peek_urgent(out);
+  may_have_urgent_ = fetch != Fetch::none;
+  return fetch;
+}
+Position MessageLog::end_position() const { return state_->end_position(); }
+bool MessageLog::cursor_has_passed(const Position& position) const {
+  return state_->reader.has_passed(position);
+}
+bool MessageLog::is_fresh(const Position& position) const {
+  return state_->reader.is_fresh(position);
+}
+std::string MessageLog::park_error(const Position& position) {
+  return state_->reader.park_error(position);
+}
+
 void MessageLog::set_size_watcher(std::function<void()> watcher) {
   state_->size_watcher = std::move(watcher);
 }
 void MessageLog::set_waker(std::function<void()> waker) { state_->waker = std::move(waker); }
-const std::string& MessageLog::read_failure() const { return state_->read_failure; }
-void MessageLog::take_back(const Position& position) { state_->take_back(position); }
-void MessageLog::settle(const Run& run) { state_->settle(run); }
-void MessageLog::requeue(const Run& run, uint32_t counter, bool counter_raised) {
-  state_->requeue(run, counter, counter_raised);
-}
-void MessageLog::park(const Position& position, const ParkEvent& event) {
-  state_->park(position, event);
-}
-void MessageLog::mark_dying(const Position& position, const DyingEvent& event) {
-  state_->mark_dying(position, event);
-}
-void MessageLog::note_error(const Position& position, std::string_view error) {
-  state_->note_error(position, error);
-}
-std::string MessageLog::park_error(const Position& position) {
-  return state_->park_error(position);
-}
-bool MessageLog::live(const Position& position) const { return state_->live(position); }
-void MessageLog::purge() { state_->purge(); }
-void MessageLog::close_move(const Origin& origin) { state_->close_move(origin); }
-bool MessageLog::has_open_moves() const { return state_->has_open_moves(); }
-bool MessageLog::holds_move(const Origin& origin) const { return state_->holds_move(origin); }
+const std::string& MessageLog::read_failure() const { return state_->readings.failure(); }
 const std::vector<RecoveredPark>& MessageLog::recovered_parked() const {
   return state_->recovered_parked;
 }
@@ -111,8 +126,35 @@ void MessageLog::forget_recovered() {
 uint64_t MessageLog::damaged_count() const { return state_->damaged; }
 uint64_t MessageLog::segment_count() const { return state_->segments.size(); }
 uint64_t MessageLog::disk_bytes() const { return state_->disk_bytes(); }
-uint64_t MessageLog::memory_bytes() const { return state_->memory_bytes(); }
-void MessageLog::destroy() { state_->destroy(); }
-void MessageLog::hand_over_all() { state_->hand_over_all(); }
+
+uint64_t MessageLog::memory_bytes() const {
+  const LogState& log = *state_;
+  uint64_t bytes =
+      sizeof log + log.reader.memory_bytes() + (log.bodies ? log.bodies->memory_bytes() : 0);
+  for (const auto& segment : log.segments) bytes += segment->memory_bytes();
+  return bytes;
+}
+
+void MessageLog::destroy() {
+  LogState& log = *state_;
+  log.writer.destroy();
+  if (log.bodies) log.bodies->release_all();
+  log.reader.skip_all();
+  log.open_moves.clear();
+  log.shard.forget(log);
+}
+
+void MessageLog::hand_over_all() {
+  LogState& log = *state_;
+  if (!log.options.durable) return;
+  log.sweep();
+  // Delivered marks usually wait for the next sync, but none follows a stop.
+  for (auto& segment : log.segments) {
+    if (segment->marked < log.reader.delivered_in(*segment)) log.touch(*segment, false);
+  }
+  log.shard.owe_durability();
+  if (!log.dirty_segments.empty()) log.shard.submit_some(log);
+  log.shard.send_calls();
+}
 
 }  // namespace tarry

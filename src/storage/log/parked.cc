@@ -5,7 +5,6 @@
 #include <array>
 
 #include "storage/log/log_state.h"
-#include "storage/log/log_readings.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -18,8 +17,8 @@ constexpr uint32_t kOrdinalsMax = 1u << 22;  // more than a segment has
 // -- Store's thread
 
 std::string ParkedReading::run() {
-  read = {};  // an earlier attempt may have failed halfway
-  unreadable = 0;
+  read_ = {};  // an earlier attempt may have failed halfway
+  unreadable_ = 0;
   StreamReader ack_log = kept_.files->acks().snapshot();
   StreamReader records = kept_.files->records().snapshot();
   std::vector<Wanted> wanted;
@@ -69,7 +68,7 @@ RecoveredPark ParkedReading::describe(const Wanted& wanted, StreamReader& ack_lo
     }
   } else {
     // Damaged since it was counted: when it is due is not known any more, but not later than this.
-    ++unreadable;
+    ++unreadable_;
     park.due_ms = kept_.last_due_ms;
     park.no_ttl = true;
   }
@@ -133,29 +132,53 @@ void ParkedReading::take_earliest(std::vector<Wanted> wanted, StreamReader& ack_
   }
   if (earliest.size() > taken) drop_latest();
   std::sort(earliest.begin(), earliest.end());
-  read.records.reserve(taken);
-  for (const Found& found : earliest) read.records.push_back(found.park);
-  if (next) read.next_ms = next->ends_ms;
-  read.left = wanted.size() - taken;
+  read_.records.reserve(taken);
+  for (const Found& found : earliest) read_.records.push_back(found.park);
+  if (next) read_.next_ms = next->ends_ms;
+  read_.left = wanted.size() - taken;
 }
 
 // -- Shard
 
-void ParkedReading::finish() { log->parked_read(*this); }
-
-void ParkedReading::begin_again() {
-  log->forget_reading(*this);
-  log->read_parked(segment, at_most_, std::move(done));
+void ParkedReading::begin(LogContext& log, uint32_t number, size_t at_most, Done done) {
+  Segment* segment = log.find(number);
+  ParkedKept* kept = segment ? segment->parked.get() : nullptr;  // null if it was purged meanwhile
+  if (kept && kept->live) kept->ack_end = segment->files->acks().durable_end();
+  auto work = std::make_shared<ParkedReading>(number, kept ? *kept : ParkedKept{}, at_most,
+                                              std::move(done));
+  if (kept) work->ack_replacements = segment->ack_replacements;
+  log.readings.start(std::move(work), kept == nullptr);
 }
 
-void LogState::forget_reading(const ParkedReading& work) {
-  std::erase_if(parked_readings_, [&](const auto& one) { return one.get() == &work; });
+void ParkedReading::finish(LogContext& log, Segment* current) {
+  if (acks_replaced) return begin(log, segment, at_most_, std::move(done_));
+  if (!current || !current->parked) {
+    read_ = {};
+    unreadable_ = 0;  // the journal has forgotten a removed segment
+  } else {
+    for (const RecoveredPark& park : read_.records)
+      current->parked->ordinals.reset(park.position.ordinal);
+    current->parked->count = static_cast<uint32_t>(read_.left);
+    if (read_.left == 0) {
+      current->parked.reset();
+      if (current->all_gone()) log.list_sweep();
+    }
+  }
+  if (unreadable_ > 0) {
+    ++log.damaged;
+    log_for("storage")->error(
+        "{}: the ack log of segment {:08x} of {} has become log.damaged; the due times of {} "
+        "waiting "
+        "messages are unknown",
+        log.options.label, segment, log.options.directory, unreadable_);
+  }
+  done_(std::move(read_));
 }
 
-bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
-                           uint64_t last_due_ms) {
-  Segment* segment = find(number);
-  if (!segment || !writes_events() || destroyed) return false;
+bool MessageLog::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
+                             uint64_t last_due_ms) {
+  Segment* segment = state_->find(number);
+  if (!segment || !state_->writes_events()) return false;
   if (segment->parked && !segment->parked->live) return false;
   if (!segment->parked) {
     segment->parked = std::make_unique<ParkedKept>();
@@ -169,57 +192,9 @@ bool LogState::keep_parked(uint32_t number, std::span<const uint32_t> ordinals,
   return true;
 }
 
-void LogState::read_parked(uint32_t number, size_t at_most, std::function<void(ParkedRead)> done) {
-  Segment* segment = find(number);
-  if (segment && segment->parked && segment->parked->live)
-    segment->parked->ack_end = segment->files->acks().durable_end();
-  auto work = std::make_shared<ParkedReading>(
-      segment && segment->parked ? *segment->parked : ParkedKept{}, at_most);
-  work->log = this;
-  work->segment = number;
-  if (segment) work->ack_replacements = segment->ack_replacements;
-  work->done = std::move(done);
-  parked_readings_.push_back(work);
-  if (segment && segment->parked) return start_reading(work);
-  shard_.shard().post([work] {  // purged meanwhile
-    if (work->log) work->finish();
-  });
-}
-
-void LogState::parked_read(ParkedReading& work) {
-  forget_reading(work);
-  Segment* segment = find(work.segment);
-  ParkedRead read = std::move(work.read);
-  if (!segment || !segment->parked || work.outdated) {
-    read = {};
-    work.unreadable = 0;  // the journal has forgotten a removed segment
-  } else {
-    for (const RecoveredPark& park : read.records) {
-      segment->parked->ordinals.reset(park.position.ordinal);
-    }
-    segment->parked->count = static_cast<uint32_t>(read.left);
-    if (read.left == 0) {
-      segment->parked.reset();
-      if (segment->all_gone()) shard_.list_sweep(*this);
-    }
-  }
-  if (work.unreadable > 0) {
-    ++damaged;
-    log_for("storage")->error(
-        "{}: the ack log of segment {:08x} of {} has become damaged; the due times of {} waiting "
-        "messages are unknown",
-        options.label, work.segment, options.directory, work.unreadable);
-  }
-  work.done(std::move(read));
-}
-
-bool MessageLog::keep_parked(uint32_t segment, std::span<const uint32_t> ordinals,
-                             uint64_t last_due_ms) {
-  return state_->keep_parked(segment, ordinals, last_due_ms);
-}
 void MessageLog::read_parked(uint32_t segment, size_t at_most,
                              std::function<void(ParkedRead)> done) {
-  state_->read_parked(segment, at_most, std::move(done));
+  ParkedReading::begin(*state_, segment, at_most, std::move(done));
 }
 
 }  // namespace tarry

@@ -16,8 +16,6 @@
 
 namespace tarry {
 
-class LogState;
-
 /// What recovery keeps of a segment's batch of parked records instead of a list. What lies in the
 /// ack log before `ack_end` is durable, and a rewrite keeps each record's last park event, so
 /// that can be read again for as long as the segment is there; the bits say which records are
@@ -38,15 +36,16 @@ struct ParkedKept {
 /// Reads the first of them.
 class ParkedReading final : public LogReading {
  public:
-  ParkedReading(const ParkedKept& kept, size_t at_most) : kept_(kept), at_most_(at_most) {}
-  std::string run() override;
-  void finish() override;
-  bool reads_acks() const override { return true; }
-  void begin_again() override;
+  using Done = std::function<void(ParkedRead)>;
+  static void begin(LogContext& log, uint32_t number, size_t at_most, Done done);
 
-  ParkedRead read;
-  uint32_t unreadable = 0;  // their events are damaged by now
-  std::function<void(ParkedRead)> done;
+  ParkedReading(uint32_t number, ParkedKept kept, size_t at_most, Done done)
+      : LogReading(Kind::parked, number),
+        kept_(std::move(kept)),
+        at_most_(at_most),
+        done_(std::move(done)) {}
+  std::string run() override;
+  void finish(LogContext& log, Segment* current) override;
 
  private:
   /// A record to describe. `place` is that of its park event, or 0 if the event is damaged.
@@ -62,6 +61,9 @@ class ParkedReading final : public LogReading {
 
   const ParkedKept kept_;
   const size_t at_most_;
+  Done done_;
+  ParkedRead read_;
+  uint32_t unreadable_ = 0;  // their events are damaged by now
   struct Found {
     uint64_t ends_ms;
     RecoveredPark park;

@@ -12,7 +12,7 @@ namespace tarry {
 Segment::Segment() = default;
 
 Segment::~Segment() {
-  if (compaction) compaction->log = nullptr;
+  if (compaction) compaction->abandoned = true;
   if (rewrite) rewrite->cancelled = true;
 }
 

@@ -5,6 +5,7 @@
 #include <memory>
 #include <string>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "storage/commit/chunk.h"
@@ -17,7 +18,7 @@ namespace tarry {
 
 class AckRewrite;
 class Compaction;
-class LogState;
+class LogContext;
 struct ParkedKept;
 
 /// Raised counters of records, as runs.
@@ -76,7 +77,7 @@ struct Segment {
   Segment(const Segment&) = delete;
   Segment& operator=(const Segment&) = delete;
 
-  LogState* log = nullptr;
+  LogContext* log = nullptr;
   uint32_t number = 0;
   uint32_t target_bytes = 0;
   std::shared_ptr<SegmentFiles> files;
@@ -118,12 +119,12 @@ struct Segment {
   CounterMap counters;
   ErrorPlaces errors;
 
-  // Space given back of what is gone (log_compact.cc).
+  // Space given back of what is gone.
   std::shared_ptr<Compaction> compaction;  // under way
   uint32_t compacted_gone = 0;             // how many were gone the last time
   uint64_t hole_bytes = 0;
 
-  // The compaction of the ack log (log_compact_acks.cc).
+  // The compaction of the ack log.
   static constexpr uint32_t kAckBytesPerRecord = 96;
   std::shared_ptr<AckRewrite> rewrite;  // under way
   uint32_t ack_replacements = 0;        // says which log the shard's offsets refer to
@@ -162,6 +163,12 @@ struct Segment {
   std::vector<OrdinalRun> elidable(uint32_t from, uint32_t to) const;
   std::vector<OrdinalRun> gone_runs() const;
   void put_gone_event(OrdinalRun run);
+  /// Returns `events`, for appending any other event.
+  std::vector<std::byte>& next_event() {
+    last_gone = SIZE_MAX;
+    return events;
+  }
+  std::vector<std::byte> take_events() { return std::exchange(next_event(), {}); }
   Chunk* find_chunk(uint32_t offset) const;
   size_t memory_bytes() const;
 };

@@ -71,6 +71,13 @@ struct StoreContext {
   Repairs repairs;
 };
 
+/// Raises one of the floors above to at least `number`.
+inline void raise_floor(std::atomic<uint32_t>& floor, uint32_t number) {
+  uint32_t seen = floor.load();
+  while (seen < number && !floor.compare_exchange_weak(seen, number)) {
+  }
+}
+
 StoreContext& context_of(Store& store);
 
 }  // namespace tarry

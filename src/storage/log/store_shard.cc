@@ -18,6 +18,9 @@ constexpr size_t kSpillsAtOnce = 128;
 constexpr size_t kNewSpillFilesMax = 8;
 constexpr uint64_t kRestingBytesMin = 32u << 10;
 
+/// The parts of a log list their context, and the shard calls the whole.
+LogState& state_of(LogContext& log) { return static_cast<LogState&>(log); }
+
 }  // namespace
 
 StoreShard::Impl::Impl(Store& store, Shard& shard)
@@ -25,10 +28,10 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
       context_(context_of(store)),
       shard_(shard),
       alive_(std::make_shared<Impl*>(this)),
-      dirty_(&LogState::listed_dirty),
-      spillable_(&LogState::listed_spillable),
-      sweep_(&LogState::listed_sweep),
-      lazy_(&LogState::listed_lazy),
+      dirty_(&LogContext::listed_dirty),
+      spillable_(&LogContext::listed_spillable),
+      sweep_(&LogContext::listed_sweep),
+      lazy_(&LogContext::listed_lazy),
       age_timer_([this] { on_age_timer(); }),
       lazy_timer_([this] { on_lazy_timer(); }) {
   link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
@@ -66,20 +69,20 @@ void StoreShard::Impl::when_durable(Task task) {
   wake();
 }
 
-void StoreShard::Impl::list_dirty(LogState& log, bool owes) {
+void StoreShard::Impl::list_dirty(LogContext& log, bool owes) {
   owes_ |= owes;
   if (dirty_.add(log) || log.urgent) wake();
 }
 
-void StoreShard::Impl::list_spillable(LogState& log) {
+void StoreShard::Impl::list_spillable(LogContext& log) {
   if (spillable_.add(log)) list_lazy(log);
 }
 
-void StoreShard::Impl::list_sweep(LogState& log) {
+void StoreShard::Impl::list_sweep(LogContext& log) {
   if (sweep_.add(log)) wake();
 }
 
-void StoreShard::Impl::list_lazy(LogState& log) {
+void StoreShard::Impl::list_lazy(LogContext& log) {
   if (lazy_.add(log)) arm_lazy_timer();
 }
 
@@ -88,15 +91,15 @@ void StoreShard::Impl::arm_lazy_timer() {
     shard_.timers().schedule(lazy_timer_, shard_.steady_now().plus_ms(kLazyMs));
 }
 
-void StoreShard::Impl::list_resting(LogState& log) {
+void StoreShard::Impl::list_resting(LogContext& log) {
   if (log.disk_bytes() >= kRestingBytesMin) resting_.insert(&log);
 }
 
 void StoreShard::Impl::wake_resting() {
-  for (LogState* log : std::exchange(resting_, {})) list_lazy(*log);
+  for (LogContext* log : std::exchange(resting_, {})) list_lazy(*log);
 }
 
-void StoreShard::Impl::forget(LogState& log) {
+void StoreShard::Impl::forget(LogContext& log) {
   resting_.erase(&log);
   long_reads_.forget(log);
   for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
@@ -203,7 +206,8 @@ void StoreShard::Impl::submit(bool sync) {
   submission->epoch = epoch_;
   submission->sync = sync;
   submission->durable = calls_durable_ || owes_ || sync;
-  for (LogState* log : dirty_.take()) submission->durable |= log->hand_over(*submission);
+  for (LogContext* log : dirty_.take())
+    submission->durable |= state_of(*log).writer.hand_over(*submission);
   std::move(calls_.begin(), calls_.end(), std::back_inserter(submission->calls));
   calls_.clear();
   calls_durable_ = false;
@@ -216,9 +220,9 @@ void StoreShard::Impl::submit(bool sync) {
   send(std::move(submission));
 }
 
-void StoreShard::Impl::submit_some(LogState& log, bool new_spill_file) {
+void StoreShard::Impl::submit_some(LogContext& log, bool new_spill_file) {
   auto submission = std::make_unique<Submission>();
-  submission->durable = log.hand_over(*submission);
+  submission->durable = state_of(log).writer.hand_over(*submission);
   if (submission->calls.empty()) return;
   if (new_spill_file) {
     submission->new_spill_file = true;
@@ -227,8 +231,6 @@ void StoreShard::Impl::submit_some(LogState& log, bool new_spill_file) {
   }
   send(std::move(submission));
 }
-
-void StoreShard::Impl::hand_over_now(LogState& log) { submit_some(log); }
 
 void StoreShard::Impl::send_calls() {
   if (calls_.empty()) return;
@@ -275,14 +277,14 @@ void StoreShard::Impl::run_waiters() {
 }
 
 void StoreShard::Impl::sweep_logs() {
-  for (LogState* log : sweep_.take()) log->sweep();
+  for (LogContext* log : sweep_.take()) state_of(*log).sweep();
 }
 
 /// Writes out what may stay in memory only while there is plenty of it.
 void StoreShard::Impl::relieve_memory() {
   const size_t count = std::min(spillable_.size(), kSpillsAtOnce);
   for (size_t n = 0; n < count && new_spill_files_ < kNewSpillFilesMax; ++n) {
-    LogState& log = *spillable_.take(1).front();
+    LogContext& log = *spillable_.take(1).front();
     submit_some(log,
                 !log.options.durable && !log.segments.empty() && !log.segments.back()->has_files);
     list_sweep(log);
@@ -299,7 +301,7 @@ void StoreShard::Impl::on_turn_end() {
   // First, since the removal of a segment stands for the events about it that are not written any
   // more.
   sweep_logs();
-  for (LogState* log : std::vector<LogState*>(dirty_.waiting())) {
+  for (LogContext* log : std::vector<LogContext*>(dirty_.waiting())) {
     if (log->urgent) submit_some(*log);
   }
   // The sweeps that follow each slice bring this function back for the next one.
@@ -325,9 +327,9 @@ void StoreShard::Impl::on_age_timer() {
 }
 
 void StoreShard::Impl::on_lazy_timer() {
-  for (LogState* log : lazy_.take(kTicksPerTurn)) {
+  for (LogContext* log : lazy_.take(kTicksPerTurn)) {
     const bool alarm = store_.disk_alarm();  // if so, the tick gives back all that it can
-    if (log->lazy_tick()) {
+    if (state_of(*log).lazy_tick()) {
       list_lazy(*log);
     } else if (!alarm) {
       list_resting(*log);

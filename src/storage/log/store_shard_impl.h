@@ -9,15 +9,13 @@
 
 #include "storage/commit/chunk.h"
 #include "storage/log/log_list.h"
-#include "storage/log/long_reads.h"
+#include "storage/log/read_windows.h"
 #include "storage/log/store_context.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
 
 namespace tarry {
-
-class LogState;
 
 /// What is behind a StoreShard: the logs with something to write, the tickets, the chunk memory.
 /// Own shard only, but for what `link.done` posts.
@@ -34,20 +32,21 @@ class StoreShard::Impl : public TurnHook {
   // -- For logs
 
   /// The log has something to write. `owes`: somebody may wait for it.
-  void list_dirty(LogState& log, bool owes);
+  void list_dirty(LogContext& log, bool owes);
   /// The log has nothing that owes durability, but memory that could be written out if it is short.
-  void list_spillable(LogState& log);
+  void list_spillable(LogContext& log);
   /// The log wants to be swept at this turn's end / looked at when it is idle.
-  void list_sweep(LogState& log);
-  void list_lazy(LogState& log);
+  void list_sweep(LogContext& log);
+  void list_lazy(LogContext& log);
   /// The log is idle. If its files are large enough to matter, a disk alarm wakes it.
-  void list_resting(LogState& log);
-  void hand_over_now(LogState& log);
+  void list_resting(LogContext& log);
+  /// Hands over what one log has, without closing the epoch.
+  void submit_some(LogContext& log, bool new_spill_file = false);
   /// Makes the next ticket cover all that was handed over, even what nobody has waited for.
   void owe_durability() { owes_ = true; }
   /// Sends the calls added so far at once.
   void send_calls();
-  void forget(LogState& log);
+  void forget(LogContext& log);
   /// Submits calls that are due at once (removals), without an epoch.
   void add_call(BarrierCall call, bool durable);
 
@@ -76,7 +75,6 @@ class StoreShard::Impl : public TurnHook {
  private:
   void wake() { shard_.at_turn_end(TurnStage::storage, *this); }
   void submit(bool sync);
-  void submit_some(LogState& log, bool new_spill_file = false);
   void send(std::unique_ptr<Submission> submission);
   void take_back(std::vector<std::unique_ptr<Submission>> done);
   void run_waiters();
@@ -105,7 +103,7 @@ class StoreShard::Impl : public TurnHook {
   std::deque<HandedEvents> handed_events_;  // they come back in this order
 
   LogList dirty_, spillable_, sweep_, lazy_;
-  std::unordered_set<LogState*> resting_;
+  std::unordered_set<LogContext*> resting_;
   std::vector<BarrierCall> calls_;  // removals and the like
   bool calls_durable_ = false;
   size_t new_spill_files_ = 0;  // that the barrier has not given back yet

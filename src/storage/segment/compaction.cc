@@ -9,18 +9,17 @@
 //
 // On a full disk the events may need the space of the holes, so the holes do not wait for them. If
 // the process dies in between, the next run reports those settled records as damaged.
+#include "storage/segment/compaction.h"
+
 #include <algorithm>
 
-#include "storage/files/out_of_room.h"
-#include "storage/log/log_state.h"
-#include "storage/segment/compaction.h"
-#include "tarrymq/runtime/log.h"
+#include "storage/format/segment_index.h"
+#include "storage/journal/journal.h"
 
 namespace tarry {
 namespace {
 
 constexpr uint32_t kHoleBlockBytes = 4096;
-constexpr uint64_t kWorthBytes = 16u << 10;  // less is not given back
 
 struct DeadRange {
   uint32_t offset = 0, end = 0;
@@ -75,19 +74,6 @@ std::vector<DeadRange> dead_ranges(ByteSpan index_bytes, const std::vector<Ordin
   }
   std::erase_if(ranges, [](const DeadRange& r) { return !r.holds_a_block(); });
   return ranges;
-}
-
-/// The store thread calls it. A backup is begun on that thread too, so none begins meanwhile.
-Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
-  Replicator* replicator = work.files->durable ? store.replicator : nullptr;
-  work.was_being_copied =
-      store.backup_running || (replicator != nullptr && !replicator->begin_punch(*work.files));
-  if (work.was_being_copied) return uint64_t{0};
-  auto punched = work.punch();
-  if (replicator != nullptr)
-    replicator->end_punch(*work.files,
-                          punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
-  return punched;
 }
 
 }  // namespace
@@ -145,99 +131,6 @@ Result<uint64_t> Compaction::punch() {
       return error;
   }
   return bytes;
-}
-
-bool LogState::worth_compacting(const Segment& segment, bool pressing) const {
-  // Below three quarters gone it costs more than it gives; after a first time, when half of the
-  // rest went too. At rest and during a disk alarm the space matters more than the cost.
-  const uint32_t rest = segment.count - segment.compacted_gone;
-  const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
-  return (options.durable || pressing) && segment.has_files && segment.end >= kWorthBytes &&
-         segment.gone_count > segment.compacted_gone + (pressing ? rest / 8 : usual) &&
-         (pressing || delivered_in(segment) >= segment.count) &&
-         segment.files->records().single_part();
-}
-
-bool LogState::may_compact(const Segment& segment) const {
-  return segment.seal_handed && segment.open_moves == 0 && !segment.all_gone() &&
-         std::ranges::none_of(segment.chunks, [&](const Chunk* chunk) {
-           return chunk->published != chunk->used || chunk->barrier_refs > 0 ||
-                  chunk->end_ordinal <= delivered_in(segment);
-         });
-}
-
-/// Holes need the index in the footer. At rest or during an alarm no publisher comes to fill the
-/// segment, so one waiting message would keep all of it.
-void LogState::seal_for_compaction(Segment& segment) {
-  segment.sealed = true;
-  touch(segment, true);
-  shard_.when_durable([] {});  // nothing else asks for a sync if the log is transient
-}
-
-/// Begins, goes on or does nothing; true: it wants to be asked again soon.
-bool LogState::compact(Segment& segment) {
-  if (segment.compaction) {
-    Compaction& begun = *segment.compaction;
-    const bool may_begin = shard_.passed(begun.ticket) || shard_.context().barrier->out_of_room();
-    if (begun.running || !may_begin || shard_.context().backup_running) return true;
-    // Bytes in the journal would overrule the holes, and the footer may be among them.
-    Barrier& barrier = *shard_.context().barrier;
-    if (segment.files->records().in_journal() ||
-        barrier.journal().index().holds(segment.files->key(), false)) {
-      barrier.request_write_back(segment.files->key());
-      return true;
-    }
-    begun.running = true;
-    Shard& shard = shard_.shard();
-    shard_.store().on_store_thread([work = segment.compaction, &shard, &store = shard_.context()] {
-      auto punched = punch_unless_copied(store, *work);
-      shard.post([work, punched] {
-        if (work->log) work->log->compacted(*work, punched);
-      });
-    });
-    return true;
-  }
-  const bool alarm = shard_.store().disk_alarm(), pressing = alarm || at_rest();
-  const bool is_large = segment.end >= 2 * kWorthBytes && !segment.all_gone();
-  if (!worth_compacting(segment, alarm || (is_large && at_rest())))
-    return is_large && !pressing && worth_compacting(segment, true);
-  // Cleaning the journal may yet give it a file, and during an alarm nothing else would ask again.
-  const bool has_file = segment.files->records().on_disk();
-  if (!has_file && (alarm || !is_large)) return alarm;
-  if (!may_compact(segment) || (!has_file && !pressing)) {
-    if (pressing && !segment.seal_handed && (alarm || is_large)) seal_for_compaction(segment);
-    return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
-  }
-  auto work = std::make_shared<Compaction>(shard_.context().files);
-  work->log = this;
-  work->aim_at(segment.files, segment.end);
-  work->ticket = shard_.ticket();
-  if (shard_.store().options().durability == Durability::os)
-    work->sync_events_first(shard_.context().barrier->journal());
-  work->passed = delivered_in(segment);
-  work->gone_count = segment.gone_count;
-  work->gone = segment.gone_runs();
-  segment.compaction = std::move(work);
-  return true;
-}
-
-void LogState::compacted(Compaction& work, const Result<uint64_t>& punched) {
-  Segment* segment = find(work.segment);
-  if (!segment || segment->compaction.get() != &work) return;
-  const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
-  const bool again = work.was_being_copied || (needs_room && shard_.store().disk_alarm());
-  if (!punched && !again) {
-    log_for("storage")->warn("{}: could not reclaim space in {}: {}", options.label, work.path,
-                             punched.error().message());
-  } else if (punched && *punched > 0) {
-    segment->hole_bytes = *punched;
-  }
-  // Also if it came to nothing: not tried again for the same.
-  if (!again) segment->compacted_gone = work.gone_count;
-  forget_windows(*segment);  // they have records where there are holes now, and a walk may go on
-                             // from one into the other
-  segment->compaction.reset();
-  if (waker) waker();
 }
 
 }  // namespace tarry

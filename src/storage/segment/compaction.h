@@ -12,13 +12,13 @@
 namespace tarry {
 
 class Journal;
-class LogState;
 
-/// Gives back the disk space of a sealed segment's gone records (log_compact.cc). Made by the
-/// shard, run once by the store's thread, back at the shard then; `log` is the shard's (null: the
-/// log is gone).
+/// Gives back the disk space of a sealed segment's gone records. The shard makes it, the store's
+/// thread runs it once, and then it goes back to the shard.
 class Compaction {
  public:
+  static constexpr uint64_t kWorthBytes = 16u << 10;  // less is not given back
+
   explicit Compaction(FileSystem& files_of_store) : store_files(files_of_store) {}
   void aim_at(std::shared_ptr<SegmentFiles> sealed, uint32_t records_end);
   /// At durability `os`, a power cut could forget the events that say "gone", but keep the holes.
@@ -27,12 +27,12 @@ class Compaction {
   Result<uint64_t> punch();
 
   FileSystem& store_files;
-  LogState* log = nullptr;
   std::shared_ptr<SegmentFiles> files;
   uint32_t segment = 0;
   uint32_t end = 0;   // where the records end
   Ticket ticket = 0;  // with it, what says "gone" is durable
   bool running = false;
+  bool abandoned = false;     // The shard has removed the segment or closed its log.
   bool lacks_footer = false;  // set by punch()
   bool was_being_copied = false;
   std::string path;

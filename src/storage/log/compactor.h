@@ -1,0 +1,40 @@
+#pragma once
+
+#include "storage/log/log_reader.h"
+
+namespace tarry {
+
+/// Decides when a log's segments give disk space back: as holes where records are gone
+/// (segment/compaction.h), and by a shorter ack log (ack_rewrite.h). Other threads do the work.
+class Compactor {
+ public:
+  Compactor(LogContext& log, LogReader& reader) : log_(log), reader_(reader) {}
+
+  /// Reports whether the segment would be compacted if the log were at rest.
+  bool has_work_at_rest(const Segment& segment) const {
+    return worth_rewriting(segment, true) || worth_compacting(segment, true);
+  }
+  void events_handed_over(const Segment& segment);
+  void tick(bool idle) { quiet_ticks_ = idle ? quiet_ticks_ + 1 : 0; }
+  /// Each begins, goes on or does nothing. It returns true if it wants to be asked again soon.
+  bool compact_records(Segment& segment);
+  bool compact_acks(Segment& segment);
+
+ private:
+  static constexpr uint64_t kRestTicks = 25;
+  /// Reports whether nothing was appended, settled or handed over for five seconds.
+  bool at_rest() const { return quiet_ticks_ >= kRestTicks; }
+  bool worth_compacting(const Segment& segment, bool pressing) const;
+  bool may_compact(const Segment& segment) const;
+  void seal_for_compaction(Segment& segment);
+  void finish_compaction(Compaction& work, const Result<uint64_t>& punched);
+  bool worth_rewriting(const Segment& segment, bool at_rest) const;
+  void finish_rewrite(Segment& segment);
+
+  LogContext& log_;
+  LogReader& reader_;
+  uint64_t quiet_ticks_ = 0;
+  SteadyTime next_rewrite_;  // set after a failure
+};
+
+}  // namespace tarry

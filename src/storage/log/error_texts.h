@@ -1,0 +1,36 @@
+#pragma once
+
+#include <map>
+#include <string>
+#include <tuple>
+
+#include "storage/log/log_context.h"
+
+namespace tarry {
+
+/// Reads the error texts that consumers left (retry-spec 35). They are in memory until their
+/// events are written, and then in the ack log. They are read as records are: without blocking, or
+/// by the store's thread.
+class ErrorTexts {
+ public:
+  explicit ErrorTexts(LogContext& log) : log_(log) {}
+
+  /// Returns `ok` once text_of() has the record's text without waiting for the disk.
+  Fetch load(Segment& segment, uint32_t ordinal);
+  std::string text_of(const Position& position);
+  /// Forgets the texts that were read if there are more than `kept_max`.
+  void trim(size_t kept_max) {
+    if (read_.size() > kept_max) read_.clear();
+  }
+
+ private:
+  class Reading;
+  uint64_t place_of(const Segment& segment, uint32_t ordinal, std::string& text) const;
+  void keep(const Segment& segment, uint64_t place, std::string text);
+
+  LogContext& log_;
+  /// The key is the segment, its count of replaced ack logs, and the place.
+  std::map<std::tuple<uint32_t, uint32_t, uint64_t>, std::string> read_;
+};
+
+}  // namespace tarry

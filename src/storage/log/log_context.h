@@ -1,0 +1,62 @@
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <vector>
+
+#include "storage/log/log_bodies.h"
+#include "storage/log/log_readings.h"
+#include "storage/log/store_shard_impl.h"
+
+namespace tarry {
+
+/// What the parts of a log share: its segments, its counts, and its places in the shard's lists. No
+/// part calls the log. It asks the shard for a hand-over, a sweep or a tick instead.
+class LogContext {
+ public:
+  LogContext(StoreShard::Impl& home, MessageLog::Options o, uint64_t& count, uint64_t& bytes)
+      : options(std::move(o)), shard(home), fresh_count(count), fresh_bytes(bytes) {}
+
+  StoreContext& store() const { return shard.context(); }
+  bool writes_events() const { return options.durable; }
+  void list_dirty(bool owes) { shard.list_dirty(*this, owes); }
+  void list_sweep() { shard.list_sweep(*this); }
+  void list_lazy() { shard.list_lazy(*this); }
+  void wake() const {
+    if (waker) waker();
+  }
+
+  Segment* new_segment(uint32_t number, uint64_t incarnation, bool body_files);
+  Segment* find(uint32_t number) const;
+  Position end_position() const;
+  LogBodies& make_bodies();
+  uint64_t disk_bytes() const;
+
+  /// The segment has something to hand over. With `owes`, somebody may wait for it.
+  void touch(Segment& segment, bool owes);
+  /// Forgets the records in memory. settle() also stores that.
+  void gone(Segment& segment, OrdinalRun run);
+  void settle(const Run& run);
+  /// Returns false if nothing has to be written. Nobody waits for a note to become durable.
+  bool put_note(Segment& segment, uint32_t ordinal, DeliveryNote note);
+  void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
+
+  const MessageLog::Options options;
+  StoreShard::Impl& shard;
+  uint64_t& fresh_count;
+  uint64_t& fresh_bytes;
+  std::vector<std::unique_ptr<Segment>> segments;  // ascending numbers; the last may be open
+  std::vector<Segment*> dirty_segments;
+  std::map<Origin, Position> open_moves;
+  LogReadings readings{*this};
+  std::unique_ptr<LogBodies> bodies;  // null until the first large message
+  LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy;
+  bool urgent = false;  // what is unhanded goes at this turn's end
+  bool active = false;  // a record was taken or settled since the last tick
+  bool waits_for_long_read = false;
+  uint64_t damaged = 0;
+  std::function<void()> waker;
+};
+
+}  // namespace tarry

@@ -1,0 +1,88 @@
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "storage/log/error_texts.h"
+#include "storage/log/read_windows.h"
+
+namespace tarry {
+
+/// Hands out a log's records: the fresh ones in order at its cursor, and any other by its position.
+/// It passes over damage, unless a follower can repair it. The functions that MessageLog has too
+/// are described there.
+class LogReader {
+ public:
+  explicit LogReader(LogContext& log) : log_(log), windows_(log, cursor_), errors_(log) {}
+
+  // -- The cursor (log_reader.cc)
+
+  Fetch peek(Fetched& out);
+  void take();
+  /// Returns how many of the segment's ordinals the cursor has passed.
+  uint32_t delivered_in(const Segment& segment) const;
+  bool has_passed(const Position& position) const;
+  /// Moves the cursor behind the last record.
+  void skip_all();
+  /// The segment at this index is about to be removed.
+  void leave_segment(size_t index);
+  /// The chunk's memory is about to be freed.
+  void leave_chunk(const Chunk& chunk) {
+    if (cursor_.chunk == &chunk) cursor_.chunk = nullptr;
+  }
+
+  // -- Records out of their turn (log_lookup.cc)
+
+  Fetch read(const Position& position, Fetched& out);
+  bool is_fresh(const Position& position) const;
+  bool take_fresh(const Position& position, uint32_t body_bytes);
+  bool restore_fresh(const Position& position, uint32_t body_bytes);
+  Fetch next_fresh_in(Segment& segment, const Position& from, Fetched& out);
+  Fetch next_recovered(TtlSearch& search, Fetched& out);
+  Fetch peek_urgent(Fetched& out);
+  std::string park_error(const Position& position) { return errors_.text_of(position); }
+
+  // -- What it has read
+
+  void forget(Segment& segment) { windows_.forget(segment); }
+  void sweep();
+  void tick(bool idle);
+  uint64_t memory_bytes() const { return windows_.memory_bytes(); }
+
+ private:
+  using Use = ReadWindows::Use;
+  class Search;
+  class Repair;
+
+  void enter(Segment& segment) {
+    cursor_ = {&segment, segment.first_ordinal, segment.first_offset, nullptr};
+  }
+  Fetch peek_slow(Fetched& out);
+  Fetch peeked(Segment& segment, Fetched& found);
+  void fill(const Segment& segment, uint32_t ordinal, uint32_t offset, const LocatedRecord& at,
+            Fetched& out);
+  uint32_t lose_fresh(Segment& segment, uint32_t first, uint32_t end);
+  Fetch lost_count();
+  Fetch skip_damage();
+  void pass_over_damage(Segment& segment, uint32_t next, uint32_t next_offset);
+  void look_behind_damage(LogReading::Kind kind, Segment& segment, uint32_t ordinal,
+                          uint32_t offset);
+  bool awaits_repair(const Segment& segment, uint32_t offset);
+
+  Fetch find_record(Segment& segment, const Position& position, uint32_t& offset,
+                    LocatedRecord& at);
+  Fetch resolve(Segment& segment, uint32_t ordinal, uint32_t& offset);
+  Fetch pass_gap(Segment& segment, uint32_t& ordinal, uint32_t& offset);
+  void hide_from_cursor(Segment& segment, uint32_t ordinal, uint32_t body_bytes);
+
+  LogContext& log_;
+  LogCursor cursor_;
+  uint32_t peeked_bytes_ = 0, peeked_body_ = 0;
+  Position urgent_from_;  // No urgent record before it is fresh.
+  ReadWindows windows_;
+  ErrorTexts errors_;
+  std::vector<Position> doubted_;  // not found at the first look
+  std::vector<std::shared_ptr<Repair>> repairs_;
+};
+
+}  // namespace tarry

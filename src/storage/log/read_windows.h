@@ -1,0 +1,108 @@
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <vector>
+
+#include "storage/log/segment.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/message_log.h"
+
+namespace tarry {
+
+/// Ordinary read windows shrink when memory is short, but a window for a single long record cannot.
+/// All of those together get as much memory as the ordinary ones, and the logs of a shard wait here
+/// for their turn.
+class LongReads {
+ public:
+  static inline constinit MemoryPool pool;
+  static bool scarce() { return pool.used() >= process_memory.read_windows.size() / 2; }
+
+  explicit LongReads(Shard& shard) : shard_(shard), timer_([this] { wake(); }) {}
+  /// If this returns false, the log's waker is called when it should ask again.
+  bool admit(LogContext& log, uint32_t bytes);
+  void forget(LogContext& log);
+
+ private:
+  struct Waiter {
+    LogContext* log;
+    uint32_t bytes;
+  };
+  void wake();
+  void look_again_soon();
+
+  Shard& shard_;
+  Timer timer_;
+  std::deque<Waiter> waiting_;
+};
+
+/// Bytes of a segment read back from disk.
+struct ReadWindow {
+  std::unique_ptr<std::byte[]> data;
+  uint32_t segment = 0, start = 0, bytes = 0;
+  bool is_long = false;  // it holds one long record
+  bool served = false;
+  MemoryClaim claim{is_long ? LongReads::pool : process_memory.read_windows, bytes};
+  bool covers(uint32_t number, uint32_t offset, uint32_t needed) const {
+    return data && number == segment && offset >= start && offset - start < bytes &&
+           bytes - (offset - start) >= needed;
+  }
+};
+
+/// Where the next fresh record is.
+struct LogCursor {
+  Segment* segment = nullptr;
+  uint32_t ordinal = 0, offset = kFileHeaderBytes;
+  const Chunk* chunk = nullptr;  // holds `offset`, if known
+};
+
+struct LocatedRecord {
+  const std::byte* bytes = nullptr;
+  RecordHead head{};
+  bool copied = false;  // `bytes` end before the body (LogBodies::copy_out)
+};
+
+/// Finds the bytes of records for one reader, and keeps those that it had to read from the disk.
+class ReadWindows {
+ public:
+  /// A walk from the start of a segment cannot be resumed, so it ignores the pool.
+  enum class Use : uint8_t { at_cursor, elsewhere, walk };
+
+  ReadWindows(LogContext& log, const LogCursor& cursor) : log_(log), cursor_(cursor) {}
+
+  /// Finds a record in memory, or reads it. `none` means that it is damaged or not there.
+  Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use, LocatedRecord& out);
+  Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
+                       LocatedRecord& out);
+  /// What was read of the segment is no longer to be relied on.
+  void forget(Segment& segment);
+  void sweep();
+  void tick(bool idle);
+  uint64_t memory_bytes() const;
+
+ private:
+  class Reading;
+  ReadWindow* window_for(Segment& segment, uint32_t offset, uint32_t needed, Use use);
+  bool is_being_read(const Segment& segment, uint32_t offset) const;
+  bool holds_cursor(const ReadWindow& window) const {
+    return cursor_.segment && window.covers(cursor_.segment->number, cursor_.offset, 1);
+  }
+  Fetch load(Segment& segment, uint32_t offset, uint32_t needed, Use use);
+  Fetch request(Segment& segment, uint32_t offset, uint32_t bytes, bool is_long);
+  void keep(ReadWindow window, bool at_cursor);
+
+  LogContext& log_;
+  const LogCursor& cursor_;
+  ReadWindow window_;                // at the cursor
+  std::vector<ReadWindow> windows_;  // elsewhere, newest first
+  std::vector<ReadWindow> lent_;     // replaced, but lent out until the turn's end
+  bool ticked_ = false;              // since the last sweep
+};
+
+/// Reads from `start` on into `out`, which must be zeroed. It blocks, and returns "" or the
+/// failure. Bytes past the end of a file stay zero and fail their checksum, because a short file is
+/// damage.
+std::string read_records(SegmentFiles& files, uint64_t start, std::span<std::byte> out);
+
+}  // namespace tarry
