@@ -6,7 +6,6 @@
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/vhost_face.h"
-#include "broker/wording.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
@@ -161,28 +160,6 @@ void Core::remove_stored_queue(QueueId id) {
   store.remove_queue_directory(id, [all = &definitions, id] {
     all->write({{}, {definition::tombstone_key(id)}}, [] {});
   });
-}
-
-Result<void, PeerError> Core::check_right(const Vhost& vhost, const Login* login, Right right,
-                                          std::string_view kind, std::string_view name) {
-  if (!login) return {};
-  // RabbitMQ's name for the default exchange in permissions.
-  std::string_view matched =
-      kind == "exchange" && name.empty() ? std::string_view("amq.default") : name;
-  auto it = vhost.rights.find(login->user);
-  const char* word = right == Right::configure ? "configure"
-                     : right == Right::write   ? "write"
-                                               : "read";
-  if (it != vhost.rights.end()) {
-    const Rights& rights = it->second;
-    const Pattern& pattern = right == Right::configure ? rights.configure
-                             : right == Right::write   ? rights.write
-                                                       : rights.read;
-    if (pattern.matches(matched)) return {};
-  }
-  return PeerError::access_refused(std::string(word) + " access to " +
-                                   named(kind, matched, vhost.name) + " refused for user '" +
-                                   login->user + "'");
 }
 
 std::shared_ptr<VhostFace> Core::face(const std::shared_ptr<Vhost>& vhost) {

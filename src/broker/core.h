@@ -124,11 +124,6 @@ struct Core {
   /// Removes the directory of a queue whose tombstone is durable, and after that the tombstone.
   void remove_stored_queue(QueueId id);
 
-  /// 403 in RabbitMQ's words unless the user has the right. Under the registry's lock (shared is
-  /// enough). `kind`: queue or exchange; a null login may do everything.
-  static Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
-                                             std::string_view kind, std::string_view name);
-
   std::shared_ptr<VhostFace> face(const std::shared_ptr<Vhost>& vhost);
 
  private:

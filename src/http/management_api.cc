@@ -183,7 +183,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
       [this, done = std::move(done), route = match.route, vhost = std::move(vhost), from,
        refusal = std::move(refusal)](std::optional<UserInfo> user) {
         if (!user) return done(refusal, {});
-        Caller caller{user->name, user->tags, from.loopback};
+        Caller caller{user->name, user->tags};
         if (!caller.any_tag()) {
           log_for("http")->warn(
               "login of user '{}' from {} refused: the user has no tag for the HTTP API",

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
 #include <optional>
@@ -25,7 +26,7 @@ struct UserInfo {
   std::vector<std::string>
       tags;  // administrator, monitoring, policymaker, management, impersonator
   std::map<std::string, int64_t> limits{};  // max-connections, max-channels; below 0: none
-  bool has_tag(std::string_view tag) const;
+  bool has_tag(std::string_view tag) const { return std::ranges::count(tags, tag) > 0; }
 };
 /// base64(salt4 + sha256(salt4 + password)) with a new random salt. `algorithm`: also
 /// rabbit_password_hashing_sha512.

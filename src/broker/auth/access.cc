@@ -74,6 +74,42 @@ bool is_loopback_user(const BrokerOptions& options, const std::string& user) {
          std::ranges::count(options.loopback_users, user) > 0;
 }
 
+Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
+                                    std::string_view kind, std::string_view name) {
+  if (!login) return {};
+  // RabbitMQ's name for the default exchange in permissions.
+  std::string_view matched =
+      kind == "exchange" && name.empty() ? std::string_view("amq.default") : name;
+  auto it = vhost.rights.find(login->user);
+  const char* word = right == Right::configure ? "configure"
+                     : right == Right::write   ? "write"
+                                               : "read";
+  if (it != vhost.rights.end()) {
+    const Rights& rights = it->second;
+    const Pattern& pattern = right == Right::configure ? rights.configure
+                             : right == Right::write   ? rights.write
+                                                       : rights.read;
+    if (pattern.matches(matched)) return {};
+  }
+  return PeerError::access_refused(std::string(word) + " access to " +
+                                   named(kind, matched, vhost.name) + " refused for user '" +
+                                   login->user + "'");
+}
+
+std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
+  for (const auto& [name, value] :
+       {std::pair{"{username}", &info.user}, std::pair{"{vhost}", &info.vhost}}) {
+    const std::string variable = name;
+    const std::string literal = Pattern::literal(*value);
+    for (size_t at = expression.find(variable); at != std::string::npos;
+         at = expression.find(variable, at)) {
+      expression.replace(at, variable.size(), literal);
+      at += literal.size();
+    }
+  }
+  return expression;
+}
+
 uint32_t Access::refused(Core& core, const std::string& user, const LoginOrigin& from,
                          SteadyTime asked_at) {
   const SteadyTime now = core.clock.steady_now();
@@ -203,13 +239,6 @@ void Access::connection_opened(const ConnectionInfo&) {
 void Access::connection_closed(ConnectionId) {
   core_.connections_closed.fetch_add(1, std::memory_order_relaxed);
   core_.signal.notify();
-}
-
-bool UserInfo::has_tag(std::string_view tag) const {
-  for (const std::string& mine : tags) {
-    if (mine == tag) return true;
-  }
-  return false;
 }
 
 }  // namespace tarry

@@ -17,6 +17,14 @@ inline constexpr const char* kProtectedTag = "protected";
 /// Whether the user may log in only from this machine.
 bool is_loopback_user(const BrokerOptions& options, const std::string& user);
 
+/// The check of a permission, for AMQP and HTTP alike. The error is a 403 in RabbitMQ's words.
+/// `kind` is queue or exchange, and a null login may do everything. The caller holds the registry's
+/// lock.
+Result<void, PeerError> check_right(const Vhost& vhost, const Login* login, Right right,
+                                    std::string_view kind, std::string_view name);
+/// Returns the expression with {username} and {vhost} filled in, taken literally.
+std::string topic_expression(std::string expression, const TopicPermissionInfo& info);
+
 /// Log-in and vhosts for sessions. Any shard.
 class Access final : public AccessPort {
  public:

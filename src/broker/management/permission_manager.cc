@@ -1,3 +1,4 @@
+#include "broker/auth/access.h"
 #include "broker/management/managers.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
@@ -9,6 +10,14 @@
 
 namespace tarry {
 namespace {
+
+/// Keeps the first error in `error`.
+Pattern compile_right(const char* right, const std::string& text, std::optional<PeerError>& error) {
+  auto compiled = Pattern::compile_permission(text);
+  if (compiled) return std::move(*compiled);
+  if (!error) error = bad_request(std::string(right) + ": " + compiled.error());
+  return {};
+}
 
 class PermissionManager final : public PermissionOperations {
  public:
@@ -25,7 +34,7 @@ class PermissionManager final : public PermissionOperations {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(vhost);
     if (!found) return no_vhost(vhost);
-    return Core::check_right(*found, &login, Right::write, "exchange", without_line_ends(exchange));
+    return check_right(*found, &login, Right::write, "exchange", without_line_ends(exchange));
   }
 
   std::vector<PermissionInfo> list(const Scope& scope) override {
@@ -38,19 +47,11 @@ class PermissionManager final : public PermissionOperations {
   }
 
   void put(PermissionInfo info, Answer<bool> answer) override {
-    Rights rights{info, {}, {}, {}};
-    struct Part {
-      const char* name;
-      const std::string& text;
-      Pattern& pattern;
-    };
-    for (const Part& part :
-         {Part{"configure", info.configure, rights.configure},
-          Part{"write", info.write, rights.write}, Part{"read", info.read, rights.read}}) {
-      auto compiled = Pattern::compile_permission(part.text);
-      if (!compiled) return answer(bad_request(std::string(part.name) + ": " + compiled.error()));
-      part.pattern = *compiled;
-    }
+    std::optional<PeerError> error;
+    Rights rights{info, compile_right("configure", info.configure, error),
+                  compile_right("write", info.write, error),
+                  compile_right("read", info.read, error)};
+    if (error) return answer(*error);
     std::unique_lock lock(core_.registry.mutex);
     auto vhost = core_.registry.find_vhost(info.vhost);
     bool user_there = core_.registry.users.contains(info.user);
@@ -106,8 +107,10 @@ class PermissionManager final : public PermissionOperations {
   void put_topic(TopicPermissionInfo info, Answer<bool> answer) override {
     if (info.exchange.size() > kNameBytesMax)
       return answer(name_too_long("exchange name", info.exchange));
-    auto rights = compile_topic_rights(info);
-    if (!rights) return answer(rights.error());
+    std::optional<PeerError> error;
+    TopicRights rights{info, compile_right("write", topic_expression(info.write, info), error),
+                       compile_right("read", topic_expression(info.read, info), error)};
+    if (error) return answer(*error);
     std::unique_lock lock(core_.registry.mutex);
     auto vhost = core_.registry.find_vhost(info.vhost);
     const bool user_there = core_.registry.users.contains(info.user);
@@ -120,7 +123,7 @@ class PermissionManager final : public PermissionOperations {
     batch.puts.emplace_back(definition::topic_permission_key(info.vhost, info.user, info.exchange),
                             definition::topic_permission_value(info));
     const bool is_new =
-        vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(*rights)).second;
+        vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(rights)).second;
     core_.registry.rights_changed(*vhost, info.user);
     core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
   }
@@ -155,32 +158,6 @@ class PermissionManager final : public PermissionOperations {
 };
 
 }  // namespace
-
-std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
-  for (const auto& [name, value] :
-       {std::pair{"{username}", &info.user}, std::pair{"{vhost}", &info.vhost}}) {
-    const std::string variable = name;
-    const std::string literal = Pattern::literal(*value);
-    for (size_t at = expression.find(variable); at != std::string::npos;
-         at = expression.find(variable, at)) {
-      expression.replace(at, variable.size(), literal);
-      at += literal.size();
-    }
-  }
-  return expression;
-}
-
-Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info) {
-  TopicRights rights;
-  for (const auto& [name, text, pattern] : {std::tuple{"write", &info.write, &rights.write},
-                                            std::tuple{"read", &info.read, &rights.read}}) {
-    auto compiled = Pattern::compile_permission(topic_expression(*text, info));
-    if (!compiled) return bad_request(std::string(name) + ": " + compiled.error());
-    *pattern = std::move(*compiled);
-  }
-  rights.info = std::move(info);
-  return rights;
-}
 
 std::shared_ptr<PermissionOperations> make_permission_manager(Core& core) {
   return std::make_shared<PermissionManager>(core);

@@ -1,3 +1,4 @@
+#include "broker/auth/access.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
 #include "broker/management/publish_alarm.h"
@@ -227,14 +228,14 @@ class RetryManager final : public RetryOperations {
       vhost = core_.registry.find_vhost(vhost_name);
       if (!vhost) return PeerError::not_found("no vhost '" + vhost_name + "'");
       if (publishing) {
-        if (auto right = Core::check_right(*vhost, &login, Right::write, "exchange", ""); !right)
+        if (auto right = check_right(*vhost, &login, Right::write, "exchange", ""); !right)
           return right.error();
       }
     }
     if (is_holding_name(queue) &&
         !publishing) {  // what waits for an x-delay: no client's, but an operator's to see
       std::shared_lock lock(core_.registry.mutex);
-      if (auto right = Core::check_right(*vhost, &login, Right::read, "queue", queue); !right)
+      if (auto right = check_right(*vhost, &login, Right::read, "queue", queue); !right)
         return right.error();
       if (auto entry = vhost->find_queue(queue)) return entry->handle;
       return no_queue(queue, vhost_name);
@@ -267,7 +268,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
   if (!vhost) return refuse(no_vhost(vhost_name));
   auto found = find_retry_queue(*vhost, queue);
   if (!found) return refuse(found.error());
-  if (auto right = Core::check_right(*vhost, login, Right::configure, "queue", queue); !right) {
+  if (auto right = check_right(*vhost, login, Right::configure, "queue", queue); !right) {
     return refuse(right.error());
   }
   QueueEntry& entry = **found;

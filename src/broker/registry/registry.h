@@ -131,10 +131,6 @@ struct Vhost {
   /// Notes that the exchange `source` no longer has bindings to `destination`.
   void forget_source(const Destination& destination, const std::string& source);
 };
-/// Returns the expression with {username} and {vhost} filled in, taken literally.
-std::string topic_expression(std::string expression, const TopicPermissionInfo& info);
-/// 400: no regular expression. The error names which.
-Result<TopicRights, PeerError> compile_topic_rights(TopicPermissionInfo info);
 /// A limit of a user or vhost; -1 if there is none.
 int64_t limit_in(const std::map<std::string, int64_t>& limits, std::string_view what);
 

@@ -9,6 +9,7 @@
 #include <new>
 #include <set>
 
+#include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"

@@ -242,7 +242,7 @@ Result<void, PeerError> VhostFace::may_open_channel(const Login& login) {
 Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_view exchange,
                                                std::string_view routing_key) {
   std::shared_lock lock(core_.registry.mutex);
-  auto right = Core::check_right(*vhost_, &login, Right::write, "exchange", exchange);
+  auto right = check_right(*vhost_, &login, Right::write, "exchange", exchange);
   return right ? check_topic(&login, Right::write, exchange, routing_key) : right;
 }
 
@@ -335,7 +335,7 @@ Result<Routed, PeerError> VhostFace::route(const Login& login, std::string_view 
   thread_local std::vector<std::string_view> more_keys;
   more_keys.clear();
   std::shared_lock lock(core_.registry.mutex);
-  if (auto right = Core::check_right(*vhost_, &login, Right::write, "exchange", exchange); !right)
+  if (auto right = check_right(*vhost_, &login, Right::write, "exchange", exchange); !right)
     return right.error();
   std::shared_ptr<ExchangeFigures> figures = vhost_->default_exchange;
   if (exchange.empty()) {

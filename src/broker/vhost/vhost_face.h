@@ -7,6 +7,7 @@
 #include <type_traits>
 #include <vector>
 
+#include "broker/auth/access.h"
 #include "broker/core.h"
 #include "broker/registry/registry.h"
 #include "broker/registry/removal.h"
@@ -81,7 +82,7 @@ class VhostFace final : public VhostPort {
                                Stored earlier, const VhostAnswer<void>& answer);
   Result<void, PeerError> check(const Actor& actor, Right right, std::string_view kind,
                                 std::string_view queue) const {
-    return Core::check_right(*vhost_, actor.login, right, kind, queue);
+    return check_right(*vhost_, actor.login, right, kind, queue);
   }
   /// Exists, not internal, not exclusive to another connection, and the right is there. Under the
   /// lock.

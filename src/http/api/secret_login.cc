@@ -26,8 +26,7 @@ void SecretLogin::admit(const Request& head, const Api::Admitted& done) {
   const LoginOrigin from{head.peer_host, head.peer_loopback};
   const SteadyTime now = clock_.steady_now();
   if (guard_.may_try(from, now)) {
-    if (cluster_.is_secret(token))
-      return done(std::nullopt, {"", {"administrator"}, from.loopback});
+    if (cluster_.is_secret(token)) return done(std::nullopt, {"", {"administrator"}});
     log_for("http")->warn("request from {} refused: wrong cluster secret", from.address);
     if (guard_.failed(from, now)) {
       log_for("http")->warn(

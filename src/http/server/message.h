@@ -22,7 +22,6 @@ enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as g
 struct Caller {
   std::string user;
   std::vector<std::string> tags;
-  bool from_loopback = false;
 
   bool has_tag(std::string_view tag) const;
   bool administrator() const { return has_tag("administrator"); }
