@@ -3,7 +3,6 @@
 #include "broker/management/binding_finder.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
-#include "broker/management/publish_alarm.h"
 #include "broker/moves/desk.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
@@ -204,16 +203,6 @@ bool has_binding_with_key(const Registry& registry, const std::string& vhost_nam
   return source != nullptr && source->has_bindings_to(*to, spec.routing_key);
 }
 
-/// An answer that only says whether it went well, as one that says that the thing is (not) new.
-Answer<void> told_whether_new(Answer<bool> answer, bool is_new) {
-  return [answer, is_new](Result<void, PeerError> result) {
-    if (result)
-      answer(success(is_new));
-    else
-      answer(result.error());
-  };
-}
-
 class ExchangeManager final : public ExchangeOperations {
  public:
   explicit ExchangeManager(Core& core) : core_(core) {}
@@ -241,11 +230,9 @@ class ExchangeManager final : public ExchangeOperations {
 
   void declare(const Login& login, std::string vhost, ExchangeDeclare declare,
                Answer<bool> answer) override {
-    bool is_new = !find(vhost, declare.name);
-    in_vhost<void>(core_, login, vhost, told_whether_new(std::move(answer), is_new),
-                   [declare](VhostFace& face, const Actor& actor, Answer<void> done) {
-                     face.declare_exchange(actor, declare, std::move(done));
-                   });
+    const bool is_new = !find(vhost, declare.name);
+    in_vhost(core_, login, vhost, answer_with<void>(std::move(answer), is_new),
+             &VhostFace::declare_exchange, declare);
   }
 
   void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
@@ -254,10 +241,7 @@ class ExchangeManager final : public ExchangeOperations {
     if (!find(vhost, name))
       return answer_already_deleted(core_, definition::exchange_key(vhost, name), answer,
                                     no_exchange(name, vhost));
-    in_vhost<void>(core_, login, vhost, std::move(answer),
-                   [=](VhostFace& face, const Actor& actor, Answer<void> done) {
-                     face.delete_exchange(actor, name, if_unused, std::move(done));
-                   });
+    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::delete_exchange, name, if_unused);
   }
 
   std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends) override {
@@ -267,11 +251,10 @@ class ExchangeManager final : public ExchangeOperations {
       auto found = binding_finder_.find(scope.vhost, ends);
       return found ? std::vector{std::move(*found)} : std::vector<BindingInfo>();
     }
-    auto all =
-        gather<BindingInfo>(core_, [&](RegistryReader& reader, std::vector<BindingInfo>& out) {
-          reader.each_vhost(
-              scope, [&](const Vhost& vhost) { BindingLister(reader, vhost, out).list(ends); });
-        });
+    auto all = gather<BindingInfo>(core_, [&](RegistryReader& reader, auto& out) {
+      reader.each_vhost(scope,
+                        [&](const Vhost& vhost) { BindingLister(reader, vhost, out).list(ends); });
+    });
     for (BindingInfo& binding : all)
       binding.properties_key = properties_key_of(binding.routing_key, binding.arguments);
     if (!hash.empty()) {
@@ -289,16 +272,8 @@ class ExchangeManager final : public ExchangeOperations {
     }
     std::string key = properties_key_of(binding.routing_key,
                                         arguments_when_bound(core_.registry, vhost, binding));
-    Answer<void> bound = [answer, key](Result<void, PeerError> result) {
-      if (result)
-        answer(key);
-      else
-        answer(result.error());
-    };
-    in_vhost<void>(core_, login, vhost, std::move(bound),
-                   [binding](VhostFace& face, const Actor& actor, Answer<void> done) {
-                     face.bind(actor, binding, std::move(done));
-                   });
+    in_vhost(core_, login, vhost, answer_with<void>(std::move(answer), key), &VhostFace::bind,
+             binding);
   }
 
   void unbind(const Login& login, std::string vhost, BindingSpec binding,
@@ -309,10 +284,7 @@ class ExchangeManager final : public ExchangeOperations {
                                          binding.destination + "' with routing key '" +
                                          binding.routing_key + "' in vhost '" + vhost + "'"));
     }
-    in_vhost<void>(core_, login, vhost, std::move(answer),
-                   [binding](VhostFace& face, const Actor& actor, Answer<void> done) {
-                     face.unbind(actor, binding, std::move(done));
-                   });
+    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::unbind, binding);
   }
 
   void publish(const Login& login, PublishMessage message, Answer<bool> answer) override {
@@ -325,36 +297,36 @@ class ExchangeManager final : public ExchangeOperations {
                       "the publishing AMQP channel"));
     }
     auto sent = std::make_shared<PublishMessage>(std::move(message));
-    in_vhost<bool>(core_, login, sent->vhost, std::move(answer),
-                   [this, sent](VhostFace& face, const Actor& actor, Answer<bool> done) {
-                     const auto checked = check_http_message(
-                         core_.options, face, *actor.login,
-                         {sent->exchange, sent->routing_key, sent->header, sent->body});
-                     if (!checked) return done(checked.error());
-                     const PropertiesView* view = &checked->view;
-                     std::vector<std::shared_ptr<QueueHandle>> targets;
-                     auto routed =
-                         face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
-                     if (!routed) return done(routed.error());
-                     if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
-                     std::string noted;
-                     if (routed->deduplicates && !targets.empty() &&
-                         face.seen_before(sent->exchange, *view, noted)) {
-                       return done(success(false));
-                     }
-                     if (routed->figures) routed->figures->add(1, targets.size());
-                     const std::string route = make_route(sent->exchange, sent->routing_key);
-                     PublishRequest request;
-                     request.ttl_ms = checked->ttl_ms;
-                     request.route = as_bytes(route);
-                     request.header = as_bytes(checked->visible_header);
-                     request.body = as_bytes(sent->body);
-                     request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
-                     request.priority = view->priority;
-                     request.has_delivery_count = view->has_delivery_count;
-                     publish_to(*core_.desks[0], request, as_bytes(sent->header),
-                                std::move(targets), std::move(done));
-                   });
+    const auto route_and_publish = [this, sent](VhostFace& face, const Actor& actor,
+                                                Answer<bool> done) {
+      const auto checked =
+          check_http_message(core_.options, face, *actor.login,
+                             {sent->exchange, sent->routing_key, sent->header, sent->body});
+      if (!checked) return done(checked.error());
+      const PropertiesView* view = &checked->view;
+      std::vector<std::shared_ptr<QueueHandle>> targets;
+      auto routed = face.route(*actor.login, sent->exchange, sent->routing_key, view, targets);
+      if (!routed) return done(routed.error());
+      if (auto alarm = publish_alarm(core_)) return done(std::move(*alarm));
+      std::string noted;
+      if (routed->deduplicates && !targets.empty() &&
+          face.seen_before(sent->exchange, *view, noted)) {
+        return done(success(false));
+      }
+      if (routed->figures) routed->figures->add(1, targets.size());
+      const std::string route = make_route(sent->exchange, sent->routing_key);
+      PublishRequest request;
+      request.ttl_ms = checked->ttl_ms;
+      request.route = as_bytes(route);
+      request.header = as_bytes(checked->visible_header);
+      request.body = as_bytes(sent->body);
+      request.persistent = view->delivery_mode == 2 || routed->held_for_quorum;
+      request.priority = view->priority;
+      request.has_delivery_count = view->has_delivery_count;
+      publish_to(*core_.desks[0], request, as_bytes(sent->header), std::move(targets),
+                 std::move(done));
+    };
+    in_vhost(core_, login, sent->vhost, std::move(answer), route_and_publish);
   }
 
  private:

@@ -4,6 +4,7 @@
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/session/publish_checks.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 
@@ -32,6 +33,20 @@ Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& option
   if (auto right = vhost.may_publish(login, message.exchange, message.routing_key); !right)
     return right.error();
   return CheckedMessage{*view, std::move(*visible), ttl_ms};
+}
+
+std::optional<PeerError> publish_alarm(const Core& core) {
+  const auto refused = [](uint16_t code, const std::string& alarm) {
+    return PeerError::soft(code, "the message was refused because of the " + alarm);
+  };
+  const bool disk_refuses = core.store.refuses_appends();
+  if (disk_refuses || core.store.disk_alarm())
+    return refused(disk_refuses ? 506 : 507, "disk alarm: " + core.store.disk_alarm_reason());
+  for (const std::string& alarm : core.connections.alarms()) {
+    if (alarm == "memory")
+      return refused(507, "memory alarm: the broker has reached memory_limit_bytes");
+  }
+  return std::nullopt;
 }
 
 }  // namespace tarry

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -24,5 +25,9 @@ struct CheckedMessage {
 Result<CheckedMessage, PeerError> check_http_message(const BrokerOptions& options, VhostFace& vhost,
                                                      const Login& login,
                                                      const HttpMessage& message);
+
+/// Tells why the management interface takes no new messages now. An AMQP publisher waits for the
+/// end of an alarm, but a waiting request would hold its message in memory, so it is refused.
+std::optional<PeerError> publish_alarm(const Core& core);
 
 }  // namespace tarry

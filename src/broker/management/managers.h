@@ -6,7 +6,9 @@
 #include <string>
 
 #include "broker/core.h"
+#include "broker/moves/desk.h"
 #include "broker/registry/in_force.h"
+#include "broker/success.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management.h"
@@ -37,24 +39,61 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
                            const std::string& queue, const std::optional<RetryOverride>& changes,
                            Answer<void> answer);
 
-/// Runs `work` after_what_was_sent with the vhost and an actor for `login`. It answers 404 if there
-/// is no such vhost.
+/// One change of the registry and of its stored definitions. It holds the registry's lock until it
+/// is refused or committed, so that no answer is given under the lock.
 template <class T>
-void in_vhost(Core& core, const Login& login, const std::string& vhost, Answer<T> answer,
-              std::function<void(VhostFace&, const Actor&, Answer<T>)> work) {
-  after_what_was_sent(core, [&core, login, vhost, answer = once_in_force(core, std::move(answer)),
-                             work = std::move(work)] {
-    std::shared_ptr<Vhost> found;
-    {
-      std::shared_lock lock(core.registry.mutex);
-      found = core.registry.find_vhost(vhost);
-    }
-    if (!found) return answer(PeerError::not_found("no vhost '" + vhost + "'"));
-    auto face = core.face(found);
-    Actor actor{&login, ConnectionId{}, core.desks[0]->me()};
+class RegistryChange {
+ public:
+  RegistryChange(Core& core, const Answer<T>& answer) : core_(core), answer_(answer) {}
+
+  void put(std::string key, std::string value) {
+    batch_.puts.emplace_back(std::move(key), std::move(value));
+  }
+  void erase(std::string key) { batch_.erases.push_back(std::move(key)); }
+  /// Answers when the change is durable.
+  void commit(Result<T, PeerError> result = {}) {
+    core_.commit(lock_, std::move(batch_), [answer = answer_, result] { answer(result); });
+  }
+  void refuse(PeerError error) {
+    lock_.unlock();
+    answer_(std::move(error));
+  }
+  void refuse_as_deleted(std::string_view key, std::string text) {
+    lock_.unlock();
+    answer_already_deleted(core_, key, answer_, PeerError::not_found(std::move(text)));
+  }
+
+ private:
+  Core& core_;
+  const Answer<T>& answer_;
+  std::unique_lock<std::shared_mutex> lock_{core_.registry.mutex};
+  DefinitionBatch batch_;
+};
+
+/// Calls `work` after_what_was_sent with the vhost, an actor for `login`, the `arguments` and an
+/// answer. It answers 404 if there is no such vhost.
+template <class T, class Work, class... Arguments>
+void in_vhost(Core& core, const Login& login, const std::string& vhost, Answer<T> answer, Work work,
+              Arguments... arguments) {
+  after_what_was_sent(core, [=, &core, answer = once_in_force(core, std::move(answer))] {
+    std::shared_lock lock(core.registry.mutex);
+    const auto found = core.registry.find_vhost(vhost);
+    lock.unlock();
+    if (!found) return answer(no_vhost(vhost));
+    const auto face = core.face(found);
     // The face lives until the answer.
-    work(*face, actor, [face, answer](Result<T, PeerError> result) { answer(std::move(result)); });
+    Answer<T> done = [face, answer](Result<T, PeerError> result) { answer(std::move(result)); };
+    std::invoke(work, *face, Actor{&login, ConnectionId{}, core.desks[0]->me()}, arguments...,
+                std::move(done));
   });
+}
+
+/// Returns an answer that passes an error on to `answer`, and `value` in place of a success.
+template <class From, class To>
+Answer<From> answer_with(Answer<To> answer, To value) {
+  return [answer = std::move(answer), value](const Result<From, PeerError>& result) {
+    answer(result ? success(value) : result.error());
+  };
 }
 
 inline PeerError unknown_limit(const std::string& limit, const char* allowed) {

@@ -1,5 +1,4 @@
 #include "broker/management/managers.h"
-#include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -15,13 +14,11 @@ class ParameterManager final : public ParameterOperations {
 
   std::vector<ParameterInfo> list() override {
     const Registry& registry = core_.registry;
-    return gather<ParameterInfo>(core_,
-                                 [&](RegistryReader& reader, std::vector<ParameterInfo>& out) {
-                                   reader.each(registry.parameters, [&](const auto& keyed) {
-                                     if (!registry.leaving_vhosts.contains(keyed.second.vhost))
-                                       out.push_back(keyed.second);
-                                   });
-                                 });
+    return gather<ParameterInfo>(core_, [&](RegistryReader& reader, auto& out) {
+      reader.each(registry.parameters, [&](const auto& keyed) {
+        if (!registry.leaving_vhosts.contains(keyed.second.vhost)) out.push_back(keyed.second);
+      });
+    });
   }
 
   std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
@@ -35,32 +32,25 @@ class ParameterManager final : public ParameterOperations {
 
   void put(ParameterInfo parameter, Answer<bool> answer) override {
     if (parameter.name.empty()) return answer(bad_request("the parameter name must not be empty"));
-    std::unique_lock lock(core_.registry.mutex);
-    if (!parameter.component.empty() && !core_.registry.find_vhost(parameter.vhost)) {
-      lock.unlock();
-      return answer(PeerError::not_found("no vhost '" + parameter.vhost + "'"));
-    }
-    DefinitionBatch batch;
-    batch.puts.emplace_back(
-        definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
-        definition::parameter_value(parameter));
+    RegistryChange change(core_, answer);
+    if (!parameter.component.empty() && !core_.registry.find_vhost(parameter.vhost))
+      return change.refuse(no_vhost(parameter.vhost));
+    change.put(definition::parameter_key(parameter.component, parameter.vhost, parameter.name),
+               definition::parameter_value(parameter));
     ParameterKey key{parameter.component, parameter.vhost, parameter.name};
     const bool is_new =
         core_.registry.parameters.insert_or_assign(std::move(key), std::move(parameter)).second;
-    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+    change.commit(success(is_new));
   }
 
   void remove(std::string component, std::string vhost, std::string name,
               Answer<void> answer) override {
-    std::unique_lock lock(core_.registry.mutex);
-    if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0) {
-      lock.unlock();
-      return answer_already_deleted(core_, definition::parameter_key(component, vhost, name),
-                                    answer, PeerError::not_found("no parameter '" + name + "'"));
-    }
-    DefinitionBatch batch;
-    batch.erases.push_back(definition::parameter_key(component, vhost, name));
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+    RegistryChange change(core_, answer);
+    const std::string key = definition::parameter_key(component, vhost, name);
+    if (core_.registry.parameters.erase(ParameterKey{component, vhost, name}) == 0)
+      return change.refuse_as_deleted(key, "no parameter '" + name + "'");
+    change.erase(key);
+    change.commit();
   }
 
  private:

@@ -1,6 +1,5 @@
 #include "broker/auth/access.h"
 #include "broker/management/managers.h"
-#include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -26,7 +25,7 @@ class PermissionManager final : public PermissionOperations {
   bool may_access(std::string_view user, std::string_view vhost) override {
     std::shared_lock lock(core_.registry.mutex);
     auto found = core_.registry.find_vhost(vhost);
-    return found && found->rights.find(user) != found->rights.end();
+    return found && found->rights.contains(user);
   }
 
   Result<void, PeerError> may_write_to(const Login& login, std::string_view vhost,
@@ -52,36 +51,29 @@ class PermissionManager final : public PermissionOperations {
                   compile_right("write", info.write, error),
                   compile_right("read", info.read, error)};
     if (error) return answer(*error);
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(info.vhost);
-    bool user_there = core_.registry.users.contains(info.user);
-    if (!vhost || !user_there) {
-      lock.unlock();
-      return answer(
-          bad_request(vhost ? "no user '" + info.user + "'" : "no vhost '" + info.vhost + "'"));
-    }
-    DefinitionBatch batch;
-    batch.puts.emplace_back(definition::permission_key(info.vhost, info.user),
-                            definition::permission_value(info));
+    if (!vhost) return change.refuse(bad_request(no_vhost(info.vhost).text));
+    if (!core_.registry.users.contains(info.user))
+      return change.refuse(bad_request("no user '" + info.user + "'"));
+    change.put(definition::permission_key(info.vhost, info.user),
+               definition::permission_value(info));
     bool is_new = vhost->rights.insert_or_assign(info.user, std::move(rights)).second;
     core_.registry.rights_changed(*vhost, info.user);
-    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+    change.commit(success(is_new));
   }
 
   void remove(std::string user, std::string vhost_name, Answer<void> answer) override {
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(vhost_name);
+    const std::string key = definition::permission_key(vhost_name, user);
     if (!vhost || vhost->rights.erase(user) == 0) {
-      lock.unlock();
-      return answer_already_deleted(
-          core_, definition::permission_key(vhost_name, user), answer,
-          PeerError::not_found("user '" + user + "' has no permissions in vhost '" + vhost_name +
-                               "'"));
+      return change.refuse_as_deleted(
+          key, "user '" + user + "' has no permissions in vhost '" + vhost_name + "'");
     }
-    DefinitionBatch batch;
-    batch.erases.push_back(definition::permission_key(vhost_name, user));
+    change.erase(key);
     core_.registry.rights_changed(*vhost, user);
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+    change.commit();
   }
 
   std::vector<TopicPermissionInfo> list_topic(const Scope& scope) override {
@@ -111,46 +103,38 @@ class PermissionManager final : public PermissionOperations {
     TopicRights rights{info, compile_right("write", topic_expression(info.write, info), error),
                        compile_right("read", topic_expression(info.read, info), error)};
     if (error) return answer(*error);
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(info.vhost);
-    const bool user_there = core_.registry.users.contains(info.user);
-    if (!vhost || !user_there) {
-      lock.unlock();
-      return answer(
-          bad_request(vhost ? "no user '" + info.user + "'" : "no vhost '" + info.vhost + "'"));
-    }
-    DefinitionBatch batch;
-    batch.puts.emplace_back(definition::topic_permission_key(info.vhost, info.user, info.exchange),
-                            definition::topic_permission_value(info));
+    if (!vhost) return change.refuse(bad_request(no_vhost(info.vhost).text));
+    if (!core_.registry.users.contains(info.user))
+      return change.refuse(bad_request("no user '" + info.user + "'"));
+    change.put(definition::topic_permission_key(info.vhost, info.user, info.exchange),
+               definition::topic_permission_value(info));
     const bool is_new =
         vhost->topic_rights[info.user].insert_or_assign(info.exchange, std::move(rights)).second;
     core_.registry.rights_changed(*vhost, info.user);
-    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+    change.commit(success(is_new));
   }
 
   void remove_topic(std::string user, std::string vhost_name, std::string exchange,
                     Answer<void> answer) override {
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(vhost_name);
-    DefinitionBatch batch;
-    if (vhost) {
-      auto exchanges = vhost->topic_rights.find(user);
-      if (exchanges != vhost->topic_rights.end()) {
-        std::erase_if(exchanges->second, [&](const auto& entry) {
-          if (!exchange.empty() && entry.first != exchange) return false;
-          batch.erases.push_back(definition::topic_permission_key(vhost_name, user, entry.first));
-          return true;
-        });
-        if (exchanges->second.empty()) vhost->topic_rights.erase(exchanges);
-      }
+    size_t erased = 0;
+    if (vhost && vhost->topic_rights.contains(user)) {
+      auto& exchanges = vhost->topic_rights[user];
+      erased = std::erase_if(exchanges, [&](const auto& entry) {
+        if (!exchange.empty() && entry.first != exchange) return false;
+        change.erase(definition::topic_permission_key(vhost_name, user, entry.first));
+        return true;
+      });
+      if (exchanges.empty()) vhost->topic_rights.erase(user);
     }
-    if (batch.empty()) {
-      lock.unlock();
-      return answer(PeerError::not_found(
+    if (erased == 0)
+      return change.refuse(PeerError::not_found(
           "user '" + user + "' has no such topic permissions in vhost '" + vhost_name + "'"));
-    }
     core_.registry.rights_changed(*vhost, user);
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+    change.commit();
   }
 
  private:

@@ -243,18 +243,9 @@ class QueueManager final : public QueueOperations {
     if (declare.name.empty()) return answer(bad_request("a queue needs a name"));
     if (is_internal_queue_name(declare.name))
       return answer(bad_request(internal_queue(declare.name, vhost).text));
-    bool is_new = !find(vhost, declare.name);
-    Answer<QueueDeclared> declared = [answer, is_new](Result<QueueDeclared, PeerError> result) {
-      if (result)
-        answer(success(is_new));
-      else
-        answer(result.error());
-    };
-    in_vhost<QueueDeclared>(
-        core_, login, vhost, std::move(declared),
-        [declare](VhostFace& face, const Actor& actor, Answer<QueueDeclared> done) {
-          face.declare_queue(actor, declare, std::move(done));
-        });
+    const bool is_new = !find(vhost, declare.name);
+    in_vhost(core_, login, vhost, answer_with<QueueDeclared>(std::move(answer), is_new),
+             &VhostFace::declare_queue, declare);
   }
 
   void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
@@ -273,10 +264,8 @@ class QueueManager final : public QueueOperations {
     if (!find(vhost, name))
       return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                     no_queue(name, vhost));
-    in_vhost<uint64_t>(core_, login, vhost, std::move(answer),
-                       [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
-                         face.delete_queue(actor, name, if_unused, if_empty, std::move(done));
-                       });
+    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::delete_queue, name, if_unused,
+             if_empty);
   }
 
   void purge(const Login& login, std::string vhost, std::string name,
@@ -284,10 +273,7 @@ class QueueManager final : public QueueOperations {
     name = meant_queue(core_.registry, vhost, name);
     if (is_internal_queue_name(name))
       return drop_companion(login, vhost, name, false, std::move(answer));
-    in_vhost<uint64_t>(core_, login, vhost, std::move(answer),
-                       [=](VhostFace& face, const Actor& actor, Answer<uint64_t> done) {
-                         face.purge_queue(actor, name, std::move(done));
-                       });
+    in_vhost(core_, login, vhost, std::move(answer), &VhostFace::purge_queue, name);
   }
 
   void get_messages(const Login& login, std::string vhost, std::string queue_name, uint32_t count,
@@ -322,17 +308,16 @@ class QueueManager final : public QueueOperations {
       // This filter matches nothing, so a message that is rejected meanwhile is kept.
       if (if_empty) order.filter.emplace().due_before_ms = 0;
       const bool refused = if_empty && info->numbers[Figure::ready] > 0;
+      const auto dropped = [=](Result<WaitingOutcome, PeerError> outcome) {
+        if (!outcome) return answer(outcome.error());
+        if (refused)
+          return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
+        // A drop gives a reason only if it had to leave messages behind.
+        if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));
+        answer(success(outcome->affected));
+      };
       retries_.act_on_waiting(login, vhost, is_holding_name(name) ? name : info->owner,
-                              std::move(order), [=](Result<WaitingOutcome, PeerError> outcome) {
-                                if (!outcome) return answer(outcome.error());
-                                if (refused)
-                                  return answer(PeerError::precondition_failed(
-                                      queue_named(name, vhost) + " not empty"));
-                                // A drop gives a reason only if it had to leave messages behind.
-                                if (!outcome->reason.empty())
-                                  return answer(PeerError::soft(506, outcome->reason));
-                                answer(success(outcome->affected));
-                              });
+                              std::move(order), dropped);
     });
   }
 

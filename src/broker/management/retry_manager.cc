@@ -1,7 +1,6 @@
 #include "broker/auth/access.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
-#include "broker/management/publish_alarm.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
 #include "broker/policy/queue_retry.h"
@@ -222,24 +221,20 @@ class RetryManager final : public RetryOperations {
   Result<std::shared_ptr<QueueHandle>, PeerError> find(const Login& login,
                                                        const std::string& vhost_name,
                                                        const std::string& queue, bool publishing) {
-    std::shared_ptr<Vhost> vhost;
-    {
-      std::shared_lock lock(core_.registry.mutex);
-      vhost = core_.registry.find_vhost(vhost_name);
-      if (!vhost) return PeerError::not_found("no vhost '" + vhost_name + "'");
-      if (publishing) {
-        if (auto right = check_right(*vhost, &login, Right::write, "exchange", ""); !right)
-          return right.error();
-      }
-    }
-    if (is_holding_name(queue) &&
-        !publishing) {  // what waits for an x-delay: no client's, but an operator's to see
-      std::shared_lock lock(core_.registry.mutex);
+    std::shared_lock lock(core_.registry.mutex);
+    const auto vhost = core_.registry.find_vhost(vhost_name);
+    if (!vhost) return no_vhost(vhost_name);
+    if (publishing) {
+      if (auto right = check_right(*vhost, &login, Right::write, "exchange", ""); !right)
+        return right.error();
+    } else if (is_holding_name(queue)) {
+      // No client can open the queue in which messages wait for their x-delay.
       if (auto right = check_right(*vhost, &login, Right::read, "queue", queue); !right)
         return right.error();
       if (auto entry = vhost->find_queue(queue)) return entry->handle;
       return no_queue(queue, vhost_name);
     }
+    lock.unlock();
     return core_.face(vhost)->open_queue({&login, ConnectionId{}, core_.desks[0]->me()}, queue);
   }
 

@@ -104,16 +104,13 @@ class UserManager final : public UserOperations {
     if (limit != "max-connections" && limit != "max-channels") {
       return answer(unknown_limit(limit, "max-connections or max-channels"));
     }
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto found = core_.registry.users.find(user);
-    if (found == core_.registry.users.end()) {
-      lock.unlock();
-      return answer(PeerError::not_found("no user '" + user + "'"));
-    }
+    if (found == core_.registry.users.end())
+      return change.refuse(PeerError::not_found("no user '" + user + "'"));
     set_limit(found->second.limits, limit, value);
-    DefinitionBatch batch;
-    batch.puts.emplace_back(definition::user_key(user), definition::user_value(found->second));
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+    change.put(definition::user_key(user), definition::user_value(found->second));
+    change.commit();
   }
 
  private:
@@ -139,20 +136,17 @@ void store_user(Core& core, UserInfo info, const std::optional<std::string>& pas
                               info.hashing_algorithm + "; the supported algorithms are " +
                               kKnownAlgorithms));
   }
-  std::unique_lock lock(core.registry.mutex);
+  RegistryChange change(core, answer);
   if (auto known = core.registry.users.find(info.name); known != core.registry.users.end()) {
-    if (known->second.has_tag(kProtectedTag) && !even_if_protected) {
-      lock.unlock();
-      return answer(protected_user(info.name));
-    }
+    if (known->second.has_tag(kProtectedTag) && !even_if_protected)
+      return change.refuse(protected_user(info.name));
     info.limits = known->second.limits;
   }
-  DefinitionBatch batch;
-  batch.puts.emplace_back(definition::user_key(info.name), definition::user_value(info));
+  change.put(definition::user_key(info.name), definition::user_value(info));
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   core.open_logins.note(core, info);
   bool is_new = core.registry.users.insert_or_assign(info.name, info).second;
-  core.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+  change.commit(success(is_new));
 }
 
 std::shared_ptr<UserOperations> make_user_manager(Core& core) {

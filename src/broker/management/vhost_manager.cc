@@ -164,7 +164,7 @@ class VhostManager final : public VhostOperations {
       return answer(bad_request("default_queue_type: expected classic or quorum, got '" +
                                 info.default_queue_type + "'"));
     }
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     if (core_.registry.reserved_vhost_names.contains(name)) {
       return core_.registry.reserved_vhost_names.wait_for(name, [this, info, answer] {
         core_.shards[0]->post([this, info, answer] { put(info, answer); });
@@ -172,16 +172,13 @@ class VhostManager final : public VhostOperations {
     }
     auto vhost = core_.registry.find_vhost(name);
     bool is_new = !vhost;
-    if (is_new && !definitions_may_grow()) {
-      lock.unlock();
-      return answer(no_memory_for("vhost '" + name + "'"));
-    }
+    if (is_new && !definitions_may_grow())
+      return change.refuse(no_memory_for("vhost '" + name + "'"));
     if (is_new) vhost = core_.registry.add_vhost(name);
     info.limits = vhost->about.limits;
     vhost->about = std::move(info);
-    DefinitionBatch batch;
-    batch.puts.emplace_back(definition::vhost_key(name), definition::vhost_value(*vhost));
-    core_.commit(lock, std::move(batch), [answer, is_new] { answer(success(is_new)); });
+    change.put(definition::vhost_key(name), definition::vhost_value(*vhost));
+    change.commit(success(is_new));
   }
 
   void remove(std::string name, Answer<void> answer) override {
@@ -211,16 +208,12 @@ class VhostManager final : public VhostOperations {
     if (limit != "max-connections" && limit != "max-queues") {
       return answer(unknown_limit(limit, "max-connections or max-queues"));
     }
-    std::unique_lock lock(core_.registry.mutex);
+    RegistryChange change(core_, answer);
     auto vhost = core_.registry.find_vhost(name);
-    if (!vhost) {
-      lock.unlock();
-      return answer(PeerError::not_found("no vhost '" + name + "'"));
-    }
+    if (!vhost) return change.refuse(no_vhost(name));
     set_limit(vhost->about.limits, limit, value);
-    DefinitionBatch batch;
-    batch.puts.emplace_back(definition::vhost_key(name), definition::vhost_value(*vhost));
-    core_.commit(lock, std::move(batch), [answer] { answer({}); });
+    change.put(definition::vhost_key(name), definition::vhost_value(*vhost));
+    change.commit();
   }
 
  private:
