@@ -128,7 +128,6 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_user_routes(router_, context_);
   add_login_attempt_routes(router_, context_);
   add_permission_routes(router_, context_);
-  add_topic_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
   add_log_routes(router_, context_);
   add_metrics_routes(router_, context_, Access::monitoring);

@@ -1,9 +1,13 @@
 #pragma once
 
+#include <cstdint>
 #include <nlohmann/json_fwd.hpp>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/objects.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -17,5 +21,27 @@ nlohmann::json to_json(const FieldValue& value);
 /// what can't be held.
 Result<FieldTable, std::string> table_from_json(const nlohmann::json& object);
 Result<FieldValue, std::string> value_from_json(const nlohmann::json& value);
+
+/// What is set, by its key in the HTTP API (retry-spec section 8); an empty object: nothing is.
+nlohmann::json to_json(const RetryOverride& changes);
+/// The whole of an object. The error names the key, what the value was and what is allowed.
+Result<RetryOverride, std::string> retry_override_from_json(const nlohmann::json& object);
+
+/// These objects look the same in the HTTP API and in a definitions file.
+nlohmann::json to_json(const UserInfo& user);
+nlohmann::json to_json(const PermissionInfo& permission);
+nlohmann::json to_json(const TopicPermissionInfo& permission);
+
+// Templates and scripts often write a JSON value with another type than its field has. These
+// functions convert such a value if it can mean only one thing, and return nothing otherwise.
+
+/// Takes a string, or an integer as its digits.
+std::optional<std::string> text_from_json(const nlohmann::json& value);
+/// Takes a boolean, or "true" or "false" in any case.
+std::optional<bool> flag_from_json(const nlohmann::json& value);
+/// Takes an integer, a number such as 5.0 or 1e3 that is exactly one, or a string of digits.
+std::optional<int64_t> integer_from_json(const nlohmann::json& value);
+/// Takes a list of texts, or one text with commas between the words.
+std::optional<std::vector<std::string>> words_from_json(const nlohmann::json& value);
 
 }  // namespace tarry

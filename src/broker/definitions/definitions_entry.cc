@@ -4,7 +4,6 @@
 #include <cctype>
 #include <nlohmann/json.hpp>
 
-#include "tarrymq/broker/json_conversions.h"
 #include "tarrymq/broker/json_values.h"
 
 namespace tarry {

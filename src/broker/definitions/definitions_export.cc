@@ -14,29 +14,12 @@
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "tarrymq/broker/retry_override_json.h"
 #include "tarrymq/retry/retry_arguments.h"
 
 namespace tarry {
 namespace {
 
 using nlohmann::json;
-
-json user_json(const UserInfo& user) {
-  return {{"name", user.name},
-          {"password_hash", user.password_hash},
-          {"hashing_algorithm", user.hashing_algorithm},
-          {"tags", user.tags},
-          {"limits", user.limits}};
-}
-
-json permission_json(const PermissionInfo& p) {
-  return {{"user", p.user},
-          {"vhost", p.vhost},
-          {"configure", p.configure},
-          {"write", p.write},
-          {"read", p.read}};
-}
 
 json vhost_json(const VhostInfo& about) {
   json metadata = {{"description", about.description}, {"tags", about.tags}};
@@ -173,7 +156,7 @@ class Export {
          {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
       out_.add_section(section);
     const std::vector<UserInfo> users = broker_.users->list();
-    for (const UserInfo& user : users) out_.add("users") = user_json(user);
+    for (const UserInfo& user : users) out_.add("users") = to_json(user);
     const std::vector<VhostInfo> vhosts = broker_.vhosts->list_without_totals();
     for (const VhostInfo& vhost : vhosts) {
       out_.add("vhosts") = vhost_json(vhost);
@@ -207,15 +190,10 @@ class Export {
 
   void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
     for (const PermissionInfo& p : broker_.permissions->list({vhost})) {
-      if (has_name(users, p.user)) out_.add("permissions") = permission_json(p);
+      if (has_name(users, p.user)) out_.add("permissions") = to_json(p);
     }
     for (const TopicPermissionInfo& p : broker_.permissions->list_topic({vhost})) {
-      if (!has_name(users, p.user)) continue;
-      out_.add("topic_permissions") = {{"user", p.user},
-                                       {"vhost", p.vhost},
-                                       {"exchange", p.exchange},
-                                       {"write", p.write},
-                                       {"read", p.read}};
+      if (has_name(users, p.user)) out_.add("topic_permissions") = to_json(p);
     }
   }
 

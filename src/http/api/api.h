@@ -92,7 +92,6 @@ void add_user_routes(Router& router, Context& context);
 void add_login_attempt_routes(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);
 void add_limit_routes(Router& router, Context& context);
-void add_topic_permission_routes(Router& router, Context& context);
 void add_log_routes(Router& router, Context& context);
 void add_metrics_routes(Router& router, Context& context, Access access);
 void add_process_routes(Router& router, Context& context);

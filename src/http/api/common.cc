@@ -2,7 +2,6 @@
 
 #include <ctime>
 
-#include "tarrymq/broker/json_conversions.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/node.h"

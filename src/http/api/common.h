@@ -117,6 +117,13 @@ using MakeListing = std::function<Result<Listing, Response>(Context&, const Requ
 /// Adds a GET route whose list the listing workers gather, and then write in slices.
 void add_list(Router& router, Context& context, std::string_view pattern, Access access,
               MakeListing make);
+/// The same for a function that takes one more argument.
+template <class Make, class Argument>
+void add_list(Router& router, Context& context, std::string_view pattern, Access access, Make make,
+              Argument argument) {
+  add_list(router, context, pattern, access,
+           [=](Context& in, const Request& request) { return make(in, request, argument); });
+}
 
 /// Handlers that need the context, as the router takes them.
 inline Handler bound(Context& context,

@@ -89,12 +89,8 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
 void add_routes(Router& router, Context& context, const Kind& kind) {
   const bool is_operator = kind.is_operator;
   const std::string base = kind.path;
-  for (const std::string& pattern : {base, base + "/{vhost}"}) {
-    add_list(router, context, pattern, Access::management,
-             [is_operator](Context& in, const Request& request) {
-               return list_policies(in, request, is_operator);
-             });
-  }
+  for (const std::string& pattern : {base, base + "/{vhost}"})
+    add_list(router, context, pattern, Access::management, list_policies, is_operator);
   router.add_direct(Method::get, base + "/{vhost}/{name}", kind.single,
                     [&context, is_operator](const Request& request) {
                       if (auto refusal = vhost_refusal(context, request, request.capture(0),

@@ -3,8 +3,8 @@
 
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "tarrymq/broker/retry_override_json.h"
 
 namespace tarry::http {
 namespace {

@@ -10,16 +10,6 @@
 namespace tarry::http {
 namespace {
 
-Json user_json(const UserInfo& user, const Fields& fields) {
-  ObjectWriter out(fields);
-  out.put("name", user.name);
-  out.put("password_hash", user.password_hash);
-  out.put("hashing_algorithm", user.hashing_algorithm);
-  out.put("tags", user.tags);
-  out.put("limits", user.limits);
-  return out.take();
-}
-
 /// Rights that are given along with the user, as RabbitMQ's API takes them:
 /// {"vhost": {"configure": ..., "write": ..., "read": ...}}.
 std::vector<PermissionInfo> permissions_of(Context& context, const Json& body,
@@ -151,7 +141,7 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
 /// The field `vhosts` is there only if `columns` or `sort` names it.
 Listing user_listing(Context& context, std::vector<UserInfo> users) {
   const auto render = [&context](const UserInfo& user, const Fields& fields) {
-    Json out = user_json(user, fields);
+    Json out = to_json(user);
     if (fields.all() || !fields.wants("vhosts")) return out;
     Json& vhosts = out["vhosts"] = Json::array();
     for (const PermissionInfo& permission : context.broker.permissions->list({"", user.name}))
@@ -185,7 +175,7 @@ void add_user_routes(Router& router, Context& context) {
   router.add_direct(Method::get, "/api/users/{user}", Access::administrator,
                     [&context](const Request& request) {
                       const auto user = context.broker.users->find(request.capture(0));
-                      return user ? Response::json(user_json(*user, {})) : Response::not_found();
+                      return user ? Response::json(to_json(*user)) : Response::not_found();
                     });
   router.add(Method::put, "/api/users/{user}", Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
