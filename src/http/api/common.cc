@@ -153,25 +153,6 @@ Response error_response(const PeerError& error) {
   return Response::bad_request(error.text);
 }
 
-Answer<void> no_content(Responder responder) {
-  return [responder = std::move(responder)](Result<void, PeerError> result) {
-    responder.send(result ? Response::no_content() : error_response(result.error()));
-  };
-}
-
-Answer<bool> created_or_updated(Responder responder) {
-  return [responder = std::move(responder)](Result<bool, PeerError> result) {
-    if (!result) return responder.send(error_response(result.error()));
-    responder.send(*result ? Response::created() : Response::no_content());
-  };
-}
-
-Answer<bool> updated(Responder responder) {
-  return [responder = std::move(responder)](Result<bool, PeerError> result) {
-    responder.send(result ? Response::no_content() : error_response(result.error()));
-  };
-}
-
 Result<Json, Response> body_object(const Request& request) {
   const auto value = [](Json body) { return Result<Json, Response>(kAsValue, std::move(body)); };
   if (request.body.empty()) return value(Json::object());

@@ -34,6 +34,11 @@ Login login_of(const Request& request);
 /// vhost) must hold (403).
 std::optional<Response> vhost_refusal(Context& context, const Request& request,
                                       const std::string& vhost, bool sees_all);
+/// The same for the usual case, in which only an administrator sees all.
+inline std::optional<Response> vhost_refusal(Context& context, const Request& request,
+                                             const std::string& vhost) {
+  return vhost_refusal(context, request, vhost, request.caller.administrator());
+}
 std::optional<VhostInfo> find_vhost(Context& context, const std::string& vhost);  // without totals
 bool vhost_exists(Context& context, const std::string& vhost);
 Response vhost_forbidden(const Caller& caller, const std::string& vhost);
@@ -66,10 +71,24 @@ class VhostFilter {
 /// 403, 404, 409 and 412 stay. An alarm (507) becomes 503, and the broker's own failures become
 /// 500. The rest (405, 406, 400 ...) is the request's fault and becomes 400.
 Response error_response(const PeerError& error);
-/// Answers for Management: 204; 201 if new, else 204; 200 with what `make` writes.
-Answer<void> no_content(Responder responder);
-Answer<bool> created_or_updated(Responder responder);
-Answer<bool> updated(Responder responder);  // 204, new or not
+/// Returns an answer for Management that sends the error, or what `make` makes of the value.
+template <class Make>
+auto answer_by(Responder responder, Make make) {
+  return [responder = std::move(responder), make](const auto& result) {
+    responder.send(result ? make(*result) : error_response(result.error()));
+  };
+}
+/// The same with 204 for any success.
+inline auto no_content(Responder responder) {
+  return [responder = std::move(responder)](const auto& result) {
+    responder.send(result ? Response::no_content() : error_response(result.error()));
+  };
+}
+inline Answer<bool> created_or_updated(Responder responder) {
+  return answer_by(std::move(responder), [](bool is_new) {
+    return is_new ? Response::created() : Response::no_content();
+  });
+}
 
 /// The body as an object, {} if empty. Nesting at most 64 deep. The error is the 400.
 Result<Json, Response> body_object(const Request& request);
@@ -125,15 +144,19 @@ void add_list(Router& router, Context& context, std::string_view pattern, Access
            [=](Context& in, const Request& request) { return make(in, request, argument); });
 }
 
-/// Handlers that need the context, as the router takes them.
-inline Handler bound(Context& context,
-                     void (*handler)(Context&, std::shared_ptr<Request>, Responder)) {
-  return [&context, handler](std::shared_ptr<Request> request, Responder responder) {
-    handler(context, std::move(request), std::move(responder));
+/// Handlers that need the context and perhaps more arguments, as the router takes them.
+template <class... More>
+Handler bound(Context& context,
+              void (*handler)(Context&, std::shared_ptr<Request>, Responder, More...),
+              More... more) {
+  return [=, &context](std::shared_ptr<Request> request, Responder responder) {
+    handler(context, std::move(request), std::move(responder), more...);
   };
 }
-inline DirectHandler bound(Context& context, Response (*handler)(Context&, const Request&)) {
-  return [&context, handler](const Request& request) { return handler(context, request); };
+template <class... More>
+DirectHandler bound(Context& context, Response (*handler)(Context&, const Request&, More...),
+                    More... more) {
+  return [=, &context](const Request& request) { return handler(context, request, more...); };
 }
 
 }  // namespace tarry::http

@@ -45,8 +45,7 @@ struct Pair {
 
 /// The vhost, both ends, and who may look. 404 names nothing, as RabbitMQ.
 std::optional<Response> pair_refusal(Context& context, const Request& request, const Pair& pair) {
-  if (auto refusal = vhost_refusal(context, request, pair.vhost, request.caller.administrator()))
-    return refusal;
+  if (auto refusal = vhost_refusal(context, request, pair.vhost)) return refusal;
   const bool source = context.broker.exchanges->find(pair.vhost, pair.source).has_value();
   const bool destination =
       pair.destination_is_queue
@@ -143,13 +142,12 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
   // destination.
   const std::string at = percent_encode(request->capture(2)) + '/';
   context.broker.exchanges->bind(login_of(*request), pair.vhost, std::move(spec),
-                                 [responder, at](Result<std::string, PeerError> key) {
-                                   if (!key) return responder.send(error_response(key.error()));
+                                 answer_by(responder, [at](const std::string& key) {
                                    Response response = Response::created();
                                    response.headers.emplace_back("Location",
-                                                                 at + percent_encode(*key));
-                                   responder.send(std::move(response));
-                                 });
+                                                                 at + percent_encode(key));
+                                   return response;
+                                 }));
 }
 
 void delete_binding(Context& context, std::shared_ptr<Request> request, Responder responder,
@@ -177,10 +175,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                ends.routing_key = *key;
              return list_bindings(in, request, pair.vhost, ends);
            });
-  router.add(Method::post, pattern, Access::management,
-             [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
-               post_binding(context, std::move(request), std::move(responder), to_queue);
-             });
+  router.add(Method::post, pattern, Access::management, bound(context, post_binding, to_queue));
   router.add_direct(Method::get, pattern + "/{props}", Access::management, Work::listing,
                     [&context, to_queue](const Request& request) {
                       const Pair pair(request, to_queue);
@@ -193,9 +188,7 @@ void add_pair_routes(Router& router, Context& context, bool to_queue) {
                       });
                     });
   router.add(Method::del, pattern + "/{props}", Access::management, Work::survey,
-             [&context, to_queue](std::shared_ptr<Request> request, Responder responder) {
-               delete_binding(context, std::move(request), std::move(responder), to_queue);
-             });
+             bound(context, delete_binding, to_queue));
 }
 
 void add_end_route(Router& router, Context& context, std::string_view pattern, bool queue,
@@ -203,8 +196,7 @@ void add_end_route(Router& router, Context& context, std::string_view pattern, b
   add_list(router, context, pattern, Access::management,
            [queue, as_source](Context& in, const Request& request) -> Result<Listing, Response> {
              const std::string& vhost = request.capture(0);
-             if (auto refusal = vhost_refusal(in, request, vhost, request.caller.administrator()))
-               return std::move(*refusal);
+             if (auto refusal = vhost_refusal(in, request, vhost)) return std::move(*refusal);
              const std::string name =
                  queue ? request.capture(1) : exchange_of_path(request.capture(1));
              const bool exists = queue ? in.broker.queues->find(vhost, name).has_value()

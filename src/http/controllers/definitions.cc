@@ -5,7 +5,9 @@
 namespace tarry::http {
 namespace {
 
-Response export_definitions(Context& context, const Request& request, const std::string& vhost) {
+Response export_definitions(Context& context, const Request& request) {
+  const std::string vhost = request.captures.empty() ? "" : request.capture(0);
+  if (!request.captures.empty() && !vhost_exists(context, vhost)) return Response::not_found();
   auto text = context.broker.definitions->export_json(vhost);
   if (!text) return error_response(text.error());
   Response response;
@@ -64,46 +66,28 @@ std::optional<Response> unwrap_form(Request& request) {
 }
 
 /// 204, or 200 with what was left out and why.
-void import_definitions(Context& context, std::shared_ptr<Request> request, Responder responder,
-                        const std::string& vhost) {
+void import_definitions(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const std::string vhost = request->captures.empty() ? "" : request->capture(0);
+  if (!request->captures.empty() && !vhost_exists(context, vhost))
+    return responder.send(Response::not_found());
   if (auto refusal = unwrap_form(*request)) return responder.send(std::move(*refusal));
   if (auto body = body_object(*request); !body) return responder.send(body.error());
   context.broker.definitions->import_json(
-      vhost, std::move(request->body), [responder](Result<ImportReport, PeerError> report) {
-        if (!report) return responder.send(error_response(report.error()));
-        if (report->skipped.empty()) return responder.send(Response::no_content());
-        responder.send(Response::json(Json{{"skipped", report->skipped}}));
-      });
+      vhost, std::move(request->body), answer_by(responder, [](const ImportReport& report) {
+        if (report.skipped.empty()) return Response::no_content();
+        return Response::json(Json{{"skipped", report.skipped}});
+      }));
 }
 
 }  // namespace
 
 void add_definition_routes(Router& router, Context& context) {
-  router.add_direct(
-      Method::get, "/api/definitions", Access::administrator, Work::exporting,
-      [&context](const Request& request) { return export_definitions(context, request, ""); });
-  router.add_direct(Method::get, "/api/definitions/{vhost}", Access::administrator, Work::exporting,
-                    [&context](const Request& request) {
-                      if (!vhost_exists(context, request.capture(0))) return Response::not_found();
-                      return export_definitions(context, request, request.capture(0));
-                    });
-  for (const char* pattern : {"/api/definitions", "/api/definitions/upload"}) {
-    router.add(
-        Method::post, pattern, Access::administrator, Work::bulk,
-        [&context](std::shared_ptr<Request> request, Responder responder) {
-          import_definitions(context, std::move(request), std::move(responder), "");
-        },
-        Body::large);
-  }
-  for (const char* pattern : {"/api/definitions/{vhost}", "/api/definitions/{vhost}/upload"}) {
-    router.add(
-        Method::post, pattern, Access::administrator, Work::bulk,
-        [&context](std::shared_ptr<Request> request, Responder responder) {
-          const std::string vhost = request->capture(0);
-          if (!vhost_exists(context, vhost)) return responder.send(Response::not_found());
-          import_definitions(context, std::move(request), std::move(responder), vhost);
-        },
-        Body::large);
+  for (const std::string path : {"/api/definitions", "/api/definitions/{vhost}"}) {
+    router.add_direct(Method::get, path, Access::administrator, Work::exporting,
+                      bound(context, export_definitions));
+    for (const std::string& pattern : {path, path + "/upload"})
+      router.add(Method::post, pattern, Access::administrator, Work::bulk,
+                 bound(context, import_definitions), Body::large);
   }
 }
 

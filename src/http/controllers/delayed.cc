@@ -365,11 +365,9 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
   }
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   context.broker.retries->park(login_of(*request), request->capture(0), request->capture(1),
-                               std::move(messages),
-                               [responder](Result<uint64_t, PeerError> result) {
-                                 if (!result) return responder.send(error_response(result.error()));
-                                 responder.send(Response::json(Json{{"parked", *result}}));
-                               });
+                               std::move(messages), answer_by(responder, [](uint64_t result) {
+                                 return Response::json(Json{{"parked", result}});
+                               }));
 }
 
 }  // namespace

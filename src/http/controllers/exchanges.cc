@@ -50,10 +50,8 @@ Result<Listing, Response> list_exchanges(Context& context, const Request& reques
 }
 
 Response get_exchange(Context& context, const Request& request) {
-  if (auto refusal =
-          vhost_refusal(context, request, request.capture(0), request.caller.administrator())) {
+  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
     return std::move(*refusal);
-  }
   const auto exchange =
       context.broker.exchanges->find(request.capture(0), exchange_of_path(request.capture(1)));
   if (!exchange) return Response::not_found();
@@ -90,11 +88,9 @@ void add_exchange_routes(Router& router, Context& context) {
   for (const char* pattern : {"/api/exchanges", "/api/exchanges/{vhost}"})
     add_list(router, context, pattern, Access::management, list_exchanges);
   router.add_direct(Method::get, "/api/exchanges/{vhost}/{name}", Access::management,
-                    [&context](const Request& request) { return get_exchange(context, request); });
+                    bound(context, get_exchange));
   router.add(Method::put, "/api/exchanges/{vhost}/{name}", Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               put_exchange(context, std::move(request), std::move(responder));
-             });
+             bound(context, put_exchange));
   router.add(Method::del, "/api/exchanges/{vhost}/{name}", Access::management,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                context.broker.exchanges->remove(

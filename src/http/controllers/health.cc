@@ -210,18 +210,15 @@ void add_health_routes(Router& router, Context& context) {
   router.add_direct(Method::get, base + "retries-on-time/{limit_ms}", Access::management,
                     Work::survey, bound(context, retries_on_time));
   router.add_direct(Method::get, base + "port-listener/{port}", Access::management,
-                    [&context](const Request& request) { return port_listener(context, request); });
-  router.add_direct(
-      Method::get, base + "protocol-listener/{protocol}", Access::management,
-      [&context](const Request& request) { return protocol_listener(context, request); });
-  router.add_direct(
-      Method::get, "/api/aliveness-test/{vhost}", Access::management,
-      [&context](const Request& request) {
-        if (auto refusal = vhost_refusal(context, request, request.capture(0), false)) {
-          return std::move(*refusal);
-        }
-        return cannot_confirm(context).value_or(healthy());
-      });
+                    bound(context, port_listener));
+  router.add_direct(Method::get, base + "protocol-listener/{protocol}", Access::management,
+                    bound(context, protocol_listener));
+  router.add_direct(Method::get, "/api/aliveness-test/{vhost}", Access::management,
+                    [&context](const Request& request) {
+                      if (auto refusal = vhost_refusal(context, request, request.capture(0), false))
+                        return std::move(*refusal);
+                      return cannot_confirm(context).value_or(healthy());
+                    });
 }
 
 }  // namespace tarry::http

@@ -37,10 +37,7 @@ void add_login_attempt_routes(Router& router, Context& context) {
   for (const bool by_source : {false, true}) {
     const std::string path =
         std::string("/api/auth/attempts/{node}") + (by_source ? "/source" : "");
-    router.add_direct(Method::get, path, Access::monitoring,
-                      [&context, by_source](const Request& request) {
-                        return list(context, request, by_source);
-                      });
+    router.add_direct(Method::get, path, Access::monitoring, bound(context, list, by_source));
     router.add_direct(Method::del, path, Access::monitoring, bound(context, forget));
   }
 }

@@ -54,9 +54,8 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
   if (!body) return responder.send(body.error());
   auto options = get_options(*body);
   if (!options) return responder.send(Response::bad_request(options.error()));
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0), false)) {
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
-  }
   context.broker.queues->get_messages(
       login_of(*request), request->capture(0), request->capture(1), options->count, options->mode,
       options->truncate.value_or(UINT64_MAX),
@@ -100,17 +99,15 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
   auto header = properties_from_json(*found, message.body.size());
   if (!header) return responder.send(Response::bad_request(header.error()));
   message.header = std::move(*header);
-  if (auto refusal = vhost_refusal(context, *request, message.vhost, false)) {
+  if (auto refusal = vhost_refusal(context, *request, message.vhost, false))
     return responder.send(std::move(*refusal));
-  }
   if (message.exchange.empty() && is_companion_name(message.routing_key)) {
     return responder.send(Response::json(Json{{"routed", false}}));  // retry-spec 20
   }
-  context.broker.exchanges->publish(
-      login_of(*request), std::move(message), [responder](Result<bool, PeerError> result) {
-        responder.send(result ? Response::json(Json{{"routed", *result}})
-                              : error_response(result.error()));
-      });
+  context.broker.exchanges->publish(login_of(*request), std::move(message),
+                                    answer_by(responder, [](bool routed) {
+                                      return Response::json(Json{{"routed", routed}});
+                                    }));
 }
 
 }  // namespace
@@ -124,15 +121,9 @@ bool get_only_looks(const Request& request) {
 
 void add_message_routes(Router& router, Context& context) {
   router.add(Method::post, "/api/queues/{vhost}/{name}/get", Access::management, Work::taking,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               get_messages(context, std::move(request), std::move(responder));
-             });
-  router.add(
-      Method::post, "/api/exchanges/{vhost}/{name}/publish", Access::management,
-      [&context](std::shared_ptr<Request> request, Responder responder) {
-        publish(context, std::move(request), std::move(responder));
-      },
-      Body::large);
+             bound(context, get_messages));
+  router.add(Method::post, "/api/exchanges/{vhost}/{name}/publish", Access::management,
+             bound(context, publish), Body::large);
 }
 
 }  // namespace tarry::http

@@ -144,7 +144,7 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
   const std::string name = reader.required_text("name");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
   context.broker.parameters->put({"", "", kClusterNameParameter, Json(name).dump()},
-                                 updated(responder));
+                                 no_content(responder));
 }
 
 }  // namespace

@@ -105,10 +105,8 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
   if (!body) return responder.send(body.error());
   if (!body->contains("value")) return responder.send(Response::bad_request("'value' is missing"));
   if (!global) {
-    if (auto refusal = vhost_refusal(context, *request, request->capture(1),
-                                     request->caller.administrator())) {
+    if (auto refusal = vhost_refusal(context, *request, request->capture(1)))
       return responder.send(std::move(*refusal));
-    }
     if (request->capture(0) == "shovel")
       return put_shovel(context, *request, (*body)["value"], responder);
     return responder.send(component_refusal(request->capture(0)));
@@ -121,10 +119,8 @@ void delete_parameter(Context& context, std::shared_ptr<Request> request, Respon
   if (request->captures.size() == 1) {
     return context.broker.parameters->remove("", "", request->capture(0), no_content(responder));
   }
-  if (auto refusal =
-          vhost_refusal(context, *request, request->capture(1), request->caller.administrator())) {
+  if (auto refusal = vhost_refusal(context, *request, request->capture(1)))
     return responder.send(std::move(*refusal));
-  }
   context.broker.parameters->remove(request->capture(0), request->capture(1), request->capture(2),
                                     no_content(responder));
 }

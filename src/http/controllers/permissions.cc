@@ -78,10 +78,7 @@ void add_permission_routes(Router& router, Context& context) {
   add_list(router, context, "/api/users/{user}/permissions", Access::administrator,
            permissions_of_user, false);
   router.add_direct(Method::get, one, Access::administrator, bound(context, get_permission));
-  router.add(Method::put, one, Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               put_permission(context, std::move(request), std::move(responder));
-             });
+  router.add(Method::put, one, Access::administrator, bound(context, put_permission));
   router.add(Method::del, one, Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                context.broker.permissions->remove(request->capture(1), request->capture(0),

@@ -73,10 +73,8 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
   policy.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   policy.apply_to = reader.text("apply-to", is_operator ? "queues" : "all");
   if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  if (auto refusal =
-          vhost_refusal(context, *request, policy.vhost, request->caller.administrator())) {
+  if (auto refusal = vhost_refusal(context, *request, policy.vhost))
     return responder.send(std::move(*refusal));
-  }
   if (auto refusal = may_not_write(context, *request, policy))
     return responder.send(std::move(*refusal));
   context.broker.policies->put(policy, is_operator,
@@ -93,24 +91,18 @@ void add_routes(Router& router, Context& context, const Kind& kind) {
     add_list(router, context, pattern, Access::management, list_policies, is_operator);
   router.add_direct(Method::get, base + "/{vhost}/{name}", kind.single,
                     [&context, is_operator](const Request& request) {
-                      if (auto refusal = vhost_refusal(context, request, request.capture(0),
-                                                       request.caller.administrator())) {
+                      if (auto refusal = vhost_refusal(context, request, request.capture(0)))
                         return std::move(*refusal);
-                      }
                       const auto policy = context.broker.policies->find(
                           request.capture(0), request.capture(1), is_operator);
                       return policy ? Response::json(policy_json(*policy)) : Response::not_found();
                     });
   router.add(Method::put, base + "/{vhost}/{name}", kind.single, Work::survey,
-             [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
-               put_policy(context, std::move(request), std::move(responder), is_operator);
-             });
+             bound(context, put_policy, is_operator));
   router.add(Method::del, base + "/{vhost}/{name}", kind.single,
              [&context, is_operator](std::shared_ptr<Request> request, Responder responder) {
-               if (auto refusal = vhost_refusal(context, *request, request->capture(0),
-                                                request->caller.administrator())) {
+               if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
                  return responder.send(std::move(*refusal));
-               }
                context.broker.policies->remove(request->capture(0), request->capture(1),
                                                is_operator, no_content(responder));
              });

@@ -110,9 +110,8 @@ Result<size_t, std::string> consumer_details_max(const Request& request) {
 
 void get_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string& vhost = request->capture(0);
-  if (auto refusal = vhost_refusal(context, *request, vhost, request->caller.administrator())) {
+  if (auto refusal = vhost_refusal(context, *request, vhost))
     return responder.send(std::move(*refusal));
-  }
   auto queue = context.broker.queues->find(vhost, request->capture(1));
   if (!queue) return responder.send(Response::not_found());
   auto range = StatsRange::parse(*request);
@@ -151,26 +150,19 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
                                  created_or_updated(responder));
 }
 
-Answer<uint64_t> count_to_no_content(Responder responder) {
-  return [responder = std::move(responder)](Result<uint64_t, PeerError> result) {
-    responder.send(result ? Response::no_content() : error_response(result.error()));
-  };
-}
-
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
                                 request->query_flag("if-unused"), request->query_flag("if-empty"),
-                                count_to_no_content(responder));
+                                no_content(responder));
 }
 
 /// Answers 204 as RabbitMQ does, unless the caller asks for the number of purged messages.
 void purge_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  Answer<uint64_t> answer = count_to_no_content(responder);
+  Answer<uint64_t> answer = no_content(responder);
   if (request->query_flag("count")) {
-    answer = [responder](Result<uint64_t, PeerError> purged) {
-      responder.send(purged ? Response::json(Json{{"message_count", *purged}})
-                            : error_response(purged.error()));
-    };
+    answer = answer_by(responder, [](uint64_t purged) {
+      return Response::json(Json{{"message_count", purged}});
+    });
   }
   context.broker.queues->purge(login_of(*request), request->capture(0), request->capture(1),
                                std::move(answer));

@@ -82,11 +82,10 @@ void start_redrive(Context& context, std::shared_ptr<Request> request, Responder
   const bool dry_run = redrive.dry_run;
   context.broker.retries->start_redrive(
       login_of(*request), request->capture(0), request->capture(1), std::move(redrive),
-      [responder, dry_run](Result<RedriveStarted, PeerError> result) {
-        if (!result) return responder.send(error_response(result.error()));
-        if (dry_run) return responder.send(counted_response(*result));
-        responder.send(Response::json(Json{{"id", result->id}}, 202));
-      });
+      answer_by(responder, [dry_run](const RedriveStarted& result) {
+        if (dry_run) return counted_response(result);
+        return Response::json(Json{{"id", result.id}}, 202);
+      }));
 }
 
 Json redrive_json(const RedriveInfo& info) {

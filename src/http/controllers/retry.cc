@@ -77,8 +77,7 @@ Json retry_json(const RetryInfo& info) {
 
 Response get_retry(Context& context, const Request& request) {
   const std::string& vhost = request.capture(0);
-  if (auto refusal = vhost_refusal(context, request, vhost, request.caller.administrator()))
-    return std::move(*refusal);
+  if (auto refusal = vhost_refusal(context, request, vhost)) return std::move(*refusal);
   const auto info = context.broker.retries->settings(vhost, request.capture(1));
   if (!info) return error_response(info.error());
   return Response::json(retry_json(*info));
@@ -153,18 +152,10 @@ void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit) {
 
 void add_retry_routes(Router& router, Context& context) {
   constexpr const char* kPath = "/api/queues/{vhost}/{queue}/retry";
-  router.add_direct(Method::get, kPath, Access::management,
-                    [&context](const Request& request) { return get_retry(context, request); });
-  router.add(Method::put, kPath, Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               put_retry(context, std::move(request), std::move(responder));
-             });
-  router.add(Method::del, kPath, Access::management,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               delete_retry(context, std::move(request), std::move(responder));
-             });
-  router.add_direct(Method::get, "/api/retry-preview", Access::management,
-                    [&context](const Request& request) { return preview(context, request); });
+  router.add_direct(Method::get, kPath, Access::management, bound(context, get_retry));
+  router.add(Method::put, kPath, Access::management, bound(context, put_retry));
+  router.add(Method::del, kPath, Access::management, bound(context, delete_retry));
+  router.add_direct(Method::get, "/api/retry-preview", Access::management, bound(context, preview));
 }
 
 }  // namespace tarry::http

@@ -60,10 +60,6 @@ Json preview_json(const RetryRulePreview& preview) {
   return out;
 }
 
-std::optional<Response> rule_refusal(Context& context, const Request& request) {
-  return vhost_refusal(context, request, request.capture(0), request.caller.administrator());
-}
-
 Result<Listing, Response> list_rules(Context& context, const Request& request) {
   const auto vhost = listed_vhost(context, request, request.caller.administrator());
   if (!vhost) return vhost.error();
@@ -83,7 +79,8 @@ Result<Listing, Response> list_rules(Context& context, const Request& request) {
 }
 
 Response get_rule(Context& context, const Request& request) {
-  if (auto refusal = rule_refusal(context, request)) return std::move(*refusal);
+  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
+    return std::move(*refusal);
   const auto state = context.broker.retry_rules->find(request.capture(0), request.capture(1));
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
@@ -133,7 +130,8 @@ Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
 }
 
 void put_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = rule_refusal(context, *request)) return responder.send(std::move(*refusal));
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
+    return responder.send(std::move(*refusal));
   const auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   BodyReader reader(*body);
@@ -156,7 +154,8 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
 }
 
 void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = rule_refusal(context, *request)) return responder.send(std::move(*refusal));
+  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
+    return responder.send(std::move(*refusal));
   if (!request->query.empty())
     return responder.send(Response::bad_request("a DELETE of a retry rule takes no parameters"));
   context.broker.retry_rules->remove(request->capture(0), request->capture(1),

@@ -177,10 +177,7 @@ void add_user_routes(Router& router, Context& context) {
                       const auto user = context.broker.users->find(request.capture(0));
                       return user ? Response::json(to_json(*user)) : Response::not_found();
                     });
-  router.add(Method::put, "/api/users/{user}", Access::administrator,
-             [&context](std::shared_ptr<Request> request, Responder responder) {
-               put_user(context, std::move(request), std::move(responder));
-             });
+  router.add(Method::put, "/api/users/{user}", Access::administrator, bound(context, put_user));
   router.add(Method::del, "/api/users/{user}", Access::administrator,
              [&context](std::shared_ptr<Request> request, Responder responder) {
                context.broker.users->remove(request->capture(0), no_content(responder));

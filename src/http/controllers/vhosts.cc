@@ -73,12 +73,12 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
       });
 }
 
-void set_protection(Context& context, const std::shared_ptr<Request>& request,
-                    const Responder& responder, bool on) {
+void set_protection(Context& context, std::shared_ptr<Request> request, Responder responder,
+                    bool on) {
   auto info = find_vhost(context, request->capture(0));
   if (!info) return responder.send(Response::not_found());
   info->protected_from_deletion = on;
-  context.broker.vhosts->put(std::move(*info), updated(responder));
+  context.broker.vhosts->put(std::move(*info), no_content(responder));
 }
 
 Result<Listing, Response> list_vhosts(Context& context, const Request& request) {
@@ -125,9 +125,7 @@ void add_vhost_routes(Router& router, Context& context) {
              });
   for (const auto& [method, on] : {std::pair{Method::post, true}, std::pair{Method::del, false}}) {
     router.add(method, "/api/vhosts/{vhost}/deletion/protection", Access::administrator,
-               [&context, on = on](std::shared_ptr<Request> request, Responder responder) {
-                 set_protection(context, request, responder, on);
-               });
+               bound(context, set_protection, on));
   }
   // Vhosts always run, so there is nothing to start.
   router.add_direct(Method::post, "/api/vhosts/{vhost}/start/{node}", Access::administrator,
