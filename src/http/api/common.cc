@@ -14,6 +14,7 @@ namespace tarry::http {
 namespace {
 
 constexpr size_t kJsonDepthMax = 64;
+const Json kNoFields = Json::object();
 
 /// Counts brackets and commas outside of strings, so that the parser gets nothing that is too deep
 /// for the stack or too large for the memory.
@@ -166,6 +167,14 @@ Result<Json, Response> body_object(const Request& request) {
   return value(std::move(body));
 }
 
+BodyReader::BodyReader(const Request& request)
+    : parsed_(body_object(request)), body_(parsed_ ? *parsed_ : kNoFields) {}
+
+std::optional<Response> BodyReader::refusal() const {
+  if (!parsed_) return parsed_.error();
+  return reason_ ? std::optional(Response::bad_request(*reason_)) : std::nullopt;
+}
+
 const Json* BodyReader::find(const char* key) const {
   const auto found = body_.find(key);
   return found == body_.end() || found->is_null() ? nullptr : &*found;
@@ -228,14 +237,14 @@ FieldTable BodyReader::table(const char* key) {
   return std::move(*table);
 }
 
-std::vector<std::string> read_words(const Json& body, const char* key, BodyReader& reader) {
-  const auto found = body.find(key);
-  if (found == body.end()) {
-    reader.fail("'" + std::string(key) + "' is missing");
-  } else if (auto words = words_from_json(*found)) {
-    return std::move(*words);
+std::vector<std::string> BodyReader::words(const char* key) {
+  const auto found = body_.find(key);
+  if (found == body_.end()) {
+    fail("'" + std::string(key) + "' is missing");
+  } else if (auto all = words_from_json(*found)) {
+    return std::move(*all);
   } else if (!found->is_null()) {
-    reader.fail("'" + std::string(key) + "' must be a list of strings or a comma-separated string");
+    fail("'" + std::string(key) + "' must be a list of strings or a comma-separated string");
   }
   return {};
 }

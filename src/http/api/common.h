@@ -97,6 +97,11 @@ Result<Json, Response> body_object(const Request& request);
 class BodyReader {
  public:
   explicit BodyReader(const Json& body) : body_(body) {}
+  /// Parses the body. If that fails, the reader has no fields, and refusal() says why.
+  explicit BodyReader(const Request& request);
+  BodyReader(const BodyReader&) = delete;
+  const Json& body() const { return body_; }
+  bool has(const char* key) const { return find(key) != nullptr; }
   std::string text(const char* key, std::string fallback = "");
   std::optional<std::string> optional_text(const char* key);
   std::string required_text(const char* key);
@@ -105,13 +110,18 @@ class BodyReader {
   /// A number, or text of digits as older tools send.
   int64_t integer(const char* key, int64_t fallback, int64_t min, int64_t max);
   FieldTable table(const char* key);
+  /// A list of strings, or text with commas between them (tags).
+  std::vector<std::string> words(const char* key);
   void fail(std::string reason) {
     if (!reason_) reason_ = std::move(reason);
   }
   const std::optional<std::string>& reason() const { return reason_; }
+  /// Returns the answer to a body that could not be parsed or has a wrong field.
+  std::optional<Response> refusal() const;
 
  private:
   const Json* find(const char* key) const;
+  Result<Json, Response> parsed_{kAsValue, Json()};
   const Json& body_;
   std::optional<std::string> reason_;
 };
@@ -122,8 +132,6 @@ std::string utc_text(int64_t ms);
 /// is busy there is none. `active_at_ns`: broker time of its last turn; 0: not known.
 void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns);
 
-/// A list of strings, or text with commas between them (tags).
-std::vector<std::string> read_words(const Json& body, const char* key, BodyReader& reader);
 /// The StatsRange of a request, and then `make` with it; the 400 if it has none.
 template <class Make>
 Response with_range(const Request& request, Make make) {

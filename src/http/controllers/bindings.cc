@@ -126,16 +126,14 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
         "queue '" + pair.destination +
         "' is internal: it holds messages waiting for retry and cannot be bound"));
   }
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   BindingSpec spec;
   spec.source = pair.source;
   spec.destination = pair.destination;
   spec.destination_is_queue = to_queue;
   spec.routing_key = reader.text("routing_key");
   spec.arguments = reader.table("arguments");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
   // As on RabbitMQ, the location is relative to the request's path, which ends with the

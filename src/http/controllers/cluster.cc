@@ -27,11 +27,9 @@ ClusterControl::Done cluster_answer(const Request& request, Responder responder)
 }
 
 void hand_over_lead(ClusterControl& cluster, const Request& request, Responder responder) {
-  const auto body = body_object(request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(request);
   const std::string node = reader.text("node");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   cluster.hand_over(member_name(node), cluster_answer(request, std::move(responder)));
 }
 
@@ -45,11 +43,9 @@ void finish_cluster_upgrade(ClusterControl& cluster, const Request& request, Res
 }
 
 void recover_cluster(ClusterControl& cluster, const Request& request, Responder responder) {
-  const auto body = body_object(request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(request);
   const bool accept_loss = reader.flag("accept_loss", false);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   cluster.recover(accept_loss, cluster_answer(request, std::move(responder)));
 }
 

@@ -37,11 +37,9 @@ Response feature_flags() {
 }
 
 Response queue_action(Context& context, const Request& request) {
-  auto body = body_object(request);
-  if (!body) return body.error();
-  BodyReader reader(*body);
+  BodyReader reader(request);
   const std::string action = reader.required_text("action");
-  if (reader.reason()) return Response::bad_request(*reader.reason());
+  if (auto refusal = reader.refusal()) return std::move(*refusal);
   if (!context.broker.queues->find(request.capture(0), request.capture(1)))
     return Response::not_found();
   if (action == "sync" || action == "cancel_sync")

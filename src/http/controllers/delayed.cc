@@ -214,8 +214,7 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   filter.header = reader.text("header");
   filter.value = text_or_number(object, "value", reader);
   const auto number = [&](const char* key, std::optional<uint64_t>& out) {
-    if (!object.value(key, Json()).is_null())
-      out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
+    if (reader.has(key)) out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
   };
   number("delivery_count_min", filter.count_min);
   number("delivery_count_max", filter.count_max);
@@ -265,12 +264,10 @@ void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responde
         404, "Object Not Found",
         "unknown action '" + request->capture(2) + "': expected redeliver, dead-letter or drop"));
   }
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
-  WaitingOrder order = read_order(*body, context.broker.node->time_of_day(), reader);
+  BodyReader reader(*request);
+  WaitingOrder order = read_order(reader.body(), context.broker.node->time_of_day(), reader);
   order.act = *act;
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->act_on_waiting(login_of(*request), request->capture(0),
                                          request->capture(1), std::move(order),
                                          [responder](Result<WaitingOutcome, PeerError> result) {
@@ -302,7 +299,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   message.exchange = reader.text("exchange");
   message.routing_key = reader.text("routing_key");
   message.body = reader.required_text("payload");
-  if (!object.value("delay_ms", Json()).is_null())
+  if (reader.has("delay_ms"))
     message.delay_ms = static_cast<uint64_t>(reader.integer("delay_ms", 0, 0, INT64_MAX));
   else
     reader.fail("'delay_ms' is missing");
@@ -313,15 +310,7 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
   if (message.exchange.size() > 255 || message.routing_key.size() > 255) {
     reader.fail("'exchange' and 'routing_key' must have at most 255 bytes");
   }
-  if (encoding == "base64") {
-    auto decoded = base64_decode(message.body);
-    if (decoded)
-      message.body = std::move(*decoded);
-    else
-      reader.fail("'payload' is not base64");
-  } else if (encoding != "string") {
-    reader.fail("'payload_encoding' must be string or base64");
-  }
+  decode_payload(message.body, encoding, reader);
   static const Json kNone = Json::object();
   auto header = properties_from_json(object.contains("properties") ? object["properties"] : kNone,
                                      message.body.size());
@@ -348,12 +337,10 @@ GivenMessage read_given(const Json& object, BodyReader& outer) {
 }
 
 void park_messages(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   std::vector<GivenMessage> messages;
-  const auto given = body->find("messages");
-  if (given == body->end() || !given->is_array() || given->empty() ||
+  const auto given = reader.body().find("messages");
+  if (given == reader.body().end() || !given->is_array() || given->empty() ||
       given->size() > kParkedAtOnceMax) {
     reader.fail("'messages' must be a list of 1 to " + std::to_string(kParkedAtOnceMax) +
                 " messages");
@@ -363,7 +350,7 @@ void park_messages(Context& context, std::shared_ptr<Request> request, Responder
       if (reader.reason()) break;
     }
   }
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.retries->park(login_of(*request), request->capture(0), request->capture(1),
                                std::move(messages), answer_by(responder, [](uint64_t result) {
                                  return Response::json(Json{{"parked", result}});

@@ -63,9 +63,7 @@ Response get_exchange(Context& context, const Request& request) {
 }
 
 void put_exchange(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   ExchangeDeclare declare;
   declare.name = exchange_of_path(request->capture(1));
   declare.type = reader.required_text("type");
@@ -77,7 +75,7 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
   if (reader.flag("delayed", false) && declare.type != "x-delayed-message") {
     declare.arguments.set("x-delayed-exchange", FieldValue::boolean(true));
   }
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.exchanges->declare(login_of(*request), request->capture(0), std::move(declare),
                                     created_or_updated(responder));
 }

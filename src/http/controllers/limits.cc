@@ -32,12 +32,10 @@ Result<Listing, Response> list_user_limits(Context& context, const Request& requ
 template <class Operations>
 void put_limit(Operations& owners, const std::shared_ptr<Request>& request,
                const Responder& responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
-  if (body->value("value", Json()).is_null()) reader.fail("'value' is missing");
+  BodyReader reader(*request);
+  if (!reader.has("value")) reader.fail("'value' is missing");
   const int64_t value = reader.integer("value", -1, -1, INT32_MAX);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   owners.put_limit(request->capture(0), request->capture(1), value, no_content(responder));
 }
 

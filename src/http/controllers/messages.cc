@@ -25,8 +25,7 @@ std::optional<GetMode> get_mode(const std::string& text) {
   return std::nullopt;
 }
 
-Result<GetOptions, std::string> get_options(const Json& body) {
-  BodyReader reader(body);
+GetOptions get_options(BodyReader& reader) {
   GetOptions options;
   options.count = static_cast<uint32_t>(reader.integer("count", 1, 0, kGetCountMax));
   // RabbitMQ says ackmode, LavinMQ ack_mode; before both there was "requeue".
@@ -42,24 +41,22 @@ Result<GetOptions, std::string> get_options(const Json& body) {
   const std::string encoding = reader.text("encoding", "auto");
   if (encoding != "auto" && encoding != "base64") reader.fail("'encoding' must be auto or base64");
   options.base64 = encoding == "base64";
-  if (!body.value("truncate", Json()).is_null()) {
+  if (reader.has("truncate")) {
     options.truncate = static_cast<uint64_t>(reader.integer("truncate", 0, 0, INT64_MAX));
   }
-  if (reader.reason()) return *reader.reason();
   return options;
 }
 
 void get_messages(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  auto options = get_options(*body);
-  if (!options) return responder.send(Response::bad_request(options.error()));
+  BodyReader reader(*request);
+  const GetOptions options = get_options(reader);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
   context.broker.queues->get_messages(
-      login_of(*request), request->capture(0), request->capture(1), options->count, options->mode,
-      options->truncate.value_or(UINT64_MAX),
-      [responder, options = *options](Result<std::vector<GotMessage>, PeerError> result) {
+      login_of(*request), request->capture(0), request->capture(1), options.count, options.mode,
+      options.truncate.value_or(UINT64_MAX),
+      [responder, options](Result<std::vector<GotMessage>, PeerError> result) {
         if (!result) return responder.send(error_response(result.error()));
         responder.go_on_later([responder, options, messages = std::move(*result)]() mutable {
           const size_t count = messages.size();
@@ -74,29 +71,18 @@ void get_messages(Context& context, std::shared_ptr<Request> request, Responder 
 }
 
 void publish(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   PublishMessage message;
   message.vhost = request->capture(0);
   message.exchange = exchange_of_path(request->capture(1));
   message.routing_key = reader.required_text("routing_key");
   message.body = reader.required_text("payload");
   const std::string encoding = reader.required_text("payload_encoding");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
-  if (message.routing_key.size() > 255) {
-    return responder.send(Response::bad_request("'routing_key' must have at most 255 bytes"));
-  }
-  if (encoding == "base64") {
-    auto decoded = base64_decode(message.body);
-    if (!decoded) return responder.send(Response::bad_request("'payload' is not base64"));
-    message.body = std::move(*decoded);
-  } else if (encoding != "string") {
-    return responder.send(Response::bad_request("'payload_encoding' must be string or base64"));
-  }
-  const auto found = body->find("properties");
-  if (found == body->end()) return responder.send(Response::bad_request("'properties' is missing"));
-  auto header = properties_from_json(*found, message.body.size());
+  if (message.routing_key.size() > 255) reader.fail("'routing_key' must have at most 255 bytes");
+  decode_payload(message.body, encoding, reader);
+  if (!reader.body().contains("properties")) reader.fail("'properties' is missing");
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  auto header = properties_from_json(reader.body()["properties"], message.body.size());
   if (!header) return responder.send(Response::bad_request(header.error()));
   message.header = std::move(*header);
   if (auto refusal = vhost_refusal(context, *request, message.vhost, false))
@@ -113,10 +99,8 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
 }  // namespace
 
 bool get_only_looks(const Request& request) {
-  const auto body = body_object(request);
-  if (!body) return true;
-  const auto options = get_options(*body);
-  return !options || options->mode == GetMode::ack_requeue_true;
+  BodyReader reader(request);
+  return get_options(reader).mode == GetMode::ack_requeue_true || reader.refusal();
 }
 
 void add_message_routes(Router& router, Context& context) {

@@ -138,11 +138,9 @@ Response get_overview(Context& context, const Request& request) {
 }
 
 void put_cluster_name(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   const std::string name = reader.required_text("name");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.parameters->put({"", "", kClusterNameParameter, Json(name).dump()},
                                  no_content(responder));
 }

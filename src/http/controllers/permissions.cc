@@ -42,30 +42,26 @@ Response get_permission(Context& context, const Request& request) {
 }
 
 void put_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   PermissionInfo permission;
   permission.vhost = request->capture(0);
   permission.user = request->capture(1);
   permission.configure = reader.required_text("configure");
   permission.write = reader.required_text("write");
   permission.read = reader.required_text("read");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put(std::move(permission), created_or_updated(responder));
 }
 
 void put_topic_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   TopicPermissionInfo info;
   info.vhost = request->capture(0);
   info.user = request->capture(1);
   info.exchange = reader.required_text("exchange");
   info.write = reader.required_text("write");
   info.read = reader.required_text("read");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put_topic(std::move(info), created_or_updated(responder));
 }
 

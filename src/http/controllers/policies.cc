@@ -61,18 +61,16 @@ void log_keys_without_effect(const PolicyInfo& policy) {
 
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                 bool is_operator) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   PolicyInfo policy;
   policy.vhost = request->capture(0);
   policy.name = request->capture(1);
   policy.pattern = reader.required_text("pattern");
-  if (!body->contains("definition")) reader.fail("'definition' is missing");
+  if (!reader.body().contains("definition")) reader.fail("'definition' is missing");
   policy.definition = reader.table("definition");
   policy.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   policy.apply_to = reader.text("apply-to", is_operator ? "queues" : "all");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, policy.vhost))
     return responder.send(std::move(*refusal));
   if (auto refusal = may_not_write(context, *request, policy))

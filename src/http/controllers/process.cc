@@ -31,26 +31,22 @@ Json drain_json(const DrainState& state) {
 }
 
 Response start_backup(ProcessOperations& process, const Request& request) {
-  auto body = body_object(request);
-  if (!body) return body.error();
-  BodyReader reader(*body);
+  BodyReader reader(request);
   const std::string directory = reader.required_text("directory");
   if (!reader.reason() && !directory.starts_with('/')) {
     reader.fail("'directory' must be an absolute path on the broker's machine, not '" + directory +
                 "'");
   }
-  if (reader.reason()) return Response::bad_request(*reader.reason());
+  if (auto refusal = reader.refusal()) return std::move(*refusal);
   if (auto begun = process.start_backup(directory); !begun)
     return Response::error(409, "conflict", begun.error());
   return Response::json(backup_json(process.backup()), 202);
 }
 
 Response start_drain(ProcessOperations& process, const Request& request) {
-  auto body = body_object(request);
-  if (!body) return body.error();
-  BodyReader reader(*body);
+  BodyReader reader(request);
   const int64_t timeout_ms = reader.integer("timeout_ms", kDrainTimeoutMs, 0, 86'400'000);
-  if (reader.reason()) return Response::bad_request(*reader.reason());
+  if (auto refusal = reader.refusal()) return std::move(*refusal);
   process.start_drain(static_cast<uint64_t>(timeout_ms));
   return Response::json(drain_json(process.drain()), 202);
 }

@@ -137,15 +137,13 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
         "' is reserved: queues that begin with amq.retry- hold messages waiting for retry, and are "
         "created and deleted with the queue that owns them"));
   }
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   QueueDeclare declare;
   declare.name = request->capture(1);
   declare.durable = reader.flag("durable", false);
   declare.auto_delete = reader.flag("auto_delete", false);
   declare.arguments = reader.table("arguments");
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.queues->declare(login_of(*request), request->capture(0), std::move(declare),
                                  created_or_updated(responder));
 }

@@ -43,10 +43,9 @@ RedriveRequest read_redrive(const Json& body, BodyReader& reader) {
   request.target = reader.text("target", "origin");
   if (request.target.empty()) reader.fail("'target' must be \"origin\" or the name of a queue");
   if (request.target == "origin") request.target.clear();
-  const auto given = [&](const char* key) { return body.contains(key) && !body[key].is_null(); };
-  if (given("limit"))
+  if (reader.has("limit"))
     request.limit = static_cast<uint64_t>(reader.integer("limit", 1, 1, INT64_MAX));
-  if (given("rate")) {
+  if (reader.has("rate")) {
     const Json& rate = body["rate"];
     if (rate.is_number() && rate.get<double>() > 0 && rate.get<double>() <= kRateMax)
       request.rate = rate.get<double>();
@@ -54,7 +53,7 @@ RedriveRequest read_redrive(const Json& body, BodyReader& reader) {
       reader.fail(
           "'rate' must be a number of messages per second, greater than 0 and at most 1000000");
   }
-  if (given("filter")) request.filter = read_redrive_filter(body["filter"], reader);
+  if (reader.has("filter")) request.filter = read_redrive_filter(body["filter"], reader);
   request.reset_budget = reader.flag("reset_budget", true);
   request.dry_run = reader.flag("dry_run", false);
   return request;
@@ -74,11 +73,9 @@ Response counted_response(const RedriveStarted& counted) {
 }
 
 void start_redrive(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
-  RedriveRequest redrive = read_redrive(*body, reader);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  BodyReader reader(*request);
+  RedriveRequest redrive = read_redrive(reader.body(), reader);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const bool dry_run = redrive.dry_run;
   context.broker.retries->start_redrive(
       login_of(*request), request->capture(0), request->capture(1), std::move(redrive),

@@ -132,15 +132,14 @@ Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
 void put_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
     return responder.send(std::move(*refusal));
-  const auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
-  const RetryRuleInfo rule{
-      request->capture(0), request->capture(1), reader.required_text("pattern"),
-      reader.integer("priority", 0, INT32_MIN, INT32_MAX), read_rule_settings(*body, reader)};
+  BodyReader reader(*request);
+  const RetryRuleInfo rule{request->capture(0), request->capture(1),
+                           reader.required_text("pattern"),
+                           reader.integer("priority", 0, INT32_MIN, INT32_MAX),
+                           read_rule_settings(reader.body(), reader)};
   const bool in_body = reader.flag("dry_run", false);
   const bool in_query = query_asks_for_dry_run(*request, reader);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (in_body || in_query) {
     const auto preview = context.broker.retry_rules->preview(rule);
     return responder.send(preview ? Response::json(preview_json(*preview))

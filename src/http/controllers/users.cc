@@ -1,6 +1,7 @@
 // Users.
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <set>
 
 #include "http/api/common.h"
@@ -92,12 +93,10 @@ void grant(Context& context, const Responder& responder, std::vector<PermissionI
 }
 
 void put_user(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   UserInfo user;
   user.name = request->capture(0);
-  user.tags = read_words(*body, "tags", reader);
+  user.tags = reader.words("tags");
   std::optional<std::string> password = reader.optional_text("password");
   user.password_hash = reader.text("password_hash");
   user.hashing_algorithm = reader.text("hashing_algorithm", user.hashing_algorithm);
@@ -107,8 +106,8 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
   if (password && password->empty()) password.reset();  // such a user cannot log in by password
   if (password && !user.password_hash.empty())
     reader.fail("either 'password' or 'password_hash' is allowed, not both");
-  auto rights = permissions_of(context, *body, user.name, reader);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  auto rights = permissions_of(context, reader.body(), user.name, reader);
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.users->put(
       std::move(user), std::move(password),
       [&context, responder, all = std::move(rights)](const Result<bool, PeerError>& made) mutable {
@@ -122,13 +121,9 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
   auto body = body_object(*request);
   if (!body) return responder.send(body.error());
   const auto names = body->find("users");
-  if (names == body->end() || !names->is_array()) {
+  if (names == body->end() || !names->is_array() ||
+      !std::all_of(names->begin(), names->end(), std::mem_fn(&Json::is_string)))
     return responder.send(Response::bad_request("'users' must be a list of names"));
-  }
-  for (const Json& name : *names) {
-    if (!name.is_string())
-      return responder.send(Response::bad_request("'users' must be a list of names"));
-  }
   auto change = [&context, all = names->get<std::vector<std::string>>()](size_t i,
                                                                          const Answer<void>& done) {
     // A user who is gone already is no error.
@@ -184,11 +179,9 @@ void add_user_routes(Router& router, Context& context) {
              });
   router.add_direct(Method::put, "/api/auth/hash_password", Access::management,
                     [](const Request& request) {
-                      auto body = body_object(request);
-                      if (!body) return body.error();
-                      BodyReader reader(*body);
+                      BodyReader reader(request);
                       const std::string password = reader.required_text("password");
-                      if (reader.reason()) return Response::bad_request(*reader.reason());
+                      if (auto refusal = reader.refusal()) return std::move(*refusal);
                       return Response::json(Json{{"ok", hash_password(password)}});
                     });
   router.add_direct(Method::get, "/api/auth/hash_password/{password}", Access::administrator,

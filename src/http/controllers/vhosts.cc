@@ -46,14 +46,12 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
 }
 
 void put_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  BodyReader reader(*body);
+  BodyReader reader(*request);
   // What the body leaves out stays as it is.
   VhostInfo info = find_vhost(context, request->capture(0)).value_or(VhostInfo());
   info.name = request->capture(0);
   info.description = reader.text("description", info.description);
-  if (!body->value("tags", Json()).is_null()) info.tags = read_words(*body, "tags", reader);
+  if (reader.has("tags")) info.tags = reader.words("tags");
   // RabbitMQ also takes the older spelling without underscores.
   info.default_queue_type = reader.text("defaultqueuetype", info.default_queue_type);
   info.default_queue_type = reader.text("default_queue_type", info.default_queue_type);
@@ -61,7 +59,7 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   info.protected_from_deletion =
       reader.flag("protected_from_deletion", info.protected_from_deletion);
   info.tracing = reader.flag("tracing", info.tracing);
-  if (reader.reason()) return responder.send(Response::bad_request(*reader.reason()));
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   // Who makes a vhost may use it, as providers expect: their next call declares something there.
   PermissionInfo all{login_of(*request).user, info.name, ".*", ".*", ".*"};
   context.broker.vhosts->put(

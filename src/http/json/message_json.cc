@@ -1,6 +1,5 @@
 #include "http/json/message_json.h"
 
-#include "http/api/common.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/utf8.h"
@@ -16,6 +15,18 @@ std::optional<std::string> short_text(BodyReader& reader, const char* key) {
 }
 
 }  // namespace
+
+void decode_payload(std::string& payload, const std::string& encoding, BodyReader& reader) {
+  if (encoding == "base64") {
+    auto decoded = base64_decode(payload);
+    if (decoded)
+      payload = std::move(*decoded);
+    else
+      reader.fail("'payload' is not base64");
+  } else if (encoding != "string") {
+    reader.fail("'payload_encoding' must be string or base64");
+  }
+}
 
 Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes) {
   using Answer = Result<std::string, std::string>;

@@ -3,7 +3,7 @@
 #include <optional>
 #include <string>
 
-#include "http/server/message.h"
+#include "http/api/common.h"
 #include "tarrymq/broker/management/queues.h"
 
 namespace tarry::http {
@@ -13,6 +13,8 @@ namespace tarry::http {
 Result<std::string, std::string> properties_from_json(const Json& properties, uint64_t body_bytes);
 /// Back, only what is there.
 Json properties_json(std::string_view header);
+/// Decodes a payload in place by its `payload_encoding`, or fails the reader.
+void decode_payload(std::string& payload, const std::string& encoding, BodyReader& reader);
 
 /// A message for an answer. Its payload may be too long to encode at once, so it is kept apart.
 struct ShownMessage {
