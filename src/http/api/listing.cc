@@ -1,23 +1,11 @@
 #include "http/api/listing.h"
 
 #include <algorithm>
-#include <charconv>
 
 namespace tarry::http {
 namespace {
 
 constexpr uint64_t kPageSizeMax = 10'000;
-
-Result<uint64_t, std::string> positive(std::string_view what, const std::string& text,
-                                       uint64_t max) {
-  uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc{} || end != text.data() + text.size() || value < 1 || value > max) {
-    return "invalid " + std::string(what) + " '" + text + "': must be an integer from 1 to " +
-           std::to_string(max);
-  }
-  return value;
-}
 
 std::vector<std::string> split_commas(std::string_view text) {
   std::vector<std::string> out;
@@ -203,6 +191,16 @@ struct ListTask : std::enable_shared_from_this<ListTask> {
 
 }  // namespace
 
+Result<uint64_t, std::string> query_integer(const Request& request, const std::string& name,
+                                            uint64_t fallback, uint64_t min, uint64_t max) {
+  const std::string* text = request.query_value(name);
+  if (text == nullptr || text->empty()) return fallback;
+  const auto value = whole_number<uint64_t>(*text);
+  if (value && *value >= min && *value <= max) return *value;
+  return "invalid " + name + " '" + *text + "': must be an integer from " + std::to_string(min) +
+         " to " + std::to_string(max);
+}
+
 bool Fields::wants(std::string_view top_level) const {
   if (paths_.empty()) return true;
   return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
@@ -229,18 +227,12 @@ Json Fields::cut(const Json& object) const {
 
 Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
   ListQuery query;
-  const std::string* page = request.query_value("page");
-  if (page != nullptr && !page->empty()) {
-    auto value = positive("page", *page, UINT32_MAX);
-    if (!value) return value.error();
-    query.page = *value;
-  }
-  if (const std::string* size = request.query_value("page_size");
-      size != nullptr && !size->empty()) {
-    auto value = positive("page_size", *size, kPageSizeMax);
-    if (!value) return value.error();
-    query.page_size = *value;
-  }
+  const auto page = query_integer(request, "page", 0, 1, UINT32_MAX);
+  if (!page) return page.error();
+  if (*page > 0) query.page = *page;
+  const auto size = query_integer(request, "page_size", query.page_size, 1, kPageSizeMax);
+  if (!size) return size.error();
+  query.page_size = *size;
   if (const std::string* name = request.query_value("name"); name != nullptr && !name->empty()) {
     auto filter = NameFilter::parse(*name, request.query_flag("use_regex"));
     if (!filter) return filter.error();

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <charconv>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -12,6 +13,19 @@
 #include "tarrymq/runtime/result.h"
 
 namespace tarry::http {
+
+/// Returns the number that the whole of `text` spells, if it fits into T.
+template <class T>
+std::optional<T> whole_number(std::string_view text) {
+  T value = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  return error == std::errc{} && end == text.data() + text.size() ? std::optional(value)
+                                                                  : std::nullopt;
+}
+/// Returns a parameter of the query, or `fallback` if it is missing or empty. The error is the
+/// reason for a 400.
+Result<uint64_t, std::string> query_integer(const Request& request, const std::string& name,
+                                            uint64_t fallback, uint64_t min, uint64_t max);
 
 /// Which fields of an object are worth making: all, or those that `columns` and `sort` name (dotted
 /// paths). A renderer asks for its top-level fields, so that sorting 10,000

@@ -1,7 +1,5 @@
 #include "http/api/stats.h"
 
-#include <charconv>
-
 #include "http/api/api.h"
 #include "http/api/node_figures.h"
 #include "tarrymq/broker/management/connections.h"
@@ -27,15 +25,9 @@ Result<HistoryRange, std::string> parse_range(const Request& request, const std:
   HistoryRange range;
   for (const auto& [suffix, field] :
        {std::pair{"_age", &HistoryRange::age_s}, std::pair{"_incr", &HistoryRange::incr_s}}) {
-    const std::string name = kind + suffix;
-    const std::string* text = request.query_value(name);
-    if (text == nullptr || text->empty()) continue;
-    uint32_t value = 0;
-    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-    if (error != std::errc{} || end != text->data() + text->size() || value < 1 || value > 86'400) {
-      return "invalid " + name + " '" + *text + "': must be an integer from 1 to 86400 (seconds)";
-    }
-    range.*field = value;
+    const auto value = query_integer(request, kind + suffix, 0, 1, 86'400);
+    if (!value) return value.error() + " (seconds)";
+    range.*field = static_cast<uint32_t>(*value);
   }
   if ((range.age_s > 0) != (range.incr_s > 0))
     return kind + "_age and " + kind + "_incr must be given together";
@@ -97,26 +89,14 @@ std::array<int64_t, kConnectionValues> connection_values(const ConnectionFigures
           as_value(connection.bytes_out.load(std::memory_order_relaxed))};
 }
 
-std::array<int64_t, kChannelValues> channel_values(const ChannelFigures& channel) {
-  const auto read = [](const std::atomic<uint64_t>& figure) {
-    return as_value(figure.load(std::memory_order_relaxed));
-  };
-  std::array<int64_t, kChannelValues> v{};
-  v[kChannelPublish] = read(channel.published);
-  v[kChannelConfirm] = read(channel.confirmed);
-  v[kChannelReturned] = read(channel.returned);
-  v[kChannelUnroutable] = read(channel.unroutable);
-  v[kChannelDeliver] = read(channel.delivered);
-  v[kChannelDeliverNoAck] = read(channel.delivered_no_ack);
-  v[kChannelGet] = read(channel.got);
-  v[kChannelGetNoAck] = read(channel.got_no_ack);
-  v[kChannelGetEmpty] = read(channel.got_empty);
-  v[kChannelDeliverGet] =
-      v[kChannelDeliver] + v[kChannelDeliverNoAck] + v[kChannelGet] + v[kChannelGetNoAck];
-  v[kChannelRedeliver] = read(channel.redelivered);
-  v[kChannelAck] = read(channel.acked);
-  v[kChannelReject] = read(channel.rejected);
-  return v;
+std::array<int64_t, kChannelStats.size()> channel_values(const ChannelFigures& channel) {
+  const uint64_t sum =
+      channel.delivered + channel.delivered_no_ack + channel.got + channel.got_no_ack;
+  std::array<int64_t, kChannelStats.size()> values{};
+  std::ranges::transform(kChannelStats, values.begin(), [&](const ChannelStat& stat) {
+    return as_value(stat.counter ? (channel.*stat.counter).load() : sum);
+  });
+  return values;
 }
 
 std::array<int64_t, kExchangeValues> exchange_values(const ExchangeInfo& exchange) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <string>
 #include <string_view>
 
@@ -55,23 +56,27 @@ std::array<int64_t, kOverviewValues> overview_values(const OverviewInfo& info);
 enum ConnectionValue : size_t { kRecvOct, kSendOct, kConnectionValues };
 std::array<int64_t, kConnectionValues> connection_values(const ConnectionFigures& connection);
 
-enum ChannelValue : size_t {
-  kChannelPublish,
-  kChannelConfirm,
-  kChannelReturned,
-  kChannelUnroutable,
-  kChannelDeliver,
-  kChannelDeliverNoAck,
-  kChannelGet,
-  kChannelGetNoAck,
-  kChannelGetEmpty,
-  kChannelDeliverGet,
-  kChannelRedeliver,
-  kChannelAck,
-  kChannelReject,
-  kChannelValues
+/// The message_stats of a channel, in the order of their values in the history.
+struct ChannelStat {
+  const char* name;
+  std::atomic<uint64_t> ChannelFigures::*counter;  // null: the sum of deliveries and gets
 };
-std::array<int64_t, kChannelValues> channel_values(const ChannelFigures& channel);
+inline constexpr auto kChannelStats = std::to_array<ChannelStat>({
+    {"publish", &ChannelFigures::published},
+    {"confirm", &ChannelFigures::confirmed},
+    {"return_unroutable", &ChannelFigures::returned},
+    {"drop_unroutable", &ChannelFigures::unroutable},
+    {"deliver", &ChannelFigures::delivered},
+    {"deliver_no_ack", &ChannelFigures::delivered_no_ack},
+    {"get", &ChannelFigures::got},
+    {"get_no_ack", &ChannelFigures::got_no_ack},
+    {"get_empty", &ChannelFigures::got_empty},
+    {"deliver_get", nullptr},
+    {"redeliver", &ChannelFigures::redelivered},
+    {"ack", &ChannelFigures::acked},
+    {"reject", &ChannelFigures::rejected},
+});
+std::array<int64_t, kChannelStats.size()> channel_values(const ChannelFigures& channel);
 
 enum ExchangeValue : size_t { kPublishIn, kPublishOut, kExchangeValues };
 std::array<int64_t, kExchangeValues> exchange_values(const ExchangeInfo& exchange);

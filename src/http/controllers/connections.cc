@@ -98,27 +98,13 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
     return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};
   });
   out.lazy("message_stats", [&] {
-    static constexpr std::pair<const char*, ChannelValue> kNames[] = {
-        {"publish", kChannelPublish},
-        {"confirm", kChannelConfirm},
-        {"return_unroutable", kChannelReturned},
-        {"drop_unroutable", kChannelUnroutable},
-        {"deliver", kChannelDeliver},
-        {"deliver_no_ack", kChannelDeliverNoAck},
-        {"get", kChannelGet},
-        {"get_no_ack", kChannelGetNoAck},
-        {"get_empty", kChannelGetEmpty},
-        {"deliver_get", kChannelDeliverGet},
-        {"redeliver", kChannelRedeliver},
-        {"ack", kChannelAck},
-        {"reject", kChannelReject}};
     const auto values = channel_values(channel);
     const auto view =
         context.history.look(channel_thing(connection, channel.number), values, stats_now());
     Json stats = Json::object();
-    for (const auto& [name, value] : kNames) {
-      stats[name] = values[value];
-      stats[std::string(name) + "_details"] = details_json(view, value, range);
+    for (size_t i = 0; i < values.size(); ++i) {
+      stats[kChannelStats[i].name] = values[i];
+      stats[details_name(kChannelStats[i].name)] = details_json(view, i, range);
     }
     return stats;
   });

@@ -1,7 +1,5 @@
 // What waits in a queue's companion: list, redeliver, dead-letter, drop, and park more (retry-spec
 // 37).
-#include <charconv>
-
 #include "http/api/common.h"
 #include "http/json/message_json.h"
 #include "http/json/retry_json.h"
@@ -12,21 +10,6 @@
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
-
-bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
-                  std::optional<uint64_t>& out, std::string& error) {
-  const std::string* text = request.query_value(key);
-  if (text == nullptr) return true;
-  uint64_t number = 0;
-  const auto [end, code] = std::from_chars(text->data(), text->data() + text->size(), number);
-  if (code == std::errc{} && end == text->data() + text->size() && number >= min && number <= max) {
-    out = number;
-    return true;
-  }
-  error = "'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
-          std::to_string(max);
-  return false;
-}
 
 bool only_known(const Json& object, std::initializer_list<std::string_view> known,
                 const std::string& what, BodyReader& reader) {
@@ -45,6 +28,19 @@ namespace {
 constexpr uint32_t kPayloadBytesDefault = 1024;
 constexpr size_t kParkedAtOnceMax = 1000;
 constexpr size_t kIdsMax = 10'000;
+
+/// Reads a parameter of the query into `out` if it is there. If it is wrong, this returns false,
+/// and `error` says what is allowed.
+bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
+                  std::optional<uint64_t>& out, std::string& error) {
+  const std::string* text = request.query_value(key);
+  if (text == nullptr) return true;
+  out = whole_number<uint64_t>(*text);
+  if (out && *out >= min && *out <= max) return true;
+  error = "'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
+          std::to_string(max);
+  return false;
+}
 
 ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
   if (message.body.size() < message.body_bytes) drop_cut_character(message.body);

@@ -1,8 +1,6 @@
 // Health checks: 200 {"status": "ok"}, or 503 with a reason.
 #include "http/controllers/health.h"
 
-#include <charconv>
-
 #include "http/api/common.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
@@ -34,17 +32,14 @@ Response alarms(Context& context) {
 
 Response port_listener(Context& context, const Request& request) {
   const std::string& text = request.capture(0);
-  uint16_t port = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-  if (error != std::errc{} || end != text.data() + text.size()) {
-    return Response::bad_request("'" + text + "' is not a port number");
-  }
+  const auto port = whole_number<uint16_t>(text);
+  if (!port) return Response::bad_request("'" + text + "' is not a port number");
   Json ports = Json::array();
   for (const ListenerInfo& listener : context.broker.node->status().listeners) {
-    if (listener.port == port) return Response::json(Json{{"status", "ok"}, {"port", port}});
+    if (listener.port == port) return Response::json(Json{{"status", "ok"}, {"port", *port}});
     ports.push_back(listener.port);
   }
-  return unhealthy(Json{{"missing", port}, {"ports", std::move(ports)}}, "No active listener");
+  return unhealthy(Json{{"missing", *port}, {"ports", std::move(ports)}}, "No active listener");
 }
 
 /// RabbitMQ takes "amqp091", "amqp" and so on for the same listener.
@@ -92,11 +87,8 @@ Response ready_to_serve(Context& context, const Request& request) {
 /// its queue, since nobody consumes what came back before, is not late.
 Response retries_on_time(Context& context, const Request& request) {
   const std::string& text = request.capture(0);
-  uint64_t limit_ms = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), limit_ms);
-  if (error != std::errc{} || end != text.data() + text.size()) {
-    return Response::bad_request("'" + text + "' is not a number of milliseconds");
-  }
+  const auto limit_ms = whole_number<uint64_t>(text);
+  if (!limit_ms) return Response::bad_request("'" + text + "' is not a number of milliseconds");
   const uint64_t now_ms = context.broker.node->now().floor_ms();
   struct LateQueue {
     std::string vhost, name;
@@ -108,7 +100,7 @@ Response retries_on_time(Context& context, const Request& request) {
   auto checked = VhostFilter::for_totals(context, request.caller);
   context.broker.queues->each(checked.scope(""), [&](const QueueSummary& queue) {
     const uint64_t owed_ms = queue.numbers[Figure::owed_since_ms];
-    if (queue.internal && owed_ms != 0 && owed_ms + limit_ms < now_ms)
+    if (queue.internal && owed_ms != 0 && owed_ms + *limit_ms < now_ms)
       found.push_back({queue.vhost, queue.owner, now_ms - owed_ms});
   });
   Json late = Json::array();
@@ -121,7 +113,7 @@ Response retries_on_time(Context& context, const Request& request) {
     late.push_back(Json{{"vhost", queue.vhost}, {"queue", queue.name}, {"late_ms", queue.late_ms}});
   }
   if (worst_ms == 0) return healthy();
-  return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", limit_ms}},
+  return unhealthy(Json{{"late", std::move(late)}, {"limit_ms", *limit_ms}},
                    "retries are late by up to " + std::to_string(worst_ms) + " ms; the limit is " +
                        text + " ms");
 }
@@ -129,21 +121,20 @@ Response retries_on_time(Context& context, const Request& request) {
 /// Fails when a certificate of a listener expires within so many days, weeks, months or years.
 Response certificate_expiration(Context& context, const Request& request) {
   const std::string &text = request.capture(0), &unit = request.capture(1);
-  uint64_t within = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), within);
+  const auto within = whole_number<uint64_t>(text);
   const int64_t days = unit == "days"     ? 1
                        : unit == "weeks"  ? 7
                        : unit == "months" ? 31
                        : unit == "years"  ? 366
                                           : 0;
-  if (error != std::errc{} || end != text.data() + text.size() || days == 0 || within > 100'000) {
+  if (!within || days == 0 || *within > 100'000) {
     return Response::bad_request("'" + text + " " + unit +
                                  "': expected a number and a unit (days, weeks, months or years)");
   }
   const OverviewInfo info = context.broker.node->status();
   const uint64_t now_ms = context.broker.node->time_of_day().from_broker_ms(info.now_ms);
   const int64_t limit_s =
-      static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(within) * days * 86'400;
+      static_cast<int64_t>(now_ms / 1000) + static_cast<int64_t>(*within) * days * 86'400;
   Json expired = Json::array();
   for (const ListenerInfo& listener : info.listeners) {
     if (!listener.certificate_until_s || *listener.certificate_until_s > limit_s) continue;

@@ -1,5 +1,4 @@
 // The broker's latest log lines, and those after a given line.
-#include <charconv>
 #include <set>
 
 #include "http/api/common.h"
@@ -11,22 +10,9 @@ namespace {
 constexpr uint64_t kLinesDefault = 200;
 constexpr uint64_t kLinesMax = 10'000;
 
-Result<uint64_t, std::string> number_in(const Request& request, const char* name, uint64_t fallback,
-                                        uint64_t max) {
-  const std::string* text = request.query_value(name);
-  if (text == nullptr || text->empty()) return fallback;
-  uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-  if (error != std::errc{} || end != text->data() + text->size() || value > max) {
-    return "invalid " + std::string(name) + " '" + *text + "': must be an integer from 0 to " +
-           std::to_string(max);
-  }
-  return value;
-}
-
 Response logs(const Request& request) {
-  auto after = number_in(request, "after", 0, UINT64_MAX);
-  auto count = number_in(request, "count", kLinesDefault, kLinesMax);
+  auto after = query_integer(request, "after", 0, 0, UINT64_MAX);
+  auto count = query_integer(request, "count", kLinesDefault, 0, kLinesMax);
   if (!after || !count) return Response::bad_request(!after ? after.error() : count.error());
   const std::string* level = request.query_value("level");
   static const std::set<std::string> kLevels{"",        "trace", "debug",   "info",

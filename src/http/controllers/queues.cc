@@ -1,6 +1,4 @@
 // Queues and their companions: list, look at, declare, delete, purge.
-#include <charconv>
-
 #include "http/api/common.h"
 #include "http/controllers/queue_selection.h"
 #include "http/json/consumer_json.h"
@@ -101,10 +99,8 @@ bool needs_a_look(const Request& request) {
 /// Returns how many consumers `consumer_details` may have. The error is the reason for a 400.
 Result<size_t, std::string> consumer_details_max(const Request& request) {
   const std::string* text = request.query_value("consumer_details_max");
-  size_t value = SIZE_MAX;
-  if (text == nullptr) return value;
-  const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-  if (error == std::errc{} && end == text->data() + text->size()) return value;
+  if (text == nullptr) return size_t{SIZE_MAX};
+  if (const auto value = whole_number<size_t>(*text)) return *value;
   return "invalid consumer_details_max '" + *text + "': must be an integer of 0 or more";
 }
 

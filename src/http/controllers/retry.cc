@@ -1,7 +1,5 @@
 // A queue's retries: what was declared, the override, the preview of a schedule (retry-spec 36 and
 // section 8).
-#include <charconv>
-
 #include "http/api/common.h"
 #include "http/json/retry_json.h"
 #include "tarrymq/broker/json_values.h"
@@ -112,13 +110,8 @@ void delete_retry(Context& context, std::shared_ptr<Request> request, Responder 
 
 /// A query's value: an integer if it is one.
 Json value_of(const std::string& text) {
-  const char* const last = text.data() + text.size();
-  int64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), last, number);
-  if (error == std::errc{} && end == last) return number;
-  uint64_t above_63_bits = 0;
-  const auto [end_of_it, too_large] = std::from_chars(text.data(), last, above_63_bits);
-  if (too_large == std::errc{} && end_of_it == last) return above_63_bits;
+  if (const auto number = whole_number<int64_t>(text)) return *number;
+  if (const auto above_63_bits = whole_number<uint64_t>(text)) return *above_63_bits;
   return text;
 }
 

@@ -10,10 +10,6 @@
 
 namespace tarry::http {
 
-/// A query parameter that is a number, into `out` if it is there. False: it is something else,
-/// `error` says what is allowed.
-bool query_number(const Request& request, const char* key, uint64_t min, uint64_t max,
-                  std::optional<uint64_t>& out, std::string& error);
 /// Fails the reader if `object` has a key that is not `known`: a misspelt filter must not match
 /// everything.
 bool only_known(const Json& object, std::initializer_list<std::string_view> known,

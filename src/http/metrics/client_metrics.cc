@@ -5,7 +5,6 @@
 #include <iterator>
 #include <string>
 
-#include "http/api/stats.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/node.h"
@@ -18,11 +17,6 @@ using prometheus::MetricType;
 template <auto Member, class Figures>
 uint64_t read_atomic(const Figures& figures) {
   return (figures.*Member).load(std::memory_order_relaxed);
-}
-
-/// Reads the same number that the channel's message_stats show as `ack`.
-uint64_t read_channel_acks(const ChannelFigures& channel) {
-  return static_cast<uint64_t>(channel_values(channel)[kChannelAck]);
 }
 
 constexpr MetricGroups kEachConnection =
@@ -97,7 +91,7 @@ constexpr auto kChannelMetrics = std::to_array<ObjectMetric<ChannelFigures>>({
      "Deliveries that had the redelivered flag set", MetricType::Counter,
      read_atomic<&ChannelFigures::redelivered>},
     {kChannelOutput, "channel_messages_acked_total", "Messages acknowledged by consumers",
-     MetricType::Counter, read_channel_acks},
+     MetricType::Counter, read_atomic<&ChannelFigures::acked>},
 });
 
 /// Adds up the gauges of the objects that exist. It skips the counters, because their totals must
