@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "tarrymq/broker/objects.h"
+#include "tarrymq/runtime/random.h"
 
 namespace tarry {
 namespace {
