@@ -1,7 +1,7 @@
 #include "queue/actor_handle.h"
 
 #include "queue/queue_actor.h"
-#include "queue/queue_shard_impl.h"
+#include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/queue/waiting.h"
 

@@ -1,6 +1,6 @@
 #include "queue/intake.h"
 
-#include "queue/length_limits.h"
+#include "queue/ready/length_limits.h"
 #include "tarrymq/amqp/properties.h"
 
 namespace tarry {

@@ -3,10 +3,10 @@
 #include <memory>
 #include <string>
 
-#include "queue/answers.h"
-#include "queue/consumers.h"
-#include "queue/dead_letter_stage.h"
-#include "queue/expiry.h"
+#include "queue/consumers/consumers.h"
+#include "queue/core/answers.h"
+#include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/ready/expiry.h"
 
 namespace tarry {
 

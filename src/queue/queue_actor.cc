@@ -4,13 +4,13 @@
 #include <tuple>
 #include <utility>
 
-#include "queue/errands/redriving.h"
-#include "queue/errands/waiting_action.h"
-#include "queue/errands/waiting_listing.h"
-#include "queue/given_messages.h"
-#include "queue/length_limits.h"
+#include "queue/jobs/redriving.h"
+#include "queue/jobs/waiting_action.h"
+#include "queue/jobs/waiting_listing.h"
 #include "queue/queue_recovery.h"
-#include "queue/queue_shard_impl.h"
+#include "queue/ready/length_limits.h"
+#include "queue/retries/given_messages.h"
+#include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/properties.h"
 
 namespace tarry {

@@ -6,10 +6,10 @@
 #include <memory>
 #include <vector>
 
-#include "queue/auto_deletion.h"
-#include "queue/deliveries.h"
+#include "queue/consumers/auto_deletion.h"
+#include "queue/consumers/deliveries.h"
+#include "queue/consumers/gets.h"
 #include "queue/figure_publisher.h"
-#include "queue/gets.h"
 #include "queue/intake.h"
 #include "queue/queue_parts.h"
 #include "tarrymq/queue/redrive.h"

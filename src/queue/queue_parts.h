@@ -1,13 +1,13 @@
 #pragma once
 
-#include "queue/consumers.h"
-#include "queue/dead_letter_stage.h"
-#include "queue/errands/errands.h"
-#include "queue/expiry.h"
-#include "queue/lanes.h"
-#include "queue/retries.h"
-#include "queue/settlement.h"
-#include "queue/waiting_messages.h"
+#include "queue/consumers/consumers.h"
+#include "queue/consumers/settlement.h"
+#include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/jobs/running_jobs.h"
+#include "queue/ready/expiry.h"
+#include "queue/ready/lanes.h"
+#include "queue/retries/retries.h"
+#include "queue/retries/waiting_messages.h"
 
 namespace tarry {
 

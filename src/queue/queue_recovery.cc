@@ -1,6 +1,6 @@
 #include "queue/queue_recovery.h"
 
-#include "queue/errands/waiting_action.h"
+#include "queue/jobs/waiting_action.h"
 
 namespace tarry {
 namespace {

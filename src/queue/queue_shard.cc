@@ -6,7 +6,7 @@
 
 #include "queue/actor_handle.h"
 #include "queue/queue_actor.h"
-#include "queue/queue_shard_impl.h"
+#include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {

@@ -1,11 +1,11 @@
 // The order of a queue's turn, and of its end.
 #include <utility>
 
-#include "queue/delayed_exchange.h"
-#include "queue/errands/waiting_action.h"
-#include "queue/length_limits.h"
+#include "queue/jobs/waiting_action.h"
 #include "queue/queue_actor.h"
-#include "queue/queue_shard_impl.h"
+#include "queue/ready/length_limits.h"
+#include "queue/retries/delayed_exchange.h"
+#include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
 

@@ -8,15 +8,15 @@
 #include <unordered_map>
 #include <vector>
 
-#include "session/confirms.h"
-#include "session/consumer.h"
-#include "session/direct_reply.h"
+#include "session/consume/consumer.h"
+#include "session/consume/direct_reply.h"
+#include "session/consume/pause_sweep.h"
+#include "session/consume/unacked.h"
 #include "session/owed_replies.h"
-#include "session/pause_sweep.h"
-#include "session/route_cache.h"
-#include "session/transaction.h"
-#include "session/unacked.h"
-#include "session/unproven.h"
+#include "session/publish/confirms.h"
+#include "session/publish/route_cache.h"
+#include "session/publish/transaction.h"
+#include "session/publish/unproven.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/timer_wheel.h"

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "session/connection_impl.h"
-#include "session/own_word.h"
+#include "session/consume/own_word.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/session/import_alarm.h"

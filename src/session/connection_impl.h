@@ -9,11 +9,11 @@
 #include <unordered_map>
 #include <vector>
 
-#include "session/body_sender.h"
 #include "session/channel.h"
 #include "session/channel_table.h"
-#include "session/consumer.h"
-#include "session/queue_refs.h"
+#include "session/consume/body_sender.h"
+#include "session/consume/consumer.h"
+#include "session/consume/queue_refs.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/amqp/methods.h"

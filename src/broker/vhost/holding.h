@@ -12,8 +12,8 @@ namespace tarry {
 struct Core;
 
 /// An x-delayed-message exchange has a queue of its own, where messages wait for their x-delay
-/// (queue/delayed_exchange.h). It is made and removed with the exchange, in the same batch; clients
-/// can neither declare nor use it.
+/// (queue/retries/delayed_exchange.h). It is made and removed with the exchange, in the same batch;
+/// clients can neither declare nor use it.
 inline constexpr std::string_view kHoldingPrefix = "amq.delayed-";
 inline constexpr size_t kDelayedExchangeNameBytesMax = 255 - kHoldingPrefix.size();
 

@@ -1,9 +1,9 @@
-#include "queue/consumers.h"
+#include "queue/consumers/consumers.h"
 
 #include <gtest/gtest.h>
 
-#include "queue/lane.h"
-#include "queue/remote_batch.h"
+#include "queue/ready/lane.h"
+#include "queue/shard/remote_batch.h"
 
 namespace tarry {
 namespace {

@@ -1,4 +1,4 @@
-#include "queue/dead_letter.h"
+#include "queue/dead_letters/dead_letter.h"
 
 #include <gtest/gtest.h>
 

@@ -3,7 +3,7 @@
 
 #include <set>
 
-#include "queue/letter_set.h"
+#include "queue/dead_letters/letter_set.h"
 #include "support/queue_world.h"
 
 namespace tarry::test {

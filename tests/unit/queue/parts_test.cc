@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "queue/deliveries.h"
-#include "queue/gets.h"
+#include "queue/consumers/deliveries.h"
+#include "queue/consumers/gets.h"
 #include "queue/intake.h"
 #include "support/queue_world.h"
 #include "tarrymq/amqp/route.h"

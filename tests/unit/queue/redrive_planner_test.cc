@@ -1,4 +1,4 @@
-#include "queue/errands/redrive_planner.h"
+#include "queue/jobs/redrive_planner.h"
 
 #include <gtest/gtest.h>
 

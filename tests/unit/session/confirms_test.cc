@@ -1,4 +1,4 @@
-#include "session/confirms.h"
+#include "session/publish/confirms.h"
 
 #include <gtest/gtest.h>
 

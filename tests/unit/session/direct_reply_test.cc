@@ -1,4 +1,4 @@
-#include "session/direct_reply.h"
+#include "session/consume/direct_reply.h"
 
 #include "unit/session/harness.h"
 

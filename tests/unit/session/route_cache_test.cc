@@ -1,4 +1,4 @@
-#include "session/route_cache.h"
+#include "session/publish/route_cache.h"
 
 #include <gtest/gtest.h>
 

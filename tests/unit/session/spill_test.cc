@@ -2,7 +2,7 @@
 #include <deque>
 #include <random>
 
-#include "session/unfinished_memory.h"
+#include "session/publish/unfinished_memory.h"
 #include "unit/session/harness.h"
 
 namespace tarry::testing {

@@ -1,4 +1,4 @@
-#include "session/unacked.h"
+#include "session/consume/unacked.h"
 
 #include <gtest/gtest.h>
 

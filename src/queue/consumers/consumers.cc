@@ -1,0 +1,178 @@
+#include "queue/consumers/consumers.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+
+uint32_t Consumer::capacity() const {
+  if (paused || !active || travelling_bytes >= kTravellingBytesMax) return 0;
+  uint32_t most = UINT32_MAX;
+  if (prefetch_counts()) {
+    most = request.prefetch > outstanding ? request.prefetch - outstanding : 0;
+  }
+  return request.channel_limited ? std::min(most, credit) : most;
+}
+
+bool Consumer::would_take() const {
+  return !paused && active && (!prefetch_counts() || request.prefetch > outstanding);
+}
+
+Consumer& Consumers::add(ConsumeRequest request) {
+  TARRY_INVARIANT(!by_id_.contains(request.consumer));
+  const bool active = !single_active_ || (all_.empty() && unsettled_of_leaver_ == 0);
+  Consumer& consumer = all_.emplace_back();
+  consumer.request = std::move(request);
+  consumer.active = active;
+  if (!active) standby_.insert(consumer);
+  if (active && single_active_) chosen_ = consumer.id();
+  if (consumer.request.channel_limited) ++channel_limited_count_;
+  by_id_[consumer.id()] = std::prev(all_.end());
+  refresh(consumer);
+  review_active();
+  return consumer;
+}
+
+Consumer* Consumers::find(ConsumerId id) {
+  auto it = by_id_.find(id);
+  return it == by_id_.end() ? nullptr : &*it->second;
+}
+
+void Consumers::remove(ConsumerId id) {
+  auto it = by_id_.find(id);
+  if (it == by_id_.end()) return;
+  const auto consumer = it->second;
+  unlist(*consumer);
+  if (consumer->request.channel_limited) --channel_limited_count_;
+  const uint32_t outstanding = consumer->outstanding;
+  by_id_.erase(it);
+  all_.erase(consumer);
+  if (!single_active_) return;
+  if (id != chosen_) return review_active();
+  unsettled_of_leaver_ = outstanding;
+  if (outstanding == 0) choose_active();
+}
+
+std::list<Consumer> Consumers::take_all() {
+  by_id_.clear();
+  rings_.clear();
+  standby_.clear();
+  needy_.clear();
+  able_holders_.clear();
+  unable_holders_.clear();
+  channel_limited_count_ = 0;
+  return std::exchange(all_, {});
+}
+
+void Consumers::settled_after_leaving(ConsumerId id, uint32_t count) {
+  if (unsettled_of_leaver_ == 0 || chosen_ != id) return;
+  unsettled_of_leaver_ -= std::min(unsettled_of_leaver_, count);
+  if (unsettled_of_leaver_ == 0) choose_active();
+}
+
+void Consumers::choose_active() {
+  if (standby_.empty()) return;
+  Consumer& best = *standby_.begin();
+  best.on_standby.unlink();
+  best.active = true;
+  chosen_ = best.id();
+  refresh(best);
+}
+
+/// An outranked consumer gets nothing more, and hands over when it has settled what it holds.
+void Consumers::review_active() {
+  Consumer* current = single_active_ && preemptive_ ? find(chosen_) : nullptr;
+  if (!current) return;
+  current->active = standby_.empty() || !HigherPriority()(*standby_.begin(), *current);
+  refresh(*current);
+}
+
+void Consumers::rotate(Consumer& consumer) {
+  auto it = rings_.find(consumer.request.priority);
+  if (it != rings_.end() && it->second == &consumer) it->second = consumer.ring.next;
+}
+
+void Consumers::refresh(Consumer& consumer) {
+  if (consumer.capacity() > 0) {
+    enlist(consumer);
+  } else {
+    unlist(consumer);
+  }
+  if (consumer.request.channel_limited) sort_by_credit(consumer);
+  if (consumer.active || consumer.outstanding > 0 || consumer.id() != chosen_) return;
+  standby_.insert_before(standby_.lower_bound(consumer),
+                         consumer);  // It is the oldest of its rank.
+  choose_active();
+}
+
+void Consumers::sort_by_credit(Consumer& consumer) {
+  const bool able = consumer.would_take();
+  consumer.holding_credit.unlink();
+  if (consumer.credit > 0) (able ? able_holders_ : unable_holders_).push_back(consumer);
+  if (!able || consumer.credit > 0 || consumer.credit_wanted) {
+    consumer.in_need_of_credit.unlink();
+  } else if (!consumer.in_need_of_credit.is_linked()) {
+    needy_.insert(consumer);
+  }
+}
+
+Consumer* Consumers::next_with_spare_credit(bool queue_has_ready) {
+  if (!unable_holders_.empty()) return &unable_holders_.front();
+  return queue_has_ready || able_holders_.empty() ? nullptr : &able_holders_.front();
+}
+
+void Consumers::set_channel_limited(Consumer& consumer, bool limited) {
+  if (consumer.request.channel_limited == limited) return;
+  consumer.request.channel_limited = limited;
+  consumer.credit = 0;
+  consumer.credit_wanted = false;
+  consumer.holding_credit.unlink();
+  consumer.in_need_of_credit.unlink();
+  limited ? ++channel_limited_count_ : --channel_limited_count_;
+  refresh(consumer);
+}
+
+std::vector<ConsumerInfo> Consumers::infos() const {
+  std::vector<ConsumerInfo> infos;
+  infos.reserve(all_.size());
+  for (const Consumer& consumer : all_) {
+    const ConsumeRequest& request = consumer.request;
+    const bool single_active = single_active_ && consumer.id() == chosen_;
+    infos.push_back({request.consumer, request.tag, request.description, request.from.connection,
+                     request.channel, request.no_ack, request.exclusive,
+                     consumer.active || single_active, single_active, request.priority,
+                     request.prefetch, request.arguments});
+  }
+  return infos;
+}
+
+void Consumers::enlist(Consumer& consumer) {
+  if (consumer.ring.next) return;
+  auto [it, first] = rings_.try_emplace(consumer.request.priority, &consumer);
+  if (first) {
+    consumer.ring.next = consumer.ring.previous = &consumer;
+    return;
+  }
+  Consumer* front = it->second;  // behind the last, which is before the front
+  consumer.ring.next = front;
+  consumer.ring.previous = front->ring.previous;
+  front->ring.previous->ring.next = &consumer;
+  front->ring.previous = &consumer;
+}
+
+void Consumers::unlist(Consumer& consumer) {
+  if (!consumer.ring.next) return;
+  auto it = rings_.find(consumer.request.priority);
+  if (consumer.ring.next == &consumer) {
+    rings_.erase(it);
+  } else {
+    if (it->second == &consumer) it->second = consumer.ring.next;
+    consumer.ring.previous->ring.next = consumer.ring.next;
+    consumer.ring.next->ring.previous = consumer.ring.previous;
+  }
+  consumer.ring.next = consumer.ring.previous = nullptr;
+}
+
+}  // namespace tarry

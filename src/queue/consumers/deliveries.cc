@@ -1,0 +1,351 @@
+#include "queue/consumers/deliveries.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/slices.h"
+
+namespace tarry {
+namespace {
+
+// A consumer gets this much in one pass before the connections send, and at least one message.
+constexpr uint64_t kPassBytes = uint64_t{256} << 10, kTightPassBytes = uint64_t{4} << 10;
+// Other shards see the same free memory, and buffers take more than their contents.
+constexpr uint64_t kShareOfFreeMemory = 16;
+constexpr int64_t kMemoryRetryMs = 5;
+constexpr uint64_t kDeliveryOverheadBytes = 64;
+// Consumers of one priority get one message each while few are ready. With a large backlog they get
+// bursts, because neighbouring messages can be settled as one run.
+constexpr uint64_t kLargeBacklog = 1000;
+constexpr uint32_t kBurst = 16;
+constexpr uint64_t kGatedWhenShort = 1024;
+// Each consumer may have a connection of its own, which then has to send.
+constexpr size_t kConsumersPerPass = 512;
+constexpr int64_t kCancelNoteSteps = 2;
+// One message must not make thousands of channels grant credit and take it back.
+constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
+
+uint64_t cost_of(const RecordView& record) {
+  // A body in a file takes little memory. It only has to end the consumer's pass.
+  const uint64_t body = std::max<uint64_t>(record.body.bytes().size(),
+                                           std::min<uint64_t>(record.body.size(), kPassBytes));
+  return kDeliveryOverheadBytes + record.route.size() + record.header.size() + body;
+}
+
+/// Counts a batch that leaves for another shard, and returns the bytes whose arrival that shard has
+/// to report. A report costs this shard a wake-up, so several small batches share one.
+uint64_t count_travelling(Consumer& consumer, uint64_t bytes) {
+  consumer.uncounted_bytes += bytes;
+  if (consumer.uncounted_bytes < kTightPassBytes && connection_memory.output.ample()) return 0;
+  consumer.travelling_bytes += consumer.uncounted_bytes;
+  return std::exchange(consumer.uncounted_bytes, 0);
+}
+
+}  // namespace
+
+// -- Consumers
+
+std::optional<PeerError> Deliveries::add_consumer(ConsumeRequest request) {
+  // RabbitMQ refuses an exclusive consumer on a queue with a single active one, with this text.
+  const bool taken = consumers_.count() > 0 || queue_.identity.single_active_consumer;
+  if (consumers_.exclusive() || (request.exclusive && taken))
+    return PeerError::access_refused(queue_.label(" in exclusive use"));
+  if (queue_.gone() || queue_.ending()) return queue_.gone_error();
+  auto_deletion_.note_use();
+  consumers_.add(std::move(request));
+  return std::nullopt;
+}
+
+void Deliveries::remove_consumer(ConsumerId id) {
+  Consumer* consumer = consumers_.find(id);
+  if (!consumer) return;
+  if (!consumer->batch.empty()) settlement_.take_back(id, consumer->batch);
+  consumers_.remove(id);
+  auto_deletion_.note_consumer_left();
+  queue_.schedule();
+}
+
+void Deliveries::set_paused(ConsumerId id, bool paused) {
+  Consumer* consumer = consumers_.find(id);
+  if (!consumer || consumer->paused == paused) return;
+  consumer->paused = paused;
+  consumers_.refresh(*consumer);
+  queue_.schedule();
+}
+
+void Deliveries::set_channel_limited(ConsumerId id, bool limited) {
+  Consumer* consumer = consumers_.find(id);
+  if (!consumer) return;
+  consumers_.set_channel_limited(*consumer, limited);
+  queue_.schedule();
+}
+
+void Deliveries::grant(ConsumerId id, uint32_t credits) {
+  Consumer* consumer = consumers_.find(id);
+  if (!consumer || !consumer->request.channel_limited) return;
+  consumer->credit += std::min(credits, UINT32_MAX - consumer->credit);
+  consumer->credit_wanted = false;
+  consumers_.refresh(*consumer);
+  queue_.schedule();
+}
+
+void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
+  Consumer* consumer = consumers_.find(id);
+  if (!consumer) return;
+  const Consumer* next_before = consumers_.next();
+  consumer->travelling_bytes -= bytes;
+  consumer->update_charge();
+  consumers_.refresh(*consumer);
+  if (consumers_.next() != next_before || lanes_.highest_ready()) queue_.schedule();
+}
+
+void Deliveries::end() {
+  served_.clear();
+  repeat_in_slices(queue_.shard, kCancelNoteSteps,
+                   [&home = queue_.home, open = queue_.home.impl().open,
+                    left = consumers_.take_all()]() mutable {
+                     if (left.empty() || !open->load(std::memory_order_acquire)) return false;
+                     send_note(home, left.front().request.from, RemoteBatch::Note::cancelled,
+                               left.front().id());
+                     left.pop_front();
+                     return true;
+                   });
+}
+
+// -- A pass
+
+void Deliveries::deliver() {
+  if (in_line_ && !expiry_.has_ttl_zero()) return;
+  run_pass();
+  if (consumers_.channel_limited_count() > 0) tend_credit();
+}
+
+void Deliveries::run_pass() {
+  pass_bytes_ = connection_memory.output.tight() ? kTightPassBytes : kPassBytes;
+  const uint64_t allowed = connection_memory.output.left() / kShareOfFreeMemory;
+  uint64_t dealt = 0;
+  blocked_ = dead_letters_.is_overloaded();
+  while (!blocked_) {
+    Consumer* consumer = consumers_.next();
+    if (!consumer || !lanes_.highest_ready() || dealt >= allowed) break;
+    if (pass_bytes_ == kTightPassBytes && consumer->travelling_bytes >= kTightPassBytes) {
+      consumers_.set_aside(*consumer);  // note_arrived() brings it back.
+      continue;
+    }
+    if (served_.size() >= kConsumersPerPass && !expiry_.has_ttl_zero()) [[unlikely]] {
+      wait_in_line();
+      break;
+    }
+    blocked_ = rejections_outrun_disk();
+    if (blocked_) break;
+    const uint64_t before = consumer->batch_bytes;
+    serve(*consumer);
+    dealt += consumer->batch_bytes - before;
+  }
+  send_batches();
+  if (blocked_ || in_line_ || !consumers_.next() || !lanes_.highest_ready()) return;
+  if (allowed > 0) return queue_.schedule();
+  if (memory_timer_.scheduled()) return;
+  queue_.shard.timers().schedule(memory_timer_.get([this] { queue_.schedule(); }),
+                                 queue_.shard.steady_now().plus_ms(kMemoryRetryMs));
+}
+
+void Deliveries::wait_in_line() {
+  in_line_ = true;
+  queue_.shard.spend(kSliceSteps);
+  queue_.shard.post_slice(queue_.while_alive([this] {
+    // The pass runs at the end of this turn, so the line has to pay for it now.
+    queue_.shard.spend(kSliceSteps);
+    in_line_ = false;
+    queue_.schedule();
+  }));
+}
+
+/// Rejections stay in memory until they are durable, and consumers can be faster than the disk.
+bool Deliveries::rejections_outrun_disk() {
+  if (waiting_.gated_count() < kGatedWhenShort || !process_memory.reached(MemoryLevel::shedding) ||
+      queue_.disk_refuses() || queue_.store.passed(queue_.store.ticket()))
+    return false;
+  queue_.schedule_after_barrier();
+  queue_.watch_disk();
+  return true;
+}
+
+void Deliveries::serve(Consumer& consumer) {
+  uint32_t most = consumer.capacity();
+  if (!consumers_.alone(consumer))
+    most = std::min(most, lanes_.ready() > kLargeBacklog ? kBurst : 1);
+  if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());
+
+  uint32_t count = 0;
+  while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
+    Lane* lane = lanes_.highest_ready();
+    if (!lane) break;
+    if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
+        !lane->log->may_have_urgent()) {
+      count += take_fresh(*lane, consumer, most - count);
+    } else if (take_one(*lane, consumer)) {
+      ++count;
+    }
+  }
+  consumer.outstanding += std::min(count, UINT32_MAX - consumer.outstanding);
+  if (consumer.request.channel_limited) consumer.credit -= count;
+  consumers_.refresh(consumer);
+  if (consumer.batch_bytes >= pass_bytes_) {
+    consumers_.set_aside(consumer);
+  } else if (consumers_.next() == &consumer) {
+    consumers_.rotate(consumer);
+  }
+}
+
+/// This is the hot path. It handles a lane that has nothing but fresh, normal messages.
+uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
+  MessageLog& log = *lane.log;
+  const bool check_expiry = expiry_.applies_to(lane);
+  const bool show_counter = queue_.counts_deliveries();
+  uint32_t count = 0;
+  uint64_t bytes = 0, redelivered = 0;
+  Fetched fetched;
+  while (count < most && consumer.batch_bytes < pass_bytes_ && log.fresh_count() > 0) {
+    if (log.peek(fetched) != Fetch::ok) {
+      blocked_ = true;
+      break;
+    }
+    if (check_expiry && expiry_.has_expired(fetched.record, false)) {
+      Head head{Head::From::fresh, fetched, fetched.counter, fetched.redelivered};
+      kill_expired(lane, head);
+      if (blocked_) break;
+      continue;
+    }
+    log.take();
+    consumer.batch.push_back({fetched.record,
+                              fetched.position,
+                              lane.number,
+                              fetched.counter,
+                              fetched.redelivered,
+                              show_counter,
+                              {}});
+    if (fetched.has_error) [[unlikely]]
+      consumer.batch.back().last_error = error_of(lane, fetched);
+    consumer.batch_bytes += cost_of(fetched.record) + consumer.batch.back().last_error.size();
+    bytes += fetched.record.body.size();
+    redelivered += fetched.redelivered;
+    ++count;
+  }
+  const auto taken = std::span(consumer.batch).last(count);
+  if (redelivered > 0 || (count > 0 && log.wants_notes_from(taken[0].position))) [[unlikely]] {
+    for (const Delivery& one : taken) lanes_.note_delivery(lane, one.position, one.counter);
+  }
+  count_delivered(consumer, count, bytes, redelivered);
+  return count;
+}
+
+bool Deliveries::take_one(Lane& lane, Consumer& consumer) {
+  Head head;
+  if (lanes_.head_of(lane, head) != Fetch::ok) {
+    // A lane has no head if its last records were damaged. The other lanes go on in the next turn.
+    blocked_ = true;
+    return false;
+  }
+  const RecordView& record = head.fetched.record;
+  if (expiry_.has_expired(record, head.redelivered)) {
+    kill_expired(lane, head);
+    return false;
+  }
+  lanes_.hand_out(lane, head, false);
+  consumer.batch.push_back({record, head.fetched.position, lane.number, head.counter,
+                            head.redelivered, queue_.counts_deliveries(),
+                            error_of(lane, head.fetched)});
+  consumer.batch_bytes += cost_of(record) + consumer.batch.back().last_error.size();
+  count_delivered(consumer, 1, record.body.size(), head.redelivered);
+  return true;
+}
+
+void Deliveries::kill_expired(Lane& lane, Head& head) {
+  blocked_ = expiry_.kill_head(lane, head) != Expiry::Attempt::killed;
+}
+
+void Deliveries::count_delivered(const Consumer& consumer, uint32_t count, uint64_t bytes,
+                                 uint64_t redelivered) {
+  settlement_.note_delivered(count, bytes);
+  if (consumer.request.no_ack) {
+    queue_.counts.add(Figure::delivered_no_ack, count);
+  } else {
+    queue_.counts.add(Figure::delivered, count);
+  }
+  queue_.counts.add(Figure::redelivered, redelivered);
+}
+
+/// The result is valid until the batches of this pass have been sent.
+std::string_view Deliveries::error_of(Lane& lane, const Fetched& fetched) {
+  if (!fetched.has_error) [[likely]]
+    return {};
+  return error_texts_.emplace_back(lane.log->park_error(fetched.position));
+}
+
+/// A sink may call any command while it takes a batch, so nothing is held across that call. The
+/// vectors are swapped back afterwards to keep their capacity.
+void Deliveries::send_batches() {
+  std::vector<ConsumerId> served;
+  served.swap(served_);
+  std::vector<Delivery> batch;
+  for (ConsumerId id : served) {
+    Consumer* consumer = consumers_.find(id);
+    if (!consumer) continue;  // It has left meanwhile, and its batch was taken back.
+    const Requester to = consumer->request.from;
+    const bool remote = to.home != &queue_.home;
+    batch.clear();
+    batch.swap(consumer->batch);
+    const uint64_t bytes = std::exchange(consumer->batch_bytes, 0);
+    const uint64_t counted = remote && bytes > 0 ? count_travelling(*consumer, bytes) : 0;
+    consumers_.refresh(*consumer);
+    if (batch.empty()) {
+      batch.swap(consumer->batch);
+      continue;
+    }
+    if (remote) {
+      queue_.home.impl().batches.to(*to.home).deliver(queue_.shared_actor(), to.connection, id,
+                                                      batch, counted);
+    } else if (DeliverySink* sink = queue_.home.find_sink(to.connection)) {
+      sink->on_deliver(id, batch);
+    } else {
+      settlement_.take_back(id, batch);
+      remove_consumer(id);
+    }
+    if (Consumer* still = consumers_.find(id); still && still->batch.empty()) {
+      batch.clear();
+      if (connection_memory.output.ample()) still->batch.swap(batch);
+      still->update_charge();
+    }
+  }
+  if (served_.empty()) {
+    served.clear();
+    served_.swap(served);
+    error_texts_.clear();
+  }
+}
+
+void Deliveries::tend_credit() {
+  const bool has_ready = lanes_.highest_ready() != nullptr;
+  // A sink may grant, pause or even leave while it is told, so each consumer is looked up anew.
+  uint64_t left = kCreditNotesMax;
+  while (Consumer* consumer = consumers_.next_with_spare_credit(has_ready)) {
+    if (left-- == 0) return queue_.schedule();
+    const uint32_t unused = std::exchange(consumer->credit, 0);
+    consumers_.refresh(*consumer);
+    answers_.note(consumer->request.from, RemoteBatch::Note::credit_returned, consumer->id(),
+                  unused);
+  }
+  if (!has_ready) return;
+  left = std::clamp<uint64_t>(lanes_.ready(), kCreditNotesMin, kCreditNotesMax);
+  while (Consumer* consumer = consumers_.next_in_need_of_credit()) {
+    if (left-- == 0) return queue_.schedule();
+    consumer->credit_wanted = true;
+    consumers_.refresh(*consumer);
+    answers_.note(consumer->request.from, RemoteBatch::Note::credit_wanted, consumer->id());
+  }
+}
+
+}  // namespace tarry

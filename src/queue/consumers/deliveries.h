@@ -1,0 +1,83 @@
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "queue/consumers/auto_deletion.h"
+#include "queue/consumers/consumers.h"
+#include "queue/consumers/settlement.h"
+#include "queue/core/fifo.h"
+
+namespace tarry {
+
+/// Delivers ready messages to a queue's consumers. Consumers decides who is next, and Lanes which
+/// message. A pass fills one batch for each consumer and then sends all batches.
+class Deliveries {
+ public:
+  Deliveries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
+             Expiry& expiry, const WaitingMessages& waiting, Consumers& consumers,
+             Settlement& settlement, AutoDeletion& auto_deletion)
+      : queue_(queue),
+        lanes_(lanes),
+        answers_(answers),
+        dead_letters_(dead_letters),
+        expiry_(expiry),
+        waiting_(waiting),
+        consumers_(consumers),
+        settlement_(settlement),
+        auto_deletion_(auto_deletion) {}
+
+  // -- Consumers. A command for one that has already left does nothing.
+
+  /// Returns the error if the consumer is refused.
+  std::optional<PeerError> add_consumer(ConsumeRequest request);
+  void remove_consumer(ConsumerId id);
+  void set_paused(ConsumerId id, bool paused);
+  void set_channel_limited(ConsumerId id, bool limited);
+  void grant(ConsumerId id, uint32_t credits);
+  /// A batch of this size has reached its connection on another shard.
+  void note_arrived(ConsumerId id, uint64_t bytes);
+
+  // -- Steps
+
+  /// Runs one pass. Then it asks channels for credit that is needed, and returns what is not.
+  void deliver();
+  /// The queue has ended. Cancels all consumers, in slices if there are many.
+  void end();
+  void close() { memory_timer_.cancel(); }
+
+ private:
+  void run_pass();
+  void wait_in_line();
+  bool rejections_outrun_disk();
+  void serve(Consumer& consumer);
+  uint32_t take_fresh(Lane& lane, Consumer& consumer, uint32_t most);
+  bool take_one(Lane& lane, Consumer& consumer);
+  void kill_expired(Lane& lane, Head& head);
+  void count_delivered(const Consumer& consumer, uint32_t count, uint64_t bytes,
+                       uint64_t redelivered);
+  std::string_view error_of(Lane& lane, const Fetched& fetched);
+  void send_batches();
+  void tend_credit();
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  Answers& answers_;
+  DeadLetterStage& dead_letters_;
+  Expiry& expiry_;
+  const WaitingMessages& waiting_;
+  Consumers& consumers_;
+  Settlement& settlement_;
+  AutoDeletion& auto_deletion_;
+
+  LazyTimer memory_timer_;  // runs while deliveries wait for memory
+  bool in_line_ = false;    // the next pass waits in the shard's line
+  // These belong to the current pass.
+  std::vector<ConsumerId> served_;  // have something in their batch
+  Fifo<std::string> error_texts_;   // the batches point at these
+  uint64_t pass_bytes_ = 0;         // what one consumer may get
+  bool blocked_ = false;            // the next message has to wait; a turn follows when it can go
+};
+
+}  // namespace tarry

@@ -1,0 +1,44 @@
+#pragma once
+
+#include <cstdint>
+
+#include "queue/consumers/settlement.h"
+#include "queue/core/fifo.h"
+
+namespace tarry {
+
+/// Answers basic.get, and the peeks of the HTTP API, in the order in which they came. A get waits
+/// while the next message is read from the disk.
+class Gets {
+ public:
+  struct Request {
+    Requester from;
+    uint64_t token = 0;
+    bool no_ack = false;
+    bool peek = false;  ///< It does not count as a delivery.
+  };
+
+  Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry, Settlement& settlement)
+      : queue_(queue), lanes_(lanes), answers_(answers), expiry_(expiry), settlement_(settlement) {}
+
+  bool empty() const { return requests_.empty(); }
+  void add(const Request& request) { requests_.push_back(request); }
+  /// Answers requests until one has to wait.
+  void run();
+  /// Answers all requests with this reply.
+  void refuse_all(const QueueReply& reply);
+
+ private:
+  bool answer(const Request& request);
+  void hand_out(const Request& request, Lane& lane, Head& head);
+  bool refuse_if_disk_fails(const Request& request);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  Answers& answers_;
+  Expiry& expiry_;
+  Settlement& settlement_;
+  Fifo<Request> requests_;
+};
+
+}  // namespace tarry

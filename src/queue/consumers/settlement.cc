@@ -1,0 +1,217 @@
+#include "queue/consumers/settlement.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+namespace {
+
+/// A retry stays parked on the disk while it is out. In a queue that does not count, no raised
+/// counter would replace that event at a requeue, and a restart would make it a due retry again.
+void store_requeued_retries(Lane& lane, const SettleRun& settled) {
+  if (!lane.may_be_return(settled.counter)) return;
+  for (uint32_t i = 0; i < settled.run.count; ++i) {
+    const Position position = nth_of(settled.run, i);
+    if (lane.returns_out.contains(position_key(position)))
+      lane.log->requeue({position, 1}, raised(settled.counter), true);
+  }
+}
+
+bool gives_back(Outcome outcome) {
+  return outcome != Outcome::ack && outcome != Outcome::auto_ack && outcome != Outcome::drop;
+}
+
+/// These messages will not be put back, so the lane can forget where they came from.
+void forget_former_places(Lane& lane, const SettleRun& settled) {
+  if (lane.paced) [[unlikely]]
+    lane.paced->forget(settled.run);
+  if (!lane.may_be_return(settled.counter)) return;
+  for (uint32_t i = 0; i < settled.run.count; ++i)
+    lane.returns_out.erase(position_key(nth_of(settled.run, i)));
+  if (!lane.returns_out.empty()) return;
+  lane.uncounted_returns_out = false;
+  constexpr size_t kBucketsKept = 1024;
+  if (lane.returns_out.bucket_count() > kBucketsKept) lane.returns_out.rehash(0);
+}
+
+}  // namespace
+
+void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
+  if (queue_.gone()) return;
+  queue_.refresh_time();
+  for (const SettleRun& run : runs) settle_run(outcome, run);
+  if (unacked_ == 0) uncounted_out_ = false;
+  queue_.schedule();
+}
+
+void Settlement::take_back(ConsumerId consumer, std::span<const Delivery> deliveries) {
+  std::vector<SettleRun> runs;
+  append_runs(runs, consumer, deliveries);
+  settle(Outcome::not_delivered, runs);
+}
+
+/// Updates the counts of the queue and of the consumer, and returns the run's lane.
+Lane& Settlement::count_settled(const SettleRun& settled) {
+  Lane* lane = lanes_.find(settled.lane);
+  TARRY_INVARIANT(lane != nullptr && settled.run.count > 0);
+  const uint32_t count = settled.run.count;
+  unacked_ -= std::min<uint64_t>(unacked_, count);
+  unacked_bytes_ =
+      unacked_ == 0 ? 0 : unacked_bytes_ - std::min(unacked_bytes_, settled.body_bytes);
+  if (settled.consumer != ConsumerId{}) {
+    if (Consumer* consumer = consumers_.find(settled.consumer)) {
+      consumer->outstanding -= std::min(consumer->outstanding, count);
+      consumers_.refresh(*consumer);
+    } else {
+      consumers_.settled_after_leaving(settled.consumer, count);
+    }
+  }
+  return *lane;
+}
+
+void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
+  Lane& lane = count_settled(settled);
+  if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
+    return put_back(lane, settled);
+  if (gives_back(outcome) && !queue_.counts_deliveries()) store_requeued_retries(lane, settled);
+  forget_former_places(lane, settled);
+  switch (outcome) {
+    case Outcome::ack:
+      queue_.counts.add(Figure::acked_manually, settled.run.count);
+      [[fallthrough]];
+    case Outcome::auto_ack:
+      queue_.counts.add(Figure::acked, settled.run.count);
+      return lane.log->settle(settled.run);
+    case Outcome::drop:
+      queue_.counts.add(Figure::rejected, settled.run.count);
+      return dead_letters_.kill(lane, settled.run, DeathReason::rejected, shown_count(settled));
+    case Outcome::reject_requeue:
+    case Outcome::nack_requeue:
+      queue_.counts.add(Figure::rejected, settled.run.count);
+      [[fallthrough]];
+    case Outcome::channel_closed:
+    case Outcome::recovered:
+    case Outcome::timed_out:
+      if (cannot_count()) [[unlikely]]
+        return paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
+      if (retries_.delays(outcome)) return retries_.reject(lane, settled);
+      if (has_reached_limit(settled))
+        return dead_letters_.kill(lane, settled.run, DeathReason::delivery_limit, settled.counter);
+      return requeue(lane, settled);
+    case Outcome::not_delivered:
+    case Outcome::put_back:
+      return;
+  }
+}
+
+void Settlement::settle(OwnWord word) {
+  queue_.schedule();
+  if (queue_.gone()) return answers_.confirm_settlement(word, Answers::Verdict::refused);
+  queue_.refresh_time();
+  const SettleRun& settled = word.delivery;
+  const Position& position = settled.run.first;
+  Lane& lane = count_settled(settled);
+  if (!word.permanent && !word.delay_ms && !queue_.counts_deliveries())
+    store_requeued_retries(lane, settled);
+  forget_former_places(lane, settled);
+  queue_.counts.add(Figure::rejected);
+  if (word.permanent) {
+    dead_letters_.kill_and_log(lane, position, DeathReason::rejected, shown_count(settled),
+                               word.error);
+  } else if (cannot_count()) [[unlikely]] {
+    paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
+    // A positive confirm would promise that the counter, the delay and the error text are stored.
+    return answers_.confirm_settlement(word, Answers::Verdict::refused);
+  } else if (queue_.settings().retry_enabled || word.delay_ms) {
+    // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply. A delay
+    // that the session has accepted holds even if retries have been turned off since.
+    return retries_.reject(lane, std::move(word));
+  } else if (has_reached_limit(settled)) {
+    dead_letters_.kill_and_log(lane, position, DeathReason::delivery_limit, settled.counter,
+                               word.error);
+  } else {
+    lane.log->note_error(position, word.error);
+    requeue(lane, settled);
+  }
+  answers_.confirm_settlement(word);
+}
+
+bool Settlement::has_reached_limit(const SettleRun& settled) const {
+  const auto& limit = queue_.settings().delivery_limit;
+  return limit && settled.counter >= *limit;
+}
+
+/// A queue that does not count deliveries keeps the counter only in memory. It is needed for the
+/// redelivered flag, and for a limit or retries that an operator sets later.
+void Settlement::requeue(Lane& lane, const SettleRun& settled) {
+  const uint32_t counter = raised(settled.counter);
+  Ticket ticket = 0;
+  if (queue_.counts_deliveries())
+    ticket = store_counter(lane, settled.run, counter);
+  else
+    lane.log->requeue(settled.run, counter, false);
+  add_requeued(lane, {settled.run, counter, true, settled.body_bytes, ticket});
+}
+
+/// A counter must be on the disk before a client sees it (retry-spec 16), so the run may be
+/// delivered only when the returned ticket has passed.
+Ticket Settlement::store_counter(Lane& lane, const Run& run, uint32_t counter) {
+  lane.log->requeue(run, counter, true);
+  return queue_.identity.durable ? queue_.store.ticket() : 0;
+}
+
+void Settlement::begin_counting() {
+  uncounted_out_ = unacked_ > 0;
+  for (Lane* lane : lanes_.all()) {
+    const auto returned =
+        lane->requeued.take_if([](const auto& entry) { return entry.counter > 0; });
+    for (RequeuedRuns::Entry entry : returned) {
+      entry.ticket = store_counter(*lane, entry.run, entry.counter);
+      lane->requeued.add(entry);
+    }
+  }
+}
+
+/// Returns each message to the place that it was taken from, with its counter unchanged.
+void Settlement::put_back(Lane& lane, const SettleRun& settled) {
+  const uint32_t counter = settled.counter;
+  lane.log->requeue(settled.run, counter, false);
+  const bool maybe_paced = lane.paced && lane.paced->in_use();
+  if (!maybe_paced && !lane.may_be_return(counter)) {
+    lane.log->note_no_delivery(settled.run, counter);
+    return put_back_requeued(lane, settled.run, counter, settled.body_bytes);
+  }
+  const uint64_t each = settled.body_bytes / settled.run.count;
+  for (uint32_t i = 0; i < settled.run.count; ++i) {
+    const Position position = nth_of(settled.run, i);
+    if (maybe_paced && lane.paced->put_back({{position, 1}, counter, true, each, 0})) {
+      expiry_.watch_requeued(lane, {position, 1});
+      continue;
+    }
+    lane.log->note_no_delivery({position, 1}, counter);
+    const auto out = lane.returns_out.find(position_key(position));
+    if (out == lane.returns_out.end()) {
+      put_back_requeued(lane, {position, 1}, counter, each);
+      continue;
+    }
+    lane.returns.add(out->second, {position, counter, static_cast<uint32_t>(each)});
+    expiry_.watch_returned(lane, position, out->second);
+    lane.returns_out.erase(out);
+  }
+}
+
+void Settlement::put_back_requeued(Lane& lane, const Run& run, uint32_t counter,
+                                   uint64_t body_bytes) {
+  const bool maybe_unstored = uncounted_out_ && counter > 0 && queue_.counts_deliveries();
+  const Ticket ticket = maybe_unstored ? store_counter(lane, run, counter) : 0;
+  add_requeued(lane, {run, counter, counter > 0, body_bytes, ticket});
+}
+
+void Settlement::add_requeued(Lane& lane, const RequeuedRuns::Entry& entry) {
+  lane.add_requeued(entry);
+  expiry_.watch_requeued(lane, entry.run);
+}
+
+}  // namespace tarry

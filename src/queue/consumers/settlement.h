@@ -1,0 +1,76 @@
+#pragma once
+
+#include <cstdint>
+#include <span>
+
+#include "queue/consumers/consumers.h"
+#include "queue/consumers/paced_requeues.h"
+#include "queue/retries/retries.h"
+
+namespace tarry {
+
+/// Counts the messages that are with consumers, and carries out what consumers do with them
+/// (retry-spec sections 2 and 3). A settled message is removed, requeued at once, given to Retries
+/// or killed.
+class Settlement {
+ public:
+  Settlement(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
+             Expiry& expiry, Retries& retries, Consumers& consumers)
+      : queue_(queue),
+        lanes_(lanes),
+        answers_(answers),
+        dead_letters_(dead_letters),
+        expiry_(expiry),
+        retries_(retries),
+        consumers_(consumers),
+        paced_(queue, lanes, expiry) {}
+
+  uint64_t unacked() const { return unacked_; }
+  uint64_t unacked_bytes() const { return unacked_bytes_; }
+  void note_delivered(uint64_t count, uint64_t body_bytes) {
+    unacked_ += count;
+    unacked_bytes_ += body_bytes;
+  }
+
+  void settle(Outcome outcome, std::span<const SettleRun> runs);
+  /// Settles one delivery as a publish to amq.retry asks.
+  void settle(OwnWord word);
+  /// Takes back deliveries that have never reached their client.
+  void take_back(ConsumerId consumer, std::span<const Delivery> deliveries);
+
+  /// Call this when the queue begins to count deliveries. It stores the counters that were only in
+  /// memory, so that a crash cannot lower them once they have been shown (retry-spec 44).
+  void begin_counting();
+
+  void check_disk() { paced_.check_disk(); }
+  /// The queue has ended, so no settlement is expected any more.
+  void end() { unacked_ = unacked_bytes_ = 0; }
+
+ private:
+  Lane& count_settled(const SettleRun& settled);
+  void settle_run(Outcome outcome, const SettleRun& settled);
+  bool cannot_count() const { return queue_.counts_deliveries() && queue_.disk_refuses(); }
+  bool has_reached_limit(const SettleRun& settled) const;
+  uint32_t shown_count(const SettleRun& settled) const {
+    return queue_.counts_deliveries() ? settled.counter : 0;
+  }
+  void requeue(Lane& lane, const SettleRun& settled);
+  Ticket store_counter(Lane& lane, const Run& run, uint32_t counter);
+  void put_back(Lane& lane, const SettleRun& settled);
+  void put_back_requeued(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);
+  void add_requeued(Lane& lane, const RequeuedRuns::Entry& entry);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  Answers& answers_;
+  DeadLetterStage& dead_letters_;
+  Expiry& expiry_;
+  Retries& retries_;
+  Consumers& consumers_;
+
+  uint64_t unacked_ = 0, unacked_bytes_ = 0;
+  bool uncounted_out_ = false;  // Deliveries from before begin_counting() may still be out.
+  PacedRequeues paced_;
+};
+
+}  // namespace tarry

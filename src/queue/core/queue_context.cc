@@ -1,0 +1,92 @@
+#include "queue/core/queue_context.h"
+
+#include <algorithm>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+
+QueueContext::QueueContext(QueueShard& queue_home, TurnHook& turn, QueueId queue_id,
+                           std::shared_ptr<QueueProfile> profile, QueueSettings settings)
+    : home(queue_home),
+      shard(queue_home.shard()),
+      store(queue_home.store()),
+      id(queue_id),
+      identity(profile->identity),
+      profile_(std::move(profile)),
+      turn_(turn) {
+  set_settings(std::move(settings));
+}
+
+void QueueContext::attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
+                          std::weak_ptr<QueueActor> actor) {
+  handle_ = handle.get();
+  weak_handle_ = handle;
+  owner_ = std::move(owner);
+  actor_ = std::move(actor);
+}
+
+std::string QueueContext::label(std::string_view rest) const {
+  std::string text = "queue '";
+  text.append(identity.name).append("' in vhost '").append(identity.vhost).append("'");
+  return text.append(rest);
+}
+
+DeadLetterSink* QueueContext::letter_sink() const { return home.impl().dead_letters; }
+
+void QueueContext::set_settings(QueueSettings settings) {
+  settings_ = std::move(settings);
+  counts_deliveries_ =
+      settings_.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
+  ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
+  figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
+  figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
+  figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
+                                      std::memory_order_relaxed);
+}
+
+void QueueContext::set_time(WallTime now) {
+  time_ = now;
+  now_floor_ms_ = now.floor_ms();
+  now_ceil_ms_ = now.ceil_ms();
+}
+
+void QueueContext::set_timer(Timer& timer, uint64_t due_ms) {
+  constexpr uint64_t kFarMs = 9'000'000'000'000;  // A later time does not fit in nanoseconds.
+  const int64_t due_ns = static_cast<int64_t>(std::min(due_ms, kFarMs)) * 1'000'000;
+  const int64_t wait_ns = std::max<int64_t>(due_ns - shard.now().ns, 0);
+  shard.timers().schedule(timer, {shard.steady_now().ns + wait_ns});
+}
+
+void QueueContext::schedule_at(LazyTimer& timer, uint64_t due_ms) {
+  set_timer(timer.get([this] { schedule(); }), due_ms);
+}
+
+void QueueContext::schedule_after_barrier() {
+  if (std::exchange(waits_for_barrier_, true)) return;
+  store.when_durable(while_alive([this] {
+    waits_for_barrier_ = false;
+    schedule();
+  }));
+}
+
+bool QueueContext::disk_refuses() const {
+  return identity.durable && store.store().refuses_appends();
+}
+
+void QueueContext::watch_disk() {
+  if (disk_timer_.scheduled()) return;
+  Timer& timer = disk_timer_.get([this] {
+    disk_check_due_ = true;
+    schedule();
+  });
+  shard.timers().schedule(timer, shard.steady_now().plus_ms(kDiskCheckMs));
+}
+
+void QueueContext::mark_gone() {
+  gone_ = true;
+  disk_timer_.cancel();
+}
+
+}  // namespace tarry

@@ -1,0 +1,147 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "queue/core/lazy_timer.h"
+#include "tarrymq/queue/dead_letter_sink.h"
+#include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/queue/queue_shard.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/store_shard.h"
+
+namespace tarry {
+
+class QueueActor;
+
+/// A queue that waits for the disk looks at it this often.
+inline constexpr int64_t kDiskCheckMs = 1000;
+/// A source may never close a move that a disk error has interrupted, so waits for sources end
+/// after this time.
+inline constexpr uint64_t kSourcePatienceMs = 10'000;
+
+/// Holds what all parts of one queue share: its identity, settings, counters and time. A part never
+/// calls the actor. It asks for a turn through schedule(), and the actor then calls the parts in
+/// order. Only the queue's shard may use it, except for the constructor and attach().
+class QueueContext {
+ public:
+  /// `turn` is called at the end of each turn that a part has asked for.
+  QueueContext(QueueShard& home, TurnHook& turn, QueueId id, std::shared_ptr<QueueProfile> profile,
+               QueueSettings settings);
+  /// `owner` owns the turn hook. `actor` is needed only to reach connections on other shards.
+  void attach(const std::shared_ptr<QueueHandle>& handle, std::weak_ptr<TurnHook> owner,
+              std::weak_ptr<QueueActor> actor);
+
+  QueueShard& home;
+  Shard& shard;
+  StoreShard& store;
+  const QueueId id;
+  const QueueIdentity& identity;
+  QueueCounters counts;
+  QueueFigures& figures() const { return profile_->figures; }
+
+  /// Returns "queue 'q' in vhost '/'", followed by `rest`.
+  std::string label(std::string_view rest = {}) const;
+  PeerError gone_error() const { return PeerError::not_found("no " + label()); }
+  /// Do not use the handle once the queue is gone, because its holders may have released it.
+  QueueHandle& handle() const { return *handle_; }
+  /// Returns null if nobody holds the handle any more.
+  std::shared_ptr<QueueHandle> shared_handle() const { return weak_handle_.lock(); }
+  std::shared_ptr<QueueActor> shared_actor() const { return actor_.lock(); }
+  const std::weak_ptr<TurnHook>& owner() const { return owner_; }
+  DeadLetterSink* letter_sink() const;
+
+  // -- Settings
+
+  const QueueSettings& settings() const { return settings_; }
+  void set_settings(QueueSettings settings);
+  /// Returns true if deliveries carry the delivery counter (retry-spec 14).
+  bool counts_deliveries() const { return counts_deliveries_; }
+  /// Returns the queue's message TTL, or UINT64_MAX if it has none.
+  uint64_t ttl_ms() const { return ttl_ms_; }
+  /// Returns true for the queue in which an x-delayed-message exchange keeps its messages.
+  bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
+  bool has_dead_letter_exchange() const {
+    return settings_.dead_letter_exchange && letter_sink() != nullptr;
+  }
+
+  // -- Time
+
+  /// Reads the shard's clock. Call it wherever control enters the queue and the time is needed.
+  void refresh_time() {
+    if (const WallTime now = shard.now(); now != time_) set_time(now);
+  }
+  WallTime time() const { return time_; }
+  /// Deadlines are compared with now_ms() and computed from now_ceil_ms(), so nothing is early.
+  uint64_t now_ms() const { return now_floor_ms_; }
+  uint64_t now_ceil_ms() const { return now_ceil_ms_; }
+
+  // -- Turns
+
+  void schedule() {
+    if (!std::exchange(scheduled_, true)) shard.at_turn_end(TurnStage::queues, turn_);
+  }
+  bool scheduled() const { return scheduled_; }
+  void begin_turn() { scheduled_ = false; }
+  /// Sets a timer for a broker time.
+  void set_timer(Timer& timer, uint64_t due_ms);
+  /// Asks for a turn at a broker time.
+  void schedule_at(LazyTimer& timer, uint64_t due_ms);
+  /// Asks for a turn when everything that the shard has written so far is durable.
+  void schedule_after_barrier();
+  bool waits_for_barrier() const { return waits_for_barrier_; }
+  /// Wraps a callback, so that it does nothing once the queue has been destroyed.
+  template <class Callback>
+  auto while_alive(Callback callback) const {
+    return [owner = owner_, callback = std::move(callback)] {
+      if (const auto alive = owner.lock()) callback();
+    };
+  }
+
+  // -- The disk
+
+  /// Returns true if the queue is durable and the store accepts no writes at present.
+  bool disk_refuses() const;
+  /// Makes sure that a turn with a disk check follows within kDiskCheckMs.
+  void watch_disk();
+  bool take_disk_check() { return std::exchange(disk_check_due_, false); }
+
+  // -- The end of the queue
+
+  /// Returns true once the queue has been deleted. It may still have to finish its moves.
+  bool ending() const { return ending_since_ms_ != 0; }
+  void begin_ending() { ending_since_ms_ = now_floor_ms_; }
+  /// Returns false once an ending queue has waited long enough for the sources of its messages.
+  bool waits_for_sources() const {
+    return !ending() || now_floor_ms_ < ending_since_ms_ + kSourcePatienceMs;
+  }
+  bool gone() const { return gone_; }
+  void mark_gone();
+
+ private:
+  void set_time(WallTime now);
+
+  const std::shared_ptr<QueueProfile> profile_;
+  TurnHook& turn_;
+  std::weak_ptr<TurnHook> owner_;
+  std::weak_ptr<QueueActor> actor_;
+  QueueHandle* handle_ = nullptr;
+  std::weak_ptr<QueueHandle> weak_handle_;
+
+  QueueSettings settings_;
+  uint64_t ttl_ms_ = UINT64_MAX;
+  WallTime time_{-1};
+  uint64_t now_floor_ms_ = 0, now_ceil_ms_ = 0;
+  uint64_t ending_since_ms_ = 0;
+  LazyTimer disk_timer_;
+  bool counts_deliveries_ = false;
+  bool scheduled_ = false;
+  bool waits_for_barrier_ = false;
+  bool disk_check_due_ = false;
+  bool gone_ = false;
+};
+
+}  // namespace tarry

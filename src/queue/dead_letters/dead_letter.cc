@@ -1,0 +1,231 @@
+#include "queue/dead_letters/dead_letter.h"
+
+#include <algorithm>
+#include <functional>
+#include <limits>
+#include <map>
+
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_view.h"
+
+namespace tarry {
+namespace {
+
+constexpr std::string_view kDeath = "x-death";
+
+/// One element of x-death, read in place. To decode the whole history at every hop would take most
+/// of the time that a chain of queues needs.
+struct PastDeath {
+  std::string_view queue, reason;
+  int64_t count = 1;  // Old brokers wrote an entry without a count for each death.
+  FieldView element;
+};
+
+/// Returns the entries that look as a broker writes them. Others pass through and are not counted.
+std::vector<PastDeath> well_formed(ByteSpan history) {
+  constexpr size_t kUsualEntryBytes = 100;
+  std::vector<PastDeath> deaths;
+  deaths.reserve(history.size() / kUsualEntryBytes);
+  ArrayReader elements(history);
+  for (FieldView element; elements.next(element);) {
+    if (element.type != 'F') continue;
+    std::optional<FieldView> count, queue, reason;
+    TableReader fields(element.value);
+    for (FieldView field; !(count && queue && reason) && fields.next(field);) {
+      if (!count && field.name == "count") count = field;
+      if (!queue && field.name == "queue") queue = field;
+      if (!reason && field.name == "reason") reason = field;
+    }
+    const int64_t times = count ? field_integer(*count).value_or(-1) : 1;
+    if (times < 0) continue;
+    if (!queue || queue->type != 'S' || !reason || reason->type != 'S') continue;
+    deaths.push_back({as_text(queue->value), as_text(reason->value), times, element});
+  }
+  return deaths;
+}
+
+int64_t sum_of_counts(int64_t a, int64_t b) {
+  return a + std::min(b, std::numeric_limits<int64_t>::max() - a);
+}
+
+/// Compares hashes only, because this runs at every hop and a duplicate is rare.
+bool may_have_duplicates(const std::vector<PastDeath>& past) {
+  if (past.size() < 2) return false;
+  const std::hash<std::string_view> hash;
+  std::vector<size_t> hashes;
+  hashes.reserve(past.size());
+  for (const PastDeath& entry : past) hashes.push_back(hash(entry.queue) + entry.reason.size());
+  std::ranges::sort(hashes);
+  return std::ranges::adjacent_find(hashes) != hashes.end();
+}
+
+/// Returns `history` with one entry for each queue and reason. The newest entry of each stays, and
+/// it gets the sum of the counts. All other elements are copied as they are.
+std::string with_duplicates_merged(ByteSpan history, const std::vector<PastDeath>& past) {
+  struct Group {
+    size_t entries = 0;
+    int64_t count = 0;
+    bool written = false;
+  };
+  std::map<std::pair<std::string_view, std::string_view>, Group> groups;
+  for (const PastDeath& entry : past) {
+    Group& group = groups[{entry.queue, entry.reason}];
+    ++group.entries;
+    group.count = sum_of_counts(group.count, entry.count);
+  }
+  std::string merged;
+  const std::byte* copied_to = history.data();
+  for (const PastDeath& entry : past) {
+    Group& group = groups[{entry.queue, entry.reason}];
+    if (group.entries == 1) continue;
+    const ByteSpan table = entry.element.value;
+    merged.append(as_text(ByteSpan(copied_to, table.data() - 1)));  // up to the type letter
+    copied_to = table.data() + table.size();
+    if (group.written) continue;
+    group.written = true;
+    auto newest = std::get<FieldTable>(field_value(entry.element).value);
+    newest.set("count", FieldValue::int64(group.count));
+    merged.push_back('F');
+    newest.encode(merged);
+  }
+  merged.append(as_text(ByteSpan(copied_to, history.data() + history.size())));
+  return merged;
+}
+
+/// Decodes a checked table but for the value of x-death, whose encoded elements go to `history`.
+FieldTable decode_around_history(ByteSpan table, ByteSpan& history) {
+  constexpr size_t kUsualHeaderCount = 10;
+  FieldTable headers;
+  headers.entries.reserve(kUsualHeaderCount);
+  bool found = false;
+  TableReader fields(table);
+  for (FieldView field; fields.next(field);) {
+    const bool is_history = !found && field.name == kDeath;
+    found |= is_history;
+    if (is_history && field.type == 'A') history = field.value;  // any other type is replaced
+    headers.entries.emplace_back(field.name, is_history ? FieldValue{} : field_value(field));
+  }
+  return headers;
+}
+
+/// The queues between this death and the last one that a consumer caused, newest first, of those
+/// since the last publish by a client. Within an automatic stretch no {queue, reason} repeats (it
+/// would have been cut off), so the n-th newest entry is the n-th newest death.
+std::vector<std::string> cycle_queues(const Death& death, const std::vector<PastDeath>& past) {
+  std::vector<std::string> queues;
+  if (is_consumers_doing(death_reason_name(death.reason))) return queues;
+  queues.reserve(past.size() + 1);
+  queues.emplace_back(death.queue);
+  for (const PastDeath& entry : past) {
+    if (queues.size() > death.hops || is_consumers_doing(entry.reason)) break;
+    queues.emplace_back(entry.queue);
+  }
+  return queues;
+}
+
+FieldArray keys_of(const std::vector<std::string>& keys) {
+  FieldArray array;
+  for (const std::string& key : keys) array.push_back(FieldValue::text(key));
+  return array;
+}
+
+/// Takes the entry of this queue and reason out of `history`, or makes one, and puts it in front
+/// with one more count.
+FieldValue add_death(ByteSpan history, const std::vector<PastDeath>& past, const Death& death,
+                     std::string_view exchange, const std::vector<std::string>& keys,
+                     const std::optional<std::string_view>& expiration) {
+  const std::string reason = death_reason_name(death.reason);
+  auto it = std::find_if(past.begin(), past.end(), [&](const PastDeath& entry) {
+    return entry.queue == death.queue && entry.reason == reason;
+  });
+  FieldTable entry;
+  ByteSpan before = history, behind;
+  if (it != past.end()) {
+    entry = std::get<FieldTable>(field_value(it->element).value);
+    const auto at = static_cast<size_t>(it->element.value.data() - history.data());
+    before = history.first(at - 1);  // without the entry's type letter
+    behind = history.subspan(at + it->element.value.size());
+    entry.set("count", FieldValue::int64(sum_of_counts(it->count, 1)));
+    entry.set("time", FieldValue::timestamp(death.time_s));
+  } else {
+    entry.set("count", FieldValue::int64(1));
+    entry.set("reason", FieldValue::text(reason));
+    entry.set("queue", FieldValue::text(std::string(death.queue)));
+    entry.set("time", FieldValue::timestamp(death.time_s));
+    entry.set("exchange", FieldValue::text(std::string(exchange)));
+    entry.set("routing-keys", FieldValue::array(keys_of(keys)));
+  }
+  if (expiration) entry.set("original-expiration", FieldValue::text(std::string(*expiration)));
+  std::string elements = "F";
+  entry.encode(elements);
+  elements.append(as_text(before)).append(as_text(behind));
+  return {'A', std::move(elements)};  // an array is encoded like a string: its size, then its bytes
+}
+
+void set_first_and_last(FieldTable& headers, const Death& death, std::string_view exchange) {
+  const auto set = [&](const std::string& prefix) {
+    headers.set(prefix + "reason", FieldValue::text(death_reason_name(death.reason)));
+    headers.set(prefix + "queue", FieldValue::text(std::string(death.queue)));
+    headers.set(prefix + "exchange", FieldValue::text(std::string(exchange)));
+  };
+  if (!headers.find("x-first-death-reason")) set("x-first-death-");
+  set("x-last-death-");
+}
+
+}  // namespace
+
+bool is_consumers_doing(std::string_view reason) {
+  return reason == "rejected" || reason == "delivery_limit" || reason == "max_age";
+}
+
+Rewritten rewrite_dead_letter(const Death& death) {
+  Rewritten out;
+  out.hops = death.hops == UINT8_MAX ? UINT8_MAX : static_cast<uint8_t>(death.hops + 1);
+  const auto [exchange, routing_key] = split_route(death.route);
+
+  // Both were checked when the message came in; if its bytes are damaged all the same, it goes on
+  // as it is.
+  auto view = PropertiesView::parse(death.header);
+  ByteSpan history;
+  FieldTable headers = decode_around_history(view ? view->headers : ByteSpan(), history);
+  if (view) out.priority = view->priority;
+
+  std::vector<std::string> keys{std::string(routing_key)};
+  if (const FieldValue* cc = headers.find("CC"); cc && cc->array()) {
+    for (const FieldValue& key : *cc->array()) {
+      if (key.text()) keys.push_back(*key.text());
+    }
+  }
+
+  std::vector<PastDeath> past = well_formed(history);
+  std::string merged;
+  if (may_have_duplicates(past)) {
+    merged = with_duplicates_merged(history, past);
+    history = as_bytes(merged);
+    past = well_formed(history);
+  }
+  out.cycle_queues = cycle_queues(death, past);
+  headers.set(kDeath, add_death(history, past, death, exchange, keys,
+                                view ? view->expiration : std::nullopt));
+  set_first_and_last(headers, death, exchange);
+  if (death.delivery_count > 0) {
+    headers.set("x-delivery-count", FieldValue::int64(static_cast<int64_t>(death.delivery_count)));
+  }
+  if (!death.last_error.empty())
+    headers.set("x-last-error", FieldValue::text(std::string(death.last_error)));
+  out.has_delivery_count = headers.find("x-delivery-count") != nullptr;
+
+  if (death.new_routing_key) {
+    headers.erase("CC");
+    out.routing_keys.emplace_back(*death.new_routing_key);
+  } else {
+    out.routing_keys = std::move(keys);
+  }
+  out.header =
+      view ? without_expiration(death.header, headers) : std::string(as_text(death.header));
+  return out;
+}
+
+}  // namespace tarry

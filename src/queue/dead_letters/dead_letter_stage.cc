@@ -1,0 +1,374 @@
+#include "queue/dead_letters/dead_letter_stage.h"
+
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kDyingRunsMin = 128;
+constexpr const char* kNoExchange = "no dead-letter exchange is set";
+
+}  // namespace
+
+/// The queues that wait to send letters share the memory that one of them may use alone.
+bool DeadLetterStage::has_room() const {
+  if (dying_count_ + moves_.size() >= kMovesMax || moving_bytes_ >= kMovingBytesMax) return false;
+  return dying_.size() < kDyingRunsMin ||
+         dying_.size() * work_.queues_waiting_to_send() < kMovesMax;
+}
+
+/// Consumers go on while the disk fails, because they may be the way to make room on it.
+bool DeadLetterStage::stops_deliveries() {
+  if (lanes_.disk_error()) return false;
+  queue_.watch_disk();
+  return true;
+}
+
+bool DeadLetterStage::has_unfinished_moves() const {
+  if (dying_count_ + moves_.size() > 0) return true;
+  return held_.count() > 0 && !holds_refused_letters() && !held_.wait_for_disk();
+}
+
+bool DeadLetterStage::waits_for_disk() const {
+  if (dying_count_ > 0 && queue_.disk_refuses()) return true;
+  return held_.wait_for_disk() ||
+         (queue_.settings().dead_letter_exchange && !lanes_.read_failure().empty());
+}
+
+// -- Entry points
+
+void DeadLetterStage::kill(Lane& lane, const Run& run, DeathReason reason,
+                           uint32_t delivery_count) {
+  if (!queue_.has_dead_letter_exchange()) {
+    lane.log->settle(run);
+    return drops_.dropped(reason, run.count, kNoExchange);
+  }
+  add_dying({lane.number, run, reason, delivery_count});
+  queue_.schedule();
+}
+
+void DeadLetterStage::kill_and_log(Lane& lane, const Position& position, DeathReason reason,
+                                   uint32_t delivery_count, std::string_view error) {
+  if (!queue_.has_dead_letter_exchange()) return kill(lane, {position, 1}, reason, delivery_count);
+  lane.log->mark_dying(position,
+                       {static_cast<uint8_t>(reason), delivery_count, queue_.now_ms(), error});
+  add_dying(dying_run_of({lane.number, position, reason, delivery_count}, true));
+  queue_.schedule();
+}
+
+void DeadLetterStage::release_delayed(Lane& lane, const Position& position) {
+  add_dying({lane.number, {position, 1}, DeathReason::unused, 0});
+}
+
+DeadLetterStage::DyingRun DeadLetterStage::dying_run_of(const HeldLetters::Letter& letter,
+                                                        bool logged) {
+  DyingRun dying{letter.lane, {letter.position, 1}, letter.reason, letter.delivery_count};
+  dying.logged = logged;
+  dying.was_held = letter.was_held;
+  return dying;
+}
+
+void DeadLetterStage::add_dying(DyingRun dying) {
+  // The ticket is taken now, so that later arrivals do not keep these messages waiting.
+  dying.ticket = lanes_.arrival_ticket(lanes_.at(dying.lane), dying.run);
+  if (stores_reasons_) store_reason(dying);
+  push_dying(std::move(dying));
+}
+
+void DeadLetterStage::push_dying(DyingRun dying) {
+  dying_count_ += dying.run.count;
+  dying_.push_back(std::move(dying));
+}
+
+bool DeadLetterStage::kill_refused(const PublishRequest& request, ByteSpan header) {
+  if (!queue_.has_dead_letter_exchange()) {
+    // The source of a move decides whether the message is dropped, and counts it.
+    if (request.origin == nullptr) drops_.dropped(DeathReason::maxlen, 1, kNoExchange);
+    return false;
+  }
+  // A refusal cannot wait for room, so the publishers wait instead.
+  if (queue_.home.letters_held_up() || (holds_refused_letters() && !has_room()))
+    queue_.home.impl().gate.slow_down(1, request.body.size());
+  if (holds_refused_letters() && store_refused(request, header)) return true;
+  RecordView record;
+  record.persistent = request.persistent;
+  record.hops = request.hops;
+  record.route = request.route;
+  record.header = header;
+  record.body = request.body;
+  // The letter has no origin, because there is no source record.
+  OutgoingLetter out = make_dead_letter(queue_, record, DeathReason::maxlen, 0, {});
+  send(out, {.letter = {.position = {}, .reason = DeathReason::maxlen}, .has_source = false});
+  return false;
+}
+
+/// The record and its dying event go to different files, and a crash can keep the record alone. The
+/// record therefore carries an origin with queue id 0, which recovery recognizes.
+bool DeadLetterStage::store_refused(const PublishRequest& request, ByteSpan header) {
+  Lane* lane = lanes_.for_priority(request.priority);
+  if (lane == nullptr) return false;
+  // The two numbers only keep the origins of one log apart.
+  const Origin nowhere{QueueId{}, lane->number, static_cast<uint32_t>(queue_.now_ceil_ms()),
+                       static_cast<uint32_t>(next_token_++)};
+  RecordParts parts;
+  parts.published_ms = queue_.now_ceil_ms();
+  parts.persistent = request.persistent;
+  parts.hops = request.hops;
+  parts.origin = &nowhere;
+  parts.route = request.route;
+  parts.header = header;
+  parts.body = request.body;
+  const auto position = lane->log->append(parts);
+  if (!position) return false;
+  lanes_.note_appended(request.persistent);
+  (void)lane->log->take_fresh(*position, static_cast<uint32_t>(request.body.size()));
+  kill_and_log(*lane, *position, DeathReason::maxlen, 0);
+  lane->log->close_move(nowhere);
+  return true;
+}
+
+// -- Sending
+
+void DeadLetterStage::send_letters() {
+  if (!dying_.empty()) {
+    const bool was_full = !has_room();
+    // When too much is on its way, move_done() asks for the next turn.
+    while (!dying_.empty() && moves_.size() < kMovesMax && moving_bytes_ < kMovingBytesMax) {
+      if (!work_.may_send() || !start_move()) break;
+    }
+    // More messages are probably about to die, so the queue stays among the busy ones.
+    if (was_full && dying_.empty()) work_.join_line(BackgroundWork::kLetters);
+  }
+  old_dying_runs_ = dying_.size();
+}
+
+/// Returns false if the first dying message has to wait. A turn follows when it can go on.
+bool DeadLetterStage::start_move() {
+  DyingRun& dying = dying_.front();
+  Lane& lane = lanes_.at(dying.lane);
+  const Position position = dying.run.first;
+  if (dying.ticket != 0 && !queue_.store.passed(dying.ticket)) {
+    queue_.schedule_after_barrier();
+    return false;
+  }
+  if (lane.open_arrivals.contains(position_key(position)) && queue_.waits_for_sources())
+    return false;
+  Fetched fetched;
+  const Fetch fetch = lane.log->read(position, fetched);
+  if (fetch == Fetch::pending) return false;
+  work_.count_letter(fetched.record.body.size());
+  if (dying.guessed && fetch == Fetch::ok && !queue_.serves_delayed_exchange())
+    guess_death(dying, fetched);
+
+  Move move{{lane.number, position, dying.reason, dying.delivery_count, dying.was_held}};
+  // A delayed message is parked in the log, which already says that it has to leave.
+  move.logged = dying.logged || queue_.serves_delayed_exchange();
+  std::vector<QueueId> holders = dying.holders;
+  --dying_count_;
+  if (dying.run.count == 1) {
+    dying_.pop_front();
+  } else {
+    dying.run = {nth_of(dying.run, 1), dying.run.count - 1};
+  }
+  if (fetch == Fetch::ok) {
+    send_record(lane, move, fetched, std::move(holders));
+  } else {
+    end_try(move, false);  // The record is damaged, and the log has reported it.
+  }
+  return true;
+}
+
+void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
+                                  std::vector<QueueId> holders) {
+  const RecordView& record = fetched.record;
+  const Position position = move.letter.position;
+  std::optional<OutgoingLetter> out;
+  if (queue_.serves_delayed_exchange()) {
+    out = make_delayed_letter(queue_, record);
+    if (!out) {
+      end_try(move, false);
+      return lane.log->settle({position, 1});
+    }
+  } else if (queue_.settings().dead_letter_exchange) {
+    const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
+    out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error);
+    out->letter.one_target_only =
+        !stores_reasons_ && queue_.identity.durable && record.persistent && holders.empty();
+  } else {  // A policy has removed the exchange since the message died.
+    end_try(move, false);
+    if (holds_refused_letters()) return hold(move, kNoExchange, false);
+    lane.log->settle({position, 1});
+    return drops_.dropped(move.letter.reason, 1, kNoExchange);
+  }
+  out->letter.origin = {queue_.id, lane.number, position.segment, position.ordinal};
+  out->letter.already_in = std::move(holders);
+  move.bytes = record.body.size() + out->header.size();
+  send(*out, move);
+}
+
+void DeadLetterStage::send(OutgoingLetter& out, Move move) {
+  const uint64_t token = next_token_++;
+  moving_bytes_ += move.bytes;
+  moves_.get()[token] = move;
+  out.send(queue_, token);
+}
+
+void DeadLetterStage::move_done(uint64_t token, DeadLetterResult result) {
+  const auto node = moves_.get().extract(token);
+  TARRY_INVARIANT(!node.empty());
+  const Move& move = node.mapped();
+  moving_bytes_ -= move.bytes;
+  if (result == DeadLetterResult::several_targets) return begin_storing_reasons(move);
+  end_try(move, !must_hold(result));
+  if (move.has_source && !queue_.gone() && must_hold(result))
+    return hold(move, dead_letter_failure(result), result == DeadLetterResult::no_room);
+
+  const bool stored = result == DeadLetterResult::stored;
+  if (queue_.serves_delayed_exchange()) {
+    if (!stored) drops_.dropped_copy(result);
+  } else if (stored) {
+    queue_.counts.add(Figure::dead_lettered, move.letter.reason);
+  } else {
+    drops_.dropped(move.letter.reason, 1, dead_letter_failure(result));
+  }
+  if (!queue_.gone()) {
+    if (move.has_source) lanes_.at(move.letter.lane).log->settle({move.letter.position, 1});
+    queue_.schedule();
+  }
+  if (stored && move.has_source) answers_.report_drop_when_durable(token);
+}
+
+// -- Holding
+
+/// Nobody has chosen to lose messages to a full disk, so those are held under every strategy.
+bool DeadLetterStage::must_hold(DeadLetterResult result) const {
+  if (result == DeadLetterResult::stored) return false;
+  // A delayed message is a publish, and an exchange drops those that no queue is bound for.
+  if (queue_.serves_delayed_exchange())
+    return result == DeadLetterResult::no_room || result == DeadLetterResult::refused;
+  return result == DeadLetterResult::no_room || holds_refused_letters();
+}
+
+void DeadLetterStage::hold(const Move& move, const char* why, bool for_disk) {
+  DyingRun dying = dying_run_of(move.letter, move.logged);
+  log_death(dying);
+  held_.hold(move.letter, why, for_disk);
+}
+
+void DeadLetterStage::hold_for_disk(const HeldLetters::Letter& letter) {
+  hold({letter}, dead_letter_failure(DeadLetterResult::no_room), true);
+}
+
+void DeadLetterStage::try_held() {
+  if (!held_.in_use()) return;
+  for (const auto& letter : held_.take_due(has_room())) push_dying(dying_run_of(letter, true));
+}
+
+void DeadLetterStage::end_try(const Move& move, bool got_through) {
+  if (move.letter.was_held) held_.try_ended(got_through);
+}
+
+// -- Logging deaths
+
+void DeadLetterStage::log_death(DyingRun& dying) {
+  if (dying.guessed || std::exchange(dying.logged, true)) return;
+  MessageLog& log = *lanes_.at(dying.lane).log;
+  const DyingEvent event{
+      static_cast<uint8_t>(dying.reason), dying.delivery_count, queue_.now_ms(), {}};
+  for (uint32_t i = 0; i < dying.run.count; ++i) log.mark_dying(nth_of(dying.run, i), event);
+}
+
+void DeadLetterStage::log_new_deaths() {
+  if (!queue_.identity.durable) return;
+  for (; old_dying_runs_ < dying_.size(); ++old_dying_runs_)
+    log_death(*(dying_.begin() + static_cast<ptrdiff_t>(old_dying_runs_)));
+}
+
+void DeadLetterStage::log_all_deaths() {
+  if (queue_.gone() || !queue_.identity.durable || queue_.serves_delayed_exchange()) return;
+  for (DyingRun& dying : dying_) log_death(dying);
+  if (moves_.empty()) return;
+  for (auto& [token, move] : moves_.get()) {
+    if (!move.has_source) continue;
+    DyingRun dying = dying_run_of(move.letter, std::exchange(move.logged, true));
+    log_death(dying);
+  }
+}
+
+/// A crash can leave a letter in only some of its targets, and the others must get the same reason
+/// and count afterwards. From its first letter with several targets on, a queue therefore stores
+/// both before it sends a letter. Other queues save that sync.
+void DeadLetterStage::begin_storing_reasons(const Move& move) {
+  dying_.push_front(dying_run_of(move.letter, move.logged));
+  ++dying_count_;
+  stores_reasons_ = true;
+  for (DyingRun& dying : dying_) store_reason(dying);
+}
+
+void DeadLetterStage::store_reason(DyingRun& dying) {
+  if (dying.guessed || queue_.disk_refuses() || !lanes_.may_hold_persistent()) return;
+  log_death(dying);
+  dying.ticket = queue_.store.ticket();
+}
+
+void DeadLetterStage::close() {
+  held_.close();
+  drops_.flush();
+  dying_.clear();
+  dying_count_ = 0;
+}
+
+// -- Recovery
+
+void DeadLetterStage::recover_refused(uint8_t lane, MessageLog& log) {
+  // A crash may have lost the dying event of a refused publish. The event is written again before
+  // the broker closes the record's origin, as it does for any source that does not exist.
+  constexpr auto kReason = static_cast<uint8_t>(DeathReason::maxlen);
+  for (const RecoveredOrigin& found : log.recovered_origins()) {
+    if (found.origin.queue != QueueId{} || !log.take_fresh(found.position, found.origin.body_bytes))
+      continue;
+    log.mark_dying(found.position, {kReason, 0, queue_.now_ms(), {}});
+    held_.add_recovered(lane,
+                        {found.position, kReason, 0, queue_.now_ms(), found.origin.body_bytes});
+  }
+}
+
+bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
+                                  const std::optional<HeldLetters::Letter>& logged,
+                                  std::vector<QueueId> holders) {
+  const bool has_exchange =
+      queue_.settings().dead_letter_exchange || queue_.serves_delayed_exchange();
+  if (!has_exchange || !queue_.letter_sink()) {
+    lane.log->settle({position, 1});
+    return false;
+  }
+  // The ticket waits until the followers of a new leader have the copies too.
+  push_dying({.lane = lane.number,
+              .run = {position, 1},
+              .reason = logged ? logged->reason : DeathReason::rejected,
+              .delivery_count = logged ? logged->delivery_count : 0,
+              .holders = std::move(holders),
+              .guessed = !logged,
+              .logged = logged.has_value(),
+              .ticket = queue_.store.ticket()});
+  queue_.schedule();
+  return true;
+}
+
+/// The reason is not on the disk, so it is derived from the record and the settings.
+void DeadLetterStage::guess_death(DyingRun& dying, const Fetched& fetched) const {
+  if (queue_.now_ms() >= fetched.record.expires_ms(queue_.ttl_ms())) {
+    dying.reason = DeathReason::expired;
+    dying.delivery_count =
+        lanes_.last_shown(lanes_.at(dying.lane), fetched.position, fetched.counter);
+    return;
+  }
+  const auto& limit = queue_.settings().delivery_limit;
+  if (limit && fetched.counter >= *limit) dying.reason = DeathReason::delivery_limit;
+  dying.delivery_count = queue_.counts_deliveries() ? fetched.counter : 0;
+}
+
+}  // namespace tarry

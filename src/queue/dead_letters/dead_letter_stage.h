@@ -1,0 +1,160 @@
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "queue/core/answers.h"
+#include "queue/core/fifo.h"
+#include "queue/core/lazy_container.h"
+#include "queue/core/work_share.h"
+#include "queue/dead_letters/drop_log.h"
+#include "queue/dead_letters/held_letters.h"
+#include "queue/dead_letters/outgoing_letter.h"
+#include "queue/ready/lanes.h"
+
+namespace tarry {
+
+/// Moves dead messages to the dead-letter exchange, or drops them if there is none (retry-spec 30
+/// to 32). The messages of a delayed exchange leave in the same way. A message goes through these
+/// states:
+///
+///     kill() -> dying -> send_letters() -> moving -> move_done() -> settled in the log
+///                 ^                                       |
+///                 '------- try_held() <------ held <------'
+///
+/// The source keeps its record until the targets have stored theirs
+/// (docs/internals/crash-safety.md).
+class DeadLetterStage {
+ public:
+  DeadLetterStage(QueueContext& queue, Lanes& lanes, WorkShare& work, Answers& answers)
+      : queue_(queue),
+        lanes_(lanes),
+        work_(work),
+        answers_(answers),
+        held_(queue, lanes, work),
+        drops_(queue) {}
+
+  /// Returns how many messages are dying, moving or held.
+  uint64_t count() const { return dying_count_ + moves_.size() + held_.count(); }
+  /// Returns false if too many letters are queued. Expiry and length limits then pause.
+  bool has_room() const;
+  /// A rejection cannot wait for room, so deliveries stop while this is true.
+  bool is_overloaded() { return dying_.size() >= 2 * kMovesMax && stops_deliveries(); }
+  /// Returns true if a letter is on its way or will be tried again soon.
+  bool has_unfinished_moves() const;
+  /// Returns true if deleting the queue now would lose letters that only wait for the disk.
+  bool waits_for_disk() const;
+  /// Returns true for x-dead-letter-strategy at-least-once, and for a delayed exchange.
+  bool holds_refused_letters() const {
+    return queue_.settings().dead_letter_at_least_once || queue_.serves_delayed_exchange();
+  }
+
+  // -- Entry points. The messages must no longer be ready, waiting or unacknowledged.
+
+  /// Kills messages that a consumer has given back. `delivery_count` is the count that their last
+  /// delivery carried.
+  void kill(Lane& lane, const Run& run, DeathReason reason, uint32_t delivery_count);
+  /// Kills a ready or waiting message. `counter` is the count that its next delivery would carry.
+  void kill_undelivered(Lane& lane, const Position& position, DeathReason reason,
+                        uint32_t counter) {
+    kill(lane, {position, 1}, reason, lanes_.last_shown(lane, position, counter));
+  }
+  /// Works like kill(), but logs the death first. Use it if a confirm promises the death, so that
+  /// the confirm does not have to wait for the targets.
+  void kill_and_log(Lane& lane, const Position& position, DeathReason reason,
+                    uint32_t delivery_count, std::string_view error = {});
+  /// Routes a message whose x-delay has ended.
+  void release_delayed(Lane& lane, const Position& position);
+  /// Dead-letters a publish that the full queue has refused. Returns true if the letter was
+  /// appended to the log. `header` replaces the request's.
+  bool kill_refused(const PublishRequest& request, ByteSpan header);
+  /// Takes over a letter that an operator's action has sent and that the disk has refused.
+  void hold_for_disk(const HeldLetters::Letter& letter);
+  /// Counts and logs a move, of this stage or of an errand, that has left out a target.
+  void note_dropped_copy(DeadLetterResult why) { drops_.dropped_copy(why); }
+
+  // -- Steps
+
+  void try_held();
+  void send_letters();
+  void move_done(uint64_t token, DeadLetterResult result);
+  /// Logs that the messages killed since the last send_letters() are dying. Their letters may be
+  /// stored long after a commit is answered, and a crash must not make them ready again.
+  void log_new_deaths();
+  /// Logs all deaths before a clean stop, so that the next start sends the letters instead of
+  /// delivering the messages again.
+  void log_all_deaths();
+  /// Forgets all letters that are not on their way yet.
+  void close();
+
+  // -- Recovery
+
+  void recover_held(uint8_t lane, const RecoveredDying& dying) { held_.add_recovered(lane, dying); }
+  void recover_refused(uint8_t lane, MessageLog& log);
+  /// Returns the logged death of a message whose move a crash has interrupted, if there is one.
+  std::optional<HeldLetters::Letter> claim_recovered(uint8_t lane, const Position& position) {
+    return held_.claim_recovered(lane, position);
+  }
+  /// Repeats an interrupted move for the targets other than `holders`. Returns false if there is
+  /// nowhere to send it any more.
+  bool resume_move(Lane& lane, const Position& position,
+                   const std::optional<HeldLetters::Letter>& logged, std::vector<QueueId> holders);
+
+ private:
+  // These limit the letters of one queue that their targets have not confirmed.
+  static constexpr size_t kMovesMax = size_t{64} << 10;
+  static constexpr uint64_t kMovingBytesMax = uint64_t{16} << 20;
+
+  struct DyingRun {
+    uint8_t lane;
+    Run run;
+    DeathReason reason;
+    uint32_t delivery_count;
+    std::vector<QueueId> holders = {};  // targets that got the letter before a crash
+    bool guessed = false;               // the reason was lost in a crash
+    bool logged = false;                // the log knows that the messages are dying
+    bool was_held = false;              // as in LoggedLetter
+    Ticket ticket = 0;                  // must pass before the letters are sent; 0 if none
+  };
+  struct Move {
+    HeldLetters::Letter letter;
+    uint64_t bytes = 0;
+    bool logged = false;
+    bool has_source = true;  // false for a refused publish, which is in no log
+  };
+
+  static DyingRun dying_run_of(const HeldLetters::Letter& letter, bool logged);
+  bool stops_deliveries();
+  void add_dying(DyingRun dying);
+  void push_dying(DyingRun dying);
+  bool start_move();
+  void guess_death(DyingRun& dying, const Fetched& fetched) const;
+  void send_record(Lane& lane, Move move, const Fetched& fetched, std::vector<QueueId> holders);
+  void send(OutgoingLetter& out, Move move);
+  void end_try(const Move& move, bool got_through);
+  bool must_hold(DeadLetterResult result) const;
+  void hold(const Move& move, const char* why, bool for_disk);
+  void log_death(DyingRun& dying);
+  void store_reason(DyingRun& dying);
+  void begin_storing_reasons(const Move& move);
+  bool store_refused(const PublishRequest& request, ByteSpan header);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  Answers& answers_;
+
+  Fifo<DyingRun> dying_;
+  uint64_t dying_count_ = 0;   // messages in dying_
+  size_t old_dying_runs_ = 0;  // log_new_deaths() skips this many at the front of dying_
+  LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
+  uint64_t moving_bytes_ = 0;
+  uint64_t next_token_ = 1;
+  bool stores_reasons_ = false;  // see begin_storing_reasons()
+  HeldLetters held_;
+  DropLog drops_;
+};
+
+}  // namespace tarry

@@ -1,0 +1,56 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+
+#include "queue/core/queue_context.h"
+#include "queue/ready/lanes.h"
+
+namespace tarry {
+
+/// Work on many messages, usually for an operator. An errand takes one bounded step at the end of
+/// each turn, so that consumers do not notice it. Its queue's Errands owns it.
+class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
+ public:
+  QueueErrand(QueueContext& queue, Lanes& lanes) : queue_(queue), lanes_(lanes) {}
+  virtual ~QueueErrand() = default;
+  QueueErrand(const QueueErrand&) = delete;
+  QueueErrand& operator=(const QueueErrand&) = delete;
+
+  /// Returns true once the errand has ended and answered. It is called in each turn of the queue,
+  /// and again() asks for such a turn.
+  virtual bool step() = 0;
+  /// The queue has ended, and the errand must answer now.
+  virtual void queue_gone() = 0;
+  /// Reports the result of a move that was begun with Errands::begin_move().
+  virtual void move_done(uint64_t, DeadLetterResult) {}
+  /// The result of a scan of the companion is valid only until the next scan or erase. So errands
+  /// that scan take turns: none of them takes a step while another one holds a scan.
+  virtual bool scans() const { return false; }
+  virtual bool holds_scan() const { return false; }
+  /// True while it drops all waiting messages. Nothing else may move them meanwhile, because one
+  /// that is postponed or retimed would look like a later rejection and survive.
+  virtual bool empties_companion() const { return false; }
+
+ protected:
+  void note_progress() { idle_since_.reset(); }
+  void again() {
+    note_progress();
+    queue_.schedule();
+  }
+  /// Returns the disk's error once the errand has made no progress for two seconds. An errand
+  /// whose caller waits for an answer asks this whenever it cannot proceed.
+  std::optional<PeerError> stalled_by_disk();
+  /// Clears durable_. When everything written so far is durable, sets it and asks for a step.
+  void wait_for_barrier();
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  bool durable_ = false;
+
+ private:
+  std::optional<SteadyTime> idle_since_;
+};
+
+}  // namespace tarry

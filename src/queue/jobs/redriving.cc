@@ -1,0 +1,476 @@
+#include "queue/jobs/redriving.h"
+
+#include <algorithm>
+#include <cmath>
+
+#include "queue/jobs/header_filter.h"
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/amqp/properties.h"
+#include "tarrymq/amqp/route.h"
+
+namespace tarry {
+namespace {
+
+// To decode and match the headers of a message takes about as long as this many steps.
+constexpr uint64_t kStepsPerMatch = 4;
+// A redrive may have this much on its way.
+constexpr size_t kFlightsMax = 1024;
+constexpr uint64_t kFlyingBytesMax = 4 << 20;
+
+const std::string* text_in(const FieldTable& table, std::string_view name) {
+  const FieldValue* value = table.find(name);
+  return value ? value->text() : nullptr;
+}
+
+std::string text_or_empty(const FieldTable& table, std::string_view name) {
+  const std::string* text = text_in(table, name);
+  return text ? *text : std::string();
+}
+
+}  // namespace
+
+Redriving::Redriving(const QueueParts& parts, RedriveOrder order,
+                     std::shared_ptr<RedriveProgress> progress, RedriveEvents events)
+    : QueueErrand(parts.queue, parts.lanes),
+      parts_(parts),
+      order_(std::move(order)),
+      progress_(std::move(progress)),
+      events_(std::move(events)),
+      resumed_(order_.plan.has_value()),
+      rate_from_(queue_.shard.steady_now()),
+      rate_timer_([this] { again(); }) {
+  if (resumed_) plan_ = *order_.plan;
+  for (const Lane* lane : lanes_.all()) {
+    lane_ends_.resize(lane->number);
+    lane_ends_.push_back(lane->log->end_position());
+  }
+  begin_walk();
+}
+
+bool Redriving::step() {
+  for (;;) {
+    switch (state_) {
+      case State::find:
+        if (!find_some() && !give_up_finding()) return false;
+        break;
+      case State::planned:
+        return false;
+      case State::first_barrier:
+        if (!durable_ || !arrivals_closed()) return false;
+        state_ = State::move;
+        rate_from_ = queue_.shard.steady_now();
+        begin_walk();
+        break;
+      case State::move:
+        if (!move_some()) return false;
+        break;
+      case State::last_moves:
+        if (!flights_.empty()) return false;
+        state_ = State::last_barrier;
+        durable_ = order_.dry_run;  // a dry run writes nothing
+        if (!durable_) wait_for_barrier();
+        break;
+      case State::last_barrier:
+        if (!durable_) return false;
+        state_ = State::done;
+        events_.ended(end_, reason_);
+        return true;
+      case State::done:
+        return true;
+    }
+  }
+}
+
+/// The caller of a dry run or a cancellation waits for its answer. Any other redrive continues when
+/// the disk recovers.
+bool Redriving::give_up_finding() {
+  if (!order_.dry_run && !cancel_waits_) return false;
+  const auto error = stalled_by_disk();
+  if (error) stop(cancel_waits_ ? RedriveEnd::cancelled : RedriveEnd::stopped, error->text);
+  return error.has_value();
+}
+
+void Redriving::go() {
+  if (state_ != State::planned) return;
+  // A dead letter that has just arrived may not be on the disk yet. If it moved on now, a crash
+  // could keep the target's copy and lose this one, and the first source would send it again.
+  state_ = State::first_barrier;
+  wait_for_barrier();
+}
+
+const RedrivePlan::End* Redriving::planned_end(uint8_t lane) const {
+  const auto end = std::ranges::find(plan_.ends, lane, &RedrivePlan::End::lane);
+  return end == plan_.ends.end() ? nullptr : &*end;
+}
+
+/// A transient queue waits for the sources of its messages instead of the disk. Lanes::close_move()
+/// asks for the next step.
+bool Redriving::arrivals_closed() const {
+  for (const Lane* lane : lanes_.all()) {
+    const auto first = lane->open_arrivals.first();
+    if (!first) continue;
+    // Later arrivals may be covered even if the first one lies in a gap.
+    const RedrivePlan::End* end = planned_end(lane->number);
+    if (end && position_of(*first) <= end->last) return false;
+  }
+  return true;
+}
+
+void Redriving::cancel() {
+  // After a restart, only the end of the scan shows how many messages were moved.
+  cancel_waits_ = resumed_ && state_ == State::find;
+  if (cancel_waits_) return again();
+  stop(RedriveEnd::cancelled, "cancelled");
+}
+
+void Redriving::stop(RedriveEnd how, std::string reason) {
+  const bool all_sent =
+      state_ == State::last_moves || state_ == State::last_barrier || state_ == State::done;
+  // A message that is still on its way may be refused after the last one was sent.
+  const bool refused_late =
+      state_ == State::last_moves && end_ == RedriveEnd::completed && how == RedriveEnd::stopped;
+  if (all_sent && !refused_late) return;
+  end_ = how;
+  reason_ = std::move(reason);
+  if (all_sent) return;
+  state_ = State::last_moves;
+  again();
+}
+
+void Redriving::queue_gone() { events_.ended(RedriveEnd::stopped, queue_.gone_error().text); }
+
+// -- The walk
+
+void Redriving::begin_walk() {
+  lanes_left_ = lane_ends_.size();
+  lane_ = nullptr;
+}
+
+void Redriving::open_lane(size_t number) {
+  lane_ = lanes_.find(static_cast<uint8_t>(number));
+  early_.clear();
+  early_at_ = 0;
+  early_nth_ = 0;
+  fresh_from_ = {};
+  if (!lane_) return;
+  lane_->for_each_requeued([&](const RequeuedRuns::Entry& entry) {
+    early_.push_back({entry.run, 0});
+  });
+  lane_->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
+    early_.push_back({{entry.position, 1}, due_ms});
+  });
+  std::sort(early_.begin(), early_.end(),
+            [](const Early& a, const Early& b) { return a.run.first < b.run.first; });
+}
+
+/// Returns false if the walk of this lane ends before `position`.
+bool Redriving::reaches(const Position& position) const {
+  if (!has_plan()) return position < lane_ends_[lane_->number];
+  const RedrivePlan::End* end = planned_end(lane_->number);
+  return end && position <= end->last;
+}
+
+/// Finds the next ready message and leaves it where it is.
+Fetch Redriving::next(Candidate& out) {
+  for (;;) {
+    if (!lane_) {
+      if (lanes_left_ == 0) return Fetch::none;
+      open_lane(--lanes_left_);
+      continue;
+    }
+    out.lane = lane_;
+    if (early_at_ < early_.size()) {
+      const Early& early = early_[early_at_];
+      const Position position = nth_of(early.run, early_nth_);
+      const Fetch fetch = lane_->log->read(position, out.fetched);
+      if (fetch == Fetch::pending) return fetch;
+      out.fresh = false;
+      out.due_ms = early.due_ms;
+      if (++early_nth_ == early.run.count) {
+        ++early_at_;
+        early_nth_ = 0;
+      }
+      if (fetch == Fetch::none || !reaches(position)) continue;
+      return fetch;
+    }
+    const Fetch fetch = lane_->log->next_fresh(fresh_from_, out.fetched);
+    if (fetch == Fetch::pending) return fetch;
+    const Position& position = out.fetched.position;
+    if (fetch == Fetch::none || !reaches(position)) {
+      lane_ = nullptr;
+      continue;
+    }
+    fresh_from_ = {position.segment, position.ordinal + 1, 0};
+    out.fresh = true;
+    out.due_ms = 0;
+    return Fetch::ok;
+  }
+}
+
+std::optional<Redriving::Death> Redriving::match(const Candidate& candidate) const {
+  const RecordView& record = candidate.fetched.record;
+  const RouteParts names = split_route(record.route);
+  Death death;
+  death.exchange = names.exchange;
+  death.routing_key = names.routing_key;
+  auto view = PropertiesView::parse(record.header);
+  std::optional<FieldTable> headers;
+  if (view && !view->headers.empty()) {
+    if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
+  }
+  if (headers) {
+    const FieldValue* history = headers->find("x-death");
+    const FieldArray* entries = history ? history->array() : nullptr;
+    const FieldTable* newest = entries && !entries->empty() ? entries->front().table() : nullptr;
+    if (newest) {
+      death.queue = text_or_empty(*newest, "queue");
+      death.reason = text_or_empty(*newest, "reason");
+      if (const std::string* exchange = text_in(*newest, "exchange")) death.exchange = *exchange;
+      const FieldValue* keys = newest->find("routing-keys");
+      if (keys && keys->array() && !keys->array()->empty() && keys->array()->front().text()) {
+        death.routing_key = *keys->array()->front().text();
+      }
+      // A client may have written names that are too long for a route.
+      if (death.exchange.size() > 255 || death.routing_key.size() > 255) {
+        death.exchange = names.exchange;
+        death.routing_key = names.routing_key;
+      }
+    }
+    const FieldValue* count = headers->find("x-delivery-count");
+    if (count && count->integer()) death.delivery_count = *count->integer();
+  }
+  const RedriveFilter& filter = order_.filter;
+  if (!filter.reason.empty() && death.reason != filter.reason) return std::nullopt;
+  if (!filter.queue.empty() && death.queue != filter.queue) return std::nullopt;
+  if (!filter.header.empty() && !header_matches(record.header, filter.header, filter.value))
+    return std::nullopt;
+  // A message that died in this very queue has nowhere to go back to.
+  if (order_.target.empty() && (death.queue.empty() || death.queue == queue_.identity.name))
+    return std::nullopt;
+  return death;
+}
+
+void Redriving::count_match(const Candidate& candidate) {
+  const RecordView& record = candidate.fetched.record;
+  const uint64_t bytes = record.header.size() + record.body.size();
+  note_progress();
+  if (state_ == State::find) return parts_.work.count_steps(kStepsPerMatch, bytes);
+  parts_.work.count_letter(bytes);
+}
+
+// -- Finding
+
+bool Redriving::find_some() {
+  for (;;) {
+    if (!parts_.work.may_step()) return false;
+    Candidate candidate;
+    const bool full = !resumed_ && order_.limit && plan_.matched >= *order_.limit;
+    const Fetch fetch = full ? Fetch::none : next(candidate);
+    if (fetch == Fetch::pending) return false;
+    if (fetch == Fetch::none) break;
+    count_match(candidate);
+    if (resumed_ && !is_planned(candidate)) continue;
+    const auto death = match(candidate);
+    if (!resumed_)
+      planner_.add(candidate.lane->number, candidate.fetched.position, death.has_value());
+    if (!death) {
+      progress_->skipped.fetch_add(1, std::memory_order_relaxed);
+      continue;
+    }
+    if (resumed_) {
+      ++launched_;  // During this scan, it counts the messages that are left.
+      continue;
+    }
+    ++plan_.matched;
+    if (order_.dry_run) count_target(order_.target.empty() ? death->queue : order_.target);
+  }
+  progress_->matched.store(plan_.matched, std::memory_order_relaxed);
+  if (resumed_) {
+    // Nothing says how the missing ones have left, so they count as moved before the restart.
+    moved_ = plan_.matched - std::min(plan_.matched, launched_);
+    launched_ = 0;
+    progress_->moved.store(moved_, std::memory_order_relaxed);
+    state_ = State::planned;
+    if (cancel_waits_) {
+      cancel();
+    } else {
+      go();
+    }
+    return true;
+  }
+  if (order_.dry_run) {
+    if (!order_.target.empty()) targets_.try_emplace(order_.target, 0);
+    if (events_.counted) events_.counted(std::move(targets_));
+  }
+  if (order_.dry_run || plan_.matched == 0) {
+    stop(RedriveEnd::completed, plan_.matched == 0 ? why_nothing() : "dry run");
+    return true;
+  }
+  state_ = State::planned;
+  plan_.ends = std::move(planner_).ends();
+  events_.planned(plan_);
+  return true;
+}
+
+std::string Redriving::why_nothing() const {
+  if (progress_->skipped.load(std::memory_order_relaxed) == 0)
+    return "the queue has no ready messages";
+  const RedriveFilter& filter = order_.filter;
+  const bool all = filter.reason.empty() && filter.queue.empty() && filter.header.empty();
+  if (!all) return "no message matches the filter";
+  return "no message has an x-death header from another queue, so none has an origin to go back "
+         "to; name a target";
+}
+
+void Redriving::count_target(const std::string& queue) {
+  if (targets_.size() < kRedriveTargetsMax || targets_.contains(queue)) ++targets_[queue];
+}
+
+// -- Moving
+
+bool Redriving::rate_allows() {
+  if (!order_.rate) return true;
+  // The nth message may go n / rate seconds after the first. The timer waits an hour at most.
+  const double due_ns = std::min(static_cast<double>(launched_) * 1e9 / *order_.rate, 9e18);
+  const int64_t wait_ns = std::llround(due_ns) - (queue_.shard.steady_now().ns - rate_from_.ns);
+  if (wait_ns <= 0) return true;
+  const int64_t wait_ms = std::min<int64_t>((wait_ns - 1) / 1'000'000 + 1, 3'600'000);
+  queue_.shard.timers().schedule(rate_timer_, queue_.shard.steady_now().plus_ms(wait_ms));
+  return false;
+}
+
+bool Redriving::move_some() {
+  while (state_ == State::move) {
+    if (flights_.size() >= kFlightsMax || flying_bytes_ >= kFlyingBytesMax)
+      return false;  // move_done() asks for the next step.
+    if (moved_ + flights_.size() >= plan_.matched) break;
+    if (!rate_allows() || !parts_.work.may_send()) return false;
+    Candidate candidate;
+    const Fetch fetch = next(candidate);
+    if (fetch == Fetch::pending) return false;
+    if (fetch == Fetch::none) break;
+    count_match(candidate);
+    if (!is_planned(candidate)) continue;
+    auto death = match(candidate);
+    Flight flight;
+    if (!death || !take_out(candidate, flight)) continue;
+    ++launched_;
+    send(candidate, *death, std::move(flight));
+  }
+  std::string reason = moved_ + flights_.size() >= plan_.matched
+                           ? "all matching messages were moved"
+                           : "all matching messages that were still in the queue were moved";
+  if (resumed_) reason += "; any that left in another way before the restart count as moved";
+  stop(RedriveEnd::completed, std::move(reason));
+  return true;
+}
+
+/// Returns false if the message has left its place since the walk found it.
+bool Redriving::take_out(Candidate& candidate, Flight& flight) {
+  Lane& lane = *candidate.lane;
+  const Position& position = candidate.fetched.position;
+  flight.lane = lane.number;
+  flight.position = position;
+  flight.body_bytes = static_cast<uint32_t>(candidate.fetched.record.body.size());
+  flight.counter = candidate.fetched.counter;
+  flight.redelivered = candidate.fetched.redelivered;
+  flight.due_ms = candidate.due_ms;
+  flight.fresh = candidate.fresh;
+  if (candidate.fresh) {
+    if (!lane.log->take_fresh(position, flight.body_bytes)) return false;
+    lane.log->note_no_delivery({position, 1}, flight.counter);
+    return true;
+  }
+  if (candidate.due_ms > 0) {
+    auto taken = lane.returns.take(candidate.due_ms, position);
+    if (!taken) return false;
+    flight.counter = taken->counter;
+  } else {
+    auto taken = lane.take_requeued(position);
+    if (!taken) return false;
+    flight.counter = taken->counter;
+    flight.redelivered = taken->redelivered;
+  }
+  lane.log->take_back(position);
+  return true;
+}
+
+void Redriving::send(const Candidate& candidate, const Death& death, Flight flight) {
+  const RecordView& record = candidate.fetched.record;
+  flight.target = order_.target.empty() ? death.queue : order_.target;
+  OutgoingLetter out;
+  out.header = as_text(record.header);
+  uint8_t priority = 0;
+  if (auto view = PropertiesView::parse(record.header)) {
+    priority = view->priority;
+    FieldTable headers;
+    if (!view->headers.empty()) {
+      if (auto table = FieldTable::decode(view->headers)) headers = std::move(*table);
+    }
+    headers.erase("x-delivery-count");
+    if (candidate.fetched.has_error) {
+      std::string error = candidate.lane->log->park_error(flight.position);
+      if (!error.empty()) headers.set("x-last-error", FieldValue::text(std::move(error)));
+    }
+    out.header = without_expiration(record.header, headers);
+  }
+  const std::string route = make_route(death.exchange, death.routing_key);
+  DeadLetter& letter = out.letter;
+  letter.reason = DeathReason::rejected;
+  letter.routing_keys = {flight.target};  // through the default exchange
+  letter.body = record.body;
+  letter.persistent = record.persistent;
+  letter.priority = priority;
+  letter.shown_route = as_bytes(route);
+  if (!order_.reset_budget) {
+    letter.counter =
+        static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count, 0, UINT32_MAX));
+  }
+  letter.origin = {queue_.id, flight.lane, flight.position.segment, flight.position.ordinal, true};
+  flying_bytes_ += flight.body_bytes;
+  const uint64_t token =
+      parts_.errands.begin_move(shared_from_this(), flight.lane, flight.position);
+  flights_[token] = std::move(flight);
+  out.send(queue_, token);
+}
+
+void Redriving::move_done(uint64_t token, DeadLetterResult result) {
+  auto it = flights_.find(token);
+  if (it == flights_.end()) return;
+  const Flight flight = std::move(it->second);
+  flights_.erase(it);
+  flying_bytes_ -= flight.body_bytes;
+  if (result == DeadLetterResult::stored) {
+    ++moved_;
+    progress_->moved.store(moved_, std::memory_order_relaxed);
+    parts_.errands.drop_source(token, flight.lane, flight.position);
+    return again();
+  }
+  put_back(flight);
+  progress_->failed.fetch_add(1, std::memory_order_relaxed);
+  const bool missing =
+      result == DeadLetterResult::no_route || result == DeadLetterResult::no_exchange;
+  stop(RedriveEnd::stopped,
+       "queue '" + flight.target + "' in vhost '" + queue_.identity.vhost + "' " +
+           (missing ? "does not exist"
+                    : "refuses the messages because it is full or the disk is full"));
+  again();
+}
+
+void Redriving::put_back(const Flight& flight) {
+  Lane& lane = lanes_.at(flight.lane);
+  const Run one{flight.position, 1};
+  if (flight.fresh && lane.log->restore_fresh(flight.position, flight.body_bytes))
+    return parts_.expiry.watch_fresh(lane, flight.position);
+  lane.log->requeue(one, flight.counter, false);
+  if (flight.due_ms > 0) {
+    lane.returns.add(flight.due_ms, {flight.position, flight.counter, flight.body_bytes});
+    parts_.expiry.watch_returned(lane, flight.position, flight.due_ms);
+  } else {
+    const bool redelivered = flight.redelivered || flight.counter > 0;
+    lane.add_requeued({one, flight.counter, redelivered, flight.body_bytes, 0});
+    parts_.expiry.watch_requeued(lane, one);
+  }
+}
+
+}  // namespace tarry

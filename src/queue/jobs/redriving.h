@@ -1,0 +1,112 @@
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "queue/jobs/queue_job.h"
+#include "queue/jobs/redrive_planner.h"
+#include "queue/queue_parts.h"
+#include "tarrymq/runtime/timer_wheel.h"
+
+namespace tarry {
+
+/// Moves dead letters back to a queue (retry-spec 38). It first finds them in the order of the
+/// log. Once its plan is durable, it moves them at the requested rate. Each move works like that of
+/// a dead letter with one target, so a message stays here until the target has stored it.
+class Redriving final : public QueueErrand {
+ public:
+  Redriving(const QueueParts& parts, RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
+            RedriveEvents events);
+  bool step() override;
+  void queue_gone() override;
+  void move_done(uint64_t token, DeadLetterResult result) override;
+
+  uint64_t id() const { return order_.id; }
+  void go();
+  void cancel();
+
+ private:
+  enum class State : uint8_t { find, planned, first_barrier, move, last_moves, last_barrier, done };
+  /// Ready messages before a lane's cursor. `due_ms` is that of a returned retry, and 0 otherwise.
+  struct Early {
+    Run run;
+    uint64_t due_ms = 0;
+  };
+  struct Candidate {
+    Lane* lane = nullptr;
+    Fetched fetched;
+    bool fresh = true;
+    uint64_t due_ms = 0;
+  };
+  /// A message on its way, with everything that is needed to put it back.
+  struct Flight {
+    bool fresh = false;
+    uint8_t lane;
+    Position position;
+    uint32_t counter;
+    bool redelivered;
+    uint32_t body_bytes;
+    uint64_t due_ms;
+    std::string target;
+  };
+  /// The origin of a dead letter, from its newest x-death entry.
+  struct Death {
+    std::string queue, reason, exchange, routing_key;
+    int64_t delivery_count = 0;
+  };
+
+  void begin_walk();
+  void open_lane(size_t number);
+  Fetch next(Candidate& out);
+  bool has_plan() const { return state_ == State::move || resumed_; }
+  const RedrivePlan::End* planned_end(uint8_t lane) const;
+  bool reaches(const Position& position) const;
+  bool is_planned(const Candidate& candidate) const {
+    return plan_.covers(candidate.lane->number, candidate.fetched.position);
+  }
+  bool arrivals_closed() const;
+  /// Returns nothing if the filter does not match, or if the message has no target.
+  std::optional<Death> match(const Candidate& candidate) const;
+  void count_match(const Candidate& candidate);
+  bool find_some();
+  bool give_up_finding();
+  void count_target(const std::string& queue);
+  std::string why_nothing() const;
+  bool move_some();
+  bool rate_allows();
+  bool take_out(Candidate& candidate, Flight& flight);
+  void send(const Candidate& candidate, const Death& death, Flight flight);
+  void put_back(const Flight& flight);
+  void stop(RedriveEnd how, std::string reason);
+
+  const QueueParts parts_;
+  const RedriveOrder order_;
+  const std::shared_ptr<RedriveProgress> progress_;
+  const RedriveEvents events_;
+  std::vector<Position> lane_ends_;  // where each lane ended when the redrive started
+  const bool resumed_;
+  State state_ = State::find;
+  bool cancel_waits_ = false;
+  RedrivePlanner planner_;
+  RedrivePlan plan_;
+  RedriveTargets targets_;  // of a dry run
+  RedriveEnd end_ = RedriveEnd::completed;
+  std::string reason_;
+
+  // The walk starts at the highest lane. In each lane it visits early_ and then the fresh messages.
+  size_t lanes_left_ = 0;
+  Lane* lane_ = nullptr;
+  std::vector<Early> early_;
+  size_t early_at_ = 0;
+  uint32_t early_nth_ = 0;
+  Position fresh_from_;
+
+  uint64_t moved_ = 0, launched_ = 0;  // launched_ counts only since the broker started
+  SteadyTime rate_from_;
+  Timer rate_timer_;
+  std::map<uint64_t, Flight> flights_;
+  uint64_t flying_bytes_ = 0;
+};
+
+}  // namespace tarry

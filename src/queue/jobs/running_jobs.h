@@ -1,0 +1,60 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <unordered_map>
+#include <vector>
+
+#include "queue/core/answers.h"
+#include "queue/core/lazy_container.h"
+#include "queue/jobs/queue_job.h"
+
+namespace tarry {
+
+/// Runs the errands of one queue, and keeps track of the messages that they move to other queues.
+class Errands {
+ public:
+  Errands(QueueContext& queue, Lanes& lanes, Answers& answers)
+      : queue_(queue), lanes_(lanes), answers_(answers) {}
+
+  const std::vector<std::shared_ptr<QueueErrand>>& all() const { return errands_; }
+  bool companion_is_being_emptied() const;
+
+  void start(std::shared_ptr<QueueErrand> errand);
+  /// Lets each errand take a step.
+  void run();
+  /// Tells all errands that the queue is gone. Their moves still get their results.
+  void end();
+  /// Forgets all errands and moves without answering.
+  void close();
+
+  // -- Moves
+
+  /// The tokens of these moves differ from those of the dead-letter stage in their highest bit.
+  static bool owns_token(uint64_t token) { return (token & kTokenBit) != 0; }
+  size_t move_count() const { return moves_.size(); }
+  /// Returns the token under which the errand's move_done() will be called.
+  uint64_t begin_move(std::shared_ptr<QueueErrand> errand, uint8_t lane, const Position& position);
+  void move_done(uint64_t token, DeadLetterResult result);
+  /// Removes a message whose copy the target has stored.
+  void drop_source(uint64_t token, uint8_t lane, const Position& position);
+  /// Finishes a redrive's move whose copy recovery has found in `holders`.
+  bool resume_redrive_move(const Origin& origin, std::vector<QueueId> holders);
+
+ private:
+  static constexpr uint64_t kTokenBit = uint64_t{1} << 63;
+  struct Move {
+    std::shared_ptr<QueueErrand> errand;  // null for a move that recovery has resumed
+    uint8_t lane;
+    Position position;
+  };
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  Answers& answers_;
+  std::vector<std::shared_ptr<QueueErrand>> errands_;
+  LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
+  uint64_t last_token_ = kTokenBit;
+};
+
+}  // namespace tarry

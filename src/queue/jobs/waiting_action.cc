@@ -1,0 +1,386 @@
+#include "queue/jobs/waiting_action.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/jobs/header_filter.h"
+#include "queue/jobs/waiting_listing.h"
+#include "tarrymq/amqp/route.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kScanCount = 1024;
+constexpr size_t kActsPerTurn = 1024;
+constexpr size_t kGroup = 1024;  // taken out of the companion together
+constexpr uint64_t kReadBytesPerTurn = 1 << 20;
+// An action may have this much on its way to other queues.
+constexpr size_t kActMovingMax = 1024;
+constexpr uint64_t kActMovingBytesMax = 4 << 20;
+
+}  // namespace
+
+void retime_waiting(const QueueParts& parts) {
+  if (!parts.waiting.begin_retiming()) return;
+  const auto done = [parts](const WaitingOutcome&) {
+    if (parts.waiting.end_retiming() && !parts.queue.gone()) retime_waiting(parts);
+  };
+  parts.errands.start(
+      std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::retime}, done));
+}
+
+void remove_from_waiting(const QueueParts& parts, uint8_t lane, const Position& position) {
+  if (!parts.waiting.mark_moving(lane, position)) return;
+  const auto done = [&waiting = parts.waiting](const WaitingOutcome&) { waiting.end_tidying(); };
+  parts.errands.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::tidy}, done));
+}
+
+WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
+                             std::function<void(WaitingOutcome)> done)
+    : QueueErrand(parts.queue, parts.lanes),
+      parts_(parts),
+      order_(std::move(order)),
+      done_(std::move(done)) {
+  queue_.refresh_time();
+  asked_ms_ = queue_.now_ceil_ms();
+  for (const std::string& text : order_.ids) {
+    // A malformed id matches no message.
+    if (auto id = WaitingId::parse(text)) ids_.insert(*id);
+  }
+}
+
+bool WaitingAction::step() {
+  if (advance()) return true;
+  // The queue's own errands have no caller, and must finish however long it takes.
+  if (order_.act == WaitingAct::retime || order_.act == WaitingAct::tidy) return false;
+  outcome_.error = stalled_by_disk();
+  if (!outcome_.error) return false;
+  const uint64_t applied = outcome_.affected + moving_.size();
+  outcome_.error->text += applied == 0 ? "; no message was changed"
+                                       : "; the action was applied to " + std::to_string(applied) +
+                                             " message(s), which a crash may undo";
+  finish();
+  return true;
+}
+
+bool WaitingAction::advance() {
+  for (;;) {
+    switch (state_) {
+      case State::start:
+        if (!earlier_ones_are_parked()) return false;
+        if (!start()) {
+          finish();
+          return true;
+        }
+        break;
+      case State::first_barrier:
+        if (!durable_) {
+          // On a full disk the barrier may need the room that the drop is about to make.
+          if (early_pass_ || !drops_all() || !queue_.disk_refuses()) return false;
+          early_pass_ = true;
+        }
+        from_ = {};
+        if (!companion()) {
+          state_ = State::moves;
+          break;
+        }
+        companion()->look_at_gate();
+        last_sequence_ = companion()->last_sequence();
+        state_ = State::scan;
+        break;
+      case State::scan:
+        if (!drops_all() && parts_.errands.companion_is_being_emptied()) return false;
+        if (!scan()) state_ = State::moves;
+        break;
+      case State::scanning:
+        return false;
+      case State::match:
+        if (!match_some()) return false;
+        if (parts_.errands.all().size() == 1) break;
+        again();  // The other errands get their turn to scan.
+        return false;
+      case State::moves:
+        if (!moving_.empty()) return false;
+        if (early_pass_ && !std::exchange(second_pass_, true)) {
+          state_ = State::first_barrier;
+          break;
+        }
+        if (redelivered_ms_ > 0) parts_.waiting.drain();
+        state_ = State::last_barrier;
+        wait_for_barrier();
+        break;
+      case State::last_barrier:
+        if (!durable_ || !redelivered_ones_are_back()) return false;
+        finish();
+        return true;
+      case State::done:
+        return true;
+    }
+  }
+}
+
+/// A message can count as waiting before it is in the companion, if its record must be read first.
+bool WaitingAction::earlier_ones_are_parked() {
+  if (parts_.retries.has_undecided_from(asked_ms_)) return false;
+  Lane* lane = queue_.serves_delayed_exchange() ? lanes_.find(0) : nullptr;
+  if (!lane || lane->log->fresh_count() == 0) return true;
+  Fetched next;
+  const Fetch fetch = lane->log->peek(next);
+  return fetch == Fetch::none || (fetch == Fetch::ok && next.record.published_ms > asked_ms_);
+}
+
+/// The answer does not wait for messages for which consumers have to make room first.
+bool WaitingAction::redelivered_ones_are_back() const {
+  return redelivered_ms_ == 0 || parts_.waiting.wait_for_consumers() ||
+         companion()->next_due_ms().value_or(UINT64_MAX) > redelivered_ms_;
+}
+
+bool WaitingAction::start() {
+  if (order_.act == WaitingAct::dead_letter && !queue_.has_dead_letter_exchange()) {
+    outcome_.error = PeerError::precondition_failed(queue_.label(
+        " has no dead-letter exchange; set x-dead-letter-exchange, or drop the messages"));
+    return false;
+  }
+  state_ = State::first_barrier;
+  if (companion()) companion()->look_at_gate();
+  durable_ = parts_.waiting.gated_count() == 0;
+  if (!durable_) wait_for_barrier();
+  return true;
+}
+
+/// Starts the next scan. Returns false if nothing is left to look for.
+bool WaitingAction::scan() {
+  if (!companion() || !whole_) return false;
+  size_t count = kScanCount;
+  if (!order_.ids.empty()) {
+    if (ids_.empty()) return false;
+    // The scan jumps to the next id. Few entries share its millisecond.
+    const uint64_t due_ms = ids_.begin()->due_ms;
+    if (from_.due_ms < due_ms) {
+      from_ = {due_ms, 0};
+      count = 16;
+    }
+  }
+  state_ = State::scanning;
+  companion()->scan(from_, 0, count,
+                    [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+                      if (alive.expired()) return;
+                      found_ = std::move(found);
+                      whole_ = whole_ && whole;
+                      next_ = 0;
+                      state_ = found_.empty() ? State::moves : State::match;
+                      if (!found_.empty()) {
+                        from_ = found_.back().key();
+                        ++from_.sequence;
+                      }
+                      again();
+                    });
+  return true;
+}
+
+bool WaitingAction::wanted(const DueFound& found) const {
+  if (found.sequence > last_sequence_) return false;
+  const DueEntry& entry = found.entry;
+  if (order_.act == WaitingAct::tidy) return parts_.waiting.is_moving(entry);
+  if (order_.act == WaitingAct::retime) {
+    const Lane* lane = lanes_.find(entry.lane);
+    return kind_of(entry) == DueKind::expire_waiting || (lane && parts_.expiry.applies_to(*lane));
+  }
+  if (!order_.ids.empty()) return ids_.contains(waiting_id_of(entry));
+  if (!order_.filter) return true;
+  const WaitingFilter& filter = *order_.filter;
+  return (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
+         (!filter.due_after_ms || entry.due_ms > *filter.due_after_ms) &&
+         (!filter.count_min || entry.counter >= *filter.count_min) &&
+         (!filter.count_max || entry.counter <= *filter.count_max);
+}
+
+bool WaitingAction::matches(const DueFound& found, const Read& read) const {
+  if (order_.act == WaitingAct::retime) {
+    const DueEntry retimed = parts_.waiting.retimed(found.entry, read.record);
+    return retimed.due_ms != found.entry.due_ms || retimed.kind != found.entry.kind;
+  }
+  if (!order_.filter) return true;
+  const WaitingFilter& filter = *order_.filter;
+  const RouteParts names = split_route(read.record.route);
+  if (filter.exchange && names.exchange != *filter.exchange) return false;
+  if (filter.routing_key && names.routing_key != *filter.routing_key) return false;
+  if (!filter.header.empty() && !header_matches(read.record.header, filter.header, filter.value))
+    return false;
+  return !filter.error || read.error.find(*filter.error) != std::string::npos;
+}
+
+/// Works through the result of the scan. Returns false if it has to wait.
+bool WaitingAction::match_some() {
+  if (order_.act == WaitingAct::dead_letter && !queue_.settings().dead_letter_exchange) {
+    outcome_.reason = "the dead-letter exchange was removed while the action ran";
+    state_ = State::moves;
+    return true;
+  }
+  if (!(order_.act == WaitingAct::dead_letter ? parts_.work.may_send() : parts_.work.may_step()))
+    return false;
+  const size_t first = next_;
+  std::vector<DueFound> group;
+  std::vector<Read> fetched;
+  uint64_t read_bytes = 0;
+  bool waits = false;
+  size_t acts = 0;
+  for (; next_ < found_.size() && !waits; ++next_) {
+    const DueFound& found = found_[next_];
+    if (!wanted(found)) continue;
+    Lane* lane = lanes_.find(found.entry.lane);
+    Read one;
+    if (needs_record() && lane) {
+      if (moving_.size() + group.size() >= kActMovingMax || moving_bytes_ >= kActMovingBytesMax) {
+        waits = true;  // move_done() asks for the next step.
+        break;
+      }
+      const Fetch fetch = lane->log->read(found.entry.position, one);
+      if (fetch == Fetch::pending) {
+        outdated_ = outdated_ || !lane->log->read_failure().empty();
+        waits = true;
+        break;
+      }
+      if (std::exchange(outdated_, false)) {
+        // Entries may have left the companion during the failure, so scan again from here.
+        from_ = found.key();
+        break;
+      }
+      if (fetch == Fetch::none) continue;
+      if (one.has_error) one.error = lane->log->park_error(found.entry.position);
+      read_bytes += one.record.body.size() + one.record.header.size() + one.error.size();
+      if (!matches(found, one)) {
+        if (read_bytes < kReadBytesPerTurn) continue;
+        ++next_;
+        again();
+        waits = true;
+        break;
+      }
+    }
+    group.push_back(found);
+    fetched.push_back(std::move(one));
+    if (group.size() == kGroup) {
+      acts += group.size();
+      treat(group, fetched);
+    }
+    if (acts >= kActsPerTurn || read_bytes >= kReadBytesPerTurn) {
+      ++next_;
+      again();
+      waits = true;
+      break;
+    }
+  }
+  treat(group, fetched);
+  parts_.work.count_steps(next_ - first, read_bytes);
+  if (waits) return false;
+  state_ = State::scan;
+  if (!order_.ids.empty()) {
+    // The scan has passed these ids without finding them, so they are no longer waiting.
+    while (!ids_.empty() && ids_.begin()->due_ms < from_.due_ms) ids_.erase(ids_.begin());
+  }
+  return true;
+}
+
+/// Takes the group out of the companion and does what was ordered, within this turn.
+void WaitingAction::treat(std::vector<DueFound>& group, std::vector<Read>& records) {
+  if (group.empty()) return;
+  std::vector<DueFound> taken;
+  std::vector<Read> fetched;
+  taken.swap(group);
+  fetched.swap(records);
+  companion()->erase(taken);
+  for (size_t i = 0; i < taken.size(); ++i) {
+    const DueFound& found = taken[i];
+    const DueEntry& entry = found.entry;
+    ids_.erase(waiting_id_of(entry));
+    if (found.gone || parts_.waiting.forget_moving(entry)) continue;
+    Lane* lane = lanes_.find_live(entry.lane, entry.position);
+    if (!lane) continue;
+    switch (order_.act) {
+      case WaitingAct::redeliver:
+        redeliver(*lane, found);
+        break;
+      case WaitingAct::dead_letter:
+        dead_letter(*lane, found, fetched[i]);
+        break;
+      case WaitingAct::drop:
+        lane->log->settle({entry.position, 1});
+        ++outcome_.affected;
+        break;
+      case WaitingAct::retime:
+        parts_.waiting.park_retimed(*lane, parts_.waiting.retimed(entry, fetched[i].record));
+        break;
+      case WaitingAct::tidy:
+        break;
+    }
+  }
+}
+
+/// The message is parked again with a due time of now. A crash then cannot undo the action, and a
+/// full queue treats the message like any other due retry.
+void WaitingAction::redeliver(Lane& lane, const DueFound& found) {
+  DueEntry entry = found.entry;
+  redelivered_ms_ = queue_.now_ms();
+  set_wait(entry, redelivered_ms_);
+  log_due_time(lane, entry);
+  parts_.waiting.park_at_once(entry);
+  ++outcome_.affected;
+}
+
+void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& read) {
+  const DueEntry& entry = found.entry;
+  const Position& position = entry.position;
+  lane.log->take_back(position);
+  OutgoingLetter out =
+      make_dead_letter(queue_, read.record, DeathReason::rejected,
+                       lanes_.last_shown(lane, position, entry.counter), read.error);
+  out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
+  const uint64_t token = parts_.errands.begin_move(shared_from_this(), entry.lane, position);
+  moving_[token] = entry;
+  moving_bytes_ += entry.body_bytes;
+  out.send(queue_, token);
+}
+
+void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
+  auto it = moving_.find(token);
+  if (it == moving_.end()) return;
+  const DueEntry entry = it->second;
+  moving_.erase(it);
+  moving_bytes_ -= entry.body_bytes;
+  if (result == DeadLetterResult::stored) {
+    ++outcome_.affected;
+    queue_.counts.add(Figure::dead_lettered, DeathReason::rejected);
+    parts_.errands.drop_source(token, entry.lane, entry.position);
+    return again();
+  }
+  if (result == DeadLetterResult::no_room) {
+    // Some targets may have their copy already, so the message must not be retried here as well.
+    const uint32_t shown = lanes_.last_shown(lanes_.at(entry.lane), entry.position, entry.counter);
+    parts_.dead_letters.hold_for_disk({entry.lane, entry.position, DeathReason::rejected, shown});
+    ++outcome_.affected;
+    outcome_.reason =
+        "the disk is full or writes to it fail; the dead letters are held until it recovers";
+    return again();
+  }
+  // The operator did not ask to lose the message, so it goes on waiting. The log still says so.
+  ++outcome_.failed;
+  outcome_.reason = dead_letter_failure(result);
+  lanes_.at(entry.lane).log->requeue({entry.position, 1}, entry.counter, false);
+  parts_.waiting.park_at_once(entry);
+  again();
+}
+
+void WaitingAction::finish() {
+  state_ = State::done;
+  if (!whole_ && !outcome_.error) {
+    outcome_.reason = "some waiting messages could not be read from the disk; try again";
+  }
+  done_(std::move(outcome_));
+}
+
+void WaitingAction::queue_gone() {
+  outcome_.error = queue_.gone_error();
+  done_(std::move(outcome_));
+}
+
+}  // namespace tarry

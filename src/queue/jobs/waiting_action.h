@@ -1,0 +1,93 @@
+#pragma once
+
+#include <functional>
+#include <map>
+#include <set>
+#include <vector>
+
+#include "queue/jobs/queue_job.h"
+#include "queue/queue_parts.h"
+#include "tarrymq/queue/waiting.h"
+
+namespace tarry {
+
+/// Redelivers, dead-letters or drops waiting messages (retry-spec 37). It visits the messages that
+/// were waiting when it began, in order of due time. It takes its matches out of the companion in
+/// small groups and handles each group in the same turn, so a message is always in the companion,
+/// in the queue, or in a move that knows its origin.
+class WaitingAction final : public QueueErrand {
+ public:
+  WaitingAction(const QueueParts& parts, WaitingOrder order,
+                std::function<void(WaitingOutcome)> done);
+  bool step() override;
+  void queue_gone() override;
+  void move_done(uint64_t token, DeadLetterResult result) override;
+  bool scans() const override { return true; }
+  bool holds_scan() const override { return state_ == State::scanning || state_ == State::match; }
+  bool empties_companion() const override {
+    return drops_all() && (state_ == State::scan || holds_scan());
+  }
+
+ private:
+  struct Read : Fetched {
+    std::string error;
+  };
+
+  enum class State : uint8_t {
+    start,
+    first_barrier,
+    scan,
+    scanning,
+    match,
+    moves,
+    last_barrier,
+    done
+  };
+  Companion* companion() const { return parts_.waiting.companion(); }
+  bool advance();
+  bool drops_all() const {
+    return order_.act == WaitingAct::drop && order_.ids.empty() && !order_.filter;
+  }
+  bool earlier_ones_are_parked();
+  bool redelivered_ones_are_back() const;
+  bool start();
+  bool scan();
+  bool match_some();
+  bool wanted(const DueFound& found) const;
+  bool matches(const DueFound& found, const Read& read) const;
+  bool needs_record() const {
+    return order_.act == WaitingAct::dead_letter || order_.act == WaitingAct::retime ||
+           order_.filter;
+  }
+  void treat(std::vector<DueFound>& group, std::vector<Read>& records);
+  void redeliver(Lane& lane, const DueFound& found);
+  void dead_letter(Lane& lane, const DueFound& found, const Read& read);
+  void finish();
+
+  const QueueParts parts_;
+  const WaitingOrder order_;
+  const std::function<void(WaitingOutcome)> done_;
+  State state_ = State::start;
+  WaitingOutcome outcome_;
+  uint64_t asked_ms_ = 0;
+  uint64_t redelivered_ms_ = 0;  // the due time of the last redelivered message; 0 if none
+  bool early_pass_ = false;      // the first pass did not wait for the first barrier
+  bool second_pass_ = false;
+  std::set<WaitingId> ids_;     // not found yet
+  uint64_t last_sequence_ = 0;  // later entries are not part of the action
+  DueKey from_;
+  std::vector<DueFound> found_;
+  size_t next_ = 0;
+  bool whole_ = true;
+  bool outdated_ = false;                // a read has failed since found_ was filled
+  std::map<uint64_t, DueEntry> moving_;  // by token
+  uint64_t moving_bytes_ = 0;
+};
+
+/// Recomputes when each waiting message leaves, after the queue's TTL has changed (retry-spec 26).
+void retime_waiting(const QueueParts& parts);
+
+/// Removes the companion's entry of a message that recovery has found on its way to another queue.
+void remove_from_waiting(const QueueParts& parts, uint8_t lane, const Position& position);
+
+}  // namespace tarry

@@ -1,0 +1,221 @@
+#include "queue/jobs/waiting_listing.h"
+
+#include <algorithm>
+
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kListedPerTurn = 256;
+constexpr uint64_t kListedBytesPerTurn = 1 << 20;
+constexpr uint64_t kListedPerPart = 1000;
+constexpr int64_t kBarrierPatienceMs = 2000;
+constexpr size_t kHistogramRows = 60;
+constexpr size_t kPickedFrom = 256;  // Few entries share a millisecond.
+
+}  // namespace
+
+WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
+                               std::function<void(WaitingPage)> done)
+    : QueueErrand(parts.queue, parts.lanes),
+      waiting_(parts.waiting),
+      query_(query),
+      done_(std::move(done)),
+      payload_bytes_(query.from ? query.from->payload_bytes : 0),
+      began_(parts.queue.shard.steady_now()) {}
+
+bool WaitingListing::step() {
+  if (advance()) return true;
+  WaitingPage refusal;
+  refusal.error = stalled_by_disk();
+  if (!refusal.error) return false;
+  done_(std::move(refusal));
+  return true;
+}
+
+bool WaitingListing::advance() {
+  Companion* companion = waiting_.companion();
+  for (;;) {
+    switch (state_) {
+      case State::start:
+        if (query_.from) {
+          state_ = State::read;
+          if (companion) scan_part({query_.from->due_ms, query_.from->sequence}, 0, query_.count);
+          break;
+        }
+        state_ = State::barrier;
+        durable_ = waiting_.gated_count() == 0;
+        // The page includes messages that were rejected a moment ago.
+        if (!durable_) wait_for_barrier();
+        break;
+      case State::barrier:
+        if (waits_for_barrier()) return false;
+        note_progress();
+        state_ = State::place;
+        if (!companion) break;
+        companion->look_at_gate();
+        if (!query_.due_before_ms) break;
+        state_ = State::count;
+        break;
+      case State::count: {
+        // The bound lies inside a bucket of the histogram, so that bucket is scanned.
+        const auto below = companion->histogram().below(*query_.due_before_ms);
+        page_.matching = below.before;
+        after_scan_ = State::place;
+        scan({below.start_ms, 0}, 0, below.count);
+        break;
+      }
+      case State::scanning:
+        return false;
+      case State::place: {
+        for (const DueFound& found : found_)
+          page_.matching += found.entry.due_ms < *query_.due_before_ms ? 1 : 0;
+        found_.clear();
+        const uint64_t total = companion ? companion->histogram().count() : 0;
+        page_.total = total;
+        page_.matching = query_.due_before_ms ? std::min(page_.matching, total) : total;
+        if (query_.id && total > 0) {
+          after_scan_ = State::pick;
+          scan({query_.id->due_ms, 0}, 0, kPickedFrom);
+          break;
+        }
+        after_scan_ = state_ = State::read;
+        if (query_.id || query_.offset >= page_.matching || query_.count == 0) break;
+        const auto place = companion->histogram().find(query_.offset);
+        scan_part({place.due_ms, 0}, place.skip,
+                  std::min({query_.count, kWaitingPageMax, page_.matching - query_.offset}));
+        break;
+      }
+      case State::pick:
+        pick();
+        break;
+      case State::read:
+        if (!read_some()) return false;
+        finish();
+        return true;
+      case State::done:
+        return true;
+    }
+  }
+}
+
+/// If the disk is full or slow, the page goes without the latest rejections.
+bool WaitingListing::waits_for_barrier() {
+  return !durable_ && !queue_.store.store().refuses_appends() &&
+         queue_.shard.steady_now() < began_.plus_ms(kBarrierPatienceMs);
+}
+
+void WaitingListing::scan_part(DueKey from, uint64_t skip, uint64_t count) {
+  wanted_ = count;
+  // The entry after the part tells where the next one begins.
+  scan(from, skip, query_.part_bytes ? std::min(count, kListedPerPart + 1) : count);
+}
+
+void WaitingListing::scan(DueKey from, uint64_t skip, uint64_t count) {
+  state_ = State::scanning;
+  waiting_.companion()->scan(
+      from, skip, count, [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
+        if (alive.expired()) return;
+        found_ = std::move(found);
+        whole_ = whole_ && whole;
+        state_ = after_scan_;
+        again();
+      });
+}
+
+/// Finds the requested message among those that are due in its millisecond.
+void WaitingListing::pick() {
+  const auto is_it = [&](const DueFound& one) { return waiting_id_of(one.entry) == *query_.id; };
+  const auto it = std::find_if(found_.begin(), found_.end(), is_it);
+  if (it != found_.end()) {
+    found_ = {*it};
+    state_ = State::read;
+  } else if (found_.size() == kPickedFrom && found_.back().entry.due_ms == query_.id->due_ms) {
+    DueKey next = found_.back().key();
+    ++next.sequence;
+    scan(next, 0, kPickedFrom);
+  } else {
+    found_.clear();
+    state_ = State::read;
+  }
+}
+
+bool WaitingListing::read_some() {
+  uint64_t bytes = 0;
+  for (size_t n = 0; next_ < found_.size(); ++n) {
+    if (n == kListedPerTurn || bytes >= kListedBytesPerTurn) {
+      again();
+      return false;
+    }
+    const DueFound& found = found_[next_];
+    if (query_.from && query_.due_before_ms && found.entry.due_ms >= *query_.due_before_ms) break;
+    if (query_.part_bytes && (part_bytes_ > *query_.part_bytes || next_ == kListedPerPart)) {
+      page_.rest = query_;
+      page_.rest->count = wanted_ - next_;
+      page_.rest->from = {found.entry.due_ms, found.sequence, payload_bytes_};
+      break;
+    }
+    Lane* lane = lanes_.find(found.entry.lane);
+    Fetched fetched;
+    const Fetch fetch = lane ? lane->log->read(found.entry.position, fetched) : Fetch::none;
+    if (fetch == Fetch::pending) return false;
+    if (fetch == Fetch::ok) {
+      bytes += fetched.record.body.size() + fetched.record.header.size();
+      show(found, fetched, *lane);
+    }
+    ++next_;
+  }
+  return true;
+}
+
+void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& lane) {
+  const DueEntry& entry = found.entry;
+  const RecordView& record = fetched.record;
+  WaitingMessage message;
+  message.id = waiting_id_of(entry).text();
+  message.due_ms = entry.due_ms;
+  message.expires = kind_of(entry) == DueKind::expire_waiting;
+  message.rejected_ms = delay_start_ms(entry);
+  message.delivery_count = entry.counter;
+  const RouteParts names = split_route(record.route);
+  message.exchange = names.exchange;
+  message.routing_key = names.routing_key;
+  message.header = as_text(record.header);
+  message.body_bytes = record.body.size();
+  const uint64_t shown = std::min<uint64_t>(query_.payload_bytes, record.body.size());
+  if (payload_bytes_ + shown <= kWaitingPayloadBytesMax) {
+    payload_bytes_ += shown;
+    message.body = as_text(record.body.bytes()).substr(0, shown);
+    if (record.body.in_file() && shown > 0) {
+      message.body.resize(shown);
+      message.body_file = record.body.file().shared_from_this();
+    }
+  }
+  message.last_error = lane.log->park_error(entry.position);
+  part_bytes_ += sizeof message + record.route.size() + message.header.size() +
+                 message.body.size() + message.last_error.size();
+  page_.messages.push_back(std::move(message));
+}
+
+void WaitingListing::finish() {
+  state_ = State::done;
+  if (!whole_)
+    page_.error =
+        PeerError::soft(506, "some waiting messages could not be read from the disk; try again");
+  if (waiting_.companion() && !query_.from) {
+    page_.next_due_ms = waiting_.companion()->next_due_ms();
+    page_.last_due_ms = waiting_.companion()->last_due_ms();
+    page_.histogram = waiting_.companion()->histogram().rows(kHistogramRows);
+  }
+  done_(std::move(page_));
+}
+
+void WaitingListing::queue_gone() {
+  page_ = {};
+  page_.error = queue_.gone_error();
+  done_(std::move(page_));
+}
+
+}  // namespace tarry

@@ -1,0 +1,52 @@
+#pragma once
+
+#include <functional>
+#include <vector>
+
+#include "queue/jobs/queue_job.h"
+#include "queue/queue_parts.h"
+#include "tarrymq/queue/waiting.h"
+
+namespace tarry {
+
+/// Returns the id under which operators know a waiting message.
+inline WaitingId waiting_id_of(const DueEntry& entry) {
+  return {entry.due_ms, entry.lane, entry.position.segment, entry.position.ordinal};
+}
+
+/// Lists one page of the waiting messages (retry-spec 37). The companion's histogram locates the
+/// page, so page 10,000 costs as much as page 1.
+class WaitingListing final : public QueueErrand {
+ public:
+  WaitingListing(const QueueParts& parts, WaitingQuery query,
+                 std::function<void(WaitingPage)> done);
+  bool step() override;
+  void queue_gone() override;
+  bool scans() const override { return true; }
+  bool holds_scan() const override { return state_ == State::scanning; }
+
+ private:
+  enum class State : uint8_t { start, barrier, count, place, scanning, pick, read, done };
+  bool advance();
+  void scan(DueKey from, uint64_t skip, uint64_t count);
+  void scan_part(DueKey from, uint64_t skip, uint64_t count);
+  bool waits_for_barrier();
+  void pick();
+  bool read_some();
+  void show(const DueFound& found, const Fetched& fetched, Lane& lane);
+  void finish();
+
+  const WaitingMessages& waiting_;
+  const WaitingQuery query_;
+  const std::function<void(WaitingPage)> done_;
+  State state_ = State::start, after_scan_ = State::read;
+  WaitingPage page_;
+  std::vector<DueFound> found_;
+  size_t next_ = 0;
+  uint64_t wanted_ = 0;  // entries from the first of found_ to the end of the page
+  uint64_t payload_bytes_ = 0, part_bytes_ = 0;
+  const SteadyTime began_;
+  bool whole_ = true;
+};
+
+}  // namespace tarry

@@ -1,0 +1,253 @@
+#include "queue/ready/expiry.h"
+
+#include <algorithm>
+#include <array>
+
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+namespace {
+
+constexpr uint8_t kExpiryPurpose = 2;  // among a queue's due indexes
+// These need no budget, so that the checks keep pace with the returns that cause them.
+constexpr size_t kFreeExpiryChecks = 8192;
+// One turn's search leaves half of the shard's budget for the messages that expire meanwhile.
+constexpr uint64_t kSearchRecords = 1024, kSearchBytes = uint64_t{128} << 10;
+constexpr uint64_t kStaleEntriesMin = 256;
+
+uint64_t first_expiry_ms(const std::unique_ptr<DueIndex>& index) {
+  return index ? index->next_due_ms().value_or(UINT64_MAX) : UINT64_MAX;
+}
+
+}  // namespace
+
+bool Expiry::has_expired(const RecordView& record, bool came_back) const {
+  const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
+  const bool ttl_zero = expires_ms == record.published_ms;
+  return ttl_zero ? came_back || expires_ms < queue_.now_ms() : expires_ms <= queue_.now_ms();
+}
+
+Expiry::Attempt Expiry::kill_head(Lane& lane, Head& head) {
+  if (!dead_letters_.has_room()) return Attempt::no_room;
+  if (!work_.may_step()) return Attempt::no_budget;
+  work_.count_step(head.fetched.record);
+  lanes_.remove_head(lane, head);
+  dead_letters_.kill_undelivered(lane, head.fetched.position, DeathReason::expired, head.counter);
+  return Attempt::killed;
+}
+
+void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
+                                     const PublishRequest& request, bool first) {
+  // The queue's TTL is left out, because it ends in the order of the log whatever its value is.
+  const uint64_t expires_ms = queue_.now_ceil_ms() + request.ttl_ms;
+  lane.own_ttl_seen = true;
+  if (request.ttl_ms == 0) has_ttl_zero_ = true;
+  if (first || expires_ms >= lane.greatest_own_expiry) {
+    lane.greatest_own_expiry = expires_ms;
+    return;
+  }
+  // A message ahead of this one lives longer, so watching the head would not find this one in time.
+  DueEntry entry = make_due_entry(DueKind::expire_fresh, expires_ms, lane.number, position);
+  entry.counter = request.counter;
+  entry.body_bytes = static_cast<uint32_t>(request.body.size());
+  add_entry(entry);
+}
+
+void Expiry::watch_again() {
+  if (came_back_index_) came_back_index_->clear();
+  for (Lane* lane : lanes_.all()) {
+    if (!applies_to(*lane)) continue;
+    lane->for_each_requeued(
+        [&](const RequeuedRuns::Entry& entry) { watch_requeued(*lane, entry.run); });
+    lane->returns.for_each([&](uint64_t due_ms, const DueReturns::Entry& entry) {
+      watch_returned(*lane, entry.position, due_ms);
+    });
+  }
+}
+
+// -- Finding out when messages expire
+
+void Expiry::run_checks() {
+  for (size_t n = 0; !checks_.empty(); ++n) {
+    if (n >= kFreeExpiryChecks && !work_.may_step()) return;
+    const Check check = checks_.front();
+    Fetched fetched;
+    const Fetch fetch = lanes_.at(check.lane).log->read(check.run.first, fetched);
+    if (fetch == Fetch::pending) return;
+    checks_.front().run = {nth_of(check.run, 1), check.run.count - 1};
+    if (check.run.count == 1) checks_.pop_front();
+    if (fetch == Fetch::none) continue;
+    if (n >= kFreeExpiryChecks) work_.count_step(fetched.record);
+    if (check.kind != DueKind::expire_waiting) {
+      index(check, fetched);
+    } else {
+      const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      first_postponed_expiry_ms_ = std::min(first_postponed_expiry_ms_, expires_ms);
+      if (expires_ms <= check.retry_due_ms) postponed_expires_ = true;
+    }
+  }
+}
+
+/// Rebuilds the entries that note_published_with_ttl() made before a restart, a slice in each turn.
+/// Returns true if it has used up the slice.
+bool Expiry::search_recovered(Lane& lane) {
+  if (!lane.ttl_search || !work_.may_step()) return false;
+  uint64_t records = 0, bytes = 0;
+  Fetch fetch = Fetch::ok;
+  for (Fetched fetched; records < kSearchRecords && bytes < kSearchBytes; ++records) {
+    fetch = lane.log->next_recovered(*lane.ttl_search, fetched);
+    if (fetch != Fetch::ok) break;
+    bytes += fetched.record.header.size() + fetched.record.body.bytes().size();
+    if (fetched.record.expires_ms(UINT64_MAX) < lane.ttl_search->greatest_expiry_ms)
+      index({lane.number, {fetched.position, 1}, DueKind::expire_fresh, 0}, fetched);
+  }
+  work_.count_steps(records, std::min(bytes, kSearchBytes));
+  if (fetch == Fetch::none) lane.ttl_search.reset();
+  if (fetch == Fetch::ok) work_.join_line(BackgroundWork::kSteps);
+  return fetch == Fetch::ok;
+}
+
+void Expiry::index(const Check& check, const Fetched& fetched) {
+  const bool fresh = check.kind == DueKind::expire_fresh;
+  const uint64_t expires_ms = fetched.record.expires_ms(fresh ? UINT64_MAX : queue_.ttl_ms());
+  if (expires_ms == UINT64_MAX) return;
+  DueEntry entry = make_due_entry(check.kind, expires_ms, check.lane, fetched.position);
+  entry.counter = fetched.counter;
+  entry.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
+  entry.retry_due_ms = check.retry_due_ms;
+  add_entry(entry);
+}
+
+void Expiry::add_entry(const DueEntry& entry) {
+  auto& index = kind_of(entry) == DueKind::expire_fresh ? fresh_index_ : came_back_index_;
+  if (!index) {
+    index = DueIndex::create(queue_.store.store().due(), queue_.shard, queue_.id, kExpiryPurpose);
+    index->set_waker([this] { queue_.schedule(); });
+  }
+  index->add(entry);
+}
+
+/// An entry stays in its index when its message is delivered, so with a long TTL the indexes would
+/// grow with each publish and each return. One that is more than half stale is built again.
+void Expiry::drop_stale_entries() {
+  uint64_t fresh = 0;
+  for (const Lane* lane : lanes_.all()) fresh += lane->log->fresh_count();
+  const auto is_stale = [](const std::unique_ptr<DueIndex>& index, uint64_t live) {
+    return index && index->size() > 2 * live + kStaleEntriesMin;
+  };
+  if (is_stale(came_back_index_, lanes_.ready() - fresh)) watch_again();
+  if (!old_fresh_index_ && is_stale(fresh_index_, fresh))
+    old_fresh_index_ = std::move(fresh_index_);
+  if (!old_fresh_index_) return;
+  std::array<DueEntry, 128> entries;
+  while (old_fresh_index_->size() > 0) {
+    if (!work_.may_step()) return;
+    const size_t count = old_fresh_index_->take_due(UINT64_MAX, entries);
+    if (count == 0) return;  // The index is reading from the disk, and will ask for a turn.
+    work_.count_steps(count);
+    for (const DueEntry& entry : std::span(entries).first(count)) {
+      const Lane* lane = lanes_.find(entry.lane);
+      if (lane && lane->log->is_fresh(entry.position)) add_entry(entry);
+    }
+  }
+  old_fresh_index_.reset();
+}
+
+// -- Killing
+
+void Expiry::expire(bool consumer_can_take) {
+  for (Lane* lane : lanes_.all()) {
+    if (search_recovered(*lane)) break;
+  }
+  if (fresh_index_ || old_fresh_index_ || came_back_index_) drop_stale_entries();
+  run_checks();
+  if (fresh_index_ || came_back_index_) expire_indexed();
+  for (Lane* lane : lanes_.all()) {
+    if (applies_to(*lane)) expire_heads(*lane, has_ttl_zero_ && !consumer_can_take);
+  }
+  if (!consumer_can_take) has_ttl_zero_ = false;
+}
+
+/// Takes from both indexes in the order of expiry.
+void Expiry::expire_indexed() {
+  std::array<DueEntry, 128> due;
+  for (;;) {
+    const uint64_t fresh_ms = first_expiry_ms(fresh_index_);
+    const uint64_t came_back_ms = first_expiry_ms(came_back_index_);
+    if (std::min(fresh_ms, came_back_ms) > queue_.now_ms()) return;
+    if (!dead_letters_.has_room() || !work_.may_step()) return;
+    DueIndex& first = fresh_ms <= came_back_ms ? *fresh_index_ : *came_back_index_;
+    const uint64_t until_ms = std::min(queue_.now_ms(), std::max(fresh_ms, came_back_ms));
+    const size_t count = first.take_due(until_ms, due);
+    for (const DueEntry& entry : std::span(due).first(count)) expire_entry(entry);
+    work_.count_steps(count);
+    if (count == 0) return;  // The index is reading from the disk, and will ask for a turn.
+  }
+}
+
+/// The entry may be stale, because the message may have left the place that it names.
+void Expiry::expire_entry(const DueEntry& entry) {
+  Lane* lane = lanes_.find_live(entry.lane, entry.position);
+  if (!lane) return;
+  uint32_t counter = entry.counter;
+  if (kind_of(entry) == DueKind::expire_fresh) {
+    if (!lane->log->take_fresh(entry.position, entry.body_bytes)) return;
+  } else if (kind_of(entry) == DueKind::expire_requeued) {
+    const auto taken = lane->take_requeued(entry.position);
+    if (!taken) return;
+    counter = taken->counter;
+    lane->log->take_back(entry.position);
+  } else {
+    const auto taken = lane->returns.take(entry.retry_due_ms, entry.position);
+    if (!taken) return;
+    counter = taken->counter;
+    lane->log->take_back(entry.position);
+  }
+  dead_letters_.kill_undelivered(*lane, entry.position, DeathReason::expired, counter);
+}
+
+void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
+  Fetched fetched;
+  while (lane.log->fresh_count() > 0 && dead_letters_.has_room() && work_.may_step()) {
+    if (lane.log->peek(fetched) != Fetch::ok) return;
+    const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+    const bool missed_its_chance = ttl_zero_too && expires_ms == fetched.record.published_ms;
+    if (!missed_its_chance && queue_.now_ms() < expires_ms) return;
+    work_.count_step(fetched.record);
+    lane.log->take();
+    dead_letters_.kill_undelivered(lane, fetched.position, DeathReason::expired, fetched.counter);
+  }
+}
+
+void Expiry::set_timer() {
+  // Without room or budget nothing can expire, and whatever makes room asks for a turn.
+  if (!dead_letters_.has_room() || work_.in_line(BackgroundWork::kSteps)) return timer_.cancel();
+  uint64_t next_ms = std::min(first_expiry_ms(fresh_index_), first_expiry_ms(came_back_index_));
+  // expire() could not take that entry yet. The index asks for a turn when it has read it.
+  if (next_ms <= queue_.now_ms()) next_ms = queue_.now_ms() + kDiskCheckMs;
+  for (Lane* lane : lanes_.all()) {
+    if (!applies_to(*lane) || lane->log->fresh_count() == 0) continue;
+    Fetched fetched;
+    if (lane->log->peek(fetched) != Fetch::ok) continue;
+    next_ms = std::min(next_ms, fetched.record.expires_ms(queue_.ttl_ms()));
+  }
+  if (next_ms == UINT64_MAX) return timer_.cancel();
+  queue_.schedule_at(timer_, next_ms);
+}
+
+void Expiry::purge() {
+  old_fresh_index_.reset();
+  if (fresh_index_) fresh_index_->clear();
+  if (came_back_index_) came_back_index_->clear();
+  checks_.clear();
+}
+
+void Expiry::close() {
+  fresh_index_.reset();
+  old_fresh_index_.reset();
+  came_back_index_.reset();
+  checks_.clear();
+  timer_.cancel();
+}
+
+}  // namespace tarry

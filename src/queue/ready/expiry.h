@@ -1,0 +1,116 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+
+#include "queue/core/due_entries.h"
+#include "queue/core/fifo.h"
+#include "queue/core/lazy_timer.h"
+#include "queue/core/work_share.h"
+#include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/ready/lanes.h"
+
+namespace tarry {
+
+/// Kills ready messages when their TTL ends, wherever they are in the queue (retry-spec 26). Most
+/// messages expire in the order of the log, so it is enough to watch the head of each lane. The
+/// others get an entry in an index. Waiting messages expire in WaitingMessages.
+class Expiry {
+ public:
+  enum class Attempt : uint8_t {
+    killed,
+    no_room,    ///< The dead-letter stage is full.
+    no_budget,  ///< The shard has done enough background work in this turn.
+  };
+
+  Expiry(QueueContext& queue, Lanes& lanes, WorkShare& work, DeadLetterStage& dead_letters)
+      : queue_(queue), lanes_(lanes), work_(work), dead_letters_(dead_letters) {}
+
+  bool applies_to(const Lane& lane) const {
+    return queue_.ttl_ms() != UINT64_MAX || lane.own_ttl_seen;
+  }
+  /// A TTL of 0 lets a message be delivered at once, but not again after it `came_back`.
+  bool has_expired(const RecordView& record, bool came_back) const;
+  /// Kills the head of a lane, which a delivery or a get has found expired.
+  Attempt kill_head(Lane& lane, Head& head);
+
+  // -- What the other parts report
+
+  void note_published_without_ttl(Lane& lane) {
+    lane.greatest_own_expiry = UINT64_MAX;
+    if (queue_.ttl_ms() == 0) has_ttl_zero_ = true;
+  }
+  /// `first` says that the lane had no fresh message before this one.
+  void note_published_with_ttl(Lane& lane, const Position& position, const PublishRequest& request,
+                               bool first);
+  /// These messages have come back to a lane. Their records are read later to find their expiry.
+  void watch_requeued(Lane& lane, const Run& run) { watch(lane, run, DueKind::expire_requeued, 0); }
+  void watch_returned(Lane& lane, const Position& position, uint64_t retry_due_ms) {
+    watch(lane, {position, 1}, DueKind::expire_returned, retry_due_ms);
+  }
+  void watch_fresh(Lane& lane, const Position& position) {
+    watch(lane, {position, 1}, DueKind::expire_fresh, 0);
+  }
+  /// This retry was postponed while its record could not be read.
+  void watch_postponed(Lane& lane, const Position& position, uint64_t retry_due_ms) {
+    watch(lane, {position, 1}, DueKind::expire_waiting, retry_due_ms);
+  }
+  /// Starts over with the messages that came back. A change of the queue's TTL requires this.
+  void watch_again();
+  size_t unchecked_count() const { return checks_.size(); }
+  /// Returns the first expiry that the checks of postponed retries have found since the last call.
+  uint64_t take_first_postponed_expiry_ms() {
+    return std::exchange(first_postponed_expiry_ms_, UINT64_MAX);
+  }
+
+  // -- Steps
+
+  /// Kills what has expired. A message with a TTL of 0 is kept while a consumer can take it.
+  void expire(bool consumer_can_take);
+  /// Returns true if a message may expire unless this turn delivers it.
+  bool has_ttl_zero() const { return has_ttl_zero_ || queue_.ttl_ms() == 0; }
+  /// Returns true, once, after expire() has found a postponed retry that expires before it is due.
+  bool take_postponed_expiry() { return std::exchange(postponed_expires_, false); }
+  /// Asks for a turn at the next expiry.
+  void set_timer();
+  void purge();
+  void close();
+
+ private:
+  struct Check {
+    uint8_t lane;
+    Run run;
+    DueKind kind;
+    uint64_t retry_due_ms;
+  };
+
+  void watch(Lane& lane, const Run& run, DueKind kind, uint64_t retry_due_ms) {
+    if (applies_to(lane)) checks_.push_back({lane.number, run, kind, retry_due_ms});
+  }
+  void run_checks();
+  bool search_recovered(Lane& lane);
+  void index(const Check& check, const Fetched& fetched);
+  void add_entry(const DueEntry& entry);
+  void drop_stale_entries();
+  void expire_indexed();
+  void expire_entry(const DueEntry& entry);
+  void expire_heads(Lane& lane, bool ttl_zero_too);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  DeadLetterStage& dead_letters_;
+
+  /// Fresh messages that expire by their own TTL before some message ahead of them does.
+  std::unique_ptr<DueIndex> fresh_index_;
+  std::unique_ptr<DueIndex> old_fresh_index_;  // its live entries are on their way to that one
+  /// Requeued and returned messages. These entries depend on the queue's TTL.
+  std::unique_ptr<DueIndex> came_back_index_;
+  Fifo<Check> checks_;
+  uint64_t first_postponed_expiry_ms_ = UINT64_MAX;
+  LazyTimer timer_;
+  bool has_ttl_zero_ = false;
+  bool postponed_expires_ = false;
+};
+
+}  // namespace tarry

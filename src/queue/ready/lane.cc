@@ -1,0 +1,193 @@
+#include "queue/ready/lane.h"
+
+#include <algorithm>
+
+#include "tarrymq/runtime/invariant.h"
+
+namespace tarry {
+
+void RequeuedRuns::add(const Entry& entry) {
+  TARRY_INVARIANT(entry.run.count > 0);
+  by_position_.insert_or_assign(key_of(entry), entry);
+  count_ += entry.run.count;
+  body_bytes_ += entry.body_bytes;
+}
+
+uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
+  auto it = by_position_.begin();
+  Entry entry = it->second;
+  uint64_t bytes =
+      entry.run.count == 1
+          ? entry.body_bytes
+          : std::min(entry.body_bytes, body_bytes.value_or(entry.body_bytes / entry.run.count));
+  --count_;
+  body_bytes_ -= bytes;
+  if (entry.run.count == 1) {
+    by_position_.erase(it);
+    return bytes;
+  }
+  // The key grows by one and stays below the next run's, so the node can be used again.
+  auto node = by_position_.extract(it);
+  Entry& rest = node.mapped();
+  rest.body_bytes -= bytes;
+  rest.run = {nth_of(entry.run, 1), entry.run.count - 1};
+  node.key() = key_of(rest);
+  by_position_.insert(by_position_.begin(), std::move(node));
+  return bytes;
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) {
+  auto taken = take(position, false);
+  return taken ? taken : take(position, true);
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position, bool urgent) {
+  auto it = by_position_.upper_bound({!urgent, position_key(position)});
+  if (it == by_position_.begin()) return std::nullopt;
+  --it;
+  const Entry whole = it->second;
+  if (whole.urgent != urgent || whole.run.first.segment != position.segment) return std::nullopt;
+  const uint32_t index = position.ordinal - whole.run.first.ordinal;
+  if (index >= whole.run.count) return std::nullopt;
+  count_ -= whole.run.count;
+  body_bytes_ -= whole.body_bytes;
+  by_position_.erase(it);
+
+  const uint64_t each = whole.body_bytes / whole.run.count;
+  Entry one = whole;
+  one.run = {nth_of(whole.run, index), 1};
+  one.body_bytes = whole.run.count == 1 ? whole.body_bytes : each;
+  uint64_t left = whole.body_bytes - one.body_bytes;
+  if (index > 0) {
+    Entry before = whole;
+    before.run.count = index;
+    before.body_bytes = std::min(left, each * index);
+    left -= before.body_bytes;
+    add(before);
+  }
+  if (index + 1 < whole.run.count) {
+    Entry behind = whole;
+    behind.run = {nth_of(whole.run, index + 1), whole.run.count - index - 1};
+    behind.body_bytes = left;
+    add(behind);
+  }
+  return one;
+}
+
+std::vector<RequeuedRuns::Entry> RequeuedRuns::take_if(
+    const std::function<bool(const Entry&)>& wanted) {
+  std::vector<Entry> taken;
+  for (const auto& [key, entry] : by_position_) {
+    if (wanted(entry)) taken.push_back(entry);
+  }
+  for (const Entry& entry : taken) {
+    by_position_.erase(key_of(entry));
+    count_ -= entry.run.count;
+    body_bytes_ -= entry.body_bytes;
+  }
+  return taken;
+}
+
+const RequeuedRuns::Entry& RequeuedRuns::next_from(uint64_t key) const {
+  const auto it = by_position_.lower_bound({true, key});
+  return it == by_position_.end() ? front() : it->second;
+}
+
+void RequeuedRuns::clear() {
+  by_position_.clear();
+  count_ = body_bytes_ = 0;
+}
+
+void PacedRuns::add(const RequeuedRuns::Entry& entry) {
+  if (!pacing_) allow(0);
+  runs_.add(entry);
+}
+
+void PacedRuns::allow(uint64_t count) {
+  pacing_ = true;
+  allowance_ = std::min(count, runs_.count());
+}
+
+void PacedRuns::allow_all() {
+  pacing_ = false;
+  cursor_ = 0;
+}
+
+void PacedRuns::take_next() {
+  const Position position = next().run.first;
+  (void)runs_.take(position);
+  out_.insert(position_key(position));
+  if (!pacing_) return;
+  --allowance_;
+  cursor_ = position_key(position) + 1;
+}
+
+void PacedRuns::forget(const Run& run) {
+  for (uint32_t i = 0; i < run.count && !out_.empty(); ++i)
+    out_.erase(position_key(nth_of(run, i)));
+}
+
+bool PacedRuns::put_back(const RequeuedRuns::Entry& one) {
+  if (out_.erase(position_key(one.run.first)) == 0) return false;
+  runs_.add(one);
+  ++allowance_;
+  return true;
+}
+
+void Lane::add_requeued(RequeuedRuns::Entry entry) {
+  while (entry.run.count > 0) {
+    RequeuedRuns::Entry part = entry;
+    part.urgent = log->is_urgent(entry.run.first);
+    part.run.count = log->equally_urgent(entry.run);
+    if (part.run.count < entry.run.count)
+      part.body_bytes = entry.body_bytes / entry.run.count * part.run.count;
+    requeued.add(part);
+    entry.body_bytes -= part.body_bytes;
+    entry.run = {nth_of(entry.run, part.run.count), entry.run.count - part.run.count};
+  }
+}
+
+/// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
+/// them and is then requeued takes its old place among them (retry-spec 24).
+bool Lane::requeued_comes_first() const {
+  if (requeued.empty()) return false;
+  if (requeued.front().urgent) return true;
+  const Position& first = requeued.front().run.first;
+  if (log->fresh_count() == 0 || log->cursor_has_passed(first)) return true;
+  Fetched next;
+  const Fetch fetch = log->peek(next);
+  if (fetch != Fetch::ok) return fetch == Fetch::none;
+  return !next.redelivered || position_key(first) < position_key(next.position);
+}
+
+std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position) {
+  auto taken = requeued.take(position);
+  return taken || !paced ? taken : paced->runs().take(position);
+}
+
+void DueReturns::add(uint64_t due_ms, const Entry& entry) {
+  // Retries mostly come due in order, so the hint saves the search.
+  by_due_.insert_or_assign(by_due_.end(), {due_ms, position_key(entry.position)}, entry);
+  body_bytes_ += entry.body_bytes;
+}
+
+void DueReturns::take_front() {
+  body_bytes_ -= front().body_bytes;
+  by_due_.erase(by_due_.begin());
+}
+
+std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position) {
+  auto it = by_due_.find({due_ms, position_key(position)});
+  if (it == by_due_.end()) return std::nullopt;
+  Entry entry = it->second;
+  body_bytes_ -= entry.body_bytes;
+  by_due_.erase(it);
+  return entry;
+}
+
+void DueReturns::clear() {
+  by_due_.clear();
+  body_bytes_ = 0;
+}
+
+}  // namespace tarry

@@ -1,0 +1,298 @@
+#include "queue/ready/lanes.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+
+MessageLog::Options Lanes::log_options(uint8_t number) const {
+  const Store& store = queue_.store.store();
+  const bool durable = queue_.identity.durable;
+  MessageLog::Options options;
+  options.directory =
+      (durable ? store.queue_directory(queue_.id) : store.transient_directory(queue_.id)) + "/" +
+      std::to_string(number);
+  options.durable = durable;
+  options.queue_id = queue_.id.value;
+  options.lane = number;
+  options.label = queue_.label();
+  return options;
+}
+
+Lane* Lanes::create(uint8_t number) {
+  constexpr uint64_t kOpenErrorLogMs = 1000;
+  auto log = MessageLog::open(queue_.store, log_options(number));
+  if (log) return &adopt(number, std::move(*log));
+  if (queue_.now_ms() < last_open_error_ms_ + kOpenErrorLogMs) return nullptr;
+  last_open_error_ms_ = queue_.now_ms();
+  queue_.home.impl().log->error("{}: cannot open its log, so publishes are refused: {}",
+                                queue_.label(), log.error().message());
+  return nullptr;
+}
+
+Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
+  if (by_number_.size() <= number) by_number_.resize(size_t{number} + 1);
+  Lane& lane = *(by_number_[number] = std::make_unique<Lane>());
+  lane.number = number;
+  lane.log = std::move(log);
+  lane.log->set_waker([this] { queue_.schedule(); });
+  lane.log->set_size_watcher([this] { publish_sizes(); });
+  existing_.insert(std::ranges::lower_bound(existing_, number, {}, &Lane::number), &lane);
+  return lane;
+}
+
+/// A quorum queue without x-max-priority has one lane, in which such messages are urgent. This is
+/// not inlined, because it would cost every other publish a few instructions.
+[[gnu::noinline]] void Lanes::note_high_priority(Lane& lane) const {
+  if (queue_.identity.type != QueueType::quorum || queue_.identity.max_priority > 0) return;
+  const Position end = lane.log->end_position();
+  lane.log->mark_urgent({end.segment, end.ordinal - 1, 0});
+}
+
+Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch,
+                                                       SeeDying see_dying) {
+  MessageLog::Options options = log_options(number);
+  options.queue_ttl_ms = queue_.ttl_ms();
+  options.in_batch = std::move(in_batch);
+  options.see_dying = std::move(see_dying);
+  return MessageLog::open(queue_.store, std::move(options));
+}
+
+Lane& Lanes::adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log) {
+  Lane& lane = adopt(number, std::move(log));
+  // If any message may have an expiration, all of them are checked until the queue is empty.
+  lane.own_ttl_seen = lane.log->has_recovered_ttl();
+  lane.greatest_own_expiry = UINT64_MAX;
+  if (lane.own_ttl_seen) lane.ttl_search.emplace();
+  persistent_seen_ = 1;
+  return lane;
+}
+
+Lanes::List Lanes::release() {
+  for (Lane* lane : std::exchange(existing_, {})) {
+    lane->log->set_waker([] {});
+    lane->log->set_size_watcher({});
+  }
+  return std::exchange(by_number_, {});
+}
+
+Lane* Lanes::find_live(uint8_t number, const Position& position) const {
+  Lane* lane = find(number);
+  return lane && lane->log->live(position) ? lane : nullptr;
+}
+
+size_t Lanes::returns_count() const {
+  size_t count = 0;
+  for (const Lane* lane : existing_) count += lane->returns.count();
+  return count;
+}
+
+void Lanes::publish_sizes() {
+  uint64_t disk = 0, memory = 0, segments = 0;
+  for (const Lane* lane : existing_) {
+    disk += lane->log->disk_bytes();
+    memory += lane->log->memory_bytes();
+    segments += lane->log->segment_count();
+  }
+  queue_.figures().set(Figure::disk_bytes, disk);
+  queue_.figures().set(Figure::memory_bytes, memory);
+  queue_.figures().set(Figure::segments, segments);
+}
+
+Fetch Lanes::head_of(Lane& lane, Head& out) {
+  while (!lane.returns.empty()) {
+    const DueReturns::Entry& entry = lane.returns.front();
+    const Fetch fetch = lane.log->read(entry.position, out.fetched);
+    if (fetch == Fetch::none) {  // The record is damaged, and the log has reported it.
+      lane.returns.take_front();
+      continue;
+    }
+    out.from = Head::From::returned;
+    out.counter = entry.counter;
+    out.redelivered = true;
+    return fetch;
+  }
+  while (lane.requeued_comes_first()) {
+    const RequeuedRuns::Entry& entry = lane.requeued.front();
+    if (entry.ticket != 0 && !queue_.store.passed(entry.ticket)) {
+      queue_.schedule_after_barrier();
+      queue_.watch_disk();
+      return Fetch::pending;
+    }
+    const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
+    if (fetch == Fetch::none) {
+      (void)lane.requeued.take_front(std::nullopt);
+      continue;
+    }
+    out.from = Head::From::requeued;
+    out.counter = entry.counter;
+    out.redelivered = entry.redelivered || out.fetched.redelivered;
+    return fetch;
+  }
+  while (lane.paced_deliverable()) {
+    const RequeuedRuns::Entry entry = lane.paced->next();
+    const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
+    if (fetch == Fetch::none) {
+      (void)lane.paced->runs().take(entry.run.first);
+      continue;
+    }
+    out.from = Head::From::paced;
+    out.counter = entry.counter;
+    out.redelivered = true;
+    return fetch;
+  }
+  return fresh_head_of(lane, out);
+}
+
+/// As in RabbitMQ 4.0, two of three turns go to the first urgent message and the third to the
+/// oldest message, so that normal ones do not starve.
+Fetch Lanes::fresh_head_of(Lane& lane, Head& out) {
+  constexpr uint8_t kUrgentTurnsMax = 2;
+  MessageLog& log = *lane.log;
+  Fetch fetch = log.peek(out.fetched);
+  out.from = Head::From::fresh;
+  out.urgent_turn =
+      fetch == Fetch::ok && log.may_have_urgent() && lane.urgent_turns < kUrgentTurnsMax;
+  if (out.urgent_turn && !log.is_urgent(out.fetched.position)) {
+    fetch = log.peek_urgent(out.fetched);
+    if (fetch == Fetch::none) return fresh_head_of(lane, out);
+    out.from = Head::From::ahead_of_cursor;
+  }
+  out.counter = out.fetched.counter;
+  out.redelivered = out.fetched.redelivered;
+  return fetch;
+}
+
+void Lanes::take_head(Lane& lane, Head& head) {
+  switch (head.from) {
+    case Head::From::returned:
+      lane.returns_out[position_key(head.fetched.position)] = lane.returns.front_due_ms();
+      lane.uncounted_returns_out |= head.counter == 0;
+      lane.returns.take_front();
+      lane.log->take_back(head.fetched.position);
+      return;
+    case Head::From::requeued:
+      (void)lane.requeued.take_front(head.fetched.record.body.size());
+      lane.log->take_back(head.fetched.position);
+      return;
+    case Head::From::paced:
+      lane.paced->take_next();
+      lane.log->take_back(head.fetched.position);
+      return;
+    case Head::From::fresh:
+      lane.log->take();
+      break;
+    case Head::From::ahead_of_cursor:
+      (void)lane.log->take_fresh(head.fetched.position,
+                                 static_cast<uint32_t>(head.fetched.record.body.size()));
+      break;
+  }
+  lane.urgent_turns = head.urgent_turn ? lane.urgent_turns + 1 : 0;
+}
+
+void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
+  take_head(lane, head);
+  if (head.from == Head::From::paced) return;  // It has been delivered with this counter before.
+  const Position& position = head.fetched.position;
+  if (peek) {
+    lane.log->note_no_delivery({position, 1}, head.counter);
+  } else if (head.from != Head::From::fresh || head.counter > 0 ||
+             lane.log->wants_notes_from(position)) {
+    note_delivery(lane, position, head.counter);
+  }
+}
+
+void Lanes::remove_head(Lane& lane, Head& head) {
+  take_head(lane, head);
+  const Position& position = head.fetched.position;
+  if (head.from == Head::From::returned) lane.returns_out.erase(position_key(position));
+  if (head.from == Head::From::paced) lane.paced->forget({position, 1});
+}
+
+void Lanes::note_delivery(Lane& lane, const Position& position, uint32_t counter) const {
+  if (counter > 0 && !queue_.counts_deliveries()) return;
+  // Only a dead letter reveals which count was shown, so other queues save the extra write.
+  lane.log->note_delivery(position, counter,
+                          counter == 0 || queue_.settings().dead_letter_exchange.has_value());
+}
+
+uint32_t Lanes::last_shown(const Lane& lane, const Position& position, uint32_t counter) const {
+  if (!queue_.counts_deliveries() || counter == 0) return 0;
+  return lane.log->counter_was_shown(position) ? counter : counter - 1;
+}
+
+void Lanes::purge() {
+  for (Lane* lane : existing_) {
+    lane->log->purge();
+    lane->requeued.clear();
+    lane->returns.clear();
+    if (lane->paced) lane->paced->runs().clear();
+  }
+}
+
+uint64_t Lanes::persistent_share(uint64_t count) const {
+  if (transient_seen_ == 0) return count;
+  return count * persistent_seen_ / (persistent_seen_ + transient_seen_);
+}
+
+void Lanes::note_empty() {
+  transient_seen_ = persistent_seen_ = 0;
+  for (Lane* lane : existing_) {
+    lane->own_ttl_seen = false;
+    lane->urgent_turns = 0;
+    lane->paced.reset();
+  }
+}
+
+bool Lanes::holds_move(const Origin& origin) const {
+  return std::ranges::any_of(existing_, [&](Lane* lane) { return lane->log->holds_move(origin); });
+}
+
+/// A persistent message that was moved here must be on the disk before it moves on. Otherwise a
+/// power cut could keep the copy in the next queue and lose this one, and the first source would
+/// send the message again. A transient queue stores nothing, so it waits until the source has
+/// durably dropped its copy.
+void Lanes::note_arrival(Lane& lane, const Position& position, const Origin& origin) const {
+  if (!queue_.identity.durable) return lane.open_arrivals.add(origin, position_key(position));
+  if (lane.arrivals_ticket == 0 || queue_.store.passed(lane.arrivals_ticket))
+    lane.arrivals_from = position_key(position);
+  lane.arrivals_ticket = queue_.store.ticket();
+}
+
+Ticket Lanes::arrival_ticket(Lane& lane, const Run& run) const {
+  if (lane.arrivals_ticket == 0) [[likely]]
+    return 0;
+  if (queue_.store.passed(lane.arrivals_ticket)) return lane.arrivals_ticket = 0;
+  return position_key(run.first) + run.count > lane.arrivals_from ? lane.arrivals_ticket : 0;
+}
+
+void Lanes::close_move(const Origin& origin) {
+  for (Lane* lane : existing_) {
+    lane->log->close_move(origin);
+    if (lane->open_arrivals.close(origin) || queue_.ending()) queue_.schedule();
+  }
+}
+
+bool Lanes::has_open_moves() const {
+  return std::ranges::any_of(existing_, [](Lane* lane) { return lane->log->has_open_moves(); });
+}
+
+std::string_view Lanes::read_failure() const {
+  for (const Lane* lane : existing_) {
+    if (!lane->log->read_failure().empty()) return lane->log->read_failure();
+  }
+  return {};
+}
+
+std::optional<PeerError> Lanes::disk_error() const {
+  if (const std::string_view failure = read_failure(); !failure.empty()) {
+    return PeerError::soft(506, queue_.label(": ").append(failure));
+  }
+  if (!queue_.store.store().refuses_appends()) return std::nullopt;
+  return PeerError::soft(506, queue_.label(": the disk is full or writes to it fail"));
+}
+
+}  // namespace tarry

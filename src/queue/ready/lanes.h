@@ -1,0 +1,146 @@
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string_view>
+#include <vector>
+
+#include "queue/core/queue_context.h"
+#include "queue/ready/lane.h"
+
+namespace tarry {
+
+/// The message that a lane serves next.
+struct Head {
+  enum class From : uint8_t { returned, requeued, paced, fresh, ahead_of_cursor } from;
+  Fetched fetched;
+  uint32_t counter;
+  bool redelivered;
+  bool urgent_turn = false;
+};
+
+/// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
+/// (retry-spec 24). A lane is created with its first message.
+class Lanes {
+ public:
+  using List = std::vector<std::unique_ptr<Lane>>;
+  using SeeParked = std::function<void(const RecoveredPark&)>;
+  using SeeDying = std::function<void(const RecoveredDying&)>;
+
+  explicit Lanes(QueueContext& queue) : queue_(queue) {}
+
+  // -- Finding and opening
+
+  /// Returns the lanes that exist, lowest priority first.
+  const std::vector<Lane*>& all() const { return existing_; }
+  Lane* find(uint8_t number) const {
+    return number < by_number_.size() ? by_number_[number].get() : nullptr;
+  }
+  /// Returns the lane of a message that is known to be in this queue.
+  Lane& at(uint8_t number) const { return *by_number_[number]; }
+  /// Returns the lane if it still has a record at `position`, and null otherwise.
+  Lane* find_live(uint8_t number, const Position& position) const;
+  /// Returns null, and logs why, if the lane's log cannot be opened.
+  Lane* for_priority(uint8_t priority) {
+    const auto number =
+        static_cast<uint8_t>(std::min<uint16_t>(priority, queue_.identity.max_priority));
+    Lane* lane = find(number);
+    return lane ? lane : create(number);
+  }
+  /// Call this right after a record has been appended to the lane.
+  void note_priority(Lane& lane, uint8_t priority) const {
+    constexpr uint8_t kNormalPriorityMax = 4;
+    if (priority > kNormalPriorityMax) [[unlikely]]
+      note_high_priority(lane);
+  }
+  /// Opens a log at startup. `in_batch` sees each waiting message that the log only counts.
+  Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch,
+                                                  SeeDying see_dying);
+  Lane& adopt_recovered(uint8_t number, std::unique_ptr<MessageLog> log);
+  /// Gives up all lanes. Their logs no longer call this queue.
+  List release();
+
+  // -- Sizes
+
+  uint64_t ready() const { return sum<&Lane::ready>(); }
+  uint64_t ready_bytes() const { return sum<&Lane::ready_bytes>(); }
+  uint64_t unpaced() const { return sum<&Lane::unpaced>(); }
+  uint64_t unpaced_bytes() const { return sum<&Lane::unpaced_bytes>(); }
+  size_t returns_count() const;
+  /// Updates the figures for disk and memory use. This visits every segment.
+  void publish_sizes();
+
+  // -- The next message
+
+  Lane* highest_ready() const {
+    for (size_t i = existing_.size(); i-- > 0;) {
+      Lane* lane = existing_[i];
+      if (lane->unpaced() > 0 || lane->paced_deliverable()) return lane;
+    }
+    return nullptr;
+  }
+  /// Finds the next message of a lane and leaves it there. After Fetch::pending, a turn follows.
+  Fetch head_of(Lane& lane, Head& out);
+  /// Takes the head for a client. A peek does not count as a delivery.
+  void hand_out(Lane& lane, Head& head, bool peek);
+  /// Takes a head that is not going to come back.
+  void remove_head(Lane& lane, Head& head);
+  /// Tells the log that a message was delivered with this counter.
+  void note_delivery(Lane& lane, const Position& position, uint32_t counter) const;
+  /// Returns the x-delivery-count of the last delivery of a message whose counter is now `counter`.
+  uint32_t last_shown(const Lane& lane, const Position& position, uint32_t counter) const;
+  /// Removes all ready messages.
+  void purge();
+
+  // -- What the queue has held since it was last empty
+
+  void note_appended(bool persistent) { ++(persistent ? persistent_seen_ : transient_seen_); }
+  bool may_hold_persistent() const { return persistent_seen_ > 0; }
+  bool may_hold_transient() const { return transient_seen_ > 0; }
+  /// Estimates how many of `count` messages are persistent.
+  uint64_t persistent_share(uint64_t count) const;
+  /// Call this when no message is left anywhere in the queue.
+  void note_empty();
+
+  // -- Messages that other queues have moved here
+
+  /// Returns true if one of the logs already has the message of this move.
+  bool holds_move(const Origin& origin) const;
+  void note_arrival(Lane& lane, const Position& position, const Origin& origin) const;
+  /// Returns the ticket that must pass before these messages may move on, or 0.
+  Ticket arrival_ticket(Lane& lane, const Run& run) const;
+  void close_move(const Origin& origin);
+  bool has_open_moves() const;
+
+  // -- The disk
+
+  /// Returns the file and the cause if one of the logs cannot be read, and "" otherwise.
+  std::string_view read_failure() const;
+  /// Returns the error for a request that cannot proceed, if the disk explains why.
+  std::optional<PeerError> disk_error() const;
+
+ private:
+  template <uint64_t (Lane::*kSize)() const>
+  uint64_t sum() const {
+    uint64_t total = 0;
+    for (const Lane* lane : existing_) total += (lane->*kSize)();
+    return total;
+  }
+  MessageLog::Options log_options(uint8_t number) const;
+  Lane* create(uint8_t number);
+  Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
+  void note_high_priority(Lane& lane) const;
+  static Fetch fresh_head_of(Lane& lane, Head& out);
+  static void take_head(Lane& lane, Head& head);
+
+  QueueContext& queue_;
+  List by_number_;  // null where a lane does not exist
+  std::vector<Lane*> existing_;
+  uint64_t transient_seen_ = 0, persistent_seen_ = 0;
+  uint64_t last_open_error_ms_ = 0;
+};
+
+}  // namespace tarry

@@ -1,0 +1,176 @@
+#include "queue/retries/retries.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/retry/policy.h"
+
+namespace tarry {
+
+/// The seed comes from the shard's clock, so that a simulation draws the same delays again.
+Retries::Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
+                 const Expiry& expiry, WaitingMessages& waiting)
+    : queue_(queue),
+      lanes_(lanes),
+      answers_(answers),
+      dead_letters_(dead_letters),
+      expiry_(expiry),
+      waiting_(waiting),
+      jitter_(static_cast<uint64_t>(queue.shard.clock().system_now().ns) ^
+              (queue.id.value * 0x9E3779B97F4A7C15)) {}
+
+bool Retries::delays(Outcome outcome) const {
+  if (!queue_.settings().retry_enabled) return false;
+  const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed;
+  const bool returned = outcome == Outcome::nack_requeue || outcome == Outcome::timed_out;
+  switch (queue_.settings().retry.type) {
+    case RetryType::rejections:
+      return outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue;
+    case RetryType::all:
+      return failed || returned;
+    case RetryType::failed:
+      return failed;
+    case RetryType::returned:
+      return returned;
+  }
+  return false;
+}
+
+void Retries::reject(Lane& lane, const SettleRun& settled) {
+  const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
+  for (uint32_t i = 0; i < settled.run.count; ++i)
+    decide(lane, {lane.number, nth_of(settled.run, i), settled.counter, each,
+                  delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms()});
+}
+
+void Retries::reject(Lane& lane, OwnWord word) {
+  const SettleRun settled = word.delivery;
+  const uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
+  decide(lane, {lane.number, settled.run.first, settled.counter,
+                static_cast<uint32_t>(settled.body_bytes), delay_ms, queue_.now_ceil_ms(),
+                std::make_unique<OwnWord>(std::move(word))});
+}
+
+void Retries::decide(Lane& lane, Rejection rejection) {
+  const QueueSettings& settings = queue_.settings();
+  if (settings.delivery_limit && rejection.counter >= *settings.delivery_limit)
+    return kill(lane, rejection, DeathReason::delivery_limit);
+  const auto max_age_ms = settings.retry.max_age_ms;
+  if (!expiry_.applies_to(lane) && !max_age_ms) return park(lane, rejection, nullptr);
+  // If the log cannot be read, the message is parked now, so that no commit or confirm is held up.
+  // Its expiry is then checked when it is due.
+  if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr);
+  Fetched fetched;
+  switch (lane.log->read(rejection.position, fetched)) {
+    case Fetch::pending:
+      return undecided_.push_back(std::move(rejection));
+    case Fetch::none:  // The record is damaged, and the log has reported it.
+      if (rejection.word) answers_.confirm_settlement(*rejection.word, Answers::Verdict::refused);
+      return;
+    case Fetch::ok:
+      break;
+  }
+  const uint64_t now_ms = queue_.now_ms();
+  const uint64_t age_ms = now_ms - std::min(now_ms, fetched.record.published_ms);
+  if (max_age_ms && age_ms > *max_age_ms) return kill(lane, rejection, DeathReason::max_age);
+  if (now_ms >= fetched.record.expires_ms(queue_.ttl_ms()))
+    return kill(lane, rejection, DeathReason::expired);
+  park(lane, rejection, &fetched.record);
+}
+
+void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
+  // Retries may have been turned off since the rejection was accepted.
+  const uint32_t shown = queue_.counts_deliveries() ? rejection.counter : 0;
+  if (!rejection.word) return dead_letters_.kill(lane, {rejection.position, 1}, reason, shown);
+  dead_letters_.kill_and_log(lane, rejection.position, reason, shown, rejection.word->error);
+  answers_.confirm_settlement(*rejection.word);
+}
+
+/// `counter` belongs to the rejected delivery. No delay exceeds kDelayMsMax, so it fits in 32 bits.
+uint32_t Retries::delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms) {
+  const RetrySettings& retry = queue_.settings().retry;
+  if (asked_ms)
+    return static_cast<uint32_t>(
+        std::min({*asked_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax}));
+  uint64_t delay_ms = retry_delay_ms(retry, raised(counter));
+  if (retry.jitter_percent > 0) delay_ms = jittered_delay_ms(retry, delay_ms, jitter_() >> 20);
+  return static_cast<uint32_t>(delay_ms);
+}
+
+/// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that
+/// wakes the queue. `record` is given if the message may expire and could be read.
+void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record) {
+  const uint32_t counter = raised(rejection.counter);
+  const uint32_t delay_ms = rejection.delay_ms;
+  const uint64_t due_ms = due_after(rejection.rejected_ms, delay_ms);
+  ParkEvent event{due_ms, rejection.rejected_ms, counter, delay_ms,
+                  rejection.word ? std::string_view(rejection.word->error) : std::string_view()};
+  event.no_ttl = !lane.own_ttl_seen;
+  event.entry_body_bytes = rejection.body_bytes;
+  if (record) describe_record(event, *record);
+  lane.log->park(rejection.position, event);
+
+  DueEntry entry{.position = rejection.position,
+                 .counter = counter,
+                 .delay_ms = delay_ms,
+                 .body_bytes = rejection.body_bytes,
+                 .lane = lane.number};
+  set_wait(entry, due_ms, record ? record->expires_ms(queue_.ttl_ms()) : UINT64_MAX);
+  // When memory is short, the companion drops entries that it can rebuild from their events. That
+  // is not possible if a TTL applies, or for a transient message, whose event may never be written.
+  entry.stored = queue_.identity.durable && !record && !expiry_.applies_to(lane) &&
+                 !lanes_.may_hold_transient();
+  if (record || expiry_.applies_to(lane))
+    waiting_.note_expiry(record ? record->expires_ms(queue_.ttl_ms()) : 0);
+  waiting_.park(entry);
+  queue_.counts.add(Figure::retries_scheduled);
+  if (rejection.word) answers_.confirm_settlement(*rejection.word);
+}
+
+void Retries::reply_when_durable(PendingReply reply) {
+  dead_letters_.log_new_deaths();
+  if (undecided_.empty()) return answers_.reply_when_durable(reply);
+  waiting_replies_.push_back(reply);
+}
+
+void Retries::decide_again() {
+  // Those that still cannot be read go to the back again, so one round is enough.
+  for (size_t n = undecided_.size(); n > 0; --n) {
+    Rejection rejection = std::move(undecided_.front());
+    undecided_.pop_front();
+    Lane& lane = lanes_.at(rejection.lane);
+    decide(lane, std::move(rejection));
+    if (undecided_.empty()) queue_.home.impl().resume_stop();
+  }
+  if (waiting_replies_.empty()) return;
+  dead_letters_.log_new_deaths();
+  if (undecided_.empty()) release_replies();
+}
+
+void Retries::release_replies() {
+  for (const PendingReply& reply : waiting_replies_) answers_.reply_when_durable(reply);
+  waiting_replies_.clear();
+}
+
+void Retries::forget_undecided(Answers::Verdict verdict) {
+  if (undecided_.empty()) return;
+  for (const Rejection& rejection : undecided_) {
+    if (rejection.word) answers_.confirm_settlement(*rejection.word, verdict);
+  }
+  undecided_.clear();
+  queue_.home.impl().resume_stop();  // A clean stop waits for undecided rejections.
+}
+
+void Retries::purge() {
+  for (const Rejection& rejection : undecided_)
+    lanes_.at(rejection.lane).log->settle({rejection.position, 1});
+  forget_undecided(Answers::Verdict::accepted);
+}
+
+void Retries::end() {
+  forget_undecided(Answers::Verdict::refused);
+  release_replies();
+}
+
+}  // namespace tarry

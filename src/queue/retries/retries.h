@@ -1,0 +1,86 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <random>
+#include <vector>
+
+#include "queue/core/answers.h"
+#include "queue/core/fifo.h"
+#include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/ready/expiry.h"
+#include "queue/retries/waiting_messages.h"
+
+namespace tarry {
+
+/// Decides what happens to a message that comes back to a queue with retries (retry-spec 17). It
+/// dies if it is over the delivery limit, too old or expired. Otherwise it gets its delay and waits
+/// in WaitingMessages.
+///
+/// Age and expiry are in the message's record. If that has to be read from the disk first, the
+/// rejection is *undecided* and is taken up again in a later turn.
+class Retries {
+ public:
+  Retries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
+          const Expiry& expiry, WaitingMessages& waiting);
+
+  /// Returns true if the queue delays messages that come back this way (retry-spec 39).
+  bool delays(Outcome outcome) const;
+  /// Returns how many messages wait, including the undecided ones.
+  uint64_t waiting_count() const { return waiting_.count() + undecided_.size(); }
+  bool has_undecided() const { return !undecided_.empty(); }
+  /// Returns true if a message that was rejected at or before this time is still undecided.
+  bool has_undecided_from(uint64_t time_ms) {
+    return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;
+  }
+
+  void reject(Lane& lane, const SettleRun& settled);
+  /// Rejects one message with the delay and the error text that its consumer has given.
+  void reject(Lane& lane, OwnWord word);
+  /// Sends the reply when all settlements so far have been decided and are durable.
+  void reply_when_durable(PendingReply reply);
+
+  void begin_turn() {
+    if (!undecided_.empty() || !waiting_replies_.empty()) decide_again();
+  }
+  void purge();
+  /// The queue has ended. Refuses the confirms of undecided rejections.
+  void end();
+
+ private:
+  struct Rejection {
+    uint8_t lane;
+    Position position;
+    uint32_t counter;  // the x-delivery-count of the rejected delivery
+    uint32_t body_bytes;
+    uint32_t delay_ms;  // is fixed at once, because the settings may change while it is undecided
+    uint64_t rejected_ms;
+    std::unique_ptr<OwnWord> word = nullptr;  // set if it came as a publish to amq.retry
+  };
+
+  void decide(Lane& lane, Rejection rejection);
+  void decide_again();
+  void kill(Lane& lane, const Rejection& rejection, DeathReason reason);
+  uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
+  void park(Lane& lane, const Rejection& rejection, const RecordView* record);
+  void forget_undecided(Answers::Verdict verdict);
+  void release_replies();
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  Answers& answers_;
+  DeadLetterStage& dead_letters_;
+  const Expiry& expiry_;
+  WaitingMessages& waiting_;
+
+  Fifo<Rejection> undecided_;
+  std::vector<PendingReply> waiting_replies_;  // wait until nothing is undecided
+  // This engine has only 8 bytes of state. Its low bits are poor and are not used.
+  std::linear_congruential_engine<uint64_t, 6364136223846793005, 1442695040888963407, 0> jitter_;
+};
+
+/// Returns the counter of a message after one more delivery. It stops at its largest value.
+inline uint32_t raised(uint32_t counter) { return counter == UINT32_MAX ? counter : counter + 1; }
+
+}  // namespace tarry

@@ -1,0 +1,372 @@
+#include "queue/retries/waiting_messages.h"
+
+#include <algorithm>
+#include <array>
+
+#include "queue/ready/length_limits.h"
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/retry/policy.h"
+#include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+namespace {
+
+// This many due messages need no budget, so a queue with few retries is on time on a busy shard.
+constexpr size_t kFreeDrainCount = 16;
+// Due retries beyond these limits stay in the companion, which bounds their memory.
+constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
+constexpr uint64_t kReturnBytes = 128;
+constexpr uint64_t kReadAgainMs = 10;
+constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
+
+DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue_ttl_ms) {
+  DueEntry entry{.position = park.position,
+                 .counter = park.counter,
+                 .delay_ms = park.delay_ms,
+                 .body_bytes = park.body_bytes,
+                 .lane = lane};
+  set_wait(entry, park.due_ms, park.expires_ms(queue_ttl_ms));
+  return entry;
+}
+
+}  // namespace
+
+void describe_record(ParkEvent& event, const RecordView& record) {
+  event.no_ttl = record.ttl_ms == kNoTtl;
+  event.published_ms = record.published_ms;
+  event.ttl_ms = record.ttl_ms;
+  event.body_bytes = static_cast<uint32_t>(record.body.size());
+}
+
+void log_due_time(Lane& lane, DueEntry& entry) {
+  ParkEvent event{entry.retry_due_ms, delay_start_ms(entry), entry.counter, entry.delay_ms, {}};
+  event.no_ttl = !lane.own_ttl_seen;
+  lane.log->park(entry.position, event);
+  set_postponed(entry, false);
+}
+
+uint64_t WaitingMessages::owed_since_ms() const {
+  const uint64_t next_due_ms = companion_ ? companion_->next_due_ms().value_or(0) : 0;
+  return next_due_ms == 0 || wait_for_consumers() ? 0 : std::max(next_due_ms, room_since_ms_);
+}
+
+Companion& WaitingMessages::made_companion() {
+  if (companion_) return *companion_;
+  const bool durable = queue_.identity.durable;
+  CompanionGate gate =
+      durable ? gate_of(queue_.store)
+              : CompanionGate{[](Ticket) { return true; },
+                              [this](Task task) { queue_.shard.post(std::move(task)); }};
+  companion_ = std::make_unique<Companion>(queue_.store.store().due(), queue_.shard, queue_.id,
+                                           std::move(gate), [this] { drain(); });
+  if (durable) {
+    companion_->set_cold_keeper([this](uint8_t lane, uint32_t segment, auto entries) {
+      return make_cold(lane, segment, entries);
+    });
+  }
+  return *companion_;
+}
+
+void WaitingMessages::park(const DueEntry& entry) {
+  if (!queue_.identity.durable) return made_companion().park_at_once(entry);
+  made_companion().park(entry, queue_.store.ticket());
+}
+
+void WaitingMessages::purge() {
+  if (companion_) companion_->clear();
+  admitted_ = {};
+}
+
+void WaitingMessages::close() {
+  purge();
+  companion_.reset();
+  rest_timer_.cancel();
+  report_returns(0);
+}
+
+// -- Draining
+
+void WaitingMessages::drain() {
+  queue_.refresh_time();
+  if (std::exchange(resting_, false)) {
+    room_since_ms_ = queue_.now_ms();
+    companion_->resume();
+  }
+  if (queue_.now_ms() >= second_ends_ms_) {
+    second_ends_ms_ = queue_.now_ms() + 1000;
+    postponed_count_ = 0;
+  }
+  if (first_expiry_ms_ != UINT64_MAX) end_lap();
+  std::array<DueEntry, 128> due;
+  for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
+    if (const bool full = lanes_.returns_count() >= returns_max();
+        full || !dead_letters_.has_room() || errands_.companion_is_being_emptied()) {
+      companion_->pause();
+      waits_for_room_ = true;
+      returns_full_ = full;
+      break;
+    }
+    if (wanted > kFreeDrainCount && !work_.may_step()) {
+      companion_->pause();
+      waits_for_budget_ = true;
+      break;
+    }
+    const size_t count = companion_->drain(queue_.now_ms(), std::span(due).first(wanted));
+    const uint32_t postponed_before = postponed_count_;
+    for (size_t i = 0; i < count; ++i) end_wait(due[i]);
+    if (wanted > kFreeDrainCount) work_.count_steps(count);
+    if (postponed_count_ > postponed_before && may_rest()) {
+      companion_->pause();
+      resting_ = true;
+      break;
+    }
+    if (count < wanted) break;
+  }
+  report_returns(lanes_.returns_count());
+  queue_.schedule();
+}
+
+void WaitingMessages::resume() {
+  report_returns(lanes_.returns_count());
+  if (work_.is_served() && std::exchange(waits_for_budget_, false)) {
+    companion_->resume();
+    drain();
+  }
+  if (resting_ && !may_rest()) drain();
+  if (!waits_for_room_ || lanes_.returns_count() >= returns_max() / 2) return;
+  if (!dead_letters_.has_room() || errands_.companion_is_being_emptied()) return;
+  waits_for_room_ = false;
+  // The time in which consumers left no room does not count as the broker's lag (retry-spec 40).
+  if (std::exchange(returns_full_, false)) room_since_ms_ = queue_.now_ms();
+  companion_->resume();
+}
+
+/// The queues of a shard share one limit, but each may always hold a few returns.
+size_t WaitingMessages::returns_max() const {
+  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / kReturnBytes;
+  const uint64_t others = queue_.home.impl().returns_count - returns_reported_;
+  return std::clamp<size_t>(shard_max - std::min(shard_max, others), kReturnsMin, kReturnsMax);
+}
+
+void WaitingMessages::report_returns(size_t count) {
+  uint64_t& shard_count = queue_.home.impl().returns_count;
+  shard_count -= std::exchange(returns_reported_, count);
+  shard_count += count;
+}
+
+void WaitingMessages::end_wait(DueEntry entry) {
+  Lane* lane = lanes_.find_live(entry.lane, entry.position);
+  if (!lane || forget_moving(entry)) return;
+  if (queue_.serves_delayed_exchange()) {
+    lane->log->take_back(entry.position);
+    return dead_letters_.release_delayed(*lane, entry.position);
+  }
+  if (retiming_ && !retime_due_entry(*lane, entry)) [[unlikely]]
+    return;
+  if (kind_of(entry) == DueKind::expire_waiting) return expire(*lane, entry);
+  const bool refuses = refuses_when_full(queue_.settings());
+  if (refuses && !admit(*lane, entry)) return postpone(*lane, entry);
+  // The due time is the retry's place in the queue, which a restart has to keep.
+  if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
+  if (refuses) lane->log->note_admitted(entry.position);
+  lane->returns.add(entry.retry_due_ms, {entry.position, entry.counter, entry.body_bytes});
+  expiry_.watch_returned(*lane, entry.position, entry.retry_due_ms);
+  const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
+  queue_.counts.add(Figure::retries_redelivered);
+  queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms);
+}
+
+/// A start finds due retries parked again, so the log notes those that were let in. They keep their
+/// room, although postponed retries come before them with the due times that the log has.
+bool WaitingMessages::admit(Lane& lane, const DueEntry& entry) {
+  if (entry.due_ms > admitted_.last_due_ms) admitted_ = {};  // The rest has left in another way.
+  if (!lane.log->was_admitted(entry.position)) return !is_full_for(entry.body_bytes, admitted_);
+  admitted_.count -= std::min<uint64_t>(admitted_.count, 1);
+  admitted_.body_bytes -= std::min<uint64_t>(admitted_.body_bytes, entry.body_bytes);
+  return true;
+}
+
+bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
+  return refuses_when_full(queue_.settings()) && lanes_.unpaced() + besides.count > 0 &&
+         would_overflow(queue_.settings(), lanes_, body_bytes + besides.body_bytes,
+                        1 + besides.count);
+}
+
+/// Postponing a large backlog over and over would take a core, and its entries would circle through
+/// the index on the disk. They stay due instead, until there is room or one of them may expire
+/// (retry-spec 25). If this returns true, a turn follows when it may no longer be.
+bool WaitingMessages::may_rest() {
+  if (admitted_.count > 0 || !is_full_for(postponed_bytes_, {})) return false;
+  if (expiry_.unchecked_count() >= kPostponedPerSecondMax) return true;
+  const uint64_t until_ms =
+      std::max(count() > kPostponedPerSecondMax ? first_expiry_ms_ : 0,
+               postponed_count_ >= kPostponedPerSecondMax ? second_ends_ms_ : 0);
+  if (until_ms <= queue_.now_ms()) return false;
+  if (until_ms != UINT64_MAX) queue_.schedule_at(rest_timer_, until_ms);
+  return true;
+}
+
+/// The message that was to expire first may have left long ago. A lap ends when all entries that
+/// waited at its beginning have been drained, so only those that were parked during it are left.
+void WaitingMessages::end_lap() {
+  if (companion_->next_due_ms().value_or(UINT64_MAX) <= lap_ends_ms_) return;
+  // An errand may hold entries that it puts back.
+  if (!errands_.all().empty() || expiry_.unchecked_count() > 0) return;
+  note_expiry(expiry_.take_first_postponed_expiry_ms());
+  first_expiry_ms_ = std::exchange(lap_expiry_ms_, UINT64_MAX);
+  lap_ends_ms_ = companion_->last_due_ms().value_or(0);
+}
+
+void WaitingMessages::note_all_admitted() {
+  for (Lane* lane : lanes_.all()) {
+    lane->returns.for_each([&](uint64_t, const DueReturns::Entry& entry) {
+      lane->log->note_admitted(entry.position);
+    });
+    for (const auto& [key, due_ms] : lane->returns_out) lane->log->note_admitted(position_of(key));
+  }
+}
+
+void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
+  lane.log->take_back(entry.position);
+  dead_letters_.kill_undelivered(lane, entry.position, DeathReason::expired, entry.counter);
+}
+
+/// The retry waits for its delay once more (retry-spec 25), or for as many as it takes to pass
+/// now. Nothing is written, because a start that finds the queue full computes the same time.
+void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
+  const uint64_t period_ms = std::max<uint64_t>(entry.delay_ms, 1);
+  const uint64_t periods = (queue_.now_ms() - entry.retry_due_ms) / period_ms + 1;
+  const uint64_t due_ms = due_after(entry.retry_due_ms, period_ms * periods);
+  uint64_t expires_ms = UINT64_MAX;
+  if (first_expiry_ms_ <= due_ms && expiry_.applies_to(lane) && lane.log->read_failure().empty()) {
+    Fetched fetched;
+    if (lane.log->read(entry.position, fetched) == Fetch::ok) {
+      expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      note_expiry(expires_ms);
+    } else {
+      expiry_.watch_postponed(lane, entry.position, due_ms);
+    }
+  } else if (expiry_.applies_to(lane)) {
+    note_expiry(first_expiry_ms_);
+  }
+  DueEntry again = entry;
+  set_wait(again, due_ms, expires_ms);
+  set_postponed(again, true);
+  companion_->park_at_once(again);
+  ++postponed_count_;
+  postponed_bytes_ = entry.body_bytes;
+  queue_.counts.add(Figure::retries_postponed);
+}
+
+// -- A change of the TTL
+
+bool WaitingMessages::begin_retiming() {
+  if (!companion_ || queue_.serves_delayed_exchange()) return false;
+  note_expiry(0);
+  retime_again_ = std::exchange(retiming_, true);
+  return !retime_again_;
+}
+
+bool WaitingMessages::end_retiming() {
+  retiming_ = false;
+  return std::exchange(retime_again_, false);
+}
+
+DueEntry WaitingMessages::retimed(DueEntry entry, const RecordView& record) const {
+  set_wait(entry, entry.retry_due_ms, record.expires_ms(queue_.ttl_ms()));
+  return entry;
+}
+
+/// A message that the new TTL has expired dies at once, which saves reading it a second time.
+void WaitingMessages::park_retimed(Lane& lane, const DueEntry& entry) {
+  const bool expired = kind_of(entry) == DueKind::expire_waiting && entry.due_ms <= queue_.now_ms();
+  if (expired && dead_letters_.has_room()) return expire(lane, entry);
+  park_at_once(entry);
+}
+
+/// Corrects an entry that has come due before the errand reached it. Returns false if the message
+/// goes on waiting.
+bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
+  if (kind_of(entry) == DueKind::retry) return true;  // Every return has its expiry checked.
+  Fetched fetched;
+  const bool failing = !lane.log->read_failure().empty();
+  const Fetch fetch = failing ? Fetch::pending : lane.log->read(entry.position, fetched);
+  if (fetch == Fetch::none) return false;  // The record is damaged, and the log has reported it.
+  if (fetch == Fetch::ok) {
+    entry = retimed(entry, fetched.record);
+  } else {
+    // Look again soon. If the retry is due before that, it returns on time and is checked then.
+    const uint64_t again_ms = queue_.now_ms() + (failing ? uint64_t{kDiskCheckMs} : kReadAgainMs);
+    set_wait(entry, entry.retry_due_ms, again_ms < entry.retry_due_ms ? again_ms : UINT64_MAX);
+  }
+  if (entry.due_ms <= queue_.now_ms()) return true;
+  park_at_once(entry);
+  return false;
+}
+
+// -- Recovery, and entries that stay in the ack log
+
+bool WaitingMessages::mark_moving(uint8_t lane, const Position& position) {
+  moving_.get().insert({lane, position_key(position)});
+  return !std::exchange(tidying_, true);
+}
+
+void WaitingMessages::note_recovered(const RecoveredPark& park) {
+  note_expiry(park.expires_ms(queue_.ttl_ms()));
+  if (!park.admitted) return;
+  admitted_ = {admitted_.count + 1, admitted_.body_bytes + park.body_bytes,
+               std::max(admitted_.last_due_ms, park.due_ms)};
+}
+
+void WaitingMessages::recover(uint8_t lane, const RecoveredPark& park) {
+  note_recovered(park);
+  park_at_once(recovered_entry(park, lane, queue_.ttl_ms()));
+}
+
+void WaitingMessages::count_in_batch(const RecoveredPark& park) {
+  note_recovered(park);
+  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()));
+}
+
+void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {
+  ColdEntries entries;
+  entries.count = batch.count;
+  entries.first_due_ms = batch.first_ms;
+  entries.last_due_ms = batch.last_ms;
+  entries.ranks = batch.ordinals;
+  entries.read = reader_of(lane, batch.segment, queue_.ttl_ms(), false);
+  made_companion().park_cold(std::move(entries), batch.body_bytes);
+}
+
+/// Entries that are complete and durable in the ack log need not be in memory as well. They stay
+/// while an errand runs, because its scan would lose track of them.
+ColdReader WaitingMessages::make_cold(uint8_t lane, uint32_t segment,
+                                      std::span<const DueEntry> entries) {
+  if (!errands_.all().empty()) return {};
+  std::vector<uint32_t> ordinals;
+  uint64_t last_due_ms = 0;
+  for (const DueEntry& entry : entries) {
+    ordinals.push_back(entry.position.ordinal);
+    last_due_ms = std::max(last_due_ms, entry.due_ms);
+  }
+  if (!lanes_.at(lane).log->keep_parked(segment, ordinals, last_due_ms)) return {};
+  return reader_of(lane, segment, UINT64_MAX, true);
+}
+
+ColdReader WaitingMessages::reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms,
+                                      bool stored) {
+  return [=, this](size_t at_most, auto done) {
+    lanes_.at(lane).log->read_parked(segment, at_most, [=](ParkedRead read) {
+      ColdRead cold{{}, read.left, read.next_ms};
+      cold.entries.reserve(read.records.size());
+      for (const RecoveredPark& park : read.records) {
+        cold.entries.push_back({recovered_entry(park, lane, queue_ttl_ms), park.position.ordinal});
+        cold.entries.back().entry.stored = stored;
+      }
+      done(std::move(cold));
+    });
+  };
+}
+
+}  // namespace tarry

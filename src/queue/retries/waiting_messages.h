@@ -1,0 +1,154 @@
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <memory>
+#include <set>
+#include <utility>
+
+#include "queue/core/due_entries.h"
+#include "queue/core/lazy_container.h"
+#include "queue/core/lazy_timer.h"
+#include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/jobs/running_jobs.h"
+#include "queue/ready/expiry.h"
+#include "queue/ready/lanes.h"
+#include "tarrymq/retry/companion.h"
+
+namespace tarry {
+
+/// Copies what decides a message's expiry into its park event, so that recovery need not read it.
+void describe_record(ParkEvent& event, const RecordView& record);
+/// Logs the changed due time of a waiting message. Its error text stays.
+void log_due_time(Lane& lane, DueEntry& entry);
+
+/// Owns a queue's companion, `amq.retry-<queue>`, and handles each message whose wait is over
+/// (retry-spec 23 to 26). The message returns to its lane, is postponed because the queue is full,
+/// or expires. The messages of a delayed exchange go to the dead-letter stage, which sends them on.
+class WaitingMessages {
+ public:
+  WaitingMessages(QueueContext& queue, Lanes& lanes, WorkShare& work, DeadLetterStage& dead_letters,
+                  Expiry& expiry, const Errands& errands)
+      : queue_(queue),
+        lanes_(lanes),
+        work_(work),
+        dead_letters_(dead_letters),
+        expiry_(expiry),
+        errands_(errands) {}
+
+  /// Returns null until a message has waited.
+  Companion* companion() const { return companion_.get(); }
+  uint64_t count() const { return companion_ ? companion_->count() : 0; }
+  /// Returns how many park events are not known to be durable yet.
+  uint64_t gated_count() const { return companion_ ? companion_->gated_count() : 0; }
+  /// Returns true while due retries stay in the companion until consumers make room.
+  bool wait_for_consumers() const { return returns_full_ || resting_; }
+  /// Returns since when the broker has been free to return its next retry, or 0.
+  uint64_t owed_since_ms() const;
+
+  /// Adds a message whose park event has just been logged. It returns only after that event is
+  /// durable, so that no delivery carries a counter that a crash could lower (retry-spec 16).
+  void park(const DueEntry& entry);
+  /// Adds a message whose counter has not been raised, so it needs no barrier.
+  void park_at_once(const DueEntry& entry) {
+    note_expiry(first_expiry_ms_);
+    made_companion().park_at_once(entry);
+  }
+  /// Call this for each new waiting message that may expire. 0 means that the time is unknown.
+  void note_expiry(uint64_t expires_ms) {
+    first_expiry_ms_ = std::min(first_expiry_ms_, expires_ms);
+    lap_expiry_ms_ = std::min(lap_expiry_ms_, expires_ms);
+  }
+
+  /// Handles the messages that are due. The companion's timer calls this.
+  void drain();
+  /// Resumes draining if this turn has made room.
+  void end_turn() {
+    if (companion_) resume();
+  }
+  /// Call this when a policy makes the queue refuse messages when it is full.
+  void note_all_admitted();
+  void purge();
+  void close();
+
+  // -- After a change of the queue's TTL, an errand recomputes when each message leaves.
+
+  /// Returns true if the caller must start that errand.
+  bool begin_retiming();
+  /// Returns true if the TTL has changed again meanwhile.
+  bool end_retiming();
+  DueEntry retimed(DueEntry entry, const RecordView& record) const;
+  void park_retimed(Lane& lane, const DueEntry& entry);
+
+  // -- Recovery may find a message both waiting and moving. An errand removes its entry.
+
+  /// Returns true if the caller must start that errand.
+  bool mark_moving(uint8_t lane, const Position& position);
+  void end_tidying() { tidying_ = false; }
+  bool is_moving(const DueEntry& entry) const { return moving_.contains(place_of(entry)); }
+  /// Returns true if the entry, which has left the companion, belongs to such a message.
+  bool forget_moving(const DueEntry& entry) {
+    return !moving_.empty() && moving_.get().erase(place_of(entry)) > 0;
+  }
+
+  // -- Recovery
+
+  void recover(uint8_t lane, const RecoveredPark& park);
+  /// A batch stays in the ack log until it comes due. Each of its messages is counted first.
+  void count_in_batch(const RecoveredPark& park);
+  void recover_batch(uint8_t lane, const ParkedBatch& batch);
+
+ private:
+  using Place = std::pair<uint8_t, uint64_t>;  // lane and position_key
+  static Place place_of(const DueEntry& entry) {
+    return {entry.lane, position_key(entry.position)};
+  }
+
+  /// Retries that the queue had let in before the start, and that have yet to return.
+  struct Admitted {
+    uint64_t count, body_bytes, last_due_ms;
+  };
+
+  Companion& made_companion();
+  ColdReader make_cold(uint8_t lane, uint32_t segment, std::span<const DueEntry> entries);
+  ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
+  void resume();
+  size_t returns_max() const;
+  void report_returns(size_t count);
+  void note_recovered(const RecoveredPark& park);
+  void end_wait(DueEntry entry);
+  bool admit(Lane& lane, const DueEntry& entry);
+  bool is_full_for(uint64_t body_bytes, Admitted besides) const;
+  bool may_rest();
+  void end_lap();
+  bool retime_due_entry(Lane& lane, DueEntry& entry);
+  void expire(Lane& lane, const DueEntry& entry);
+  void postpone(Lane& lane, const DueEntry& entry);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  DeadLetterStage& dead_letters_;
+  Expiry& expiry_;
+  const Errands& errands_;
+
+  std::unique_ptr<Companion> companion_;
+  LazyContainer<std::set<Place>> moving_;
+  size_t returns_reported_ = 0;            // this queue's part of the shard's returns_count
+  uint64_t room_since_ms_ = 0;             // when consumers last made room for returns
+  uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
+  uint64_t lap_ends_ms_ = 0, lap_expiry_ms_ = UINT64_MAX;  // see end_lap()
+  Admitted admitted_{};
+  LazyTimer rest_timer_;
+  uint64_t second_ends_ms_ = 0;
+  uint32_t postponed_count_ = 0;  // in the second that ends then
+  uint32_t postponed_bytes_ = 0;  // the size of the latest message that was postponed
+  bool resting_ = false;          // see may_rest()
+  bool waits_for_budget_ = false;
+  bool waits_for_room_ = false;  // in the lanes or in the dead-letter stage, or for an errand
+  bool returns_full_ = false;
+  bool retiming_ = false, retime_again_ = false;
+  bool tidying_ = false;
+};
+
+}  // namespace tarry

@@ -1,0 +1,369 @@
+#include "session/channel.h"
+#include "session/connection_impl.h"
+#include "session/consume/own_word.h"
+#include "session/publish/content_frame.h"
+#include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/limit_hits.h"
+#include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/session/publish_checks.h"
+
+namespace tarry {
+namespace {
+
+constexpr size_t kCopyOverheadBytes = 32;
+constexpr size_t kTargetsAtOnce = 1024;
+
+/// False if publish_alike would find nothing, told by the end of the last property: of messages
+/// with an id or a time each, that is where most differ, and to look closer has its price.
+bool may_be_alike(ByteSpan first, ByteSpan behind) {
+  constexpr size_t kEnd = 3;  // two bytes and the frame's end
+  return behind.size() > first.size() && load_le<uint16_t>(behind.data() + first.size() - kEnd) ==
+                                             load_le<uint16_t>(first.data() + first.size() - kEnd);
+}
+
+}  // namespace
+
+size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
+  PublishFields fields;
+  if (!parse_publish(payload, fields)) {
+    connection_.fail(nullptr, method_syntax_error(payload));
+    return 0;
+  }
+  if (fields.immediate) {
+    connection_.fail(nullptr, PeerError::connection(reply::not_implemented, "immediate=true"));
+    return 0;
+  }
+  // Who only settles by amq.retry is a consumer: an alarm must not keep it from that.
+  // A transaction that has begun may finish, because it holds memory or disk space until then.
+  if (!is_own_word_route(fields.route) && !(tx_ && tx_->publishes.count() > 0))
+    connection_.note_publisher();
+  const uint32_t frame_max = connection_.frame_max();
+  const DecodedFrame head = decode_frame(rest, frame_max);
+  if (is_content(head, FrameType::header, number) &&
+      head.payload.size() >= kContentHeaderFixedBytes) {
+    const auto body_size = load_be<uint64_t>(head.payload.data() + 4);
+    size_t used = head.total_bytes;
+    const std::byte* body = nullptr;  // not a span: it would be copied by a load that is wider than
+                                      // the stores before it
+    bool whole = body_size == 0;
+    if (!whole) {
+      const DecodedFrame part = decode_frame(rest.subspan(used), frame_max);
+      whole = is_content(part, FrameType::body, number) && part.payload.size() == body_size;
+      if (whole) {
+        body = part.payload.data();
+        used += part.total_bytes;
+      }
+    }
+    if (whole) {
+      // Kept, since to clear one costs more than to look at a small header, which sets all of it.
+      static thread_local PropertiesView view;
+      if (!check_header(head.payload, view)) return used;
+      PublishRequest request;
+      request.route = fields.route;
+      request.header = head.payload;
+      request.body = {body, static_cast<size_t>(body_size)};
+      const RouteTargets* targets = publish(request, fields.mandatory, view);
+      if (!targets) return used;
+      // The method's frame lies before what we were given, the header's behind it.
+      const ByteSpan first(payload.data() - kFrameHeadBytes, rest.data() + head.total_bytes);
+      const ByteSpan behind = rest.subspan(used);
+      if (!may_be_alike(first, behind)) return used;
+      return used + publish_alike(*targets, request, fields.mandatory, first, behind);
+    }
+  }
+  content_.state = Content::State::header;
+  content_.route.assign(as_text(fields.route));
+  content_.mandatory = fields.mandatory;
+  return 0;
+}
+
+bool Channel::check_header(ByteSpan payload, PropertiesView& view) {
+  if (payload.size() < 2 || load_be<uint16_t>(payload.data()) != class_id::basic) {
+    const int got = payload.size() < 2 ? 0 : load_be<uint16_t>(payload.data());
+    connection_.fail(
+        nullptr, PeerError::connection(reply::unexpected_frame,
+                                       "expected content header for class 60, got one for class " +
+                                           std::to_string(got) + " instead"));
+    return false;
+  }
+  std::string error;
+  if (!PropertiesView::parse_into(payload, view, error)) {
+    connection_.fail(nullptr, PeerError::connection(reply::frame_error, error));
+    return false;
+  }
+  const uint64_t most = connection_.settings().max_message_bytes;
+  if (view.body_size > most) {
+    count_limit_hit(Limit::message_bytes);
+    content_ = {};
+    connection_.fail(
+        this, PeerError::precondition_failed("message size " + std::to_string(view.body_size) +
+                                             " is larger than configured max size " +
+                                             std::to_string(most) + " (max_message_bytes)"));
+    return false;
+  }
+  return true;
+}
+
+bool Channel::check_properties(const PropertiesView& view, uint32_t& ttl_ms) {
+  if (!view.user_id && !view.expiration) return true;
+  auto checked = check_user_and_expiration(view, connection_.login(), connection_.vhost(), ttl_ms);
+  if (!checked) connection_.fail(this, checked.error());
+  return checked.has_value();
+}
+
+bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
+  auto visible = check_sender_keys(view, header);
+  if (!visible) {
+    connection_.fail(this, visible.error());
+    return false;
+  }
+  if (view.has_bcc) {
+    rewritten_header_ = std::move(*visible);
+    header = as_bytes(rewritten_header_);
+  }
+  return true;
+}
+
+const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& view) {
+  if (already_routed_) [[unlikely]] {
+    already_routed_ = false;
+    return &asked_targets_;
+  }
+  VhostPort& vhost = connection_.vhost();
+  const uint64_t version = vhost.topology_version();
+  const bool extra_keys = view.has_cc || view.has_bcc;
+  // A transaction routes its publishes again at the commit, and they count only then.
+  const bool counts = !tx_ || tx_->committing;
+  if (!extra_keys) {
+    if (const RouteTargets* known = routes_.find(route, version)) {
+      routed_ = {};
+      if (!counts) routes_.forget_use();
+      return known;
+    }
+  }
+  const RouteParts names = split_route(route);
+  if (has_line_end(names.exchange)) return nullptr;
+  if (names.exchange.empty() && is_companion_name(names.routing_key)) {
+    connection_.fail(this, PeerError::access_refused(
+                               "queue '" + std::string(names.routing_key) + "' in vhost '" +
+                               vhost.name() + "' is internal: clients cannot publish to it"));
+    return nullptr;
+  }
+  const QueueHandle* before = asked_targets_.empty() ? nullptr : asked_targets_.front().get();
+  asked_targets_.clear();
+  auto routed =
+      vhost.route(connection_.login(), names.exchange, names.routing_key, &view, asked_targets_);
+  if (!routed) {
+    connection_.fail(this, routed.error());
+    return nullptr;
+  }
+  // A queue that is not in the CPU's caches takes as long as copying this much.
+  constexpr uint64_t kOtherQueueBytes = 4096;
+  if (counts && !asked_targets_.empty() && asked_targets_.front().get() != before)
+    connection_.note_copies(kOtherQueueBytes);
+  routed_ = {routed->held, routed->nowhere, routed->deduplicates, routed->held_for_quorum};
+  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = routed->figures;
+  if (routed->cacheable && !extra_keys) {
+    routes_.put(route, version, asked_targets_, std::move(routed->figures));
+    if (!counts) routes_.forget_use();
+  } else if (routed->figures && counts) {
+    routed->figures->add(1, asked_targets_.size());
+  }
+  return &asked_targets_;
+}
+
+const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
+                                     const PropertiesView& view) {
+  const ByteSpan route = request.route, header = request.header;
+  if (!check_properties(view, request.ttl_ms)) return nullptr;
+  if (view.reply_to && is_reply_name(*view.reply_to)) {
+    std::string addressed;
+    if (!address_request(view, header, addressed)) return nullptr;
+    auto again = PropertiesView::parse(as_bytes(addressed));
+    TARRY_INVARIANT(again.has_value());
+    request.header = as_bytes(addressed);
+    publish(request, mandatory, *again);
+    return nullptr;
+  }
+  if (is_own_word_route(route)) [[unlikely]] {
+    settle_by_word(route, view);
+    return nullptr;
+  }
+  if ((view.has_cc || view.has_bcc) && !check_extra_keys(view, request.header)) return nullptr;
+  const bool to_reply = is_reply_route(route);
+  const RouteTargets* targets = to_reply ? nullptr : targets_of(route, view);
+  if (!targets && !to_reply) [[unlikely]] {
+    request.header = header;
+    publish_without_line_ends(request, mandatory, view);
+    return nullptr;
+  }
+  connection_.touch(*this);
+  if (tx_ && !tx_->committing) {
+    hold_publish({route, header, request.body, mandatory});
+    return nullptr;
+  }
+  if (to_reply) {
+    // A reply has no queue to wait in, so it waits in a file while the sockets are behind.
+    constexpr size_t kWorthAFileBytes = 16u << 10;
+    if (request.body.bytes().size() >= kWorthAFileBytes && connection_memory.output.nearly_full()) {
+      publish_through_file({route, header, request.body, mandatory}, false);
+      return nullptr;
+    }
+    publish_reply(route, mandatory, request.header, request.body);
+    return nullptr;
+  }
+  request.persistent = view.delivery_mode == 2 || routed_.held_for_quorum;
+  const auto is_stored = [&] { return request.persistent || has_quorum_queue(*targets); };
+  if (too_large_to_copy(request.body.bytes().size(), targets->size()) ||
+      (request.body.in_transient_file() && is_stored())) [[unlikely]] {
+    if (targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
+    asked_targets_ = *targets;
+    already_routed_ = true;
+    publish_through_file({route, header, request.body, mandatory}, is_stored());
+    return nullptr;
+  }
+  ++published_;
+  request.priority = view.priority;
+  request.has_delivery_count = view.has_delivery_count;
+  if (routed_.nowhere && mandatory) {
+    asked_targets_.clear();
+  } else if (routed_.deduplicates && is_duplicate(*targets, route, view)) {
+    asked_targets_.clear();  // a route that deduplicates is not in the cache
+    routed_.suppressed = true;
+  }
+  post(*targets, request, mandatory, header);
+  return targets == &asked_targets_ ? nullptr : targets;
+}
+
+/// A route with a line end in its exchange is never cached, so other publishes need no check.
+void Channel::publish_without_line_ends(PublishRequest request, bool mandatory,
+                                        const PropertiesView& view) {
+  const RouteParts names = split_route(request.route);
+  if (!has_line_end(names.exchange)) return;
+  const std::string route = make_route(without_line_ends(names.exchange), names.routing_key);
+  request.route = as_bytes(route);
+  publish(request, mandatory, view);
+}
+
+void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
+                   ByteSpan whole_header) {
+  connection_.count_size(request.body.size());
+  if (targets.empty() && !routed_.suppressed) {
+    count_unroutable(targets, mandatory);
+    if (mandatory && unproven_) {
+      connection_.note_published();
+      return return_when_proven(request);
+    }
+    if (mandatory)
+      return_unroutable(request.route, request.header, request.body);
+    else
+      ++unroutable_;
+  }
+  if (confirms_) {
+    request.publish_number = expect_confirm(static_cast<uint32_t>(targets.size()));
+  } else if (tx_) {
+    request.publish_number = ++tx_publish_number_;
+    tx_->stores_left += targets.size();
+  }
+  if (request.publish_number != 0) {
+    request.channel = number;
+    request.channel_serial = serial;
+    request.from = connection_.requester();
+    if (noted_) [[unlikely]]
+      noted_in_.emplace(request.publish_number, std::move(*noted_));
+  }
+  noted_.reset();
+  connection_.note_published();
+  if (targets.size() > 1) {
+    const size_t bytes = request.route.size() + request.header.size() + request.body.bytes().size();
+    connection_.note_copies((targets.size() - 1) * (kCopyOverheadBytes + bytes));
+    if (targets.size() > kTargetsAtOnce) return post_in_slices(targets, request, whole_header);
+  }
+  if (!routed_.held) [[likely]] {
+    for (const auto& queue : targets) queue->publish(request);
+    return;
+  }
+  const ByteSpan shown = request.header;
+  for (const auto& queue : targets) {
+    request.header = queue->identity.type != QueueType::holding ? shown : whole_header;
+    queue->publish(request);
+  }
+}
+
+void Channel::count_unroutable(const RouteTargets& targets, bool returned) {
+  const auto& exchange = &targets == &asked_targets_ ? asked_exchange_ : routes_.last_figures();
+  if (!exchange) return;
+  (returned ? exchange->returned : exchange->dropped).fetch_add(1, std::memory_order_relaxed);
+}
+
+/// What reaches no queue is not noted, nor is what a queue refuses (settle_noted): the publisher is
+/// told so and sends it again.
+bool Channel::is_duplicate(const RouteTargets& targets, ByteSpan route,
+                           const PropertiesView& view) {
+  if (targets.empty()) return false;
+  const std::string_view exchange = split_route(route).exchange;
+  std::string value;
+  if (connection_.vhost().seen_before(exchange, view, value)) return true;
+  if (!value.empty()) noted_ = Noted{std::string(exchange), std::move(value)};
+  return false;
+}
+
+void Channel::settle_noted(uint64_t tag, bool multiple, bool ack) {
+  const auto end = noted_in_.upper_bound(tag);
+  const auto begin = multiple ? noted_in_.begin() : noted_in_.lower_bound(tag);
+  if (!ack) {
+    for (auto it = begin; it != end; ++it) {
+      connection_.vhost().forget_seen(it->second.exchange, it->second.value);
+    }
+  }
+  noted_in_.erase(begin, end);
+}
+
+void Channel::return_unroutable(ByteSpan route, ByteSpan header, Body body) {
+  // Those before it are not answered behind it: with `multiple`, its own confirm would swallow
+  // theirs, and a client that takes the next confirm after a return for the returned message's
+  // would take the wrong one.
+  flush_confirms();
+  const RouteParts names = split_route(route);
+  connection_.send(number, method::BasicReturn{reply::no_route, reply::name(reply::no_route),
+                                               names.exchange, names.routing_key});
+  append_content(connection_.outbound(), number, connection_.fit_into_frame(header), body.bytes(),
+                 connection_.frame_max());
+  send_if_in_file(body, 0);
+  ++returned_;
+}
+
+void Channel::on_confirm(const ConfirmRange& range) {
+  if (confirms_) {
+    confirms_->settle(range.first, range.last, range.refused);
+    if (unproven_) unproven_->answered = std::max(unproven_->answered, range.last);
+  } else if (tx_ && tx_->committing) {
+    const uint64_t count = range.last - range.first + 1;
+    tx_->stores_left -= std::min(tx_->stores_left, count);
+    if (range.refused) {
+      tx_->refused += count;
+      for (uint64_t n = range.first; n <= range.last && !noted_in_.empty(); ++n) {
+        settle_noted(n, false, false);
+      }
+    }
+  }
+  connection_.touch(*this);
+}
+
+void Channel::flush_confirms() {
+  if (!confirms_ || !confirms_->dirty()) return;
+  confirms_->flush([this](uint64_t tag, bool multiple, bool ack) {
+    if (!noted_in_.empty()) [[unlikely]]
+      settle_noted(tag, multiple, ack);
+    if (ack) {
+      connection_.send(number, method::BasicAck{tag, multiple});
+    } else {
+      connection_.send(number, method::BasicNack{tag, multiple, true});
+      ++nacked_publishes_;  // Confirms never tells of several refusals at once.
+    }
+  });
+  confirmed_ = confirms_->next_number() - 1 - confirms_->outstanding() - nacked_publishes_;
+}
+
+}  // namespace tarry
