@@ -9,18 +9,14 @@ namespace {
 constexpr int64_t kCacheSizeMax = 10'000'000;
 constexpr uint64_t kSeenBytes = 144;  // of an entry without its value
 
-std::string got_instead(const FieldValue& value) {
-  return ", got the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) +
-         "'";
-}
-
 }  // namespace
 
 Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
     const FieldTable& arguments) {
   const FieldValue* on = arguments.find("x-message-deduplication");
   if (on && !on->boolean()) {
-    return ArgumentComplaint{"x-message-deduplication", "expected a boolean" + got_instead(*on)};
+    return ArgumentComplaint{"x-message-deduplication",
+                             "expected a boolean, got " + value_in_words(on)};
   }
   const bool wanted = on && *on->boolean();
   Deduplication out;
@@ -30,8 +26,8 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
     if (!wanted) return ArgumentComplaint{name, "requires x-message-deduplication to be true"};
     if (name == std::string_view("x-deduplication-header")) {
       if (!value->text() || value->text()->empty() || value->text()->size() > 255) {
-        return ArgumentComplaint{name,
-                                 "expected a header name of 1 to 255 bytes" + got_instead(*value)};
+        return ArgumentComplaint{
+            name, "expected a header name of 1 to 255 bytes, got " + value_in_words(value)};
       }
       out.header = *value->text();
       continue;
@@ -41,7 +37,7 @@ Result<std::optional<Deduplication>, ArgumentComplaint> deduplication_of(
     if (number < 1 || (is_size && number > kCacheSizeMax)) {
       std::string allowed = "expected an integer of at least 1";
       if (is_size) allowed += " and at most " + std::to_string(kCacheSizeMax);
-      return ArgumentComplaint{name, allowed + got_instead(*value)};
+      return ArgumentComplaint{name, allowed + ", got " + value_in_words(value)};
     }
     if (is_size)
       out.cache_size = static_cast<size_t>(number);

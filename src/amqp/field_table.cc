@@ -123,6 +123,11 @@ std::optional<int64_t> FieldValue::integer() const {
   return std::get<int64_t>(value);
 }
 
+std::string value_in_words(const FieldValue* value) {
+  if (!value) return "none";
+  return "the value '" + value->to_text() + "' of type '" + std::string(value->type_name()) + "'";
+}
+
 void saturate_amounts(FieldTable& table, const FieldTable* as_in) {
   constexpr std::string_view kAmounts[] = {"message-ttl",
                                            "expires",

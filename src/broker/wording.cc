@@ -55,9 +55,14 @@ PeerError inequivalent(std::string_view arg, const std::string& whose, std::stri
   return PeerError::precondition_failed(std::move(text));
 }
 
-std::string value_in_words(const FieldValue* value) {
-  if (!value) return "none";
-  return "the value '" + value->to_text() + "' of type '" + std::string(value->type_name()) + "'";
+PeerError inequivalent_flag(std::string_view flag, const std::string& whose, bool received) {
+  return inequivalent(flag, whose, received ? "'true'" : "'false'",
+                      received ? "'false'" : "'true'");
+}
+
+PeerError invalid_argument(std::string_view arg, const std::string& whose, std::string_view fault) {
+  return PeerError::precondition_failed("invalid arg '" + std::string(arg) + "' for " + whose +
+                                        ": " + std::string(fault));
 }
 
 PeerError inequivalent_argument(std::string_view arg, const std::string& whose,

@@ -53,7 +53,9 @@ PeerError inequivalent(std::string_view arg, const std::string& whose, std::stri
 /// `... received the value '1' of type 'signedint' but current is none`.
 PeerError inequivalent_argument(std::string_view arg, const std::string& whose,
                                 const FieldValue* received, const FieldValue* current);
-/// `the value '1' of type 'signedint'`, or `none`.
-std::string value_in_words(const FieldValue* value);
+/// The same for a flag, whose current value is the opposite of `received`.
+PeerError inequivalent_flag(std::string_view flag, const std::string& whose, bool received);
+/// `invalid arg 'x-expires' for queue 'q' in vhost '/': ...`.
+PeerError invalid_argument(std::string_view arg, const std::string& whose, std::string_view fault);
 
 }  // namespace tarry

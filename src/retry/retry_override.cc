@@ -5,16 +5,6 @@
 namespace tarry {
 namespace {
 
-std::string allowed_values(const RetryKey& key) {
-  std::string text = "an integer ";
-  if (key.max == INT64_MAX) {
-    text += ">= " + std::to_string(key.min);
-  } else {
-    text += "from " + std::to_string(key.min) + " to " + std::to_string(key.max);
-  }
-  return text.append(key.unit);
-}
-
 uint64_t plus_saturating(uint64_t a, uint64_t b) { return b > UINT64_MAX - a ? UINT64_MAX : a + b; }
 uint64_t times_saturating(uint64_t a, uint64_t b) {
   return a != 0 && b > UINT64_MAX / a ? UINT64_MAX : a * b;
@@ -26,8 +16,23 @@ uint64_t shortest_ms(const RetrySettings& settings, uint64_t delay_ms) {
 
 }  // namespace
 
+Result<void, std::string> RetryKey::set(RetryOverride& out, const RetryValue& given) const {
+  const auto* number = std::get_if<int64_t>(&given);
+  if (number && *number >= min && *number <= max) {
+    out.*value = static_cast<uint64_t>(*number);
+    return {};
+  }
+  std::string text = "got " + (number ? std::to_string(*number) : std::get<std::string>(given));
+  text += max == INT64_MAX
+              ? ", expected an integer >= " + std::to_string(min)
+              : ", expected an integer from " + std::to_string(min) + " to " + std::to_string(max);
+  if (this == &kRetryLimitKey && number && *number == -1)
+    text += "; retries need a limit, so give a large number instead of -1";
+  return text.append(unit);
+}
+
 Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view key,
-                                          const ArgumentValue& value) {
+                                          const RetryValue& value) {
   const auto known = std::find_if(kRetryKeys.begin(), kRetryKeys.end(),
                                   [&](const RetryKey& k) { return k.name == key; });
   if (known == kRetryKeys.end()) {
@@ -35,13 +40,7 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
            "': expected min, multiplier, max, limit, jitter or max_age" +
            (key == "type" ? "; only the queue argument x-delayed-retry-type sets the type" : "");
   }
-  const auto* number = std::get_if<int64_t>(&value);
-  if (!number || *number < known->min || *number > known->max) {
-    const std::string what = number ? std::to_string(*number) : std::get<OtherArgument>(value).what;
-    return std::string(key) + ": got " + what + ", expected " + allowed_values(*known) +
-           std::string(key == "limit" && what == "-1" ? kRetriesNeedALimit : "");
-  }
-  out.*known->value = static_cast<uint64_t>(*number);
+  if (auto set = known->set(out, value); !set) return std::string(key) + ": " + set.error();
   return {};
 }
 

@@ -19,10 +19,7 @@ constexpr std::array<std::string_view, 12> kKnownArguments{"alternate-exchange",
                                                            kDeduplicationArguments[2],
                                                            kDeduplicationArguments[3]};
 
-std::string instead(const FieldValue& value) {
-  return ", got the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) +
-         "'";
-}
+std::string instead(const FieldValue& value) { return ", got " + value_in_words(&value); }
 
 /// Reads the arguments one by one; the first complaint stays.
 class ArgumentCheck {

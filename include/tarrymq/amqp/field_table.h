@@ -86,6 +86,9 @@ struct FieldValue {
   friend bool operator==(const FieldValue&, const FieldValue&) = default;
 };
 
+/// Returns a text such as `the value '1' of type 'signedint'`, or `none`.
+std::string value_in_words(const FieldValue* value);
+
 /// Older releases read L as unsigned, and took a time or size of 2^63 or more as the largest one.
 /// This replaces such a value, which is now negative, with INT64_MAX. If `as_in` is given, it does
 /// so only where that table has INT64_MAX.

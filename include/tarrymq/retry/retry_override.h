@@ -6,13 +6,17 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 #include <vector>
 
 #include "tarrymq/retry/policy.h"
-#include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
+
+/// The name of a queue's companion must be a short string too (retry-spec 5).
+inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 
 /// Retry settings of which each may be unset. An override (retry-spec 36), a retry rule and a
 /// preview have this form. Ranges are those of the arguments (retry-spec, sections 1 and 7).
@@ -22,21 +26,30 @@ struct RetryOverride {
   friend bool operator==(const RetryOverride&, const RetryOverride&) = default;
 };
 
-/// A setting with its key in JSON and in stored definitions, and its range.
+/// An integer, or else a description of the value for an error text.
+using RetryValue = std::variant<int64_t, std::string>;
+
+/// A setting with its key in JSON and in stored definitions, its queue argument and its range.
 struct RetryKey {
   const char* name;
+  const char* argument;
   std::optional<uint64_t> RetryOverride::*value;
   int64_t min, max;
   std::string_view unit;
+
+  /// The error says what the value was and what is allowed.
+  Result<void, std::string> set(RetryOverride& out, const RetryValue& given) const;
 };
 inline constexpr std::array<RetryKey, 6> kRetryKeys{{
-    {"min", &RetryOverride::min_ms, 1, INT64_MAX, " (milliseconds)"},
-    {"multiplier", &RetryOverride::multiplier, 1, INT64_MAX, ""},
-    {"max", &RetryOverride::max_ms, 1, INT64_MAX, " (milliseconds)"},
-    {"limit", &RetryOverride::limit, 0, INT64_MAX, ""},
-    {"jitter", &RetryOverride::jitter_percent, 0, 100, " (percent)"},
-    {"max_age", &RetryOverride::max_age_ms, 1, INT64_MAX, " (milliseconds)"},
+    {"min", "x-delayed-retry-min", &RetryOverride::min_ms, 1, INT64_MAX, " (milliseconds)"},
+    {"multiplier", "x-delayed-retry-multiplier", &RetryOverride::multiplier, 1, INT64_MAX, ""},
+    {"max", "x-delayed-retry-max", &RetryOverride::max_ms, 1, INT64_MAX, " (milliseconds)"},
+    {"limit", "x-delivery-limit", &RetryOverride::limit, 0, INT64_MAX, ""},
+    {"jitter", "x-delayed-retry-jitter", &RetryOverride::jitter_percent, 0, 100, " (percent)"},
+    {"max_age", "x-delayed-retry-max-age", &RetryOverride::max_age_ms, 1, INT64_MAX,
+     " (milliseconds)"},
 }};
+inline constexpr const RetryKey& kRetryLimitKey = kRetryKeys[3];
 
 /// Returns `settings` with each unset value taken from `fallback`.
 RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback);
@@ -44,7 +57,7 @@ RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallbac
 /// Sets one value by its key in the HTTP API: min, multiplier, max, limit, jitter or max_age
 /// (retry-spec, section 8). The error names the key, what the value was and what is allowed.
 Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view key,
-                                          const ArgumentValue& value);
+                                          const RetryValue& value);
 
 /// The declared settings with the changes over them (the limit is not among them).
 RetrySettings with_override(RetrySettings declared, const RetryOverride& changes);

@@ -4,6 +4,7 @@
 #include <cctype>
 #include <nlohmann/json.hpp>
 
+#include "broker/policy/queue_arguments.h"
 #include "tarrymq/broker/json_values.h"
 
 namespace tarry {
@@ -11,45 +12,17 @@ namespace {
 
 using nlohmann::json;
 
-// These are policy keys, and with "x-" in front they are arguments of queues and exchanges.
-constexpr std::string_view kIntegerSettings[] = {"message-ttl",
-                                                 "expires",
-                                                 "max-length",
-                                                 "max-length-bytes",
-                                                 "max-priority",
-                                                 "consumer-timeout",
-                                                 "delivery-limit",
-                                                 "delayed-retry-min",
-                                                 "delayed-retry-multiplier",
-                                                 "delayed-retry-max",
-                                                 "delayed-retry-jitter",
-                                                 "delayed-retry-max-age",
-                                                 "cache-size",
-                                                 "cache-ttl",
-                                                 "queue-version",
-                                                 "max-in-memory-length",
-                                                 "max-in-memory-bytes",
-                                                 "consumer-disconnected-timeout",
-                                                 "quorum-initial-group-size",
-                                                 "quorum-target-group-size",
-                                                 "target-group-size",
-                                                 "initial-cluster-size",
-                                                 "stream-max-segment-size-bytes",
-                                                 "stream-filter-size-bytes"};
-constexpr std::string_view kFlagSettings[] = {"single-active-consumer", "message-deduplication",
-                                              "delayed-exchange"};
-constexpr std::string_view kTextSettings[] = {"dead-letter-exchange", "dead-letter-routing-key",
-                                              "alternate-exchange", "deduplication-header"};
-
 /// A value that cannot be converted stays as it is, so that the check of the setting refuses it.
-void convert_setting(std::string_view name, json& value) {
-  const auto convert_if_in = [&](const auto& names, auto conversion) {
-    if (std::ranges::find(names, name) == std::end(names)) return;
+void convert_setting(std::string_view key, json& value) {
+  const auto rows = queue_arguments();
+  const auto row = std::ranges::find(rows, key, &QueueArgument::key);
+  const auto convert_if = [&](ArgumentValues::Type type, auto conversion) {
+    if (row == rows.end() || row->values.type != type) return;
     if (auto converted = conversion(value)) value = *converted;
   };
-  convert_if_in(kIntegerSettings, integer_from_json);
-  convert_if_in(kFlagSettings, flag_from_json);
-  convert_if_in(kTextSettings, text_from_json);
+  convert_if(ArgumentValues::Type::integer, integer_from_json);
+  convert_if(ArgumentValues::Type::boolean, flag_from_json);
+  convert_if(ArgumentValues::Type::name, text_from_json);
 }
 
 std::string described_value(const json& value) {

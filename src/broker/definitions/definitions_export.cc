@@ -14,7 +14,7 @@
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
 namespace {

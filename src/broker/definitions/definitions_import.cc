@@ -12,7 +12,6 @@
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/vhost/declare.h"
-#include "broker/vhost/foreign_arguments.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
@@ -26,17 +25,6 @@
 
 namespace tarry {
 namespace {
-
-/// Arguments of queues that mean something to another broker and nothing to this one.
-constexpr std::string_view kWithoutEffect[] = {"x-queue-mode",
-                                               "x-queue-version",
-                                               "x-queue-leader-locator",
-                                               "x-queue-master-locator",
-                                               "x-quorum-initial-group-size",
-                                               "x-quorum-target-group-size",
-                                               "x-max-in-memory-length",
-                                               "x-max-in-memory-bytes",
-                                               "x-consumer-disconnected-timeout"};
 
 constexpr const char* kLeftOut = " left out";
 constexpr const char* kKeepsItsSettings = " already exists and keeps its current settings";
@@ -302,7 +290,8 @@ class Import : public std::enable_shared_from_this<Import> {
     if (!vhost || compare_if_exists(*vhost, entry)) return;
     leave_out_refused(declare.arguments, entry.label);
     for (const auto& [argument, value] : declare.arguments.entries) {
-      if (std::ranges::find(kWithoutEffect, argument) != std::end(kWithoutEffect))
+      const QueueArgument* row = find_queue_argument(argument);
+      if (row && row->has(QueueArgument::kNoEffect | QueueArgument::kQuorum))
         note(entry.label + ": argument " + argument + " is kept but has no effect on this broker");
     }
     QueueDeclare checked = std::move(declare);

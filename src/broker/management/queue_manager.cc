@@ -15,7 +15,7 @@
 #include "broker/wording.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
-#include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {

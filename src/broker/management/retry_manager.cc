@@ -12,8 +12,8 @@
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/retries.h"
-#include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {

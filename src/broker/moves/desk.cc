@@ -7,8 +7,8 @@
 #include "broker/core.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/route.h"
-#include "tarrymq/retry/retry_arguments.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/slices.h"
 
 namespace tarry {

@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "broker/policy/queue_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"
@@ -11,60 +12,17 @@
 namespace tarry {
 namespace {
 
-enum class KeyKind : uint8_t { number, text, overflow, strategy, queue_mode };
-
-struct KeyRule {
-  std::string_view name;
-  KeyKind kind;
-  int64_t min;
-  bool for_operators;
-  bool has_effect = true;
-  int64_t max = INT64_MAX;
-};
-
-constexpr std::array kKeys = {
-    KeyRule{"message-ttl", KeyKind::number, 0, true},
-    KeyRule{"expires", KeyKind::number, 1, true},
-    KeyRule{"max-length", KeyKind::number, 0, true},
-    KeyRule{"max-length-bytes", KeyKind::number, 0, true},
-    KeyRule{"delivery-limit", KeyKind::number, -1, true},  // -1: says nothing, as in RabbitMQ
-    KeyRule{"overflow", KeyKind::overflow, 0, true},
-    KeyRule{"consumer-timeout", KeyKind::number, 0, false},
-    KeyRule{"dead-letter-exchange", KeyKind::text, 0, false},
-    KeyRule{"dead-letter-routing-key", KeyKind::text, 0, false},
-    KeyRule{"dead-letter-strategy", KeyKind::strategy, 0, false},
-    KeyRule{"alternate-exchange", KeyKind::text, 0, false},
-    // RabbitMQ 4.2 also accepts these keys, which are about queue files, clusters and streams.
-    KeyRule{"queue-mode", KeyKind::queue_mode, 0, false, false},
-    KeyRule{"queue-version", KeyKind::number, 1, true, false, 2},
-    KeyRule{"max-in-memory-length", KeyKind::number, 0, true, false},
-    KeyRule{"max-in-memory-bytes", KeyKind::number, 0, true, false},
-    KeyRule{"queue-leader-locator", KeyKind::text, 0, false, false},
-    KeyRule{"queue-master-locator", KeyKind::text, 0, true, false},
-    KeyRule{"target-group-size", KeyKind::number, 1, true, false},
-    KeyRule{"initial-cluster-size", KeyKind::number, 0, false, false},
-    KeyRule{"max-age", KeyKind::text, 0, false, false},
-    KeyRule{"stream-max-segment-size-bytes", KeyKind::number, 0, false, false},
-    KeyRule{"stream-filter-size-bytes", KeyKind::number, 16, false, false, 255},
-};
 constexpr std::array kApplyTo = {"all",           "queues", "exchanges", "classic_queues",
                                  "quorum_queues", "streams"};
 constexpr std::string_view kRetryPrefix = "delayed-retry-";
 
-const KeyRule* find_key(std::string_view name, bool operator_policy) {
-  for (const KeyRule& rule : kKeys) {
-    if (rule.name == name && (rule.for_operators || !operator_policy)) return &rule;
-  }
-  return nullptr;
-}
-
 std::string hint_at_nearest_key(std::string_view key, bool operator_policy) {
   constexpr size_t kMistakesMax = 2;
   if (key.starts_with("x-")) key.remove_prefix(2);  // The argument's name is an easy mistake.
-  for (const KeyRule& rule : kKeys) {
-    if ((rule.for_operators || !operator_policy) && key.size() <= rule.name.size() + kMistakesMax &&
-        edit_distance(key, rule.name) <= kMistakesMax)
-      return "; did you mean " + std::string(rule.name) + "?";
+  for (const QueueArgument& row : queue_arguments()) {
+    if (row.is_policy_key(operator_policy) && key.size() <= row.key().size() + kMistakesMax &&
+        edit_distance(key, row.key()) <= kMistakesMax)
+      return "; did you mean " + std::string(row.key()) + "?";
   }
   return "";
 }
@@ -78,30 +36,19 @@ std::optional<std::string> complaint_about(std::string_view key, const FieldValu
            "/api/retry-rules/{vhost}/{name}), or for one queue the retry override (PUT "
            "/api/queues/{vhost}/{queue}/retry)";
   }
-  const KeyRule* rule = find_key(key, operator_policy);
-  if (!rule) {
+  const QueueArgument* row = find_policy_key(key, operator_policy);
+  if (!row) {
     return name + " is not a recognised " + (operator_policy ? "operator policy" : "policy") +
            " setting" + hint_at_nearest_key(key, operator_policy);
   }
-  if (rule->kind == KeyKind::number) {
-    auto number = value.integer();
-    if (number && *number >= rule->min && *number <= rule->max) return std::nullopt;
-    return name + ": expected an integer of at least " + std::to_string(rule->min) +
-           (rule->max == INT64_MAX ? "" : " and at most " + std::to_string(rule->max)) + ", got " +
-           (value.text() ? "the string '" + *value.text() + "'" : value.to_text());
-  }
-  const std::string* text = value.text();
-  if (!text) return name + ": expected a string, got " + value.to_text();
-  if (rule->kind == KeyKind::overflow && *text != "drop-head" && *text != "reject-publish" &&
-      *text != "reject-publish-dlx") {
-    return name + ": expected drop-head, reject-publish or reject-publish-dlx, got '" + *text + "'";
-  }
-  if (rule->kind == KeyKind::strategy && *text != "at-most-once" && *text != "at-least-once") {
-    return name + ": expected at-most-once or at-least-once, got '" + *text + "'";
-  }
-  if (rule->kind == KeyKind::queue_mode && *text != "default" && *text != "lazy")
-    return name + ": expected default or lazy, got '" + *text + "'";
-  return std::nullopt;
+  const ArgumentValues& values = row->values;
+  if (values.include(value)) return std::nullopt;
+  const bool is_number = values.type == ArgumentValues::Type::integer;
+  if (!value.text())
+    return name + ": " + (is_number ? values.expected() : "expected a string") + ", got " +
+           value.to_text();
+  return name + ": " + values.expected() + (is_number ? ", got the string '" : ", got '") +
+         *value.text() + "'";
 }
 
 bool applies(std::string_view to, PolicyTarget target) {
@@ -109,27 +56,6 @@ bool applies(std::string_view to, PolicyTarget target) {
   if (target == PolicyTarget::exchange) return to == "exchanges";
   if (to == "queues") return true;
   return to == (target == PolicyTarget::quorum_queue ? "quorum_queues" : "classic_queues");
-}
-
-void lower(std::optional<uint64_t>& setting, const FieldTable& definition, std::string_view key) {
-  const FieldValue* value = definition.find(key);
-  if (!value) return;
-  auto number = value->integer();
-  if (!number || *number < 0) return;
-  if (!setting || static_cast<uint64_t>(*number) < *setting)
-    setting = static_cast<uint64_t>(*number);
-}
-
-void fill(std::optional<std::string>& setting, const FieldTable& definition, std::string_view key) {
-  if (setting) return;
-  const FieldValue* value = definition.find(key);
-  if (value && value->text()) setting = *value->text();
-}
-
-Overflow overflow_of(const std::string& word) {
-  if (word == "reject-publish") return Overflow::reject_publish;
-  if (word == "reject-publish-dlx") return Overflow::reject_publish_dlx;
-  return Overflow::drop_head;
 }
 
 }  // namespace
@@ -161,8 +87,8 @@ std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_poli
   std::vector<RemovedKey> removed;
   for (const auto& [key, value] : info.definition.entries) {
     // A bad value of a key without effect is no reason to lose the rest of the policy.
-    const KeyRule* rule = find_key(key, operator_policy);
-    if (rule && rule->has_effect) continue;
+    const QueueArgument* row = find_policy_key(key, operator_policy);
+    if (row && !row->has(QueueArgument::kNoEffect)) continue;
     if (auto complaint = complaint_about(key, value, operator_policy))
       removed.push_back({key, std::move(*complaint)});
   }
@@ -173,8 +99,8 @@ std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_poli
 std::vector<std::string> policy_keys_without_effect(const FieldTable& definition) {
   std::vector<std::string> keys;
   for (const auto& [key, value] : definition.entries) {
-    const KeyRule* rule = find_key(key, false);
-    if (rule && !rule->has_effect) keys.push_back(key);
+    const QueueArgument* row = find_policy_key(key, false);
+    if (row && row->has(QueueArgument::kNoEffect)) keys.push_back(key);
   }
   return keys;
 }
@@ -200,23 +126,19 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
   return merged;
 }
 
-QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
+QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
                                  const FieldTable& definition) {
-  QueueSettings out = declared;
-  lower(out.message_ttl_ms, definition, "message-ttl");
-  lower(out.expires_ms, definition, "expires");
-  lower(out.max_length, definition, "max-length");
-  lower(out.max_length_bytes, definition, "max-length-bytes");
-  lower(out.delivery_limit, definition, "delivery-limit");
-  lower(out.consumer_timeout_ms, definition, "consumer-timeout");
-  fill(out.dead_letter_exchange, definition, "dead-letter-exchange");
+  CheckedQueue merged{{}, std::move(declared)};
+  for (const auto& [key, value] : definition.entries) {
+    const QueueArgument* row = find_policy_key(key, false);
+    if (!row || !row->store || !row->values.include(value)) continue;
+    if (value.is_integer() || !arguments.find(row->name)) row->store(value, merged);
+  }
+  QueueSettings& out = merged.settings;
   if (out.dead_letter_exchange)
     out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
-  fill(out.dead_letter_routing_key, definition, "dead-letter-routing-key");
-  const FieldValue* overflow = overflow_declared ? nullptr : definition.find("overflow");
-  if (overflow && overflow->text()) out.overflow = overflow_of(*overflow->text());
   if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = kDefaultDeliveryLimit;
-  return out;
+  return std::move(out);
 }
 
 }  // namespace tarry

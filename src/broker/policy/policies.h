@@ -38,10 +38,10 @@ const Policy* ruling_policy(const PolicySet& policies, std::string_view name, Po
 
 /// Both definitions in one: the operator's numbers win where they are lower, its texts always.
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
-/// Arguments and policies together: numbers: the lower wins; dead-letter exchange and key,
-/// overflow: the argument wins. The default delivery limit is filled in where retries are on and
-/// nobody said one (retry-spec 7).
-QueueSettings effective_settings(const QueueSettings& declared, bool overflow_declared,
+/// Merges a policy's definition into the settings that `arguments` gave. Of two numbers the lower
+/// one wins, and otherwise the argument. A queue with retries and without a delivery limit gets the
+/// default one (retry-spec 7).
+QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
                                  const FieldTable& definition);
 
 }  // namespace tarry

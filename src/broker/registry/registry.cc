@@ -255,11 +255,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   QueueSettings own = entry.declared;
   own.revision = entry.revision;
   merge_retry_settings(identity, entry, own);
-  const FieldValue* strategy = entry.definition.find("dead-letter-strategy");
-  if (strategy && strategy->text() && !entry.arguments.find("x-dead-letter-strategy")) {
-    own.dead_letter_at_least_once = *strategy->text() == "at-least-once";
-  }
-  return effective_settings(own, entry.overflow_declared, entry.definition);
+  return effective_settings(std::move(own), entry.arguments, entry.definition);
 }
 
 }  // namespace tarry

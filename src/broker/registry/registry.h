@@ -45,7 +45,6 @@ using FlatByName = boost::unordered_flat_map<std::string, T, NameHash, std::equa
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
-  bool overflow_declared = false;
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared

@@ -342,7 +342,6 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
     log_for("broker")->warn("a stored argument has no effect: {}", spelt.error().text);
   r = {vhost, stored.id, std::move(checked->identity), std::make_shared<QueueEntry>()};
   r.entry->durable = true;
-  r.entry->overflow_declared = stored.declare.arguments.find("x-overflow") != nullptr;
   r.entry->arguments = std::move(stored.declare.arguments);
   r.entry->declared = std::move(checked->settings);
   r.entry->retry_override = stored.retry_override;

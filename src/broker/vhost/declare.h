@@ -1,23 +1,16 @@
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
+#include "broker/policy/queue_arguments.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/peer_error.h"
-#include "tarrymq/queue/queue_settings.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
-
-/// What a queue declaration says, checked.
-struct CheckedQueue {
-  QueueIdentity identity;
-  /// By the arguments alone: policies are merged later, and the default delivery limit is not in
-  /// here.
-  QueueSettings settings;
-};
 
 /// Returns the type that x-queue-type names, or classic if it is missing or invalid.
 QueueType queue_type_of(const FieldTable& arguments);
@@ -27,6 +20,15 @@ bool asks_for_stream(const FieldTable& arguments);
 /// Checks every argument of a declaration before anything is created. Errors: 406 that names the
 /// argument, what it was and what is allowed; 540 for streams.
 Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const QueueDeclare& declare);
+
+/// Checks an argument that has no effect here as RabbitMQ would. Returns the text that follows
+/// "invalid arg '...' for queue '...' in vhost '...'", if the argument is refused.
+std::optional<std::string> foreign_complaint(std::string_view argument, const FieldValue& value,
+                                             QueueType type);
+/// Returns 406 for the first such argument. This is not part of check_queue(), because a queue that
+/// is already stored, or in a definitions file, must not be lost for one of them.
+Result<void, PeerError> check_foreign_arguments(const std::string& vhost,
+                                                const QueueDeclare& declare);
 
 /// What there is of a queue, for comparing with a new declaration of it.
 struct ExistingQueue {

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "broker/registry/registry.h"
-#include "tarrymq/retry/retry_arguments.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry {
 

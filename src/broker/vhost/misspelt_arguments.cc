@@ -6,13 +6,15 @@
 #include <set>
 #include <utility>
 
+#include "broker/policy/queue_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/edit_distance.h"
 
 namespace tarry {
 namespace {
 
-constexpr std::array<std::string_view, 6> kRetryArgumentNames{
+/// Of two names that are equally near, the hint gives the earlier one.
+constexpr std::array<std::string_view, 6> kSuggestedNames{
     "x-delayed-retry-min",    "x-delayed-retry-max",  "x-delayed-retry-multiplier",
     "x-delayed-retry-jitter", "x-delayed-retry-type", "x-delayed-retry-max-age"};
 
@@ -33,7 +35,7 @@ std::string in_usual_spelling(std::string_view argument) {
 bool looks_like_retry_argument(std::string_view name) {
   constexpr size_t kMistakesMax = 3;
   if (name.starts_with("x-delayed-retry") || name.starts_with("x-delay-retry")) return true;
-  return std::ranges::any_of(kRetryArgumentNames, [name](std::string_view known) {
+  return std::ranges::any_of(kSuggestedNames, [name](std::string_view known) {
     return name.size() <= known.size() + kMistakesMax &&
            known.size() <= name.size() + kMistakesMax && edit_distance(name, known) <= kMistakesMax;
   });
@@ -51,7 +53,7 @@ std::string_view nearest_retry_argument(std::string_view name) {
   for (const auto& [ending, meant] : kSynonyms) {
     if (name.ends_with(ending)) return meant;
   }
-  return std::ranges::min(kRetryArgumentNames, {}, [name](std::string_view known) {
+  return std::ranges::min(kSuggestedNames, {}, [name](std::string_view known) {
     // An abbreviation such as "mult" counts as a single mistake.
     if (name != known && known.starts_with(name)) return size_t{1};
     return edit_distance(name, known);
@@ -66,8 +68,7 @@ bool asks_for_attempts(std::string_view name) {
 }  // namespace
 
 std::optional<std::string> spelling_hint(std::string_view argument) {
-  if (std::ranges::find(kRetryArgumentNames, argument) != kRetryArgumentNames.end())
-    return std::nullopt;
+  if (find_queue_argument(argument)) return std::nullopt;
   const std::string name = in_usual_spelling(argument);
   if (!looks_like_retry_argument(name)) return std::nullopt;
   std::string hint = "unknown retry argument; did you mean ";
@@ -86,8 +87,7 @@ Result<void, PeerError> check_spelling(const std::string& vhost, const QueueDecl
       for (const auto& entry : stored.entries) stored_names.insert(entry.first);
     }
     if (stored_names.contains(argument)) continue;
-    return PeerError::precondition_failed("invalid arg '" + argument + "' for " +
-                                          queue_named(declare.name, vhost) + ": " + *hint);
+    return invalid_argument(argument, queue_named(declare.name, vhost), *hint);
   }
   return {};
 }

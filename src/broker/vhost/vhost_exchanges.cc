@@ -17,8 +17,6 @@ PeerError retry_exchange_refused(const char* what, const std::string& vhost) {
                                    " it is not allowed");
 }
 
-const char* in_words(bool on) { return on ? "'true'" : "'false'"; }
-
 std::string in_quotes(std::string_view word) { return "'" + std::string(word) + "'"; }
 
 /// Arguments that have no meaning here are stored but not compared
@@ -29,16 +27,12 @@ Result<void, PeerError> check_equivalent(const std::string& vhost, const Exchang
   std::string_view type = exchange_type_name(existing.type);
   if (declare.type != type)
     return inequivalent("type", whose, in_quotes(declare.type), in_quotes(type));
-  if (declare.durable != existing.durable) {
-    return inequivalent("durable", whose, in_words(declare.durable), in_words(existing.durable));
-  }
-  if (declare.auto_delete != existing.auto_delete) {
-    return inequivalent("auto_delete", whose, in_words(declare.auto_delete),
-                        in_words(existing.auto_delete));
-  }
-  if (declare.internal != existing.internal) {
-    return inequivalent("internal", whose, in_words(declare.internal), in_words(existing.internal));
-  }
+  if (declare.durable != existing.durable)
+    return inequivalent_flag("durable", whose, declare.durable);
+  if (declare.auto_delete != existing.auto_delete)
+    return inequivalent_flag("auto_delete", whose, declare.auto_delete);
+  if (declare.internal != existing.internal)
+    return inequivalent_flag("internal", whose, declare.internal);
   for (std::string_view name : known_exchange_arguments()) {
     const FieldValue* received = declare.arguments.find(name);
     const FieldValue* current = existing.arguments.find(name);
@@ -116,7 +110,7 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
     return refuse(PeerError::access_refused("exchange name '" + declare.name +
                                             "' contains reserved prefix 'amq.*'"));
   }
-  if (vhost_->deleted) return refuse(PeerError::not_found("no vhost '" + name() + "'"));
+  if (vhost_->deleted) return refuse(no_vhost(name()));
   if (vhost_->reserved_exchange_names.contains(declare.name)) {
     return vhost_->reserved_exchange_names.wait_for(
         declare.name,

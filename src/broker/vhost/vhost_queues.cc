@@ -8,7 +8,6 @@
 #include "broker/success.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
-#include "broker/vhost/foreign_arguments.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/kept_actor.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -36,10 +35,9 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
   if (!value) return std::string("amq.gen-");
   const std::string text = value->text() ? without_line_ends(*value->text()) : "";
   if (!text.empty() && text.size() <= kPrefixBytesMax && !is_reserved_name(text)) return text;
-  return PeerError::precondition_failed(
-      "invalid arg 'x-name-prefix' for " + queue_named("", vhost) + ": expected 1 to " +
-      std::to_string(kPrefixBytesMax) + " bytes that do not begin with 'amq.', got " +
-      value_in_words(value));
+  return invalid_argument("x-name-prefix", queue_named("", vhost),
+                          "expected 1 to " + std::to_string(kPrefixBytesMax) +
+                              " bytes that do not begin with 'amq.', got " + value_in_words(value));
 }
 
 }  // namespace
@@ -236,7 +234,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   if (vhost_->deleted) {
     lock.unlock();
-    answer(PeerError::not_found("no vhost '" + name() + "'"));
+    answer(no_vhost(name()));
     return;
   }
   if (auto other = vhost_->find_queue(declare.name)) {
@@ -273,7 +271,6 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   auto entry = std::make_shared<QueueEntry>();
   entry->durable = declare.durable;
-  entry->overflow_declared = declare.arguments.find("x-overflow") != nullptr;
   entry->arguments = std::move(declare.arguments);
   entry->declared = checked->settings;
   if (declare.exclusive) entry->exclusive_owner = actor.connection;

@@ -1,8 +1,8 @@
 // Arguments for another broker's placement and storage: what RabbitMQ refuses is refused, the rest
 // has no effect.
-#include "broker/vhost/foreign_arguments.h"
-
 #include <gtest/gtest.h>
+
+#include "broker/vhost/declare.h"
 
 namespace tarry {
 namespace {

@@ -104,26 +104,30 @@ TEST(Policies, NumbersLowerWinsTextsArgumentWins) {
                          {"dead-letter-exchange", FieldValue::text("theirs")},
                          {"dead-letter-routing-key", FieldValue::text("key")},
                          {"overflow", FieldValue::text("reject-publish")}}};
-  QueueSettings merged = effective_settings(declared, false, definition);
+  FieldTable arguments{{{"x-max-length", FieldValue::int32(10)},
+                        {"x-message-ttl", FieldValue::int32(100)},
+                        {"x-dead-letter-exchange", FieldValue::text("mine")}}};
+  QueueSettings merged = effective_settings(declared, arguments, definition);
   EXPECT_EQ(merged.max_length, 5u);
   EXPECT_EQ(merged.message_ttl_ms, 100u);
   EXPECT_EQ(merged.dead_letter_exchange, "mine");
   EXPECT_EQ(merged.dead_letter_routing_key, "key");
   EXPECT_EQ(merged.overflow, Overflow::reject_publish);
-  EXPECT_EQ(effective_settings(declared, true, definition).overflow, Overflow::drop_head);
+  arguments.set("x-overflow", FieldValue::text("drop-head"));
+  EXPECT_EQ(effective_settings(declared, arguments, definition).overflow, Overflow::drop_head);
 }
 
 TEST(Policies, Rule7_DefaultLimitCountsOnlyIfNeitherArgumentNorPolicySaysOne) {
   QueueSettings none, three;
   none.retry_enabled = three.retry_enabled = true;
   three.delivery_limit = 3;
-  EXPECT_EQ(effective_settings(none, false, {}).delivery_limit, 20u);
-  EXPECT_EQ(effective_settings({}, false, {}).delivery_limit, std::nullopt);
-  EXPECT_EQ(effective_settings(none, false, number("delivery-limit", 50)).delivery_limit, 50u);
-  EXPECT_EQ(effective_settings(three, false, number("delivery-limit", 50)).delivery_limit, 3u);
-  EXPECT_EQ(effective_settings(three, false, number("delivery-limit", 1)).delivery_limit, 1u);
-  EXPECT_EQ(effective_settings(none, false, number("delivery-limit", -1)).delivery_limit, 20u);
-  EXPECT_EQ(effective_settings(none, false, number("delivery-limit", 0)).delivery_limit, 0u);
+  EXPECT_EQ(effective_settings(none, {}, {}).delivery_limit, 20u);
+  EXPECT_EQ(effective_settings({}, {}, {}).delivery_limit, std::nullopt);
+  EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", 50)).delivery_limit, 50u);
+  EXPECT_EQ(effective_settings(three, {}, number("delivery-limit", 50)).delivery_limit, 3u);
+  EXPECT_EQ(effective_settings(three, {}, number("delivery-limit", 1)).delivery_limit, 1u);
+  EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", -1)).delivery_limit, 20u);
+  EXPECT_EQ(effective_settings(none, {}, number("delivery-limit", 0)).delivery_limit, 0u);
 }
 
 TEST(Policies, AnEmptyPatternRulesEveryName) {

@@ -5,15 +5,10 @@
 namespace tarry {
 namespace {
 
-std::string complaint(std::string_view key, ArgumentValue value) {
+std::string complaint(std::string_view key, const RetryValue& value) {
   RetryOverride out;
   auto set = set_retry_value(out, key, value);
   return set ? "" : set.error();
-}
-ArgumentValue word(std::string what) {
-  OtherArgument other;
-  other.what = std::move(what);
-  return other;
 }
 
 TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
@@ -27,7 +22,7 @@ TEST(RetryOverride, Rule36_EachKeyHasTheRangeOfItsArgument) {
             "instead of -1");
   EXPECT_EQ(complaint("jitter", int64_t{101}),
             "jitter: got 101, expected an integer from 0 to 100 (percent)");
-  EXPECT_EQ(complaint("max_age", word("string \"1h\"")),
+  EXPECT_EQ(complaint("max_age", "string \"1h\""),
             "max_age: got string \"1h\", expected an integer >= 1 (milliseconds)");
   EXPECT_EQ(complaint("type", int64_t{1}),
             "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age; only "

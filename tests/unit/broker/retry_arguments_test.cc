@@ -1,57 +1,64 @@
-#include "tarrymq/retry/retry_arguments.h"
+#include "broker/vhost/retry_arguments.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <map>
 
-namespace tarry {
+#include "broker/policy/policies.h"
+#include "broker/vhost/declare.h"
+#include "tarrymq/retry/retry_override.h"
+
+namespace tarry::retry_arguments_test {
 namespace {
 
 using testing::AllOf;
 using testing::HasSubstr;
 
-using Arguments = std::map<std::string, ArgumentValue, std::less<>>;
+using Arguments = std::map<std::string, FieldValue, std::less<>>;
 
-ArgumentValue integer(int64_t value) { return value; }
-ArgumentValue string(std::string_view text) {
-  return OtherArgument{"string \"" + std::string(text) + "\"", text, true, {}};
-}
-ArgumentValue boolean(bool value) {
-  return OtherArgument{value ? "boolean true" : "boolean false", {}, false, value};
-}
-ArgumentValue other(std::string what) { return OtherArgument{std::move(what), {}, false, {}}; }
+FieldValue integer(int64_t value) { return FieldValue::int64(value); }
+FieldValue string(std::string text) { return FieldValue::text(std::move(text)); }
+FieldValue boolean(bool value) { return FieldValue::boolean(value); }
 
-Result<RetryArguments, std::string> check(const Arguments& arguments,
-                                          std::string_view queue = "orders") {
-  return check_retry_arguments(queue, [&](std::string_view name) -> std::optional<ArgumentValue> {
-    auto found = arguments.find(name);
-    if (found == arguments.end()) return std::nullopt;
-    return found->second;
-  });
+QueueDeclare declaration(const Arguments& arguments, std::string_view queue) {
+  QueueDeclare declare;
+  declare.name = queue;
+  declare.arguments.entries.assign(arguments.begin(), arguments.end());
+  return declare;
+}
+
+std::optional<QueueSettings> check(const Arguments& arguments, std::string_view queue = "orders") {
+  QueueSettings settings;
+  if (check_retry_arguments(declaration(arguments, queue), settings)) return std::nullopt;
+  return settings;
+}
+
+std::optional<uint64_t> own_limit(const QueueSettings& settings) {
+  return effective_settings(settings, {}, {}).delivery_limit;
 }
 
 std::string error(const Arguments& arguments, std::string_view queue = "orders") {
-  auto result = check(arguments, queue);
-  return result ? "(accepted)" : result.error();
+  auto result = check_queue("/", declaration(arguments, queue));
+  return result ? "(accepted)" : result.error().text;
 }
 
 TEST(RetryArguments, NothingDeclaredMeansNoRetriesAndNoLimit) {
   auto result = check({});
   ASSERT_TRUE(result);
-  EXPECT_FALSE(result->enabled);
-  EXPECT_EQ(result->own_limit(), std::nullopt);
+  EXPECT_FALSE(result->retry_enabled);
+  EXPECT_EQ(own_limit(*result), std::nullopt);
 }
 
 TEST(RetryArguments, Rule1_MinAloneTurnsRetriesOnWithTheDefaultLimit) {
   auto result = check({{"x-delayed-retry-min", integer(500)}});
   ASSERT_TRUE(result);
-  EXPECT_TRUE(result->enabled);
+  EXPECT_TRUE(result->retry_enabled);
   RetrySettings only_min;
   only_min.min_ms = 500;
-  EXPECT_EQ(result->settings, only_min);
+  EXPECT_EQ(result->retry, only_min);
   EXPECT_EQ(result->delivery_limit, std::nullopt);
-  EXPECT_EQ(result->own_limit(), 20u);
+  EXPECT_EQ(own_limit(*result), 20u);
 }
 
 TEST(RetryArguments, AllTogether) {
@@ -63,19 +70,19 @@ TEST(RetryArguments, AllTogether) {
                        {"x-delivery-limit", integer(5)},
                        {"x-queue-type", string("quorum")},
                        {"x-message-deduplication", boolean(false)}});
-  ASSERT_TRUE(result) << result.error();
-  EXPECT_EQ(result->settings.min_ms, 500u);
-  EXPECT_EQ(result->settings.multiplier, 2u);
-  EXPECT_EQ(result->settings.max_ms, 30'000u);
-  EXPECT_EQ(result->settings.jitter_percent, 10);
-  EXPECT_EQ(result->settings.max_age_ms, 60'000u);
-  EXPECT_EQ(result->own_limit(), 5u);
+  ASSERT_TRUE(result);
+  EXPECT_EQ(result->retry.min_ms, 500u);
+  EXPECT_EQ(result->retry.multiplier, 2u);
+  EXPECT_EQ(result->retry.max_ms, 30'000u);
+  EXPECT_EQ(result->retry.jitter_percent, 10);
+  EXPECT_EQ(result->retry.max_age_ms, 60'000u);
+  EXPECT_EQ(own_limit(*result), 5u);
 }
 
 TEST(RetryArguments, Rule1_LimitZeroIsRespected) {
   auto result = check({{"x-delayed-retry-min", integer(1)}, {"x-delivery-limit", integer(0)}});
   ASSERT_TRUE(result);
-  EXPECT_EQ(result->own_limit(), 0u);
+  EXPECT_EQ(own_limit(*result), 0u);
 }
 
 TEST(RetryArguments, Rule2_MaxBelowMinIsAccepted) {
@@ -88,10 +95,10 @@ TEST(RetryArguments, Rule2_TheLargestIntegersAreAccepted) {
                        {"x-delayed-retry-max", integer(INT64_MAX)},
                        {"x-delivery-limit", integer(INT64_MAX)}});
   ASSERT_TRUE(result);
-  EXPECT_EQ(result->settings.min_ms, static_cast<uint64_t>(INT64_MAX));
+  EXPECT_EQ(result->retry.min_ms, static_cast<uint64_t>(INT64_MAX));
 }
 
-TEST(RetryArguments, Rule3_ValuesOutOfRangeNameArgumentValueAndRange) {
+TEST(RetryArguments, Rule3_ValuesOutOfRangeNameFieldValueAndRange) {
   for (std::string name : {"x-delayed-retry-min", "x-delayed-retry-multiplier",
                            "x-delayed-retry-max", "x-delayed-retry-max-age"}) {
     for (int64_t value : {int64_t{0}, int64_t{-1}, INT64_MIN}) {
@@ -114,11 +121,11 @@ TEST(RetryArguments, Rule3_OtherTypesAreRefusedForEachArgument) {
   for (std::string name :
        {"x-delayed-retry-min", "x-delayed-retry-multiplier", "x-delayed-retry-max",
         "x-delayed-retry-jitter", "x-delayed-retry-max-age", "x-delivery-limit"}) {
-    for (const auto& [value, text] :
-         std::vector<std::pair<ArgumentValue, std::string>>{{string("500"), "string \"500\""},
-                                                            {boolean(true), "boolean true"},
-                                                            {other("double 0.5"), "double 0.5"},
-                                                            {other("void"), "void"}}) {
+    for (const auto& [value, text] : std::vector<std::pair<FieldValue, std::string>>{
+             {string("500"), "'500' of type 'longstr'"},
+             {boolean(true), "'true' of type 'bool'"},
+             {FieldValue{'d', 0.5}, "'0.5' of type 'double'"},
+             {FieldValue(), "of type 'void'"}}) {
       Arguments arguments{{"x-delayed-retry-min", integer(500)}};
       arguments.insert_or_assign(name, value);
       EXPECT_THAT(error(arguments),
@@ -130,7 +137,7 @@ TEST(RetryArguments, Rule3_OtherTypesAreRefusedForEachArgument) {
 TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimitOnlyWithoutRetries) {
   auto result = check({{"x-delivery-limit", integer(-1)}});
   ASSERT_TRUE(result);
-  EXPECT_EQ(result->own_limit(), std::nullopt);
+  EXPECT_EQ(own_limit(*result), std::nullopt);
   EXPECT_THAT(error({{"x-delivery-limit", integer(-1)}, {"x-delayed-retry-min", integer(1)}}),
               AllOf(HasSubstr("x-delivery-limit"), HasSubstr("got -1"), HasSubstr("integer >= 0"),
                     HasSubstr("retries need a limit")));
@@ -143,8 +150,8 @@ TEST(RetryArguments, Rule3_LimitMinusOneMeansNoLimitOnlyWithoutRetries) {
 TEST(RetryArguments, ALimitWithoutRetriesCounts) {
   auto result = check({{"x-delivery-limit", integer(3)}});
   ASSERT_TRUE(result);
-  EXPECT_FALSE(result->enabled);
-  EXPECT_EQ(result->own_limit(), 3u);
+  EXPECT_FALSE(result->retry_enabled);
+  EXPECT_EQ(own_limit(*result), 3u);
 }
 
 TEST(RetryArguments, Rule4_EachCompanionArgumentNeedsMin) {
@@ -157,7 +164,7 @@ TEST(RetryArguments, Rule4_EachCompanionArgumentNeedsMin) {
 }
 
 TEST(RetryArguments, Rule5_DeduplicationAndStreamsExcludeRetries) {
-  const std::pair<const std::string, ArgumentValue> min{"x-delayed-retry-min", integer(1)};
+  const std::pair<const std::string, FieldValue> min{"x-delayed-retry-min", integer(1)};
   EXPECT_THAT(error({min, {"x-message-deduplication", boolean(true)}}),
               HasSubstr("x-message-deduplication"));
   EXPECT_THAT(error({min, {"x-queue-type", string("stream")}}),
@@ -183,17 +190,17 @@ TEST(RetryArguments, Rule33And34_JitterAndMaxAgeAreTaken) {
                         {"x-delayed-retry-jitter", integer(30)},
                         {"x-delayed-retry-max-age", integer(60'000)}});
   ASSERT_TRUE(checked);
-  EXPECT_EQ(checked->settings.jitter_percent, 30);
-  EXPECT_EQ(checked->settings.max_age_ms, 60'000u);
+  EXPECT_EQ(checked->retry.jitter_percent, 30);
+  EXPECT_EQ(checked->retry.max_age_ms, 60'000u);
 }
 
 TEST(RetryArguments, Rule39_TheTypeSaysWhatWaits) {
-  const std::pair<const std::string, ArgumentValue> min{"x-delayed-retry-min", integer(5)};
-  EXPECT_EQ(check({min})->settings.type, RetryType::rejections);
-  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("all")}})->settings.type, RetryType::all);
-  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("failed")}})->settings.type,
+  const std::pair<const std::string, FieldValue> min{"x-delayed-retry-min", integer(5)};
+  EXPECT_EQ(check({min})->retry.type, RetryType::rejections);
+  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("all")}})->retry.type, RetryType::all);
+  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("failed")}})->retry.type,
             RetryType::failed);
-  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("returned")}})->settings.type,
+  EXPECT_EQ(check({min, {"x-delayed-retry-type", string("returned")}})->retry.type,
             RetryType::returned);
   EXPECT_THAT(error({min, {"x-delayed-retry-type", string("some")}}),
               AllOf(HasSubstr("x-delayed-retry-type"), HasSubstr("disabled")));
@@ -206,12 +213,12 @@ TEST(RetryArguments, Rule39_DisabledNeedsNoMinAndGivesNoDefaultLimit) {
   auto checked =
       check({{"x-delayed-retry-type", string("disabled")}, {"x-delayed-retry-max", integer(9)}});
   ASSERT_TRUE(checked);
-  EXPECT_FALSE(checked->enabled);
-  EXPECT_FALSE(checked->own_limit());
+  EXPECT_FALSE(checked->retry_enabled);
+  EXPECT_FALSE(own_limit(*checked));
   checked =
       check({{"x-delayed-retry-min", integer(5)}, {"x-delayed-retry-type", string("disabled")}});
   ASSERT_TRUE(checked);
-  EXPECT_FALSE(checked->enabled);
+  EXPECT_FALSE(checked->retry_enabled);
 }
 
 TEST(RetryArguments, Rule18_CompanionNames) {
@@ -223,4 +230,4 @@ TEST(RetryArguments, Rule18_CompanionNames) {
 }
 
 }  // namespace
-}  // namespace tarry
+}  // namespace tarry::retry_arguments_test

@@ -1,0 +1,140 @@
+#include "broker/policy/queue_arguments.h"
+
+#include <algorithm>
+
+namespace tarry {
+namespace argument_table {
+
+using Type = ArgumentValues::Type;
+using enum QueueArgument::Use;
+
+constexpr ArgumentValues integer(int64_t min = 0, int64_t max = INT64_MAX) {
+  return {Type::integer, min, max};
+}
+constexpr ArgumentValues one_of(std::span<const std::string_view> words) {
+  return {Type::word, 0, 0, words};
+}
+constexpr ArgumentValues kBoolean{Type::boolean}, kName{Type::name}, kText{Type::text};
+
+constexpr std::string_view kOverflows[] = {"drop-head", "reject-publish", "reject-publish-dlx"};
+constexpr std::string_view kStrategies[] = {"at-most-once", "at-least-once"};
+constexpr std::string_view kTypes[] = {"classic", "quorum"};
+constexpr std::string_view kModes[] = {"default", "lazy"};
+constexpr std::string_view kLocators[] = {"client-local", "balanced", "random", "least-leaders"};
+
+/// A delivery limit of -1 sets nothing, as in RabbitMQ.
+template <auto Setting>
+void lower(const FieldValue& value, CheckedQueue& queue) {
+  if (*value.integer() < 0) return;
+  auto& setting = queue.settings.*Setting;
+  setting = std::min(setting.value_or(UINT64_MAX), static_cast<uint64_t>(*value.integer()));
+}
+template <auto Setting>
+void assign(const FieldValue& value, CheckedQueue& queue) {
+  queue.settings.*Setting = *value.text();
+}
+void set_overflow(const FieldValue& value, CheckedQueue& queue) {
+  const auto* word = std::ranges::find(kOverflows, *value.text());  // in the order of Overflow
+  queue.settings.overflow = static_cast<Overflow>(word - std::begin(kOverflows));
+}
+void set_strategy(const FieldValue& value, CheckedQueue& queue) {
+  queue.settings.dead_letter_at_least_once = *value.text() == "at-least-once";
+}
+void set_max_priority(const FieldValue& value, CheckedQueue& queue) {
+  queue.identity.max_priority = static_cast<uint16_t>(*value.integer());
+}
+void set_single_active(const FieldValue& value, CheckedQueue& queue) {
+  queue.identity.single_active_consumer = *value.boolean();
+}
+
+/// An argument that is not here is stored and ignored.
+constexpr QueueArgument kRows[] = {
+    {"x-message-ttl", integer(), kQueues | kPolicies, lower<&QueueSettings::message_ttl_ms>},
+    {"x-expires", integer(1), kQueues | kPolicies, lower<&QueueSettings::expires_ms>},
+    {"x-max-length", integer(), kQueues | kPolicies, lower<&QueueSettings::max_length>},
+    {"x-max-length-bytes", integer(), kQueues | kPolicies, lower<&QueueSettings::max_length_bytes>},
+    {"x-consumer-timeout", integer(), kQueues | kPolicy,
+     lower<&QueueSettings::consumer_timeout_ms>},
+    {"x-overflow", one_of(kOverflows), kQueues | kPolicies, set_overflow},
+    {"x-dead-letter-exchange", kName, kQueues | kPolicy,
+     assign<&QueueSettings::dead_letter_exchange>},
+    {"x-dead-letter-routing-key", kName, kQueues | kPolicy,
+     assign<&QueueSettings::dead_letter_routing_key>},
+    {"x-dead-letter-strategy", one_of(kStrategies), kQueues | kPolicy, set_strategy},
+    {"x-max-priority", integer(0, 255), kQueues, set_max_priority},
+    {"x-single-active-consumer", kBoolean, kQueues, set_single_active},
+    {"x-message-deduplication", kBoolean, kQueues},
+    {"x-queue-type", one_of(kTypes), kQueues},
+    // The retry arguments have the ranges of kRetryKeys, as overrides and retry rules do.
+    {"x-delivery-limit", integer(-1), kQueues | kPolicies | kRetry,
+     lower<&QueueSettings::delivery_limit>},
+    {"x-delayed-retry-min", integer(), kQueues | kRetry},
+    {"x-delayed-retry-multiplier", integer(), kQueues | kRetry},
+    {"x-delayed-retry-max", integer(), kQueues | kRetry},
+    {"x-delayed-retry-jitter", integer(), kQueues | kRetry},
+    {"x-delayed-retry-max-age", integer(), kQueues | kRetry},
+    {"x-delayed-retry-type", kText, kQueues | kRetry},
+    // Exchanges have these too, or alone. deduplication_of() and the routing module check them.
+    {"x-cache-size", integer(), 0},
+    {"x-cache-ttl", integer(), 0},
+    {"x-deduplication-header", kName, 0},
+    {"x-delayed-exchange", kBoolean, 0},
+    {"x-alternate-exchange", kName, kPolicy},
+    // These are about RabbitMQ's queue files, clusters and streams. What it refuses is refused here
+    // too, so that a setting which does nothing does not look like one that works.
+    {"x-queue-mode", one_of(kModes), kQueues | kPolicy | kNoEffect},
+    {"x-queue-version", integer(1, 2), kQueues | kPolicies | kNoEffect},
+    {"x-max-in-memory-length", integer(), kQuorum | kPolicies | kNoEffect},
+    {"x-max-in-memory-bytes", integer(), kQuorum | kPolicies | kNoEffect},
+    {"x-queue-leader-locator", one_of(kLocators), kQueues | kNoEffect},
+    {"x-queue-leader-locator", kText, kPolicy | kNoEffect},
+    {"x-queue-master-locator", {Type::any}, kQueues | kNoEffect},
+    {"x-queue-master-locator", kText, kPolicies | kNoEffect},
+    {"x-consumer-disconnected-timeout", integer(), kQueues | kNoEffect},
+    {"x-quorum-initial-group-size", integer(1), kQuorum | kNoEffect},
+    {"x-quorum-target-group-size", integer(1), kQuorum | kNoEffect},
+    {"x-target-group-size", integer(1), kPolicies | kNoEffect},
+    {"x-initial-cluster-size", integer(), kStream | kPolicy | kNoEffect},
+    {"x-max-age", kText, kStream | kPolicy | kNoEffect},
+    {"x-stream-max-segment-size-bytes", integer(), kStream | kPolicy | kNoEffect},
+    {"x-stream-filter-size-bytes", integer(16, 255), kStream | kPolicy | kNoEffect},
+};
+
+}  // namespace argument_table
+
+bool ArgumentValues::include(const FieldValue& value) const {
+  if (type == Type::integer) return value.integer() >= min && value.integer() <= max;
+  if (type == Type::boolean) return value.boolean().has_value();
+  if (type == Type::word) return value.text() && std::ranges::count(words, *value.text()) > 0;
+  return type == Type::any || value.text();
+}
+
+std::string ArgumentValues::expected() const {
+  if (type == Type::integer) {
+    return "expected an integer of at least " + std::to_string(min) +
+           (max == INT64_MAX ? "" : " and at most " + std::to_string(max));
+  }
+  if (type != Type::word) return type == Type::boolean ? "expected a boolean" : "expected a string";
+  std::string text = "expected " + std::string(words[0]);
+  for (size_t i = 1; i < words.size(); ++i)
+    text.append(i + 1 == words.size() ? " or " : ", ").append(words[i]);
+  return text;
+}
+
+std::span<const QueueArgument> queue_arguments() { return argument_table::kRows; }
+
+const QueueArgument* find_queue_argument(std::string_view name) {
+  for (const QueueArgument& row : queue_arguments()) {
+    if (row.name == name && row.is_argument()) return &row;
+  }
+  return nullptr;
+}
+
+const QueueArgument* find_policy_key(std::string_view key, bool of_operator) {
+  for (const QueueArgument& row : queue_arguments()) {
+    if (row.key() == key && row.is_policy_key(of_operator)) return &row;
+  }
+  return nullptr;
+}
+
+}  // namespace tarry

@@ -1,0 +1,82 @@
+#include "broker/vhost/retry_arguments.h"
+
+#include <string>
+
+#include "broker/vhost/declare.h"
+#include "tarrymq/retry/retry_override.h"
+#include "tarrymq/runtime/retry_names.h"
+
+namespace tarry {
+namespace {
+
+constexpr const char* kRetryMin = "x-delayed-retry-min";
+constexpr const char* kRetryType = "x-delayed-retry-type";
+constexpr const char* kNeedsRetryMin = "requires x-delayed-retry-min, which is missing";
+
+RetryValue as_retry_value(const FieldValue& value) {
+  if (const auto number = value.integer()) return *number;
+  return value_in_words(&value);
+}
+
+std::optional<RetryType> retry_type_named(std::string_view word) {
+  if (word == "all") return RetryType::all;
+  if (word == "failed") return RetryType::failed;
+  if (word == "returned") return RetryType::returned;
+  return std::nullopt;
+}
+
+/// Returns what keeps this queue from having retries (retry-spec 5).
+std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& declare) {
+  if (const FieldValue* on = declare.arguments.find("x-message-deduplication");
+      on && on->boolean() == true) {
+    return {{"x-message-deduplication",
+             "a queue with x-delayed-retry-min does not support message deduplication"}};
+  }
+  if (asks_for_stream(declare.arguments)) {
+    return {
+        {"x-queue-type", "got " + value_in_words(declare.arguments.find("x-queue-type")) +
+                             ", expected classic or quorum on a queue with x-delayed-retry-min"}};
+  }
+  if (declare.name.size() <= kRetryQueueNameBytesMax) return std::nullopt;
+  return {{kRetryMin, "the queue name has " + std::to_string(declare.name.size()) +
+                          " bytes, but at most " + std::to_string(kRetryQueueNameBytesMax) +
+                          " are allowed, because waiting messages are kept in '" +
+                          companion_name("<queue>'")}};
+}
+
+}  // namespace
+
+std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& declare,
+                                                       QueueSettings& settings) {
+  const FieldValue* type = declare.arguments.find(kRetryType);
+  const std::string word = type && type->text() ? *type->text() : "";
+  const bool disabled = word == "disabled";
+  if (type && !disabled && !retry_type_named(word)) {
+    return {{kRetryType, "got " + (type->is_integer() ? type->to_text() : value_in_words(type)) +
+                             ", expected all, failed, returned or disabled"}};
+  }
+  RetryOverride given;
+  for (const RetryKey& key : kRetryKeys) {
+    const FieldValue* value = declare.arguments.find(key.argument);
+    if (!value || &key == &kRetryLimitKey) continue;
+    if (auto set = key.set(given, as_retry_value(*value)); !set)
+      return {{key.argument, set.error()}};
+    if (!given.min_ms && !disabled) return {{key.argument, kNeedsRetryMin}};
+  }
+  if (type && !given.min_ms && !disabled)
+    return {{kRetryType, std::string("any type other than disabled ") + kNeedsRetryMin}};
+  const bool enabled = settings.retry_enabled = given.min_ms && !disabled;
+  settings.retry = with_override({}, given);
+  settings.retry.type = retry_type_named(word).value_or(RetryType::rejections);
+
+  // Clients that were written for RabbitMQ send -1 for "no limit" (retry-spec 3).
+  const FieldValue* limit = declare.arguments.find(kRetryLimitKey.argument);
+  if (limit && (enabled || limit->integer() != -1)) {
+    if (auto set = kRetryLimitKey.set(given, as_retry_value(*limit)); !set)
+      return {{kRetryLimitKey.argument, set.error() + (enabled ? "" : ", or -1 for no limit")}};
+    settings.delivery_limit = given.limit;
+  }
+  return enabled ? conflict_with_retries(declare) : std::nullopt;
+}
+
+}  // namespace tarry

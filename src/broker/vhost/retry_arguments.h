@@ -1,0 +1,16 @@
+#pragma once
+
+#include <optional>
+
+#include "tarrymq/amqp/deduplication.h"
+#include "tarrymq/queue/queue_settings.h"
+#include "tarrymq/session/vhost_port.h"
+
+namespace tarry {
+
+/// Checks the x-delayed-retry arguments and x-delivery-limit, and that the rest of the declaration
+/// allows retries (retry-spec 3 to 5). It returns the first fault, or else fills in `settings`.
+std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& declare,
+                                                       QueueSettings& settings);
+
+}  // namespace tarry
