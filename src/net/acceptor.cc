@@ -7,12 +7,13 @@
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
 
 constexpr int kAcceptsPerTurn = 32;
-constexpr int64_t kAcceptSteps = kSliceSteps / kAcceptsPerTurn;  // with the work of its own shard
+constexpr int64_t kAcceptSteps = Slice::kSteps / kAcceptsPerTurn;  // with the work of its own shard
 constexpr int64_t kFirstBackOffMs = 50;
 constexpr int64_t kLongestBackOffMs = 1'000;
 

@@ -17,7 +17,7 @@ constexpr int64_t kFlushMs = 5'000;
 constexpr int64_t kDrainMs = 2'000;
 // How long input that has been read may wait for its turn after the peer has gone.
 constexpr int64_t kLastInputMs = 500;
-constexpr int64_t kSocketCloseSteps = 8;
+constexpr int64_t kSocketCloseSteps = 32;
 
 bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || error == EINTR; }
 

@@ -13,6 +13,7 @@
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
@@ -251,16 +252,17 @@ bool Shard::take_mail() {
 void Shard::post_slice(Task task) { wakeup_->line.push_back(std::move(task)); }
 
 bool Shard::has_room() const {
-  return steps_ < kSliceSteps && wakeup_->line.empty() && wakeup_->receipts_due == 0;
+  return steps_ < Slice::kSteps && wakeup_->line.empty() && wakeup_->receipts_due == 0;
 }
 
 bool Shard::run_slices() {
   std::deque<Task>& line = wakeup_->line;
   if (line.empty() || wakeup_->receipts_due > 0) return false;
-  for (const int64_t until = steps_ + kSliceSteps; steps_ < until && !line.empty(); ++steps_) {
+  for (const int64_t until = steps_ + Slice::kSteps; steps_ < until && !line.empty();) {
     Task task = std::move(line.front());
     line.pop_front();
     task();
+    steps_ += Slice::kStepsOfCommand;
   }
   return true;
 }
@@ -294,7 +296,7 @@ bool Shard::end_turn() {
     if (!again) break;
     any = true;
   }
-  if (std::exchange(steps_, 0) >= kSliceSteps / 2) ask_for_receipts();
+  if (std::exchange(steps_, 0) >= Slice::kSteps / 2) ask_for_receipts();
   ++turn_number_;
   flush_outboxes();
   return any;

@@ -35,12 +35,13 @@ void Channel::on(const method::ChannelFlow& m) {
   figures_->flow_active.store(m.active, std::memory_order_relaxed);
   pause_consumers();
   if (!pause_sweep_.finished()) {
-    connection_.start_chore([this](int64_t& steps) {
-      for (; !pause_sweep_.finished() && steps > 0; steps -= kSweptAtOnce) pause_consumers();
+    connection_.start_job([this](Slice& slice) {
+      for (; !pause_sweep_.finished() && slice.has_room(); slice.spend(kStepsOfSweep))
+        pause_consumers();
       return pause_sweep_.finished();
     });
   }
-  send_after_chores(method::ChannelFlowOk{m.active});
+  send_after_jobs(method::ChannelFlowOk{m.active});
 }
 
 void Channel::on(const method::ChannelFlowOk&) {}  // nobody asked, and it does no harm
@@ -72,7 +73,7 @@ void Channel::come_back() {
   if (std::exchange(coming_back_, true)) return;
   connection_.shard().post_slice(while_open([this] {
     coming_back_ = false;
-    connection_.shard().spend(kSweptAtOnce);
+    connection_.shard().spend(kStepsOfSweep);
     connection_.touch(*this);
   }));
 }

@@ -236,9 +236,9 @@ class Channel {
   void stop();
   /// Asks for another end_turn(), when the shard has room for more long work.
   void come_back();
-  /// Sends `ok` when the connection's chores are done, unless the channel has closed by then.
+  /// Sends `ok` when the connection's jobs are done, unless the channel has closed by then.
   template <class Ok>
-  void send_after_chores(Ok ok);
+  void send_after_jobs(Ok ok);
   void on(const method::ChannelFlow& m);
   void on(const method::ChannelFlowOk& m);
   void on(const method::BasicCancelOk& m);

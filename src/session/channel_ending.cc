@@ -8,21 +8,23 @@ namespace tarry {
 namespace {
 
 // These include what the queue does. The second cancel may delete it.
-constexpr int64_t kCancelSteps = 2, kDeletingCancelSteps = 8;
+constexpr int64_t kCancelSteps = 8, kDeletingCancelSteps = 32;
 
 }  // namespace
 
 /// All consumers go first, so that nothing that goes back is delivered to these channels again.
-bool ChannelEnding::operator()(int64_t& steps) {
-  for (; without_consumers_ < channels_.size(); ++without_consumers_, --steps) {
-    if (steps <= 0 || !end_consumers(*channels_[without_consumers_], steps)) return false;
+bool ChannelEnding::operator()(Slice& slice) {
+  for (; without_consumers_ < channels_.size();
+       ++without_consumers_, slice.spend(Slice::kStepsOfCommand)) {
+    if (!slice.has_room() || !end_consumers(*channels_[without_consumers_], slice)) return false;
   }
-  for (; without_deliveries_ < channels_.size(); ++without_deliveries_, --steps) {
-    if (steps <= 0 || !give_back(*channels_[without_deliveries_], steps)) return false;
+  for (; without_deliveries_ < channels_.size();
+       ++without_deliveries_, slice.spend(Slice::kStepsOfCommand)) {
+    if (!slice.has_room() || !give_back(*channels_[without_deliveries_], slice)) return false;
   }
   connection_.queues().flush();
-  for (; !cancelled_last_.empty(); cancelled_last_.pop_back(), steps -= kDeletingCancelSteps) {
-    if (steps <= 0) return false;
+  for (; !cancelled_last_.empty(); cancelled_last_.pop_back(), slice.spend(kDeletingCancelSteps)) {
+    if (!slice.has_room()) return false;
     if (ChannelConsumer* consumer = connection_.find_consumer(cancelled_last_.back()))
       cancel(*consumer);
   }
@@ -37,10 +39,10 @@ bool ChannelEnding::operator()(int64_t& steps) {
   return true;
 }
 
-bool ChannelEnding::end_consumers(Channel& channel, int64_t& steps) {
+bool ChannelEnding::end_consumers(Channel& channel, Slice& slice) {
   channel.stop();
-  for (; !channel.consumers_.empty(); steps -= kCancelSteps) {
-    if (steps <= 0) return false;
+  for (; !channel.consumers_.empty(); slice.spend(kCancelSteps)) {
+    if (!slice.has_room()) return false;
     ChannelConsumer& consumer = *channel.consumers_.begin()->second;
     channel.end_consumer(consumer);
     if (consumer.queue.handle->identity.auto_delete) {
@@ -65,16 +67,17 @@ void ChannelEnding::cancel(ChannelConsumer& consumer) {
   consumer.queue.handle->cancel(consumer.id, connection_.requester(), token);
 }
 
-bool ChannelEnding::give_back(Channel& channel, int64_t& steps) {
+bool ChannelEnding::give_back(Channel& channel, Slice& slice) {
   connection_.touch(channel);
   if (channel.tx_) {
-    for (auto& held = channel.tx_->settlements; !held.empty(); held.pop_back(), --steps) {
-      if (steps <= 0) return false;
+    for (auto& held = channel.tx_->settlements; !held.empty();
+         held.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
+      if (!slice.has_room()) return false;
       channel.unacked_.put_back(held.back().run);
     }
     channel.tx_.reset();
   }
-  const uint64_t reached = channel.unacked_.reach(channel.delivery_tag_, true, steps);
+  const uint64_t reached = channel.unacked_.reach(channel.delivery_tag_, true, slice);
   channel.unacked_.take_through(reached, [&](const UnackedRun& run, bool whole) {
     note_queue(run.queue->handle);
     const auto timeout = channel.timed_out_at_ ? channel.timeout_of(run) : std::nullopt;

@@ -6,10 +6,11 @@
 #include <vector>
 
 #include "session/channel.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 
-/// A chore that cancels the consumers of one channel or of all, drops their transactions, and gives
+/// A job that cancels the consumers of one channel or of all, drops their transactions, and gives
 /// their unacknowledged deliveries back. The channels must live until it has finished.
 class ChannelEnding {
  public:
@@ -19,11 +20,11 @@ class ChannelEnding {
       : connection_(connection), channels_(std::move(channels)), farewell_(std::move(farewell)) {}
 
   /// Returns true when it has finished.
-  bool operator()(int64_t& steps);
+  bool operator()(Slice& slice);
 
  private:
-  bool end_consumers(Channel& channel, int64_t& steps);
-  bool give_back(Channel& channel, int64_t& steps);
+  bool end_consumers(Channel& channel, Slice& slice);
+  bool give_back(Channel& channel, Slice& slice);
   void cancel(ChannelConsumer& consumer);
   void note_queue(const std::shared_ptr<QueueHandle>& queue);
 

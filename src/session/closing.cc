@@ -9,8 +9,8 @@ namespace {
 
 // How long a client may take to answer connection.close.
 constexpr int64_t kCloseTimeoutMs = 5'000;
-// What it costs to close a socket and free its connection (runtime/shard.h).
-constexpr int64_t kEndSteps = 12;
+// What it costs to close a socket and free its connection (runtime/slices.h).
+constexpr int64_t kEndSteps = 48;
 
 constexpr size_t kReplyTextMax = 255;  // a short string
 constexpr size_t kQuotedBytesKept = 24;
@@ -63,7 +63,7 @@ void ConnectionImpl::fail_channel(Channel& c, const PeerError& error, uint32_t m
                            reply_text(error));
   c.flush_confirms();
   c.stop();
-  start_chore(ChannelEnding(*this, {&c}, nullptr));
+  start_job(ChannelEnding(*this, {&c}, nullptr));
   send(c.number, method::ChannelClose{error.code, reply_text(error), method_id::klass(at),
                                       method_id::method(at)});
 }
@@ -118,7 +118,7 @@ void ConnectionImpl::on(const method::ConnectionClose&) {
   heartbeat_.cancel();
   release_all(farewell);
   update_reading();
-  after_chores([this, farewell] {
+  after_jobs([this, farewell] {
     if (state_ == State::closing)
       shard().timers().schedule(deadline_, shard().steady_now().plus_ms(kCloseTimeoutMs));
     farewell->one_left();
@@ -135,8 +135,8 @@ void ConnectionImpl::close_channel(Channel& c) {
     remove_channel(number);
   };
   c.stop();
-  start_chore(ChannelEnding(*this, {&c}, farewell));
-  after_chores([farewell] { farewell->one_left(); });
+  start_job(ChannelEnding(*this, {&c}, farewell));
+  after_jobs([farewell] { farewell->one_left(); });
 }
 
 /// Nothing is taken any more; what is in the outbound buffer leaves, then the port closes.
@@ -146,7 +146,7 @@ void ConnectionImpl::end(bool peer_said_goodbye) {
   heartbeat_.cancel();
   deadline_.cancel();  // from here on the port has its own
   release_all();
-  after_chores([this, peer_said_goodbye] {
+  after_jobs([this, peer_said_goodbye] {
     if (gone_) return;
     peer_said_goodbye ? port_.close_after_peer() : port_.close_after_flush();
   });
@@ -163,11 +163,11 @@ void ConnectionImpl::release_all(const std::shared_ptr<Farewell>& farewell) {
   all.reserve(owned->size());
   for (const auto& c : *owned) all.push_back(c.get());
   ChannelEnding ending(*this, std::move(all), farewell);
-  start_chore([this, owned, ending = std::move(ending), ended = false](int64_t& steps) mutable {
-    ended = ended || ending(steps);
+  start_job([this, owned, ending = std::move(ending), ended = false](Slice& slice) mutable {
+    ended = ended || ending(slice);
     if (!ended) return false;
-    for (; !owned->empty(); owned->pop_back(), --steps) {
-      if (steps <= 0) return false;
+    for (; !owned->empty(); owned->pop_back(), slice.spend(Slice::kStepsOfCommand)) {
+      if (!slice.has_room()) return false;
       figures_->remove_channel(owned->back()->number);
       removed_.push_back(std::move(owned->back()));
     }
@@ -184,7 +184,7 @@ bool ConnectionImpl::ready_to_end() {
   }
   port_waits_ = false;
   continue_ending();
-  port_waits_ = state_ != State::ended || has_chores();
+  port_waits_ = state_ != State::ended || has_jobs();
   return !port_waits_;
 }
 
@@ -199,7 +199,7 @@ void ConnectionImpl::continue_ending() {
     spend(kEndSteps);
     release_all();
   }
-  if (!has_chores() && std::exchange(port_waits_, false)) port_.abort();
+  if (!has_jobs() && std::exchange(port_waits_, false)) port_.abort();
 }
 
 void ConnectionImpl::on_closed() {
@@ -210,7 +210,7 @@ void ConnectionImpl::on_closed() {
   heartbeat_.cancel();
   deadline_.cancel();
   release_all();
-  if (has_chores()) run_chores(INT32_MAX);
+  if (has_jobs()) run_jobs(Slice(INT32_MAX));
   // What the socket never took was never delivered.
   while (!auto_acks_.empty()) {
     AutoAck& first = auto_acks_.front();

@@ -19,6 +19,7 @@
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/connection_list.h"
 
@@ -117,15 +118,13 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
 
   // -- Work that may be too long for one turn (pacing.cc)
 
-  /// Works until `steps` (runtime/shard.h) are used up, and returns true when it has finished.
-  using Chore = std::function<bool(int64_t& steps)>;
-  /// Runs a slice of the chore at once, unless others are before it. No input is taken while chores
-  /// are left. They run in order and always to their end, so a chore may refer to a channel that is
-  /// open when it starts: the chore that ends the channel comes later.
-  void start_chore(Chore chore);
-  /// Runs `then` when the chores that have been started are done, perhaps at once.
-  void after_chores(const std::function<void()>& then);
-  bool has_chores() const { return !chores_.empty(); }
+  /// Runs a slice of the job at once, unless others are before it. No input is taken while jobs
+  /// are left. They run in order and always to their end, so a job may refer to a channel that is
+  /// open when it starts: the job that ends the channel comes later.
+  void start_job(SlicedJob job);
+  /// Runs `then` when the jobs that have been started are done, perhaps at once.
+  void after_jobs(const std::function<void()>& then);
+  bool has_jobs() const { return !jobs_.empty(); }
 
   // -- A commit that gives its publishes to the queues in slices (transaction.cc)
 
@@ -286,7 +285,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   bool admit_method();
   void join_line();
   void leave_line();
-  void run_chores(int64_t steps);
+  void run_jobs(Slice slice = Slice());
 
   // cancel_order.cc
   void release_cancels();
@@ -393,11 +392,11 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   std::unique_ptr<PeerError> postponed_close_;
   bool peer_lost_ = false, dropped_a_reply_ = false, shortened_a_header_ = false;
 
-  std::list<Chore> chores_;
+  std::list<SlicedJob> jobs_;
   uint64_t turn_number_ = 0;
   int64_t turn_steps_ = 0;  // spent in that turn
   uint32_t methods_taken_ = 0;
-  bool waits_for_chores_ = false;
+  bool waits_for_jobs_ = false;
   bool in_line_ = false;     // the input, or the end after a lost peer, waits in the shard's line
   bool served_ = false;      // it has just left the line, so it needs no room
   bool port_waits_ = false;  // ready_to_end() has returned false
@@ -452,9 +451,9 @@ auto Channel::while_open(F then) {
 }
 
 template <class Ok>
-void Channel::send_after_chores(Ok ok) {
-  if (!connection_.has_chores()) return connection_.send(number, ok);
-  connection_.after_chores(while_open([this, ok] { connection_.send(number, ok); }));
+void Channel::send_after_jobs(Ok ok) {
+  if (!connection_.has_jobs()) return connection_.send(number, ok);
+  connection_.after_jobs(while_open([this, ok] { connection_.send(number, ok); }));
 }
 
 inline bool Channel::too_large_to_copy(uint64_t body_bytes, size_t targets) const {

@@ -209,7 +209,7 @@ bool ConnectionList::close(ConnectionId id, const std::shared_ptr<const CloseOrd
     ConnectionImpl* connection = ConnectionImpl::find(*home, id);
     if (!connection) return state->end_close();
     connection->close(order->code, order->text);
-    connection->after_chores([state] { state->end_close(); });
+    connection->after_jobs([state] { state->end_close(); });
   });
   return true;
 }
@@ -298,7 +298,7 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
   for (auto& crowd : crowds) {
     ConnectionHome* home = crowd.first;
     home->shard().post([home, ids = std::move(crowd.second)]() mutable {
-      constexpr int64_t kAlarmSteps = 3;
+      constexpr int64_t kAlarmSteps = 12;
       repeat_in_slices(home->shard(), kAlarmSteps, [home, left = std::move(ids)]() mutable {
         if (auto* connection = ConnectionImpl::find(*home, left.back())) connection->read_alarms();
         left.pop_back();

@@ -2,14 +2,15 @@
 #include <utility>
 
 #include "session/connection_impl.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 namespace {
 
 // The first method of a turn also pays for the socket calls.
-constexpr int64_t kMethodSteps = 4, kFirstMethodSteps = 12;
+constexpr int64_t kMethodSteps = 16, kFirstMethodSteps = 48;
 // An established connection may do this much in a turn although the shard has no room.
-constexpr int64_t kLightSteps = 64;
+constexpr int64_t kLightSteps = 256;
 // A client that reconnects sends about this many methods before it gets to work.
 constexpr uint32_t kNewcomerMethods = 16;
 
@@ -30,7 +31,7 @@ void ConnectionImpl::spend(int64_t steps) {
 bool ConnectionImpl::admit_method() {
   if (std::exchange(turn_number_, shard().turn_number()) != shard().turn_number()) turn_steps_ = 0;
   const bool newcomer = methods_taken_ < kNewcomerMethods && !publisher_;
-  int64_t most = kSliceSteps;
+  int64_t most = Slice::kSteps;
   if (!served_ && !shard().has_room()) most = newcomer || is_goodbye(method_) ? 0 : kLightSteps;
   if (turn_steps_ >= most) {
     join_line();
@@ -59,39 +60,38 @@ void ConnectionImpl::leave_line() {
   port_.offer_input();
 }
 
-// -- Chores
+// -- Jobs
 
-void ConnectionImpl::start_chore(Chore chore) {
-  chores_.push_back(std::move(chore));
-  if (chores_.size() == 1) run_chores(kSliceSteps);
+void ConnectionImpl::start_job(SlicedJob job) {
+  jobs_.push_back(std::move(job));
+  if (jobs_.size() == 1) run_jobs();
 }
 
-void ConnectionImpl::after_chores(const std::function<void()>& then) {
-  if (chores_.empty()) return then();
-  chores_.emplace_back([then](int64_t&) {
+void ConnectionImpl::after_jobs(const std::function<void()>& then) {
+  if (jobs_.empty()) return then();
+  jobs_.emplace_back([then](Slice&) {
     then();
     return true;
   });
 }
 
-/// A chore stays in the list while it runs, so one that it starts is only appended.
-void ConnectionImpl::run_chores(int64_t steps) {
-  const int64_t allowed = steps;
-  while (!chores_.empty() && chores_.front()(steps)) chores_.pop_front();
-  spend(allowed - steps);
+/// A job stays in the list while it runs, so one that it starts is only appended.
+void ConnectionImpl::run_jobs(Slice slice) {
+  while (!jobs_.empty() && jobs_.front()(slice)) jobs_.pop_front();
+  spend(slice.spent());
   queues_.flush();
   flush_later();
-  if (chores_.empty()) {
-    if (!std::exchange(waits_for_chores_, false)) return;
+  if (jobs_.empty()) {
+    if (!std::exchange(waits_for_jobs_, false)) return;
     if (committer_) touch(*committer_);
     return end_wait();
   }
-  if (!std::exchange(waits_for_chores_, true)) {
+  if (!std::exchange(waits_for_jobs_, true)) {
     begin_wait();
     update_reading();
   }
   shard().post_slice([home = &home_, id = id_] {
-    if (ConnectionImpl* connection = find(*home, id)) connection->run_chores(kSliceSteps);
+    if (ConnectionImpl* connection = find(*home, id)) connection->run_jobs();
   });
 }
 

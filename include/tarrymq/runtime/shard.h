@@ -38,9 +38,6 @@ class TurnHook {
   uint32_t place_ = 0;  // in the list of its stage
 };
 
-/// Long work is measured in steps of about 4 microseconds. A slice of it has this many.
-inline constexpr int64_t kSliceSteps = 512;
-
 /// An event loop with a clock reading, a timer wheel and a mailbox. One thread at a time owns its
 /// state: the one in run(), or another shard's thread that borrows a turn while the first waits.
 /// Other threads post a Task, and what one shard posts to another arrives in order. The README of
@@ -91,10 +88,10 @@ class Shard {
   uint64_t turn_number() const { return turn_number_; }
 
   /// Appends a piece of long work to the shard's line. Each turn runs tasks from the line until
-  /// they have spent kSliceSteps. The line then waits until other shards have run the mail of that
+  /// they have spent a Slice. The line then waits until other shards have run the mail of that
   /// turn, so slices do not pile up there. A task that is still in line at a stop does not run.
   void post_slice(Task task);
-  /// Counts work that this turn has done.
+  /// Counts work that this turn has done, in the steps of runtime/slices.h.
   void spend(int64_t steps) { steps_ += steps; }
   /// Returns true if long work may start at once, and false if it should join the line.
   bool has_room() const;

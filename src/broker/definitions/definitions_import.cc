@@ -89,13 +89,13 @@ class Import : public std::enable_shared_from_this<Import> {
   /// A stage starts the step for its next object. It returns false if it has none left.
   struct Stage {
     std::function<bool()> next;
-    size_t cost = 0;
+    int64_t cost = 0;
     bool after_open_steps = false;
   };
 
   /// Each object is destroyed after its step, because destroying all at once would take too long.
   template <class T, class Start>
-  void add_stage(std::vector<T>& objects, size_t cost, Start start) {
+  void add_stage(std::vector<T>& objects, int64_t cost, Start start) {
     stages_.push_back({[&objects, start, at = size_t{0}]() mutable {
                          if (at == objects.size()) return false;
                          T object = std::move(objects[at++]);
@@ -105,7 +105,7 @@ class Import : public std::enable_shared_from_this<Import> {
                        cost});
   }
   template <class Key, class T, class Start>
-  void add_stage(std::map<Key, T>& objects, size_t cost, Start start) {
+  void add_stage(std::map<Key, T>& objects, int64_t cost, Start start) {
     stages_.push_back({[&objects, start] {
                          if (objects.empty()) return false;
                          auto object = objects.extract(objects.begin());
@@ -130,7 +130,7 @@ class Import : public std::enable_shared_from_this<Import> {
   }
 
   void plan_access() {
-    constexpr size_t kCost = Slice::kStepsOfQueue;
+    constexpr int64_t kCost = Slice::kStepsOfQueue;
     add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
       management_.vhosts->put(with_definition(current_vhost(vhost.vhost), vhost.value),
                               step<bool>(vhost.label));

@@ -62,7 +62,7 @@ class Getting : public std::enable_shared_from_this<Getting> {
   static constexpr uint64_t kMessageOverheadBytes = 512;  // of its JSON object
   static constexpr uint64_t kBytesPerSlice = 128 << 10;   // including that overhead
   static constexpr size_t kMessagesPerSettle = 32;
-  static constexpr int64_t kStepsOfSettle = 64;
+  static constexpr int64_t kStepsOfSettle = 256;
 
   Shard& shard() const { return desk_.home().shard(); }
 

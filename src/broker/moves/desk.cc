@@ -232,7 +232,7 @@ void ShardDesk::source_dropped(QueueHandle& source, uint64_t token) {
     for (const auto& target : move.targets) target->close_move(move.origin);
     return;
   }
-  repeat_in_slices(home_.shard(), 1, [left = std::move(move)]() mutable {
+  repeat_in_slices(home_.shard(), Slice::kStepsOfCommand, [left = std::move(move)]() mutable {
     left.targets.back()->close_move(left.origin);
     left.targets.pop_back();
     return !left.targets.empty();

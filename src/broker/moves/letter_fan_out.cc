@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/vhost_port.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
@@ -36,24 +37,9 @@ bool LetterFanOut::must_slice(const PublishRequest& request,
 
 void LetterFanOut::add(const PublishRequest& request,
                        std::vector<std::shared_ptr<QueueHandle>> targets) {
-  Letter& letter = letters_.emplace_back();
-  letter.route = as_text(request.route);
-  letter.header = as_text(request.header);
-  letter.body = as_text(request.body.bytes());
+  Letter& letter = letters_.emplace_back(request);
   letter.needs_file = needs_persistent_file(request, targets);
   letter.targets = std::move(targets);
-  letter.request = request;
-  letter.request.route = as_bytes(letter.route);
-  letter.request.header = as_bytes(letter.header);
-  if (request.body.in_file()) {
-    letter.body_file = request.body.file().shared_from_this();
-  } else {
-    letter.request.body = as_bytes(letter.body);
-  }
-  if (request.origin != nullptr) {
-    letter.origin = *request.origin;
-    letter.request.origin = &letter.origin;
-  }
   publish_slice();
 }
 
@@ -75,7 +61,7 @@ void LetterFanOut::publish_slice() {
   for (size_t copies = 0; !letters_.empty() && unconfirmed_bytes_ < kFanOutSliceBytes; ++copies) {
     if (copies == kCopiesAtOnce) {
       resting_ = true;
-      home_.shard().spend(kSliceSteps);
+      home_.shard().spend(Slice::kSteps);
       home_.shard().post_slice([weak = std::weak_ptr(self_)] {
         const auto self = weak.lock();
         if (!self) return;
@@ -99,7 +85,7 @@ void LetterFanOut::publish_slice() {
 
 void LetterFanOut::copy_first_body() {
   resting_ = true;
-  BodyFile& body = *letters_.front().body_file;
+  BodyFile& body = letters_.front().request.body.file();
   const auto copy = home_.store().store().bodies().create(body.size(), {.persistent = true});
   body.copy_to(home_.shard(), copy, [weak = std::weak_ptr(self_), copy](const auto& failure) {
     if (const auto self = weak.lock()) (*self)->on_body_copied(copy, failure);
@@ -110,8 +96,7 @@ void LetterFanOut::on_body_copied(std::shared_ptr<BodyFile> copy, const std::str
   Letter& letter = letters_.front();
   if (failure.empty()) {
     letter.needs_file = false;
-    letter.body_file = std::move(copy);
-    letter.request.body = Body(*letter.body_file);
+    letter.set_file(std::move(copy));
   } else {
     // The source keeps a letter for which the disk has no room, and sends it again.
     const uint64_t number = letter.request.publish_number;

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/queue/owned_publish.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
@@ -30,11 +31,8 @@ class LetterFanOut {
   void confirmed(uint64_t bytes);
 
  private:
-  struct Letter {
-    PublishRequest request;  // points into the members below
-    std::string route, header, body;
-    std::shared_ptr<BodyFile> body_file;
-    Origin origin;
+  struct Letter : OwnedPublish {
+    using OwnedPublish::OwnedPublish;
     std::vector<std::shared_ptr<QueueHandle>> targets;  // that have no copy yet
     bool needs_file = false;  // The body's file is transient, and a target stores the letter.
   };

@@ -12,7 +12,7 @@ namespace {
 
 /// Up to this many patterns are cheaper to try on a name than a search for its rules.
 constexpr size_t kPatternsTriedFirstMax = 4;
-constexpr size_t kStepsOfNewSettings = 8;
+constexpr int64_t kStepsOfNewSettings = 8;
 
 /// Visits the names from `next` on that begin with `prefix`. Returns false if the slice ended
 /// first, and then sets `next` to the name at which to go on.

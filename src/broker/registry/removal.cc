@@ -13,11 +13,11 @@ namespace {
 constexpr size_t kBindingsAtOnce = 16;
 
 /// The words of a topic key and the arguments of a headers binding each have a place in an index.
-size_t steps_to_remove(const std::vector<Binding>& bindings) {
+int64_t steps_to_remove(const std::vector<Binding>& bindings) {
   size_t steps = 1;
   for (const Binding& binding : bindings)
     steps += 2 + binding.key.size() / 8 + binding.arguments.entries.size();
-  return steps;
+  return static_cast<int64_t>(steps);
 }
 
 Reservations& reservations_for(Vhost& vhost, const Destination& name) {

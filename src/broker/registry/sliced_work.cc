@@ -1,5 +1,6 @@
 #include "broker/registry/sliced_work.h"
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -13,7 +14,7 @@ namespace tarry {
 
 SlicedWork::SlicedWork(Core& core) : core_(core), shares_(core.shards.size()) {}
 
-void SlicedWork::add(Job job) {
+void SlicedWork::add(SlicedJob job) {
   after_mail(core_, [this, job = std::move(job)]() mutable {
     jobs_.push_back(std::move(job));
     if (!std::exchange(running_, true)) core_.shards[0]->post_slice([this] { run_slice(); });
@@ -26,13 +27,12 @@ void SlicedWork::run_slice() {
   if (!running_) return;
   Slice slice(core_.clock);
   for (size_t unserved = jobs_.size(); unserved > 0 && slice.has_room(); --unserved) {
-    Job job = std::move(jobs_.front());
+    SlicedJob job = std::move(jobs_.front());
     jobs_.pop_front();
     if (!job(slice)) jobs_.push_back(std::move(job));
     slice.spend(1);
   }
-  core_.shards[0]->spend(kSliceSteps * static_cast<int64_t>(Slice::kSteps - slice.left()) /
-                         static_cast<int64_t>(Slice::kSteps));
+  core_.shards[0]->spend(slice.spent());
   const auto go_on = [this, called = std::make_shared<bool>(false)] {
     if (std::exchange(*called, true)) return;
     after_mail(core_, [this] { core_.shards[0]->post_slice([this] { run_slice(); }); });
@@ -47,7 +47,7 @@ void SlicedWork::run_slice() {
 }
 
 Slice& SlicedWork::slice_of_turn() {
-  constexpr size_t kStepsOfSmallChange = 2 * Slice::kStepsOfQueue;
+  constexpr int64_t kStepsOfSmallChange = 2 * Slice::kStepsOfQueue;
   const auto here = std::ranges::find(core_.shards, Shard::current());
   TARRY_INVARIANT(here != core_.shards.end());
   TurnShare& share = shares_[static_cast<size_t>(here - core_.shards.begin())];

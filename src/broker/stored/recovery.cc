@@ -502,8 +502,7 @@ void Recovery::remove_unused_exchanges() {
     if (exchange == nullptr) continue;
     Removal removal(core_, vhost);
     removal.remove_if_unused(*exchange);
-    Slice whole;
-    whole.grant_at_least(SIZE_MAX);
+    Slice whole(INT64_MAX);
     removal.proceed(whole);
     removal.commit(lock);
   }

@@ -23,7 +23,7 @@ constexpr uint32_t kBurst = 16;
 constexpr uint64_t kGatedWhenShort = 1024;
 // Each consumer may have a connection of its own, which then has to send.
 constexpr size_t kConsumersPerPass = 512;
-constexpr int64_t kCancelNoteSteps = 2;
+constexpr int64_t kCancelNoteSteps = 8;
 // One message must not make thousands of channels grant credit and take it back.
 constexpr uint64_t kCreditNotesMin = 32, kCreditNotesMax = 256;
 
@@ -154,10 +154,10 @@ void Deliveries::run_pass() {
 
 void Deliveries::wait_in_line() {
   in_line_ = true;
-  queue_.shard.spend(kSliceSteps);
+  queue_.shard.spend(Slice::kSteps);
   queue_.shard.post_slice(queue_.while_alive([this] {
     // The pass runs at the end of this turn, so the line has to pay for it now.
-    queue_.shard.spend(kSliceSteps);
+    queue_.shard.spend(Slice::kSteps);
     in_line_ = false;
     queue_.schedule();
   }));

@@ -39,8 +39,8 @@ void ConnectionImpl::release_cancels() {
   }
   std::erase_if(deletions_, answered);
   if (ids.empty()) return;
-  start_chore([this, ids = std::move(ids), next = size_t{0}](int64_t& steps) mutable {
-    for (; next < ids.size() && steps > 0; ++next, --steps) {
+  start_job([this, ids = std::move(ids), next = size_t{0}](Slice& slice) mutable {
+    for (; next < ids.size() && slice.has_room(); ++next, slice.spend(Slice::kStepsOfCommand)) {
       Consumer* consumer = find_consumer(ids[next]);
       if (consumer && consumer->channel) consumer->channel->on_cancelled(*consumer);
     }

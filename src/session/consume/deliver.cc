@@ -165,7 +165,7 @@ void ConnectionImpl::check_outbound() {
     ConnectionImpl* connection = find(*home, id);
     if (!connection) return;
     connection->sweep_in_line_ = false;
-    connection->spend(kSweptAtOnce);
+    connection->spend(kStepsOfSweep);
     connection->flush_later();
   });
 }

@@ -4,10 +4,11 @@
 #include <cstdint>
 
 #include "session/consume/consumer.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 
-inline constexpr int64_t kSweptAtOnce = 128;
+inline constexpr int64_t kSweptAtOnce = 128, kStepsOfSweep = kSweptAtOnce * Slice::kStepsOfCommand;
 
 /// Keeps track of the consumers whose queues have not been told that a reason to pause has come or
 /// gone. They are told a few at a time. If the reason changes back meanwhile, only those that were

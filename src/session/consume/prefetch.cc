@@ -24,15 +24,15 @@ void Channel::on(const method::BasicQos& m) {
   figures_->prefetch.store(prefetch_, std::memory_order_relaxed);
   figures_->global_prefetch.store(global_limit_, std::memory_order_relaxed);
   connection_.touch(*this);
-  send_after_chores(method::BasicQosOk{});
+  send_after_jobs(method::BasicQosOk{});
 }
 
 void Channel::limit_consumers(bool limited) {
   std::vector<ConsumerId> ids;
   ids.reserve(consumers_.size());
   for (const auto& [tag, consumer] : consumers_) ids.push_back(consumer->id);
-  connection_.start_chore([this, limited, ids = std::move(ids)](int64_t& steps) mutable {
-    for (; !ids.empty() && steps > 0; ids.pop_back(), --steps) {
+  connection_.start_job([this, limited, ids = std::move(ids)](Slice& slice) mutable {
+    for (; !ids.empty() && slice.has_room(); ids.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
       Consumer* consumer = connection_.find_consumer(ids.back());
       if (!consumer || !consumer->channel) continue;
       consumer->limited = limited;

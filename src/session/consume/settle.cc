@@ -37,11 +37,11 @@ void Channel::settle_through(uint64_t tag, Outcome outcome) {
     settle_run(run, whole, outcome);
   };
   const bool by_the_message = outcome != Outcome::ack;
-  int64_t slice = kSliceSteps;
-  if (unacked_.count() <= kFewDeliveries || unacked_.reach(tag, by_the_message, slice) == tag)
+  Slice trial;
+  if (unacked_.count() <= kFewDeliveries || unacked_.reach(tag, by_the_message, trial) == tag)
     return unacked_.take_through(tag, settle);
-  connection_.start_chore([this, tag, by_the_message, settle](int64_t& steps) {
-    const uint64_t reached = unacked_.reach(tag, by_the_message, steps);
+  connection_.start_job([this, tag, by_the_message, settle](Slice& slice) {
+    const uint64_t reached = unacked_.reach(tag, by_the_message, slice);
     unacked_.take_through(reached, settle);
     connection_.touch(*this);
     return reached == tag;

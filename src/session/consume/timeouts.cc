@@ -58,13 +58,14 @@ void ConnectionImpl::check_timeouts_by(SteadyTime at) {
 
 /// Looks at what is out, closes what is due, and comes back for the next; at most once a second.
 void ConnectionImpl::check_timeouts() {
-  constexpr size_t kRunsPerStep = 128;
-  start_chore([this, numbers = channels_.numbers()](int64_t& steps) mutable {
+  constexpr size_t kRunsPerStep = 32;
+  start_job([this, numbers = channels_.numbers()](Slice& slice) mutable {
     const SteadyTime now = shard().steady_now();
-    for (; !numbers.empty() && steps > 0; numbers.pop_back(), --steps) {
+    for (; !numbers.empty() && slice.has_room();
+         numbers.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
       Channel* c = channel(numbers.back());
       if (!c || !c->open()) continue;
-      steps -= static_cast<int64_t>(c->unacked_.run_count() / kRunsPerStep);
+      slice.spend(static_cast<int64_t>(c->unacked_.run_count() / kRunsPerStep));
       if (c != committer_) c->check_timeouts(now);
       const auto at = c->open() ? c->next_timeout() : std::nullopt;
       if (at) check_timeouts_by(std::max(*at, now.plus_ms(1'000)));

@@ -9,6 +9,7 @@
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/slices.h"
 
 namespace tarry {
 
@@ -102,12 +103,12 @@ class Unacked {
     tidy();
   }
 
-  /// Returns how far towards `tag` deliveries can be settled within `steps` (runtime/shard.h), and
-  /// subtracts the cost. A queue handles acknowledgements by the run, and most other outcomes by
+  /// Returns how far towards `tag` deliveries can be settled within `slice`, and
+  /// spends the cost. A queue handles acknowledgements by the run, and most other outcomes by
   /// the message.
-  uint64_t reach(uint64_t tag, bool by_the_message, int64_t& steps) const {
-    constexpr int64_t kMessagesPerStep = 16, kMessagesPerRun = 4;
-    int64_t left = steps * kMessagesPerStep;
+  uint64_t reach(uint64_t tag, bool by_the_message, Slice& slice) const {
+    constexpr int64_t kMessagesPerStep = 4, kMessagesPerRun = 4, kMessagesPerQueue = 16;
+    int64_t left = slice.left() * kMessagesPerStep;
     const QueueRef* last_queue = nullptr;
     each_while([&](const UnackedRun& run) {
       if (run.first_tag > tag) return false;
@@ -120,11 +121,11 @@ class Unacked {
         if (count < run.count()) tag = std::min(tag, run.first_tag + count - 1);
         left -= static_cast<int64_t>(std::min<uint64_t>(count, tag - run.first_tag + 1));
       }
-      left -= kMessagesPerRun + (run.queue == last_queue ? 0 : kMessagesPerStep);
+      left -= kMessagesPerRun + (run.queue == last_queue ? 0 : kMessagesPerQueue);
       last_queue = run.queue;
       return true;
     });
-    steps = left / kMessagesPerStep;
+    slice.spend(slice.left() - left / kMessagesPerStep);
     return tag;
   }
 

@@ -88,7 +88,7 @@ void Channel::on(const method::TxCommit&) {
 
 void Channel::commit_slice() {
   HeldPublishes& held = tx_->publishes;
-  for (uint64_t bytes = 0; bytes < kCommitSliceBytes && !connection_.has_chores();) {
+  for (uint64_t bytes = 0; bytes < kCommitSliceBytes && !connection_.has_jobs();) {
     const auto next = held.take();
     tx_->update_charge();
     if (!next && held.count() == 0) {
@@ -146,7 +146,7 @@ void ConnectionImpl::set_committer(Channel* c) {
 
 bool ConnectionImpl::may_commit_more() const {
   // Returned messages must not pile up for a client that does not read them.
-  return !held_up_ && !has_chores() &&
+  return !held_up_ && !has_jobs() &&
          (ending() || port_.outbound().appended() <= unread_from() + unread_bytes_max());
 }
 
@@ -179,21 +179,22 @@ void Channel::commit_settlements() {
   const auto work = std::make_shared<Progress>();
   work->settlements = tx_->take_settlements();
   tx_->syncing = true;
-  tx_->syncs_left = 1;  // for the chore itself
-  connection_.start_chore([this, work](int64_t& steps) {
-    constexpr uint32_t kMessagesPerStep = 16;
+  tx_->syncs_left = 1;  // for the job itself
+  connection_.start_job([this, work](Slice& slice) {
+    constexpr uint32_t kMessagesPerStep = 4;
     for (; work->settled < work->settlements.size(); ++work->settled) {
-      if (steps <= 0) return false;
+      if (!slice.has_room()) return false;
       const Transaction::Settlement& s = work->settlements[work->settled];
       s.word ? send_word(s.run, *s.word) : give_back(s.run, s.outcome);
       const auto& queue = s.run.queue->handle;
       if (work->known.insert(queue.get()).second) work->queues.push_back(queue);
       connection_.queues().release(*s.run.queue);
-      steps -= 1 + (s.outcome == Outcome::ack ? 0 : s.run.count() / kMessagesPerStep);
+      slice.spend(Slice::kStepsOfCommand +
+                  (s.outcome == Outcome::ack ? 0 : s.run.count() / kMessagesPerStep));
     }
     connection_.queues().flush();
-    for (; work->asked < work->queues.size(); ++work->asked, --steps) {
-      if (steps <= 0) return false;
+    for (; work->asked < work->queues.size(); ++work->asked, slice.spend(Slice::kStepsOfCommand)) {
+      if (!slice.has_room()) return false;
       ++tx_->syncs_left;
       // A queue that is gone has nothing left to be durable, so an error counts too.
       const uint64_t token =
@@ -225,8 +226,9 @@ void Channel::on(const method::TxRollback&) {
   if (!tx_)
     return connection_.fail(this, PeerError::precondition_failed("channel is not transactional"));
   (void)std::exchange(tx_->publishes, {});  // an assignment would keep the buffers
-  connection_.start_chore([this, left = tx_->take_settlements()](int64_t& steps) mutable {
-    for (; !left.empty() && steps > 0; left.pop_back(), --steps) {
+  connection_.start_job([this, left = tx_->take_settlements()](Slice& slice) mutable {
+    for (; !left.empty() && slice.has_room();
+         left.pop_back(), slice.spend(Slice::kStepsOfCommand)) {
       // The consumer timeout has not watched these deliveries while they were settled.
       connection_.watch_timeouts(*this, left.back().run);
       unacked_.put_back(left.back().run);
@@ -234,7 +236,7 @@ void Channel::on(const method::TxRollback&) {
     connection_.touch(*this);
     return left.empty();
   });
-  send_after_chores(method::TxRollbackOk{});
+  send_after_jobs(method::TxRollbackOk{});
 }
 
 }  // namespace tarry

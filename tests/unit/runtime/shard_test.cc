@@ -343,18 +343,19 @@ TEST(Shard, SlicesWaitUntilAnotherShardHasRunTheirMail) {
   ManualClock clock;
   Shard sender(ShardId(0), clock);
   Shard receiver(ShardId(1), clock);
+  constexpr int64_t kTasksOfSlice = Slice::kSteps / Slice::kStepsOfCommand;
   int64_t sent = 0, received = 0;
   sender.post([&] {
-    repeat_in_slices(sender, 1, [&] {
+    repeat_in_slices(sender, Slice::kStepsOfCommand, [&] {
       receiver.post([&] { ++received; });
-      return ++sent < 10 * kSliceSteps;
+      return ++sent < 10 * kTasksOfSlice;
     });
   });
-  while (received < 10 * kSliceSteps) {
+  while (received < 10 * kTasksOfSlice) {
     ASSERT_TRUE(sender.run_turn_for_test());
     while (sender.run_turn_for_test()) {
     }
-    ASSERT_LE(sent - received, 2 * kSliceSteps);
+    ASSERT_LE(sent - received, 2 * kTasksOfSlice);
     receiver.run_turn_for_test();
   }
 }

@@ -1,6 +1,7 @@
 // Long work is done in slices, and its answers come after its effects.
 #include <algorithm>
 
+#include "tarrymq/runtime/slices.h"
 #include "unit/session/harness.h"
 
 namespace tarry::testing {
@@ -70,7 +71,7 @@ TEST_F(Pacing, PipelinedMethodsAreSpreadOverTurnsAndKeepTheirOrder) {
 TEST_F(Pacing, PublishesDoNotWaitForRoom) {
   for (size_t i = 0; i < kMany; ++i) publish(1, "", "q", "m");
   one_turn([&] {
-    shard.spend(kSliceSteps);
+    shard.spend(Slice::kSteps);
     EXPECT_EQ(connection->on_bytes(as_bytes(input)), input.size());
   });
   EXPECT_EQ(queue().published.size(), kMany);
@@ -128,7 +129,7 @@ TEST_F(Pacing, ALostPeerEndsInSlicesAndItsLastDeliveriesDoNotCount) {
 TEST_F(Pacing, ALostPeerWaitsInLineWhileTheShardHasNoRoom) {
   consume_many(1, 1);
   one_turn([&] {
-    shard.spend(kSliceSteps);
+    shard.spend(Slice::kSteps);
     EXPECT_FALSE(connection->ready_to_end());
     EXPECT_TRUE(queue().cancelled.empty());
   });
