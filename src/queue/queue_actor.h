@@ -56,7 +56,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void settle_by_word(OwnWord word) { settlement_.settle(std::move(word)); }
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
-  void get(bool no_ack, Requester from, uint64_t token, bool peek = false);
+  void get(bool no_ack, Requester from, uint64_t token, bool peek);
   void stat(bool is_use, Requester from, uint64_t token);
   void purge(Requester from, uint64_t token);
   void sync(Requester from, uint64_t token);
