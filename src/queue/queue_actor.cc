@@ -30,9 +30,9 @@ auto settings_at_rest(const QueueSettings& s) {
                   s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once);
 }
 
-Redriving* find_redrive(const Errands& errands, uint64_t id) {
-  for (const auto& errand : errands.all()) {
-    auto* redriving = dynamic_cast<Redriving*>(errand.get());
+Redriving* find_redrive(const RunningJobs& jobs, uint64_t id) {
+  for (const auto& job : jobs.all()) {
+    auto* redriving = dynamic_cast<Redriving*>(job.get());
     if (redriving && redriving->id() == id) return redriving;
   }
   return nullptr;
@@ -53,7 +53,7 @@ QueueActor::~QueueActor() {
   if (!home_open_->load(std::memory_order_acquire)) return;
   // The last holder of a deleted queue may send a request and let go before the turn ends.
   if (queue_.gone() && queue_.scheduled()) refuse_commands();
-  errands_.close();  // Errands refer to parts that are destroyed before errands_.
+  jobs_.close();  // Jobs refer to parts that are destroyed before jobs_.
   std::lock_guard lock(home().impl().actors_mutex);
   home().impl().actors.erase(this);
 }
@@ -76,7 +76,7 @@ bool QueueActor::hand_over_all() {
 
 void QueueActor::close() {
   queue_.mark_gone();
-  errands_.close();
+  jobs_.close();
   close_parts();
   lanes_.release();
 }
@@ -159,12 +159,12 @@ QueueLook QueueActor::look() {
 
 void QueueActor::list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done) {
   if (queue_.gone()) return done(gone_answer<WaitingPage>(queue_));
-  errands_.start(std::make_shared<WaitingListing>(parts(), query, std::move(done)));
+  jobs_.start(std::make_shared<WaitingListing>(parts(), query, std::move(done)));
 }
 
 void QueueActor::act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done) {
   if (queue_.gone()) return done(gone_answer<WaitingOutcome>(queue_));
-  errands_.start(std::make_shared<WaitingAction>(parts(), std::move(order), std::move(done)));
+  jobs_.start(std::make_shared<WaitingAction>(parts(), std::move(order), std::move(done)));
 }
 
 void QueueActor::park_given(std::span<const GivenMessage> messages,
@@ -177,16 +177,16 @@ void QueueActor::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> pr
                          RedriveEvents events) {
   if (queue_.gone()) return events.ended(RedriveEnd::stopped, queue_.gone_error().text);
   queue_.refresh_time();
-  errands_.start(std::make_shared<Redriving>(parts(), std::move(order), std::move(progress),
-                                             std::move(events)));
+  jobs_.start(std::make_shared<Redriving>(parts(), std::move(order), std::move(progress),
+                                          std::move(events)));
 }
 
 void QueueActor::go_redrive(uint64_t id) {
-  if (Redriving* redriving = find_redrive(errands_, id)) redriving->go();
+  if (Redriving* redriving = find_redrive(jobs_, id)) redriving->go();
 }
 
 void QueueActor::cancel_redrive(uint64_t id) {
-  if (Redriving* redriving = find_redrive(errands_, id)) redriving->cancel();
+  if (Redriving* redriving = find_redrive(jobs_, id)) redriving->cancel();
 }
 
 bool QueueActor::finish_move(const Origin& origin, std::vector<QueueId> holders) {
@@ -199,7 +199,7 @@ void QueueActor::dead_letter_done(uint64_t token, DeadLetterResult result) {
     dead_letters_.note_dropped_copy(result);
     result = DeadLetterResult::stored;
   }
-  if (Errands::owns_token(token)) return errands_.move_done(token, result);
+  if (RunningJobs::owns_token(token)) return jobs_.move_done(token, result);
   dead_letters_.move_done(token, result);
 }
 

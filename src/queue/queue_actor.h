@@ -91,8 +91,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   };
 
   QueueParts parts() {
-    return {queue_,   lanes_,   work_,    dead_letters_, expiry_,
-            errands_, waiting_, retries_, consumers_,    settlement_};
+    return {queue_, lanes_,   work_,    dead_letters_, expiry_,
+            jobs_,  waiting_, retries_, consumers_,    settlement_};
   }
   uint64_t message_count() const { return lanes_.ready() + retries_.waiting_count(); }
 
@@ -119,8 +119,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
                        queue_.identity.type == QueueType::quorum};
   DeadLetterStage dead_letters_{queue_, lanes_, work_, answers_};
   Expiry expiry_{queue_, lanes_, work_, dead_letters_};
-  Errands errands_{queue_, lanes_, answers_};
-  WaitingMessages waiting_{queue_, lanes_, work_, dead_letters_, expiry_, errands_};
+  RunningJobs jobs_{queue_, lanes_, answers_};
+  WaitingMessages waiting_{queue_, lanes_, work_, dead_letters_, expiry_, jobs_};
   Retries retries_{queue_, lanes_, answers_, dead_letters_, expiry_, waiting_};
   Settlement settlement_{queue_, lanes_, answers_, dead_letters_, expiry_, retries_, consumers_};
   AutoDeletion auto_deletion_{queue_, dead_letters_, consumers_};

@@ -11,7 +11,7 @@
 
 namespace tarry {
 
-/// Refers to the parts of one queue, for work that spans several of them, such as errands and
+/// Refers to the parts of one queue, for work that spans several of them, such as jobs and
 /// recovery. Such work uses only their public functions.
 struct QueueParts {
   QueueContext& queue;
@@ -19,7 +19,7 @@ struct QueueParts {
   WorkShare& work;
   DeadLetterStage& dead_letters;
   Expiry& expiry;
-  Errands& errands;
+  RunningJobs& jobs;
   WaitingMessages& waiting;
   Retries& retries;
   Consumers& consumers;

@@ -46,7 +46,7 @@ bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
   }
   // A message of a delayed exchange also has no hops, but it may have several targets.
   if (origin.sole && !parts.queue.serves_delayed_exchange())
-    return parts.errands.resume_redrive_move(origin, std::move(holders));
+    return parts.jobs.resume_redrive_move(origin, std::move(holders));
   return parts.dead_letters.resume_move(*lane, position, logged, std::move(holders));
 }
 

@@ -33,7 +33,7 @@ void QueueActor::on_turn_end() {
   // 3. Move messages to other queues.
   dead_letters_.try_held();
   dead_letters_.send_letters();
-  errands_.run();
+  jobs_.run();
 
   // 4. Answer the commands that depend on all of that, and end the queue if it is time.
   run_late_commands();
@@ -47,7 +47,7 @@ void QueueActor::on_turn_end() {
   work_.end_turn();
   waiting_.end_turn();
   expiry_.set_timer();
-  if (message_count() + settlement_.unacked() + dead_letters_.count() + errands_.move_count() == 0)
+  if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0)
     lanes_.note_empty();
   figures_.publish(parts());
 }
@@ -114,7 +114,7 @@ void QueueActor::run_remove(const LateCommand& command) {
 /// the move (docs/dead-letters.md).
 bool QueueActor::has_unfinished_moves() {
   if (lanes_.disk_error()) return false;  // Deleting the queue may be the way to repair the disk.
-  return dead_letters_.has_unfinished_moves() || errands_.move_count() > 0 ||
+  return dead_letters_.has_unfinished_moves() || jobs_.move_count() > 0 ||
          (queue_.settings().dead_letter_exchange && retries_.has_undecided()) ||
          answers_.has_unreported_drops() || (queue_.waits_for_sources() && lanes_.has_open_moves());
 }
@@ -150,7 +150,7 @@ void QueueActor::end() {
   queue_.figures().gone.store(true, std::memory_order_release);
   deliveries_.end();
   const std::vector<PendingReply> succeeded = answers_.end();
-  errands_.end();
+  jobs_.end();
   retries_.end();
   settlement_.end();
   close_parts();

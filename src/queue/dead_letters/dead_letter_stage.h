@@ -72,7 +72,7 @@ class DeadLetterStage {
   bool kill_refused(const PublishRequest& request, ByteSpan header);
   /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
-  /// Counts and logs a move, of this stage or of an errand, that has left out a target.
+  /// Counts and logs a move, of this stage or of a job, that has left out a target.
   void note_dropped_copy(DeadLetterResult why) { drops_.dropped_copy(why); }
 
   // -- Steps

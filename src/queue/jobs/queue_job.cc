@@ -2,7 +2,7 @@
 
 namespace tarry {
 
-void QueueErrand::wait_for_barrier() {
+void QueueJob::wait_for_barrier() {
   durable_ = false;
   queue_.store.when_durable([weak = weak_from_this()] {
     if (auto self = weak.lock()) {
@@ -12,7 +12,7 @@ void QueueErrand::wait_for_barrier() {
   });
 }
 
-std::optional<PeerError> QueueErrand::stalled_by_disk() {
+std::optional<PeerError> QueueJob::stalled_by_disk() {
   constexpr int64_t kPatienceMs = 2000;
   queue_.watch_disk();
   const SteadyTime now = queue_.shard.steady_now();

@@ -9,23 +9,23 @@
 
 namespace tarry {
 
-/// Work on many messages, usually for an operator. An errand takes one bounded step at the end of
-/// each turn, so that consumers do not notice it. Its queue's Errands owns it.
-class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
+/// Work on many messages, usually for an operator. A job takes one bounded step at the end of
+/// each turn, so that consumers do not notice it. Its queue's RunningJobs owns it.
+class QueueJob : public std::enable_shared_from_this<QueueJob> {
  public:
-  QueueErrand(QueueContext& queue, Lanes& lanes) : queue_(queue), lanes_(lanes) {}
-  virtual ~QueueErrand() = default;
-  QueueErrand(const QueueErrand&) = delete;
-  QueueErrand& operator=(const QueueErrand&) = delete;
+  QueueJob(QueueContext& queue, Lanes& lanes) : queue_(queue), lanes_(lanes) {}
+  virtual ~QueueJob() = default;
+  QueueJob(const QueueJob&) = delete;
+  QueueJob& operator=(const QueueJob&) = delete;
 
-  /// Returns true once the errand has ended and answered. It is called in each turn of the queue,
+  /// Returns true once the job has ended and answered. It is called in each turn of the queue,
   /// and again() asks for such a turn.
   virtual bool step() = 0;
-  /// The queue has ended, and the errand must answer now.
+  /// The queue has ended, and the job must answer now.
   virtual void queue_gone() = 0;
-  /// Reports the result of a move that was begun with Errands::begin_move().
+  /// Reports the result of a move that was begun with RunningJobs::begin_move().
   virtual void move_done(uint64_t, DeadLetterResult) {}
-  /// The result of a scan of the companion is valid only until the next scan or erase. So errands
+  /// The result of a scan of the companion is valid only until the next scan or erase. So jobs
   /// that scan take turns: none of them takes a step while another one holds a scan.
   virtual bool scans() const { return false; }
   virtual bool holds_scan() const { return false; }
@@ -39,7 +39,7 @@ class QueueErrand : public std::enable_shared_from_this<QueueErrand> {
     note_progress();
     queue_.schedule();
   }
-  /// Returns the disk's error once the errand has made no progress for two seconds. An errand
+  /// Returns the disk's error once the job has made no progress for two seconds. A job
   /// whose caller waits for an answer asks this whenever it cannot proceed.
   std::optional<PeerError> stalled_by_disk();
   /// Clears durable_. When everything written so far is durable, sets it and asks for a step.

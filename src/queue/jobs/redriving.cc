@@ -31,7 +31,7 @@ std::string text_or_empty(const FieldTable& table, std::string_view name) {
 
 Redriving::Redriving(const QueueParts& parts, RedriveOrder order,
                      std::shared_ptr<RedriveProgress> progress, RedriveEvents events)
-    : QueueErrand(parts.queue, parts.lanes),
+    : QueueJob(parts.queue, parts.lanes),
       parts_(parts),
       order_(std::move(order)),
       progress_(std::move(progress)),
@@ -428,8 +428,7 @@ void Redriving::send(const Candidate& candidate, const Death& death, Flight flig
   }
   letter.origin = {queue_.id, flight.lane, flight.position.segment, flight.position.ordinal, true};
   flying_bytes_ += flight.body_bytes;
-  const uint64_t token =
-      parts_.errands.begin_move(shared_from_this(), flight.lane, flight.position);
+  const uint64_t token = parts_.jobs.begin_move(shared_from_this(), flight.lane, flight.position);
   flights_[token] = std::move(flight);
   out.send(queue_, token);
 }
@@ -443,7 +442,7 @@ void Redriving::move_done(uint64_t token, DeadLetterResult result) {
   if (result == DeadLetterResult::stored) {
     ++moved_;
     progress_->moved.store(moved_, std::memory_order_relaxed);
-    parts_.errands.drop_source(token, flight.lane, flight.position);
+    parts_.jobs.drop_source(token, flight.lane, flight.position);
     return again();
   }
   put_back(flight);

@@ -14,7 +14,7 @@ namespace tarry {
 /// Moves dead letters back to a queue (retry-spec 38). It first finds them in the order of the
 /// log. Once its plan is durable, it moves them at the requested rate. Each move works like that of
 /// a dead letter with one target, so a message stays here until the target has stored it.
-class Redriving final : public QueueErrand {
+class Redriving final : public QueueJob {
  public:
   Redriving(const QueueParts& parts, RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
             RedriveEvents events);

@@ -7,46 +7,46 @@
 
 namespace tarry {
 
-bool Errands::companion_is_being_emptied() const {
-  return std::ranges::any_of(errands_, [](const auto& one) { return one->empties_companion(); });
+bool RunningJobs::companion_is_being_emptied() const {
+  return std::ranges::any_of(jobs_, [](const auto& one) { return one->empties_companion(); });
 }
 
-void Errands::start(std::shared_ptr<QueueErrand> errand) {
-  errands_.push_back(std::move(errand));
+void RunningJobs::start(std::shared_ptr<QueueJob> job) {
+  jobs_.push_back(std::move(job));
   queue_.schedule();
 }
 
-void Errands::run() {
-  // The loop uses an index, because a step may start another errand.
-  for (size_t i = 0; i < errands_.size();) {
-    const std::shared_ptr<QueueErrand> errand = errands_[i];
+void RunningJobs::run() {
+  // The loop uses an index, because a step may start another job.
+  for (size_t i = 0; i < jobs_.size();) {
+    const std::shared_ptr<QueueJob> job = jobs_[i];
     const bool waits =
-        errand->scans() && !errand->holds_scan() &&
-        std::ranges::any_of(errands_, [](const auto& other) { return other->holds_scan(); });
-    if (waits || !errand->step()) {
+        job->scans() && !job->holds_scan() &&
+        std::ranges::any_of(jobs_, [](const auto& other) { return other->holds_scan(); });
+    if (waits || !job->step()) {
       ++i;
       continue;
     }
-    std::erase(errands_, errand);
+    std::erase(jobs_, job);
   }
 }
 
-void Errands::end() {
-  for (const auto& errand : std::exchange(errands_, {})) errand->queue_gone();
+void RunningJobs::end() {
+  for (const auto& job : std::exchange(jobs_, {})) job->queue_gone();
 }
 
-void Errands::close() {
-  errands_.clear();
+void RunningJobs::close() {
+  jobs_.clear();
   moves_.clear();
 }
 
-uint64_t Errands::begin_move(std::shared_ptr<QueueErrand> errand, uint8_t lane,
-                             const Position& position) {
-  moves_.get()[++last_token_] = {std::move(errand), lane, position};
+uint64_t RunningJobs::begin_move(std::shared_ptr<QueueJob> job, uint8_t lane,
+                                 const Position& position) {
+  moves_.get()[++last_token_] = {std::move(job), lane, position};
   return last_token_;
 }
 
-void Errands::move_done(uint64_t token, DeadLetterResult result) {
+void RunningJobs::move_done(uint64_t token, DeadLetterResult result) {
   const auto node = moves_.get().extract(token);
   if (!node) return;
   if (queue_.gone()) {
@@ -55,11 +55,11 @@ void Errands::move_done(uint64_t token, DeadLetterResult result) {
   }
   queue_.refresh_time();
   const Move& move = node.mapped();
-  if (move.errand) return move.errand->move_done(token, result);
+  if (move.job) return move.job->move_done(token, result);
   drop_source(token, move.lane, move.position);
 }
 
-void Errands::drop_source(uint64_t token, uint8_t lane, const Position& position) {
+void RunningJobs::drop_source(uint64_t token, uint8_t lane, const Position& position) {
   lanes_.at(lane).log->settle({position, 1});
   answers_.report_drop_when_durable(token);
   queue_.schedule();
@@ -67,7 +67,7 @@ void Errands::drop_source(uint64_t token, uint8_t lane, const Position& position
 
 /// A redrive has one target, so nothing is left to send. The letter is routed nowhere, and only
 /// tells the broker who holds the copy.
-bool Errands::resume_redrive_move(const Origin& origin, std::vector<QueueId> holders) {
+bool RunningJobs::resume_redrive_move(const Origin& origin, std::vector<QueueId> holders) {
   if (!queue_.letter_sink()) return false;
   const uint64_t token = begin_move(nullptr, origin.lane, {origin.segment, origin.ordinal, 0});
   const auto send = [this, origin, token, holders = std::move(holders)] {

@@ -11,21 +11,21 @@
 
 namespace tarry {
 
-/// Runs the errands of one queue, and keeps track of the messages that they move to other queues.
-class Errands {
+/// Runs the jobs of one queue, and keeps track of the messages that they move to other queues.
+class RunningJobs {
  public:
-  Errands(QueueContext& queue, Lanes& lanes, Answers& answers)
+  RunningJobs(QueueContext& queue, Lanes& lanes, Answers& answers)
       : queue_(queue), lanes_(lanes), answers_(answers) {}
 
-  const std::vector<std::shared_ptr<QueueErrand>>& all() const { return errands_; }
+  const std::vector<std::shared_ptr<QueueJob>>& all() const { return jobs_; }
   bool companion_is_being_emptied() const;
 
-  void start(std::shared_ptr<QueueErrand> errand);
-  /// Lets each errand take a step.
+  void start(std::shared_ptr<QueueJob> job);
+  /// Lets each job take a step.
   void run();
-  /// Tells all errands that the queue is gone. Their moves still get their results.
+  /// Tells all jobs that the queue is gone. Their moves still get their results.
   void end();
-  /// Forgets all errands and moves without answering.
+  /// Forgets all jobs and moves without answering.
   void close();
 
   // -- Moves
@@ -33,8 +33,8 @@ class Errands {
   /// The tokens of these moves differ from those of the dead-letter stage in their highest bit.
   static bool owns_token(uint64_t token) { return (token & kTokenBit) != 0; }
   size_t move_count() const { return moves_.size(); }
-  /// Returns the token under which the errand's move_done() will be called.
-  uint64_t begin_move(std::shared_ptr<QueueErrand> errand, uint8_t lane, const Position& position);
+  /// Returns the token under which the job's move_done() will be called.
+  uint64_t begin_move(std::shared_ptr<QueueJob> job, uint8_t lane, const Position& position);
   void move_done(uint64_t token, DeadLetterResult result);
   /// Removes a message whose copy the target has stored.
   void drop_source(uint64_t token, uint8_t lane, const Position& position);
@@ -44,7 +44,7 @@ class Errands {
  private:
   static constexpr uint64_t kTokenBit = uint64_t{1} << 63;
   struct Move {
-    std::shared_ptr<QueueErrand> errand;  // null for a move that recovery has resumed
+    std::shared_ptr<QueueJob> job;  // null for a move that recovery has resumed
     uint8_t lane;
     Position position;
   };
@@ -52,7 +52,7 @@ class Errands {
   QueueContext& queue_;
   Lanes& lanes_;
   Answers& answers_;
-  std::vector<std::shared_ptr<QueueErrand>> errands_;
+  std::vector<std::shared_ptr<QueueJob>> jobs_;
   LazyContainer<std::unordered_map<uint64_t, Move>> moves_;  // by token
   uint64_t last_token_ = kTokenBit;
 };

@@ -25,19 +25,18 @@ void retime_waiting(const QueueParts& parts) {
   const auto done = [parts](const WaitingOutcome&) {
     if (parts.waiting.end_retiming() && !parts.queue.gone()) retime_waiting(parts);
   };
-  parts.errands.start(
-      std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::retime}, done));
+  parts.jobs.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::retime}, done));
 }
 
 void remove_from_waiting(const QueueParts& parts, uint8_t lane, const Position& position) {
   if (!parts.waiting.mark_moving(lane, position)) return;
   const auto done = [&waiting = parts.waiting](const WaitingOutcome&) { waiting.end_tidying(); };
-  parts.errands.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::tidy}, done));
+  parts.jobs.start(std::make_shared<WaitingAction>(parts, WaitingOrder{WaitingAct::tidy}, done));
 }
 
 WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
                              std::function<void(WaitingOutcome)> done)
-    : QueueErrand(parts.queue, parts.lanes),
+    : QueueJob(parts.queue, parts.lanes),
       parts_(parts),
       order_(std::move(order)),
       done_(std::move(done)) {
@@ -51,7 +50,7 @@ WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
 
 bool WaitingAction::step() {
   if (advance()) return true;
-  // The queue's own errands have no caller, and must finish however long it takes.
+  // The queue's own jobs have no caller, and must finish however long it takes.
   if (order_.act == WaitingAct::retime || order_.act == WaitingAct::tidy) return false;
   outcome_.error = stalled_by_disk();
   if (!outcome_.error) return false;
@@ -89,15 +88,15 @@ bool WaitingAction::advance() {
         state_ = State::scan;
         break;
       case State::scan:
-        if (!drops_all() && parts_.errands.companion_is_being_emptied()) return false;
+        if (!drops_all() && parts_.jobs.companion_is_being_emptied()) return false;
         if (!scan()) state_ = State::moves;
         break;
       case State::scanning:
         return false;
       case State::match:
         if (!match_some()) return false;
-        if (parts_.errands.all().size() == 1) break;
-        again();  // The other errands get their turn to scan.
+        if (parts_.jobs.all().size() == 1) break;
+        again();  // The other jobs get their turn to scan.
         return false;
       case State::moves:
         if (!moving_.empty()) return false;
@@ -335,7 +334,7 @@ void WaitingAction::dead_letter(Lane& lane, const DueFound& found, const Read& r
       make_dead_letter(queue_, read.record, DeathReason::rejected,
                        lanes_.last_shown(lane, position, entry.counter), read.error);
   out.letter.origin = {queue_.id, entry.lane, position.segment, position.ordinal};
-  const uint64_t token = parts_.errands.begin_move(shared_from_this(), entry.lane, position);
+  const uint64_t token = parts_.jobs.begin_move(shared_from_this(), entry.lane, position);
   moving_[token] = entry;
   moving_bytes_ += entry.body_bytes;
   out.send(queue_, token);
@@ -350,7 +349,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
   if (result == DeadLetterResult::stored) {
     ++outcome_.affected;
     queue_.counts.add(Figure::dead_lettered, DeathReason::rejected);
-    parts_.errands.drop_source(token, entry.lane, entry.position);
+    parts_.jobs.drop_source(token, entry.lane, entry.position);
     return again();
   }
   if (result == DeadLetterResult::no_room) {

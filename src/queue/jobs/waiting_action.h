@@ -15,7 +15,7 @@ namespace tarry {
 /// were waiting when it began, in order of due time. It takes its matches out of the companion in
 /// small groups and handles each group in the same turn, so a message is always in the companion,
 /// in the queue, or in a move that knows its origin.
-class WaitingAction final : public QueueErrand {
+class WaitingAction final : public QueueJob {
  public:
   WaitingAction(const QueueParts& parts, WaitingOrder order,
                 std::function<void(WaitingOutcome)> done);

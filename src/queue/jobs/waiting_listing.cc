@@ -19,7 +19,7 @@ constexpr size_t kPickedFrom = 256;  // Few entries share a millisecond.
 
 WaitingListing::WaitingListing(const QueueParts& parts, WaitingQuery query,
                                std::function<void(WaitingPage)> done)
-    : QueueErrand(parts.queue, parts.lanes),
+    : QueueJob(parts.queue, parts.lanes),
       waiting_(parts.waiting),
       query_(query),
       done_(std::move(done)),

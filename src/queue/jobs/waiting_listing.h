@@ -16,7 +16,7 @@ inline WaitingId waiting_id_of(const DueEntry& entry) {
 
 /// Lists one page of the waiting messages (retry-spec 37). The companion's histogram locates the
 /// page, so page 10,000 costs as much as page 1.
-class WaitingListing final : public QueueErrand {
+class WaitingListing final : public QueueJob {
  public:
   WaitingListing(const QueueParts& parts, WaitingQuery query,
                  std::function<void(WaitingPage)> done);

@@ -101,7 +101,7 @@ void WaitingMessages::drain() {
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
     if (const bool full = lanes_.returns_count() >= returns_max();
-        full || !dead_letters_.has_room() || errands_.companion_is_being_emptied()) {
+        full || !dead_letters_.has_room() || jobs_.companion_is_being_emptied()) {
       companion_->pause();
       waits_for_room_ = true;
       returns_full_ = full;
@@ -135,7 +135,7 @@ void WaitingMessages::resume() {
   }
   if (resting_ && !may_rest()) drain();
   if (!waits_for_room_ || lanes_.returns_count() >= returns_max() / 2) return;
-  if (!dead_letters_.has_room() || errands_.companion_is_being_emptied()) return;
+  if (!dead_letters_.has_room() || jobs_.companion_is_being_emptied()) return;
   waits_for_room_ = false;
   // The time in which consumers left no room does not count as the broker's lag (retry-spec 40).
   if (std::exchange(returns_full_, false)) room_since_ms_ = queue_.now_ms();
@@ -211,8 +211,8 @@ bool WaitingMessages::may_rest() {
 /// waited at its beginning have been drained, so only those that were parked during it are left.
 void WaitingMessages::end_lap() {
   if (companion_->next_due_ms().value_or(UINT64_MAX) <= lap_ends_ms_) return;
-  // An errand may hold entries that it puts back.
-  if (!errands_.all().empty() || expiry_.unchecked_count() > 0) return;
+  // A job may hold entries that it puts back.
+  if (!jobs_.all().empty() || expiry_.unchecked_count() > 0) return;
   note_expiry(expiry_.take_first_postponed_expiry_ms());
   first_expiry_ms_ = std::exchange(lap_expiry_ms_, UINT64_MAX);
   lap_ends_ms_ = companion_->last_due_ms().value_or(0);
@@ -285,7 +285,7 @@ void WaitingMessages::park_retimed(Lane& lane, const DueEntry& entry) {
   park_at_once(entry);
 }
 
-/// Corrects an entry that has come due before the errand reached it. Returns false if the message
+/// Corrects an entry that has come due before the job reached it. Returns false if the message
 /// goes on waiting.
 bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
   if (kind_of(entry) == DueKind::retry) return true;  // Every return has its expiry checked.
@@ -340,10 +340,10 @@ void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {
 }
 
 /// Entries that are complete and durable in the ack log need not be in memory as well. They stay
-/// while an errand runs, because its scan would lose track of them.
+/// while a job runs, because its scan would lose track of them.
 ColdReader WaitingMessages::make_cold(uint8_t lane, uint32_t segment,
                                       std::span<const DueEntry> entries) {
-  if (!errands_.all().empty()) return {};
+  if (!jobs_.all().empty()) return {};
   std::vector<uint32_t> ordinals;
   uint64_t last_due_ms = 0;
   for (const DueEntry& entry : entries) {

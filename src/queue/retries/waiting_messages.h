@@ -28,13 +28,13 @@ void log_due_time(Lane& lane, DueEntry& entry);
 class WaitingMessages {
  public:
   WaitingMessages(QueueContext& queue, Lanes& lanes, WorkShare& work, DeadLetterStage& dead_letters,
-                  Expiry& expiry, const Errands& errands)
+                  Expiry& expiry, const RunningJobs& jobs)
       : queue_(queue),
         lanes_(lanes),
         work_(work),
         dead_letters_(dead_letters),
         expiry_(expiry),
-        errands_(errands) {}
+        jobs_(jobs) {}
 
   /// Returns null until a message has waited.
   Companion* companion() const { return companion_.get(); }
@@ -71,18 +71,18 @@ class WaitingMessages {
   void purge();
   void close();
 
-  // -- After a change of the queue's TTL, an errand recomputes when each message leaves.
+  // -- After a change of the queue's TTL, a job recomputes when each message leaves.
 
-  /// Returns true if the caller must start that errand.
+  /// Returns true if the caller must start that job.
   bool begin_retiming();
   /// Returns true if the TTL has changed again meanwhile.
   bool end_retiming();
   DueEntry retimed(DueEntry entry, const RecordView& record) const;
   void park_retimed(Lane& lane, const DueEntry& entry);
 
-  // -- Recovery may find a message both waiting and moving. An errand removes its entry.
+  // -- Recovery may find a message both waiting and moving. A job removes its entry.
 
-  /// Returns true if the caller must start that errand.
+  /// Returns true if the caller must start that job.
   bool mark_moving(uint8_t lane, const Position& position);
   void end_tidying() { tidying_ = false; }
   bool is_moving(const DueEntry& entry) const { return moving_.contains(place_of(entry)); }
@@ -130,7 +130,7 @@ class WaitingMessages {
   WorkShare& work_;
   DeadLetterStage& dead_letters_;
   Expiry& expiry_;
-  const Errands& errands_;
+  const RunningJobs& jobs_;
 
   std::unique_ptr<Companion> companion_;
   LazyContainer<std::set<Place>> moving_;
@@ -145,7 +145,7 @@ class WaitingMessages {
   uint32_t postponed_bytes_ = 0;  // the size of the latest message that was postponed
   bool resting_ = false;          // see may_rest()
   bool waits_for_budget_ = false;
-  bool waits_for_room_ = false;  // in the lanes or in the dead-letter stage, or for an errand
+  bool waits_for_room_ = false;  // in the lanes or in the dead-letter stage, or for a job
   bool returns_full_ = false;
   bool retiming_ = false, retime_again_ = false;
   bool tidying_ = false;

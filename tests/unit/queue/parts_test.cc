@@ -108,8 +108,8 @@ struct Middle {
   Consumers consumers{false};
   DeadLetterStage dead_letters{queue, lanes, work, answers};
   tarry::Expiry expiry{queue, lanes, work, dead_letters};
-  Errands errands{queue, lanes, answers};
-  WaitingMessages waiting{queue, lanes, work, dead_letters, expiry, errands};
+  RunningJobs jobs{queue, lanes, answers};
+  WaitingMessages waiting{queue, lanes, work, dead_letters, expiry, jobs};
   Retries retries{queue, lanes, answers, dead_letters, expiry, waiting};
   Settlement settlement{queue, lanes, answers, dead_letters, expiry, retries, consumers};
 };
