@@ -13,6 +13,20 @@ FieldTable arguments_of(ByteSpan table) {
   return decoded ? std::move(*decoded) : FieldTable{};
 }
 
+template <class Method>
+BindingSpec exchange_binding(const Method& m) {
+  return {std::string(m.source), std::string(m.destination), std::string(m.routing_key), false,
+          arguments_of(m.arguments)};
+}
+
+/// If the method has neither a queue's name nor a key, the key is the name of `queue`.
+template <class Method>
+BindingSpec queue_binding(const Method& m, const std::string& queue) {
+  const bool unnamed = m.queue.empty() && m.routing_key.empty();
+  return {std::string(m.exchange), queue, unnamed ? queue : std::string(m.routing_key), true,
+          arguments_of(m.arguments)};
+}
+
 /// The vhost removes line ends too, but the names of direct reply-to are recognised here.
 std::string queue_name_meant(VhostPort& vhost, std::string_view name) {
   return has_line_end(name) && !vhost.find_queue(name) ? without_line_ends(name)
@@ -98,16 +112,12 @@ void Channel::on(const method::ExchangeDelete& m) {
 }
 
 void Channel::on(const method::ExchangeBind& m) {
-  BindingSpec spec{std::string(m.source), std::string(m.destination), std::string(m.routing_key),
-                   false, arguments_of(m.arguments)};
-  connection_.vhost().bind(connection_.actor(), std::move(spec),
+  connection_.vhost().bind(connection_.actor(), exchange_binding(m),
                            plain_answer<method::ExchangeBindOk>(m.no_wait));
 }
 
 void Channel::on(const method::ExchangeUnbind& m) {
-  BindingSpec spec{std::string(m.source), std::string(m.destination), std::string(m.routing_key),
-                   false, arguments_of(m.arguments)};
-  connection_.vhost().unbind(connection_.actor(), std::move(spec),
+  connection_.vhost().unbind(connection_.actor(), exchange_binding(m),
                              plain_answer<method::ExchangeUnbindOk>(m.no_wait));
 }
 
@@ -161,29 +171,19 @@ void Channel::on(const method::QueuePurge& m) {
 }
 
 void Channel::on(const method::QueueBind& m) {
-  BindingSpec spec;
-  if (!resolve_queue(m.queue, spec.destination)) return;
-  spec.source = m.exchange;
-  // AMQP 0-9-1 queue.bind: with both names empty the queue's name is the key.
-  spec.routing_key =
-      m.queue.empty() && m.routing_key.empty() ? spec.destination : std::string(m.routing_key);
-  spec.arguments = arguments_of(m.arguments);
-  const auto queue = connection_.settings().lead_check
-                         ? connection_.vhost().find_queue(spec.destination)
-                         : nullptr;
+  std::string name;
+  if (!resolve_queue(m.queue, name)) return;
+  const auto queue =
+      connection_.settings().lead_check ? connection_.vhost().find_queue(name) : nullptr;
   connection_.vhost().bind(
-      connection_.actor(), std::move(spec),
+      connection_.actor(), queue_binding(m, name),
       plain_answer<method::QueueBindOk>(m.no_wait, !queue || queue->identity.durable));
 }
 
 void Channel::on(const method::QueueUnbind& m) {
-  BindingSpec spec;
-  if (!resolve_queue(m.queue, spec.destination)) return;
-  spec.source = m.exchange;
-  spec.routing_key =
-      m.queue.empty() && m.routing_key.empty() ? spec.destination : std::string(m.routing_key);
-  spec.arguments = arguments_of(m.arguments);
-  connection_.vhost().unbind(connection_.actor(), std::move(spec),
+  std::string name;
+  if (!resolve_queue(m.queue, name)) return;
+  connection_.vhost().unbind(connection_.actor(), queue_binding(m, name),
                              plain_answer<method::QueueUnbindOk>(false));
 }
 

@@ -100,12 +100,6 @@ class DeliverTemplate {
     if (with_body) detail::put_frame(at, FrameType::body, channel_, body);
     if (!one_frame) append_body(out, channel_, body, frame_max);
   }
-  /// Method and header frame alone, for a body that goes another way.
-  template <FrameSink Sink>
-  void append_head(Sink& out, uint64_t delivery_tag, bool redelivered, ByteSpan route,
-                   ByteSpan header) const {
-    put_head(out.append(head_size(route, header)), delivery_tag, redelivered, route, header);
-  }
   uint16_t channel() const { return channel_; }
   std::string_view consumer_tag() const {
     return as_text(ByteSpan(prefix_).subspan(12, prefix_bytes_ - 12));

@@ -26,7 +26,6 @@ struct SessionSettings {
   StoppedPublishers* stopped_publishers = nullptr;  // set by the listener; may be null
   uint32_t handshake_timeout_ms = 10'000;
   uint32_t outbound_high_bytes = 1 << 20;  // above it consumers pause
-  uint32_t channels_per_connection_default = 0;
   /// Takes large bodies and long transactions. It may be null while nothing limits their memory.
   BodyFiles* body_files = nullptr;
   uint64_t large_message_bytes = UINT64_MAX;  // a larger body goes to a file

@@ -160,13 +160,8 @@ TEST(DeliverTemplate, WritesWhatTheGeneralEncoderWrites) {
                                          .redelivered = redelivered,
                                          .exchange = "exchange",
                                          .routing_key = "key"});
-      TextSink head = general;
       append_content(general, 5, as_bytes("header"), as_bytes(body), kFrameMax);
       EXPECT_EQ(fast.bytes, general.bytes) << size;
-      append_content(head, 5, as_bytes("header"), {}, kFrameMax);
-      TextSink fast_head;
-      deliver.append_head(fast_head, 1ULL << 40, redelivered, as_bytes(route), as_bytes("header"));
-      EXPECT_EQ(fast_head.bytes, head.bytes);
     }
   }
 }
