@@ -1,7 +1,7 @@
 #include "storage/offline/restore.h"
 
 #include "fault/journal_world.h"
-#include "storage/offline/salvage.h"
+#include "storage/format/salvage.h"
 
 namespace tarry {
 namespace {

@@ -10,10 +10,10 @@
 
 #include "storage/files/inventory.h"
 #include "storage/format/ack_events.h"
+#include "storage/format/salvage.h"
 #include "storage/format/unknown_content.h"
 #include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/offline/salvage.h"
 #include "storage/segment/log_stream.h"
 #include "storage/segment/segment_files.h"
 #include "tarrymq/storage/replace_file.h"

@@ -1,4 +1,4 @@
-#include "storage/offline/salvage.h"
+#include "storage/format/salvage.h"
 
 #include <algorithm>
 
