@@ -3,7 +3,7 @@
 
 #include "fault/cluster_world.h"
 #include "fault/journal_world.h"
-#include "storage/offline/inspect.h"
+#include "storage/files/file_calls.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/replication/replica.h"

@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "storage/files/file_calls.h"
 #include "storage/files/out_of_room.h"
 #include "tarrymq/runtime/log.h"
 
@@ -11,16 +12,6 @@ namespace tarry {
 namespace {
 
 constexpr size_t kSealsSyncedSinglyMax = 32;
-
-template <class Change>
-FileError change_file(FileSystem& files, const std::string& path, Change change) {
-  auto file = files.open(path, FileSystem::Open::write);
-  return file ? change(**file) : file.error();
-}
-
-FileError write_at(File& file, ByteSpan bytes, uint64_t offset) {
-  return file.pwritev({&bytes, 1}, offset);
-}
 
 void warn_of_repair(const std::string& what, const FileError& error) {
   log_for("storage")->warn("could not {}: {}; the broker will try again at the next start", what,
@@ -75,15 +66,8 @@ void Repairs::unlink(const std::string& path) {
 }
 
 void Repairs::put_aside(const std::string& path) {
-  auto run = [path](FileSystem& files) -> FileError {
-    for (int n = 0;; ++n) {
-      const std::string aside = path + (n == 0 ? "" : "." + std::to_string(n)) + ".damaged";
-      const FileError error = files.open(aside, FileSystem::Open::read).error();
-      if (error == boost::system::errc::no_such_file_or_directory) return files.rename(path, aside);
-      if (error) return error;
-    }
-  };
-  steps_.push_back({"rename " + path, std::move(run)});
+  steps_.push_back(
+      {"rename " + path, [path](FileSystem& files) { return rename_to_damaged(files, path); }});
 }
 
 void Repairs::truncate(const std::string& path, uint64_t size_bytes) {
@@ -93,13 +77,8 @@ void Repairs::truncate(const std::string& path, uint64_t size_bytes) {
   steps_.push_back({"truncate " + path, std::move(run)});
 }
 
-void Repairs::write_header(const std::string& path, std::vector<std::byte> header) {
-  auto run = [path, header = std::move(header)](FileSystem& files) {
-    return change_file(files, path, [&](File& file) {
-      const FileError error = write_at(file, header, 0);
-      return error ? error : file.sync_data();
-    });
-  };
+void Repairs::write_header(const std::string& path, const FileHeader& header) {
+  auto run = [=](FileSystem& files) { return rewrite_file_header(files, path, header); };
   steps_.push_back({"rewrite the header of " + path, std::move(run)});
 }
 

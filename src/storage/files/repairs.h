@@ -11,6 +11,7 @@
 namespace tarry {
 
 class Journal;
+struct FileHeader;
 
 /// The changes that recovery wants to make to files. Recovery only collects them, so a start that
 /// is refused changes nothing. A log works without its repairs: one that fails is logged, and the
@@ -18,10 +19,10 @@ class Journal;
 class Repairs {
  public:
   void unlink(const std::string& path);
-  /// Renames the file to `path`.damaged, or to `path`.N.damaged if that name is taken.
+  /// As rename_to_damaged().
   void put_aside(const std::string& path);
   void truncate(const std::string& path, uint64_t size_bytes);
-  void write_header(const std::string& path, std::vector<std::byte> header);
+  void write_header(const std::string& path, const FileHeader& header);
   /// Unlinks groups of files in `directory`, each after the removal of the one before is durable.
   void unlink_in_order(const std::string& directory, std::vector<std::vector<std::string>> groups);
 

@@ -44,7 +44,7 @@ FileError LogRecovery::cannot_read(const std::string& path, const FileError& err
   return error;
 }
 
-FileError LogRecovery::error_of(const Stream& stream) {
+FileError LogRecovery::error_of(const StreamReader& stream) {
   failure = stream.failure();
   return stream.error();
 }
@@ -56,16 +56,12 @@ FileError LogRecovery::refuse(const std::string& path, uint64_t offset,
 }
 
 FileError LogRecovery::run() {
-  std::map<uint32_t, Found> found;
-  if (FileError error = list(found)) return error;
-  for (auto& [number, files] : found) {
-    std::sort(files.record_parts.begin(), files.record_parts.end());
-    std::sort(files.ack_parts.begin(), files.ack_parts.end());
-    if (files.retired) {
-      finish_removal(number, files);
-    } else if (FileError error = files.record_parts.empty() && !files.journal.has_records
-                                     ? put_aside_acks(number, files)
-                                     : recover_segment(number, files)) {
+  const auto found = list();
+  if (!found) return found.error();
+  for (const auto& [number, listed] : *found) {
+    if (listed.retired) {
+      finish_removal(listed);
+    } else if (FileError error = recover_segment(listed)) {
       return error;
     }
   }
@@ -78,26 +74,27 @@ FileError LogRecovery::run() {
   return {};
 }
 
-FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
-  Opening opening(files_, segment_base_name(log_.options.directory, number));
-  opening.number = number;
-  const bool journaled = found.journal.incarnation != 0;
-  const auto incarnation =
-      journaled ? found.journal.incarnation : incarnation_of_acks(number, found);
-  if (!incarnation) return incarnation.error();
-  if (FileError error = open_stream(number, false, found, *incarnation, opening.records)) {
-    return error;
+FileError LogRecovery::recover_segment(const ListedSegment& found) {
+  auto opened = open_segment(files_, &journal_, found, OpenFor::writing);
+  if (!opened) {
+    failure = opened.error().text;
+    return opened.error().code;
   }
-  if (opening.records.parts.empty()) return quarantine(number, found);
+  act_on_findings(opened->records, false);
+  if (opened->records.parts.empty()) {
+    found.records.empty() ? put_aside_acks(found, opened->acks) : quarantine(found, *opened);
+    return {};
+  }
+  Opening opening(std::move(*opened));
   // The journal does not say whether its records refer to body files.
   opening.segment =
-      log_.new_segment(number, opening.records.incarnation, found.journal.has_records);
+      log_.new_segment(found.key.number, opening.records.incarnation, found.journal.has_records);
   if (FileError error = read_trailer(opening)) return error;
   // The scan would take a damaged last message for a torn one, and say nothing.
   if (found.journal.damaged)
     report_file(opening.records.path(),
                 "has damaged bytes in the journal; a message may be lost or delivered again");
-  const bool vanished = found.journal.has_file && found.record_parts.empty();
+  const bool vanished = found.journal.has_file && found.records.empty();
   if (vanished && !size_at_stop(opening.records.path()))
     report_file(opening.records.path(),
                 "is missing; the messages that the journal still holds are kept");
@@ -112,13 +109,13 @@ FileError LogRecovery::recover_segment(uint32_t number, const Found& found) {
   segment.end = segment.handed_offset = segment.published_offset = opening.summary.footer_offset;
   segment.sealed = segment.seal_handed = segment.has_files = true;
   segment.files->records().restore(opening.records.parts, segment.end, false);
-  if (FileError error = read_acks(opening, found)) return error;
+  if (FileError error = read_acks(opening)) return error;
   if (FileError error = take_stock(opening)) return error;
   if (found.journal.incarnation == opening.records.incarnation) {
     segment.files->journaled = true;
     journal_.adopt(segment.files);
-  } else if (journaled) {
-    forget_in_journal(number);  // these events are about another segment with the same number
+  } else if (found.journal.incarnation != 0) {
+    forget_in_journal(found.key);  // these events are about another segment with the same number
   }
   segment.keep_found_notes();
   segment.found_ttl = opening.summary.may_have_ttl;
@@ -140,16 +137,9 @@ FileError LogRecovery::tell_followers(Opening& opening) {
 
 /// Sets `opening.sealed` if the segment ends with a whole trailer.
 FileError LogRecovery::read_trailer(Opening& opening) {
-  Stream& stream = opening.records;
-  if (stream.size < kFileHeaderBytes + kHeadBytes + kTrailerBytes) return {};
-  std::byte bytes[kTrailerBytes];
-  stream.keep_last_piece();
-  if (!stream.read(bytes, stream.size - kTrailerBytes)) return error_of(stream);
-  auto summary = decode_trailer(bytes, opening.segment->files->seed());
-  if (!summary) return {};
-  uint64_t end =
-      uint64_t{summary->footer_offset} + kHeadBytes + summary->index_bytes + kTrailerBytes;
-  if (end != stream.size || summary->footer_offset < stream.parts.back().start) return {};
+  OpenedStream& stream = opening.records;
+  auto summary = stream.read_trailer();
+  if (!summary || summary->footer_offset < stream.parts.back().start) return error_of(stream);
   std::byte head[kHeadBytes];
   if (!stream.read(head, summary->footer_offset)) return error_of(stream);
   const RecordHead footer = load_head(head);
@@ -236,7 +226,7 @@ void LogRecovery::seal(Opening& opening, SegmentIndex& index, uint32_t end) {
   opening.index.assign(index.encoded().begin(), index.encoded().end());
   opening.index_known = true;
   if (opening.summary.count == 0) return;  // nothing in it: its files go
-  const Stream& records = opening.records;
+  const OpenedStream& records = opening.records;
   if (records.journal.empty())
     return repairs.seal({records.path(), end, records.size != end, std::move(footer)});
   if (records.file_size > end) repairs.truncate(records.path(), end);
@@ -263,7 +253,7 @@ FileError LogRecovery::load_index(Opening& opening) {
     return {};
   }
   log_for("storage")->error("{}: the index of segment {:08x} of {} is damaged and will be rebuilt",
-                            log_.options.label, opening.number, log_.options.directory);
+                            log_.options.label, opening.segment->number, log_.options.directory);
   ++log_.damaged;
   return scan(opening);
 }

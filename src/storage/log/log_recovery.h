@@ -2,12 +2,14 @@
 
 #include <map>
 #include <set>
+#include <utility>
 
 #include "storage/files/inventory.h"
 #include "storage/files/repairs.h"
 #include "storage/format/segment_index.h"
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
+#include "storage/segment/segment_opener.h"
 #include "tarrymq/storage/file_system.h"
 
 namespace tarry {
@@ -25,77 +27,43 @@ class LogRecovery {
   Repairs repairs;
 
  private:
-  struct Found {
-    std::vector<uint32_t> record_parts, ack_parts;
-    bool retired = false;  // it was being removed
-    JournalIndex::Summary journal;  // its incarnation is 0 if the journal holds nothing of it
-  };
-  /// A stream of which the parts that rule are known.
-  struct Stream : StreamReader {
-    using StreamReader::StreamReader;
-    uint64_t incarnation = 0;
-    uint64_t size = 0;       // of the last part, with what the journal adds to it
-    uint64_t file_size = 0;  // without that
-    uint64_t end() const { return parts.size() > 1 ? std::max(size, parts.back().start) : size; }
-  };
-  struct Opening {
-    Opening(FileSystem& files, const std::string& base)
-        : records(files, base, false), acks(files, base, true) {}
+  struct Opening : OpenedSegment {
+    explicit Opening(OpenedSegment opened) : OpenedSegment(std::move(opened)) {}
     Segment* segment = nullptr;
-    uint32_t number = 0;
-    Stream records;
     SegmentSummary summary;
     std::vector<std::byte> index;  // encoded, if it was needed
     bool index_known = false;
     bool sealed = false;         // has its trailer
     bool index_written = false;  // and its whole index
-    Stream acks;
     AckReplay events;
     bool in_batch = false;  // its parked records are only counted
     ParkedBatch batch;
   };
 
-  /// One file of a stream as it was found.
-  struct PartFile {
-    std::string path;
-    std::unique_ptr<File> file;
-    uint64_t size = 0;
-    std::byte header_bytes[kFileHeaderBytes] = {};
-    HeaderCheck check = HeaderCheck::bad;
-    FileHeader header;  // if the check is good
-  };
-
-  // log_recovery_files.cc: which files there are, and what their headers say
-  [[nodiscard]] FileError list(std::map<uint32_t, Found>& found);
+  // log_recovery_files.cc: what is done about the files that the opener has found
+  Result<std::map<uint32_t, ListedSegment>> list();
   SegmentKey key_of(uint32_t number) const {
     return {log_.options.queue_id, log_.options.lane, number};
   }
   void report_vanished(const std::vector<DirectoryEntry>& entries);
   void report_lost_ends();
-  void finish_removal(uint32_t number, const Found& found);
-  [[nodiscard]] FileError put_aside_acks(uint32_t number, const Found& found);
-  [[nodiscard]] FileError open_stream(uint32_t number, bool ack_log, const Found& found,
-                                      uint64_t incarnation, Stream& out);
-  static void add_journal(Stream& stream);
-  enum class Fit : uint8_t { good, made_new, no };
-  Result<Fit> judge_header(PartFile& part, const FileHeader& expected);
-  Result<Fit> rebuild_header(PartFile& part, const FileHeader& expected);
-  Result<uint64_t> incarnation_of_acks(uint32_t number, const Found& found);
-  [[nodiscard]] FileError quarantine(uint32_t number, const Found& found);
-  [[nodiscard]] FileError open_part(const std::string& path, PartFile& part);
+  void finish_removal(const ListedSegment& found);
+  void put_aside_acks(const ListedSegment& found, const OpenedStream& acks);
+  void quarantine(const ListedSegment& found, const OpenedSegment& opened);
+  void act_on_findings(const OpenedStream& stream, bool ack_log);
   /// Has the file unlinked if it is `empty`, and renamed to *.damaged otherwise.
   void discard(const std::string& path, bool empty);
-  void forget_in_journal(uint32_t number);
+  void forget_in_journal(const SegmentKey& key);
   void report_file(const std::string& path, const std::string& what);
   /// The size at the last clean stop, if that is known.
   std::optional<uint64_t> size_at_stop(const std::string& path) const;
 
   // These three set `failure` and return the error.
   FileError cannot_read(const std::string& path, const FileError& error);
-  FileError error_of(const Stream& stream);
+  FileError error_of(const StreamReader& stream);
   FileError refuse(const std::string& path, uint64_t offset, const std::string& unknown);
 
-  [[nodiscard]] FileError recover_segment(uint32_t number, const Found& found);
+  [[nodiscard]] FileError recover_segment(const ListedSegment& found);
   [[nodiscard]] FileError tell_followers(Opening& opening);
   [[nodiscard]] FileError read_trailer(Opening& opening);
   [[nodiscard]] FileError scan(Opening& opening);
@@ -105,7 +73,7 @@ class LogRecovery {
   void report_open_ends();
   void seal(Opening& opening, SegmentIndex& index, uint32_t end);
   [[nodiscard]] FileError load_index(Opening& opening);
-  [[nodiscard]] FileError read_acks(Opening& opening, const Found& found);
+  [[nodiscard]] FileError read_acks(Opening& opening);
   void report_damaged_acks(uint32_t segment, size_t from, size_t to);
   [[nodiscard]] FileError take_stock(Opening& opening);
   void take_stock_of_run(Opening& opening, const IndexRun& run, uint32_t ordinal, uint32_t offset);

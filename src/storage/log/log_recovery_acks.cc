@@ -18,19 +18,15 @@ void keep_numbers_above(const Origin& origin, std::atomic<uint32_t>& floor) {
 
 }  // namespace
 
-FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
-  Stream& stream = opening.acks;
+FileError LogRecovery::read_acks(Opening& opening) {
+  OpenedStream& stream = opening.acks;
   Segment& segment = *opening.segment;
-  if (FileError error =
-          open_stream(opening.number, true, found, opening.records.incarnation, stream)) {
-    return error;
-  }
+  act_on_findings(stream, true);
+  const uint32_t last_index = stream.files.empty() ? 0 : stream.files.back().index;
   if (stream.parts.empty()) {
     // A torn one may lie there: a part of the next number can't be mixed up with it.
-    if (!found.ack_parts.empty()) {
-      segment.files->acks().restore({{found.ack_parts.back(), kFileHeaderBytes}}, kFileHeaderBytes,
-                                    true);
-    }
+    if (!stream.files.empty())
+      segment.files->acks().restore({{last_index}}, kFileHeaderBytes, true);
     return {};
   }
   AckScan scan;
@@ -38,7 +34,7 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
     opening.events.apply(segment, event, offset);
   };
   scan.on_damage = [&](uint64_t from, uint64_t to) {
-    report_damaged_acks(opening.number, from, to);
+    report_damaged_acks(segment.number, from, to);
   };
   const uint64_t end = stream.end();
   if (!scan.run(stream, end, segment.files->seed())) {
@@ -47,7 +43,7 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
   }
   const uint64_t at = std::max(scan.whole_end, stream.parts.back().start);
   const std::string last_path = stream.path();
-  if (at < end && size_at_stop(last_path)) report_damaged_acks(opening.number, at, end);
+  if (at < end && size_at_stop(last_path)) report_damaged_acks(segment.number, at, end);
   if (at < stream.file_size) {
     // So that a later start does not take it for damage. If it fails, that only says too much.
     repairs.truncate(last_path, at);
@@ -57,11 +53,10 @@ FileError LogRecovery::read_acks(Opening& opening, const Found& found) {
       if (!files->dropped()) files->acks().cut_in(journal);
     });
   }
-  const bool last_is_torn =
-      !found.ack_parts.empty() && stream.parts.back().index != found.ack_parts.back();
+  const bool last_is_torn = stream.parts.back().index != last_index;
   bool cut = at < end || last_is_torn;
   std::vector<LogStream::Part> parts = stream.parts;
-  if (last_is_torn) parts.push_back({found.ack_parts.back(), at});  // a number that is taken
+  if (last_is_torn) parts.push_back({last_index, at});  // a number that is taken
   segment.files->acks().restore(std::move(parts), at, cut);
   segment.events_offset = at;
   return {};

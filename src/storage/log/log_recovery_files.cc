@@ -1,19 +1,12 @@
-// Which files a log has at start, whether their headers can be believed, and what is kept aside.
+// Lists the files of a log at a start, and reports, repairs or sets aside what the opener finds.
 #include <algorithm>
-#include <array>
 #include <utility>
 
-#include "storage/format/unknown_content.h"
 #include "storage/log/log_recovery.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/storage/store_error.h"
 
 namespace tarry {
 namespace {
-
-bool not_there(const FileError& error) {
-  return error == boost::system::errc::no_such_file_or_directory;
-}
 
 /// Segment numbers start above the clock, so that a number whose files are long gone, or never
 /// were, is not given again (docs/internals/crash-safety.md): half seconds since 2025.
@@ -23,18 +16,10 @@ uint32_t number_from_clock(WallTime now) {
   return halves < 1 ? 1 : static_cast<uint32_t>(std::min<int64_t>(halves, UINT32_MAX / 2));
 }
 
-bool all_zero(ByteSpan bytes) {
-  return std::all_of(bytes.begin(), bytes.end(), [](std::byte b) { return b == std::byte{0}; });
-}
-
-/// Whether there is anything in it that `seed` makes whole.
-bool holds_something(ByteSpan bytes, bool ack_log, uint32_t seed) {
-  for (size_t at = kFileHeaderBytes; at < bytes.size(); ++at) {
-    const ByteSpan rest = bytes.subspan(at);
-    if (ack_log ? decode_event(rest, seed).has_value() : check_record(rest, seed).has_value())
-      return true;
-  }
-  return false;
+std::vector<std::string> paths_of(const std::vector<PartFile>& parts) {
+  std::vector<std::string> paths(parts.size());
+  std::ranges::transform(parts, paths.begin(), &PartFile::path);
+  return paths;
 }
 
 }  // namespace
@@ -77,7 +62,7 @@ void LogRecovery::report_lost_ends() {
   }
 }
 
-FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
+Result<std::map<uint32_t, ListedSegment>> LogRecovery::list() {
   // An earlier leader may have used numbers of which this node has never heard.
   constexpr uint32_t kNumbersBetweenLeaders = 1000;
   const Clock& clock = shard_.shard().clock();
@@ -86,22 +71,12 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
   const WallTime now = leads ? std::max(clock.system_now(), clock.wall_now()) : clock.system_now();
   log_.writer.number_from(
       std::max(number_from_clock(now) + gap, shard_.context().segment_floor.load()));
-  if (log_.options.durable) {
-    for (auto& segment : journal_.segments_of(log_.options.queue_id, log_.options.lane)) {
-      log_.writer.number_from(uint64_t{segment.number} + 1 + gap);
-      found[segment.number].journal = std::move(segment);
-    }
-  }
   // Most small queues are only in the journal, and need no call to the file system.
   const auto& directories = shard_.context().found_directories;
   const bool has_none = log_.options.durable && !shard_.context().writing && directories &&
                         !std::ranges::binary_search(*directories, log_.options.queue_id);
   const auto entries =
-      has_none ? std::vector<DirectoryEntry>() : files_.list(log_.options.directory);
-  if (!entries && not_there(entries.error())) {
-    report_vanished({});
-    return {};
-  }
+      has_none ? std::vector<DirectoryEntry>() : list_if_present(files_, log_.options.directory);
   if (!entries) return cannot_read(log_.options.directory, entries.error());
   report_vanished(*entries);
   for (const DirectoryEntry& entry : *entries) {
@@ -114,27 +89,20 @@ FileError LogRecovery::list(std::map<uint32_t, Found>& found) {
           "{}: {}/{} was set aside earlier; tarrymq-dump --recover may restore it",
           log_.options.label, log_.options.directory, entry.name);
     }
-    if (!name->known) continue;
-    if (!log_.options.durable) {
+    if (name->known && !log_.options.durable)
       repairs.unlink(log_.options.directory + "/" + entry.name);
-      continue;
-    }
-    Found& files = found[name->number];
-    files.retired |= name->retired;
-    if (!name->retired)
-      (name->ack_log ? files.ack_parts : files.record_parts).push_back(name->part);
   }
-  return {};
+  if (!log_.options.durable) return {};
+  auto found = list_segments(log_.options.directory, key_of(0), *entries, &journal_);
+  if (!found.empty()) log_.writer.number_from(uint64_t{found.rbegin()->first} + 1 + gap);
+  return found;
 }
 
 /// Its removal was cut short: everything in it was settled. The ack log goes when the records are
 /// gone for good.
-void LogRecovery::finish_removal(uint32_t number, const Found& found) {
-  const std::string base = segment_base_name(log_.options.directory, number);
-  std::vector<std::string> records, acks;
-  for (uint32_t part : found.record_parts)
-    records.push_back(LogStream::part_name(base, false, part));
-  for (uint32_t part : found.ack_parts) acks.push_back(LogStream::part_name(base, true, part));
+void LogRecovery::finish_removal(const ListedSegment& found) {
+  const std::string& base = found.base;
+  const std::vector<std::string> records = paths_of(found.records), acks = paths_of(found.acks);
   if (found.journal.incarnation == 0)
     return repairs.unlink_in_order(log_.options.directory,
                                    {records, acks, {LogStream::retired_name(base)}});
@@ -143,65 +111,29 @@ void LogRecovery::finish_removal(uint32_t number, const Found& found) {
   repairs.unlink_in_order(log_.options.directory, {records, acks});
   Repairs last;
   last.unlink_in_order(log_.options.directory, {records, acks, {LogStream::retired_name(base)}});
-  repairs.in_journal([key = key_of(number), last, &files = files_](Journal& journal) {
+  repairs.in_journal([key = found.key, last, &files = files_](Journal& journal) {
     journal.append({.kind = JournalKind::remove_segment, .segment = key});
     journal.when_committed([last = last, &files]() mutable { (void)last.apply(files); });
   });
 }
 
-/// Opens the file for writing, so that wrong permissions refuse the start, and reads its header.
-FileError LogRecovery::open_part(const std::string& path, PartFile& part) {
-  part.path = path;
-  auto file = files_.open(path, FileSystem::Open::write);
-  if (!file) {
-    failure = "cannot open " + path + ": " + file.error().message();
-    return file.error();
-  }
-  part.file = std::move(*file);
-  const auto size = part.file->size();
-  if (!size) return cannot_read(path, size.error());
-  part.size = *size;
-  if (auto read = part.file->pread(part.header_bytes, 0); !read)
-    return cannot_read(path, read.error());
-  part.check = decode_file_header(part.header_bytes, part.header);
-  if (part.check == HeaderCheck::bad) return {};
-  if (part.check == HeaderCheck::other_version) {
-    failure = path + " has format version " +
-              std::to_string(load_le<uint32_t>(part.header_bytes + 8)) + "; this program reads " +
-              kReadableVersions;
-    return make_error_code(StoreError::wrong_format);
-  }
-  const std::string unknown = unknown_in_header(part.header_bytes);
-  return unknown.empty() ? FileError{} : refuse(path, 0, unknown);
-}
-
 /// An ack log alone: its segment vanished.
-FileError LogRecovery::put_aside_acks(uint32_t number, const Found& found) {
-  const std::string base = segment_base_name(log_.options.directory, number);
-  bool reported =
-      size_at_stop(LogStream::part_name(base, false, 0)).has_value();  // by report_vanished()
-  for (uint32_t index : found.ack_parts) {
-    PartFile part;
-    if (FileError error = open_part(LogStream::part_name(base, true, index), part)) return error;
-    const bool empty = part.size <= kFileHeaderBytes;
-    discard(part.path, empty);
-    if (!empty && !std::exchange(reported, true))
-      report_file(LogStream::part_name(base, false, 0), "is missing, but its ack log exists");
+void LogRecovery::put_aside_acks(const ListedSegment& found, const OpenedStream& acks) {
+  const std::string records = LogStream::part_name(found.base, false, 0);
+  bool reported = size_at_stop(records).has_value();  // by report_vanished()
+  for (const PartFile& part : acks.files) {
+    discard(part.path, !part.has_content());
+    if (part.has_content() && !std::exchange(reported, true))
+      report_file(records, "is missing, but its ack log exists");
   }
-  if (!found.journal.has_acks) return {};
-  if (found.journal.has_file) {
-    // The events stay in the journal, where they apply again if the file is put back.
-    if (!reported)
-      report_file(LogStream::part_name(base, false, 0),
-                  "is missing, but the journal has events about its messages");
-  } else {
-    forget_in_journal(number);  // the records never became durable
-  }
-  return {};
+  if (!found.journal.has_acks) return;
+  if (!found.journal.has_file) return forget_in_journal(found.key);  // No record became durable.
+  // The events stay in the journal, where they apply again if the file is put back.
+  if (!reported) report_file(records, "is missing, but the journal has events about its messages");
 }
 
-void LogRecovery::forget_in_journal(uint32_t number) {
-  repairs.in_journal([key = key_of(number)](Journal& journal) {
+void LogRecovery::forget_in_journal(const SegmentKey& key) {
+  repairs.in_journal([key](Journal& journal) {
     journal.append({.kind = JournalKind::remove_segment, .segment = key});
   });
 }
@@ -214,81 +146,12 @@ void LogRecovery::discard(const std::string& path, bool empty) {
     repairs.put_aside(path);
 }
 
-/// What the header of a segment's ack log says, in case that the segment's own cannot be read. 0:
-/// nothing.
-Result<uint64_t> LogRecovery::incarnation_of_acks(uint32_t number, const Found& found) {
-  const std::string base = segment_base_name(log_.options.directory, number);
-  for (uint32_t index : found.ack_parts) {
-    PartFile part;
-    if (FileError error = open_part(LogStream::part_name(base, true, index), part)) return error;
-    if (part.check == HeaderCheck::good && part.header.ack_log && part.header.number == number)
-      return part.header.incarnation;
-  }
-  return uint64_t{0};
-}
-
-/// Makes the header from what must be in it, if the bytes behind it bear that out.
-Result<LogRecovery::Fit> LogRecovery::rebuild_header(PartFile& part, const FileHeader& expected) {
-  if (expected.part > 0) return Fit::no;  // where it begins to rule is not known
-  constexpr uint64_t kAckBytesMax = 1 << 20;
-  std::vector<std::byte> bytes(expected.ack_log ? std::min(part.size, kAckBytesMax) : part.size);
-  if (auto read = part.file->pread(bytes, 0); !read) return cannot_read(part.path, read.error());
-  std::vector<uint64_t> candidates;
-  if (expected.incarnation) candidates.push_back(expected.incarnation);
-  if (!expected.ack_log && bytes.size() > kTrailerBytes) {
-    if (auto named = trailer_incarnation(ByteSpan(bytes).last(kTrailerBytes)))
-      candidates.push_back(*named);
-  }
-  for (uint64_t incarnation : candidates) {
-    if (!holds_something(bytes, expected.ack_log, checksum_seed(incarnation))) continue;
-    part.header = expected;
-    part.header.incarnation = incarnation;
-    return Fit::made_new;
-  }
-  return Fit::no;
-}
-
-Result<LogRecovery::Fit> LogRecovery::judge_header(PartFile& part, const FileHeader& expected) {
-  const auto fits = [&](const FileHeader& h) {
-    return h.ack_log == expected.ack_log && h.number == expected.number &&
-           h.part == expected.part && h.queue_id == expected.queue_id && h.lane == expected.lane &&
-           (expected.incarnation == 0 || h.incarnation == expected.incarnation);
-  };
-  if (part.check == HeaderCheck::good) return fits(part.header) ? Fit::good : Fit::no;
-  if (part.size <= kFileHeaderBytes) return Fit::no;
-  auto bytes = std::to_array(part.header_bytes);
-  const bool one_byte = repair_file_header(bytes) &&
-                        decode_file_header(bytes, part.header) == HeaderCheck::good &&
-                        fits(part.header);
-  if (!one_byte) {
-    auto rebuilt = rebuild_header(part, expected);
-    if (!rebuilt || *rebuilt == Fit::no) return rebuilt;
-  }
-  encode_file_header(bytes.data(), part.header);
-  repairs.write_header(part.path, {bytes.begin(), bytes.end()});
-  return Fit::made_new;
-}
-
-FileError LogRecovery::open_stream(uint32_t number, bool ack_log, const Found& found,
-                                   uint64_t incarnation, Stream& out) {
-  if (found.journal.incarnation == incarnation &&
-      (ack_log ? found.journal.has_acks : found.journal.has_records))
-    out.journal = journal_.slice(key_of(number), ack_log);
-  if (!out.journal.empty()) out.incarnation = incarnation;
-  for (uint32_t index : ack_log ? found.ack_parts : found.record_parts) {
-    const std::string base = segment_base_name(log_.options.directory, number);
-    PartFile part;
-    if (FileError error = open_part(LogStream::part_name(base, ack_log, index), part)) return error;
+void LogRecovery::act_on_findings(const OpenedStream& stream, bool ack_log) {
+  for (const PartFile& part : stream.files) {
     shard_.context().pool->forget_end(part.path);  // of an earlier opening by this process
-    const HeaderCheck check = part.check;
-    if (index == 0 && check != HeaderCheck::good && out.journal.begins_at(kFileHeaderBytes)) {
-      // A crash came before the file's first sync. The header is written again with those bytes.
-      out.size = out.file_size = std::max<uint64_t>(part.size, kFileHeaderBytes);
-      out.parts.push_back({});
-      continue;
-    }
-    if (check == HeaderCheck::unused) {
-      // It was taken to be written over, and nothing in it was durable yet.
+    // Its header is written again when the journal's bytes are written back.
+    if (part.finding == PartFile::Finding::unfinished) continue;
+    if (part.finding == PartFile::Finding::unused) {
       discard(part.path, true);
       continue;
     }
@@ -296,69 +159,37 @@ FileError LogRecovery::open_stream(uint32_t number, bool ack_log, const Found& f
       report_file(part.path, "has " + std::to_string(part.size) +
                                  " bytes, but at the last stop it had " + std::to_string(*before));
     }
-    FileHeader expected;
-    expected.ack_log = ack_log;
-    expected.number = number;
-    expected.part = index;
-    // Its own first part rules over what the other log says.
-    expected.incarnation = out.incarnation ? out.incarnation : incarnation;
-    expected.queue_id = log_.options.queue_id;
-    expected.lane = log_.options.lane;
-    if (!ack_log && check == HeaderCheck::good && out.incarnation == 0) expected.incarnation = 0;
-    const auto fit = judge_header(part, expected);
-    if (!fit) return fit.error();
-    if (*fit == Fit::no) {
-      // Made, but its first sync never returned: nothing in it was confirmed. Else damage.
-      const bool empty = part.size <= kFileHeaderBytes ||
-                         (check == HeaderCheck::bad && all_zero(part.header_bytes));
-      if (index == 0 && out.journal.empty() && (!ack_log || empty))
-        continue;  // a segment: quarantine()
-      if (!empty)
-        report_file(
-            part.path,
-            "has a header that is damaged or belongs to another file; the file is kept as " +
-                part.path + ".damaged");
-      discard(part.path, empty);
-      continue;
+    if (part.counts && part.damaged) {
+      repairs.write_header(part.path, part.header);
+      report_file(part.path, "had a damaged header, which was rebuilt");
     }
-    if (*fit == Fit::made_new) report_file(part.path, "had a damaged header, which was rebuilt");
-    out.incarnation = part.header.incarnation;
-    out.size = out.file_size = std::max<uint64_t>(part.size, kFileHeaderBytes);
-    // A rewritten ack log replaces all earlier parts.
-    if (ack_log && part.header.start == kFileHeaderBytes) out.parts.clear();
-    out.parts.push_back({index, part.header.start});
+    if (part.counts) continue;
+    if (part.index == 0 && stream.journal.empty() && (!ack_log || part.blank))
+      continue;  // a segment: quarantine()
+    // Nothing in a blank file was confirmed. Any other one is damage.
+    if (!part.blank)
+      report_file(part.path,
+                  "has a header that is damaged or belongs to another file; the file is kept as " +
+                      part.path + ".damaged");
+    discard(part.path, part.blank);
   }
-  if (!out.journal.empty()) add_journal(out);
-  return {};
-}
-
-void LogRecovery::add_journal(Stream& stream) {
-  if (stream.parts.empty() || stream.parts.front().start > kFileHeaderBytes)
-    stream.parts.insert(stream.parts.begin(), {.on_disk = false});
-  stream.size =
-      stream.journal.sealed ? stream.journal.end() : std::max(stream.size, stream.journal.end());
 }
 
 /// No header is readable, nor to be made anew. What is there is kept aside, never served.
-FileError LogRecovery::quarantine(uint32_t number, const Found& found) {
-  const std::string base = segment_base_name(log_.options.directory, number);
-  bool lost = !found.ack_parts.empty();
-  for (bool ack_log : {false, true}) {
-    for (uint32_t part : ack_log ? found.ack_parts : found.record_parts) {
-      const std::string path = LogStream::part_name(base, ack_log, part);
-      if (discarded_.contains(path)) continue;
-      PartFile file;
-      if (FileError error = open_part(path, file)) return error;
-      lost |= file.size > kFileHeaderBytes;
-      discard(path, file.size <= kFileHeaderBytes);
+void LogRecovery::quarantine(const ListedSegment& found, const OpenedSegment& opened) {
+  bool lost = !found.acks.empty();
+  for (const OpenedStream* stream : {&opened.records, &opened.acks}) {
+    for (const PartFile& part : stream->files) {
+      if (discarded_.contains(part.path)) continue;
+      lost |= part.has_content();
+      discard(part.path, !part.has_content());
     }
   }
   if (lost) {
-    report_file(LogStream::part_name(base, false, 0),
+    report_file(LogStream::part_name(found.base, false, 0),
                 "is empty or has no readable header; what remains of it is kept as *.damaged (see "
                 "tarrymq-dump --recover)");
   }
-  return {};
 }
 
 }  // namespace tarry

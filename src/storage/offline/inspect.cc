@@ -1,17 +1,13 @@
 #include "storage/offline/inspect.h"
 
 #include <algorithm>
-#include <cstdlib>
-#include <cstring>
 #include <optional>
 
 #include "storage/format/delivery_notes.h"
-#include "storage/format/segment_index.h"
+#include "storage/format/salvage.h"
 #include "storage/format/unknown_content.h"
 #include "storage/offline/journal_snapshot.h"
-#include "storage/segment/log_stream.h"
-#include "storage/segment/segment_files.h"
-#include "storage/segment/stream_reader.h"
+#include "storage/segment/segment_opener.h"
 
 namespace tarry {
 namespace {
@@ -20,17 +16,13 @@ using RecordState = InspectedRecord::State;
 
 constexpr const char* kOfAnotherSegment = ": belongs to another segment (its incarnation differs)";
 
-struct FoundParts {
-  std::vector<uint32_t> records, acks;
-  JournalIndex::Summary journal;  // its incarnation is 0 if the journal holds nothing of it
-};
+using ListedLog = std::map<uint32_t, ListedSegment>;
 
-/// The bytes of one stream at their offsets, and what was wrong with its headers.
+/// The bytes of one stream at their offsets.
 struct InspectedStream {
   std::vector<std::byte> bytes;
-  FileHeader header;  // of the first part that could be read
-  bool readable = false;
-  std::string path;  // of the last part
+  std::string path;           // of the last part
+  bool written_over = false;  // The bytes of the file's former use may follow.
   uint64_t journal_bytes = 0;
 };
 
@@ -44,137 +36,40 @@ bool refuse_unknown(const std::string& what, const std::string& path, size_t at,
   return !what.empty();
 }
 
-/// Believes a header as recovery does, but writes nothing.
-std::optional<FileHeader> believed_header(std::vector<std::byte>& bytes, const std::string& path,
-                                          uint64_t incarnation, InspectedSegment& out) {
-  if (bytes.size() < kFileHeaderBytes) {
-    out.damage.push_back(path + ": " + std::to_string(bytes.size()) +
-                         " bytes, shorter than a header");
-    return {};
-  }
-  FileHeader header;
-  HeaderCheck check = decode_file_header(bytes, header);
-  if (check == HeaderCheck::good) {
-    if (refuse_unknown(unknown_in_header(bytes), path, 0, out)) return {};
-    return header;
-  }
-  if (check == HeaderCheck::unused) return {};  // taken to be written over, and not begun
-  if (check == HeaderCheck::other_version) {
-    out.error = path + ": format version " + std::to_string(load_le<uint32_t>(bytes.data() + 8)) +
-                ", but this program reads " + kReadableVersions;
-    return {};
-  }
-  out.damage.push_back(at_byte(path, 0) + "the header is damaged");
-  std::byte copy[kFileHeaderBytes];
-  std::copy_n(bytes.begin(), kFileHeaderBytes, copy);
-  if (repair_file_header(copy) && decode_file_header(copy, header) == HeaderCheck::good)
-    return header;
-  header = {};
-  header.incarnation = incarnation;
-  if (bytes.size() > kTrailerBytes) {
-    if (auto named = trailer_incarnation(ByteSpan(bytes).last(kTrailerBytes)))
-      header.incarnation = *named;
-  }
-  if (header.incarnation == 0) return {};
-  return header;
-}
-
-/// Says where the bytes of a stream are.
-struct StreamSources {
-  bool ack_log = false;
-  std::vector<uint32_t> parts;
-  uint64_t incarnation = 0;  // 0 if it is not known
-  JournalSlice journal;
-};
-
-/// Reports whether a crash came before the file's first sync, which is no damage if the journal has
-/// the stream's first bytes.
-bool creation_was_interrupted(ByteSpan file, const JournalSlice& journal) {
-  if (!journal.begins_at(kFileHeaderBytes)) return false;
-  if (file.size() < kFileHeaderBytes) return true;
-  FileHeader header;
-  const HeaderCheck check = decode_file_header(file, header);
-  return check == HeaderCheck::bad || check == HeaderCheck::unused;
-}
-
-void lay_journal_over(InspectedStream& stream, const StreamSources& sources,
-                      InspectedSegment& out) {
-  const JournalSlice& journal = sources.journal;
-  if (journal.sealed || stream.bytes.size() < journal.end()) stream.bytes.resize(journal.end());
-  std::string path;
-  if (const FileError error = journal.overlay(stream.bytes, 0, Blocking::yes, &path))
-    out.error = read_failure_text(path, error);
-  for (const JournalSlice::Piece& piece : journal.pieces) stream.journal_bytes += piece.bytes;
-  stream.header.incarnation = sources.incarnation;
-  stream.readable = true;
-}
-
-InspectedStream read_stream(FileSystem& files, const std::string& base,
-                            const StreamSources& sources, InspectedSegment& out) {
-  InspectedStream stream;
-  stream.path = LogStream::part_name(base, sources.ack_log, 0) + " (in the journal)";
-  for (uint32_t part : sources.parts) {
-    const std::string path = LogStream::part_name(base, sources.ack_log, part);
-    auto read = read_whole_file(files, path);
-    if (!read) {
-      out.error = read_failure_text(path, read.error());
-      return {};
-    }
-    std::vector<std::byte>& bytes = *read;
-    const auto header = part == 0 && creation_was_interrupted(bytes, sources.journal)
-                            ? FileHeader{.incarnation = sources.incarnation, .written_over = true}
-                            : believed_header(bytes, path, sources.incarnation, out);
-    if (!header) continue;
-    if (!sources.journal.empty() && header->incarnation != sources.incarnation) {
-      out.damage.push_back(path + kOfAnotherSegment);
-      continue;
-    }
-    if (!stream.readable) stream.header = *header;
-    stream.readable = true;
-    stream.path = path;
-    const size_t from = std::min<size_t>(header->start, bytes.size());
-    stream.bytes.resize(std::max<size_t>(header->start, bytes.size()));
-    std::copy(bytes.begin() + static_cast<ptrdiff_t>(from), bytes.end(),
-              stream.bytes.begin() + static_cast<ptrdiff_t>(from));
-  }
-  if (!sources.journal.empty()) lay_journal_over(stream, sources, out);
-  return stream;
+const JournalIndex* index_of(const LogInJournal& journal) {
+  return journal.snapshot != nullptr ? &journal.snapshot->index() : nullptr;
 }
 
 class SegmentInspector {
  public:
-  SegmentInspector(FileSystem& files, const std::string& directory, uint32_t number,
-                   const LogInJournal& journal)
-      : files_(files), journal_(journal) {
-    base_ = segment_base_name(directory, number);
-    out_.number = number;
+  explicit SegmentInspector(const ListedSegment& found) : found_(found) {
+    out_.number = found.key.number;
   }
 
-  InspectedSegment run(const FoundParts& found) {
-    const uint64_t journaled = found.journal.incarnation;
-    InspectedStream acks =
-        read_stream(files_, base_, {true, found.acks, journaled, slice(true)}, out_);
-    const uint64_t expected = journaled != 0 ? journaled : acks.header.incarnation;
-    const InspectedStream records =
-        read_stream(files_, base_, {false, found.records, expected, slice(false)}, out_);
-    if (records.readable && acks.journal_bytes > 0 && records.header.incarnation != journaled) {
-      // The journal's events are about another segment with the same number, and a start drops
-      // them.
-      acks = read_stream(files_, base_, {true, found.acks, records.header.incarnation, {}}, out_);
+  InspectedSegment run(FileSystem& files, const JournalIndex* journal) {
+    auto opened = open_segment(files, journal, found_, OpenFor::showing);
+    if (!opened) {
+      const OpenFailure& failure = opened.error();
+      out_.error = !failure.version
+                       ? failure.text
+                       : failure.path + ": format version " + std::to_string(*failure.version) +
+                             ", but this program reads " + kReadableVersions;
+      return std::move(out_);
     }
+    const InspectedStream acks = read_stream(opened->acks, true);
+    const InspectedStream records = read_stream(opened->records, false);
     if (!out_.error.empty()) return std::move(out_);
-    if (found.records.empty()) report_missing_file(found);
-    out_.has_files = !found.records.empty() || !found.acks.empty();
+    if (found_.records.empty()) report_missing_file();
+    out_.has_files = !found_.records.empty() || !found_.acks.empty();
     out_.ack_bytes = acks.bytes.size();
     out_.file_bytes = records.bytes.size();
     out_.journal_bytes = records.journal_bytes;
     out_.journal_ack_bytes = acks.journal_bytes;
-    if (!records.readable) return std::move(out_);
-    out_.incarnation = records.header.incarnation;
+    if (opened->records.parts.empty()) return std::move(out_);
+    out_.incarnation = opened->records.incarnation;
     seed_ = checksum_seed(out_.incarnation);
     walk_records(records);
-    if (acks.readable && acks.header.incarnation != out_.incarnation &&
-        acks.header.incarnation != 0) {
+    if (opened->acks.incarnation != out_.incarnation && opened->acks.incarnation != 0) {
       out_.damage.push_back(acks.path + kOfAnotherSegment);
     } else if (acks.bytes.size() > kFileHeaderBytes) {
       walk_acks(acks);
@@ -183,17 +78,35 @@ class SegmentInspector {
   }
 
  private:
-  JournalSlice slice(bool ack_log) const {
-    if (journal_.snapshot == nullptr) return {};
-    return journal_.snapshot->index().slice({journal_.queue_id, journal_.lane, out_.number},
-                                            ack_log);
+  InspectedStream read_stream(OpenedStream& opened, bool ack_log) {
+    InspectedStream stream;
+    stream.path = LogStream::part_name(found_.base, ack_log, 0) + " (in the journal)";
+    for (const PartFile& part : opened.files) {
+      const bool unfinished = part.finding == PartFile::Finding::unfinished;
+      if (part.damaged && !unfinished) {
+        out_.damage.push_back(part.size < kFileHeaderBytes
+                                  ? part.path + ": " + std::to_string(part.size) +
+                                        " bytes, shorter than a header"
+                                  : at_byte(part.path, 0) + "the header is damaged");
+      }
+      if (!part.counts && part.header.incarnation != 0)
+        out_.damage.push_back(part.path + kOfAnotherSegment);
+      if (!part.counts) continue;
+      stream.path = part.path;
+      stream.written_over |= unfinished || part.header.written_over;
+    }
+    opened.stand_in_for_first_part();
+    stream.bytes.resize(opened.end());
+    if (!opened.read(stream.bytes, 0)) out_.error = opened.failure();
+    for (const auto& piece : opened.journal.pieces) stream.journal_bytes += piece.bytes;
+    return stream;
   }
 
-  void report_missing_file(const FoundParts& found) {
-    if (!found.acks.empty() && !found.journal.has_records) {
-      out_.damage.push_back(base_ + ".seg is missing, but its ack log exists");
-    } else if (found.journal.has_file) {
-      out_.damage.push_back(base_ + ".seg is missing, but the journal refers to it");
+  void report_missing_file() {
+    if (!found_.acks.empty() && !found_.journal.has_records) {
+      out_.damage.push_back(found_.base + ".seg is missing, but its ack log exists");
+    } else if (found_.journal.has_file) {
+      out_.damage.push_back(found_.base + ".seg is missing, but the journal refers to it");
     }
   }
 
@@ -209,10 +122,10 @@ class SegmentInspector {
         return;
       }
       if (!head) {
-        const size_t next = next_record(bytes, at + 1);
+        const size_t next = find_whole(bytes, at + 1, false, seed_).value_or(bytes.size());
         const bool inside = next < bytes.size();
         // What such a file holds behind its end is nothing's, until it is cut there.
-        if (!inside && stream.header.written_over) return;
+        if (!inside && stream.written_over) return;
         out_.damage.push_back(
             at_byte(stream.path, at) +
             (inside
@@ -232,14 +145,6 @@ class SegmentInspector {
       add_record(bytes.subspan(at, head->length), *head, static_cast<uint32_t>(at));
       at += head->length;
     }
-  }
-
-  size_t next_record(ByteSpan bytes, size_t from) const {
-    for (size_t at = from; at + kHeadBytes <= bytes.size(); ++at) {
-      if (head_makes_sense(load_head(bytes.data() + at)) && check_record(bytes.subspan(at), seed_))
-        return at;
-    }
-    return bytes.size();
   }
 
   void add_record(ByteSpan bytes, const RecordHead& head, uint32_t offset) {
@@ -341,43 +246,25 @@ class SegmentInspector {
     }
   }
 
-  FileSystem& files_;
-  const LogInJournal journal_;
-  std::string base_;
+  const ListedSegment& found_;
   uint32_t seed_ = 0;
   std::map<uint32_t, size_t> by_ordinal_;
   DeliveryNotes notes_;
   InspectedSegment out_;
 };
 
-Result<std::map<uint32_t, FoundParts>> find_segments(FileSystem& files,
-                                                     const std::string& directory,
-                                                     const LogInJournal& journal) {
-  auto entries = files.list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
+Result<ListedLog> find_segments(FileSystem& files, const std::string& directory,
+                                const LogInJournal& journal) {
+  const auto entries = list_if_present(files, directory);
   if (!entries) return entries.error();
-  std::map<uint32_t, FoundParts> found;
-  for (const DirectoryEntry& entry : *entries) {
-    const bool ack_log = entry.name.ends_with(".ack");
-    if (entry.name.size() < 12 || !(ack_log || entry.name.ends_with(".seg"))) continue;
-    const auto number =
-        static_cast<uint32_t>(std::strtoul(entry.name.substr(0, 8).c_str(), nullptr, 16));
-    const auto part = static_cast<uint32_t>(std::strtoul(entry.name.c_str() + 9, nullptr, 10));
-    std::vector<uint32_t>& parts = ack_log ? found[number].acks : found[number].records;
-    parts.insert(std::upper_bound(parts.begin(), parts.end(), part), part);
-  }
-  if (journal.snapshot != nullptr) {
-    for (const auto& held : journal.snapshot->index().segments_of(journal.queue_id, journal.lane)) {
-      // A start drops the events about records that never became durable.
-      if (held.has_records || held.has_file || found.contains(held.number))
-        found[held.number].journal = held;
-    }
-  }
-  // Everything in such a segment was settled, and the next start removes what is left of it.
-  for (const DirectoryEntry& entry : *entries) {
-    if (entry.name.ends_with(".gone"))
-      found.erase(static_cast<uint32_t>(std::strtoul(entry.name.c_str(), nullptr, 16)));
-  }
+  ListedLog found =
+      list_segments(directory, {journal.queue_id, journal.lane, 0}, *entries, index_of(journal));
+  // A start finishes a removal, and drops the events about records that never became durable.
+  std::erase_if(found, [](const auto& numbered) {
+    const ListedSegment& one = numbered.second;
+    return one.retired || (one.records.empty() && one.acks.empty() && !one.journal.has_records &&
+                           !one.journal.has_file);
+  });
   return found;
 }
 
@@ -386,18 +273,16 @@ Result<std::map<uint32_t, FoundParts>> find_segments(FileSystem& files,
 /// is gone by then. `found` is renewed with the snapshot.
 std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::string& directory,
                                                 const LogInJournal& journal, uint32_t number,
-                                                std::map<uint32_t, FoundParts>& found) {
+                                                ListedLog& found) {
   constexpr int kLooksMax = 4;
   std::optional<std::vector<std::string>> earlier;
   for (int look = 1; found.contains(number); ++look) {
-    InspectedSegment segment =
-        SegmentInspector(files, directory, number, journal).run(found[number]);
+    InspectedSegment segment = SegmentInspector(found[number]).run(files, index_of(journal));
     if (earlier) keep_repeated(segment.damage, *earlier);
     if ((segment.damage.empty() && segment.error.empty()) || journal.snapshot == nullptr)
       return segment;
     if (!journal.snapshot->error().empty() && segment.error.empty())
-      segment.error =
-          "cannot verify " + segment_base_name(directory, number) + " without the journal";
+      segment.error = "cannot verify " + found[number].base + " without the journal";
     if (look == kLooksMax || !journal.snapshot->refresh()) return segment;
     if (segment.error.empty()) earlier = std::move(segment.damage);
     auto renewed = find_segments(files, directory, journal);
@@ -411,18 +296,6 @@ std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::st
 }
 
 }  // namespace
-
-Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path) {
-  auto file = files.open(path, FileSystem::Open::read);
-  if (!file) return file.error();
-  const auto size = (*file)->size();
-  if (!size) return size.error();
-  std::vector<std::byte> bytes(*size);
-  const auto read = (*file)->pread(bytes, 0);
-  if (!read) return read.error();
-  bytes.resize(*read);
-  return bytes;
-}
 
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
                                           const LogInJournal& journal) {

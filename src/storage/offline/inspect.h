@@ -45,8 +45,6 @@ struct InspectedSegment {
   std::string error;
 };
 
-Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path);
-
 /// Names a log in the journal.
 struct LogInJournal {
   JournalSnapshot* snapshot = nullptr;  // null if only the files count

@@ -12,10 +12,10 @@
 #include "storage/format/ack_events.h"
 #include "storage/format/salvage.h"
 #include "storage/format/unknown_content.h"
-#include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/segment/log_stream.h"
 #include "storage/segment/segment_files.h"
+#include "storage/segment/segment_opener.h"
 #include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
@@ -57,11 +57,12 @@ std::optional<SegmentMember> member_named(const std::string& directory, std::str
   SegmentMember member;
   member.aside = name.ends_with(kAsideSuffix);
   if (member.aside) name.remove_suffix(kAsideSuffix.size());
-  if (name.size() < 12) return {};
+  const auto parsed = SegmentFileName::parse(std::string(name));
+  if (!parsed) return {};
   FileHeader& header = member.header = lane;
-  header.ack_log = name.ends_with(".ack");
-  header.number = leading_number<uint32_t>(name, 16);
-  header.part = leading_number<uint32_t>(name.substr(9), 10);
+  header.ack_log = parsed->ack_log;
+  header.number = parsed->number;
+  header.part = parsed->part;
   member.proper_path = LogStream::part_name(segment_base_name(directory, header.number),
                                             header.ack_log, header.part);
   if (member.name() != name) return {};
@@ -146,30 +147,17 @@ class SegmentRestorer {
   }
 
   bool read_header(SegmentMember& member) {
-    std::byte bytes[kFileHeaderBytes] = {};
-    std::copy_n(member.bytes.begin(), std::min(member.bytes.size(), sizeof bytes), bytes);
-    FileHeader found;
-    member.header_lost = decode_file_header(bytes, found) == HeaderCheck::bad;
-    if (member.header_lost && !repair_file_header(bytes)) return true;
-    const HeaderCheck check = decode_file_header(bytes, found);
-    if (check == HeaderCheck::other_version) {
-      return leave_all(member.path() + " has format version " +
-                       std::to_string(load_le<uint32_t>(bytes + 8)) + "; this program reads " +
-                       kReadableVersions);
-    }
-    const auto place = [](const FileHeader& h) {
-      return std::tuple(h.queue_id, h.lane, h.number, h.ack_log, h.part);
-    };
-    if (check == HeaderCheck::unused) {
+    PartFile part{.path = member.path(), .header = member.header, .size = member.bytes.size()};
+    if (const auto judged = judge_header(part, member.bytes); !judged)
+      return leave_all(judged.error().text);
+    member.header_lost = part.damaged;
+    if (part.finding == PartFile::Finding::unused) {
       leave(member, "it is a spare file and holds no messages; you can delete it");
-    } else if (const std::string what = unknown_in_header(bytes); !what.empty()) {
-      return leave_all(unknown_content_text(member.path(), 0, what));
-    } else if (place(found) != place(member.header) || found.start < kFileHeaderBytes ||
-               found.start > UINT32_MAX) {
+    } else if (part.finding == PartFile::Finding::misplaced || part.header.start > UINT32_MAX) {
       leave(member, "its header belongs to another file");
     } else {
-      member.header = found;
-      member.usable = true;
+      member.header = part.header;
+      member.usable = part.finding == PartFile::Finding::own;
     }
     return true;
   }
@@ -275,9 +263,7 @@ class SegmentRestorer {
     return succeeded(error, "write " + path);
   }
   bool write_header(const std::string& path, const FileHeader& header) {
-    std::byte bytes[kFileHeaderBytes];
-    encode_file_header(bytes, header);
-    return write(path, 0, bytes, false);
+    return succeeded(rewrite_file_header(files_, path, header), "write " + path);
   }
   bool sync(const std::string& directory) {
     return succeeded(files_.sync_directory(directory), "sync " + directory);
@@ -424,14 +410,10 @@ class SegmentRestorer {
     // The draft lies outside the log's directory, so that no inventory ever lists it.
     const std::string draft = run_.data_dir + "/merged-acks.new";
     const std::string merged = LogStream::part_name(base_, true, header.part);
-    std::byte head[kFileHeaderBytes];
-    encode_file_header(head, header);
     const FileError error = replace_file(files_, merged, draft, [&](File& file) {
-      const ByteSpan first = head, rest = events;
-      const FileError failed = file.pwritev({&first, 1}, 0);
-      if (failed) return failed;
+      if (FileError failed = write_file_header(file, header)) return failed;
       // The file has to reach its start offset even if there are no events.
-      return rest.empty() ? file.truncate(header.start) : file.pwritev({&rest, 1}, header.start);
+      return events.empty() ? file.truncate(header.start) : write_at(file, events, header.start);
     });
     if (!succeeded(error, "write " + merged)) return false;
     for (SegmentMember* part : acks_) {

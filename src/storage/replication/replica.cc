@@ -147,7 +147,7 @@ Result<void, ReplicaFailure> ReplicaStore::load(bool with_definitions) {
 bool ReplicaStore::renew_manifest(const std::vector<SurveyedSegment>& found) {
   Manifest::Ends ends;
   for (const SurveyedSegment& one : found) {
-    if (one.paths.size() == one.void_paths.size() && !one.retired) continue;  // It has no file.
+    if (std::ranges::none_of(one.files, &PartFile::counts) && !one.retired) continue;
     ends[{one.key, false}] = one.retired ? UINT32_MAX : one.extent.records_end;
     ends[{one.key, true}] = one.retired ? UINT32_MAX : one.extent.acks_end;
   }

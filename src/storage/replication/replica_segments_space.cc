@@ -1,27 +1,25 @@
 // Tidies a follower's segments at its start, and gives their space back while it runs.
-#include <array>
 #include <utility>
 
 #include "storage/replication/replica_segments.h"
 #include "storage/segment/compaction.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
 namespace {
 
 std::string tidying_failure(const std::string& path, const FileError& error) {
-  if (!error || error == boost::system::errc::no_such_file_or_directory) return {};
+  if (!error || is_absent(error)) return {};
   return "cannot change " + path + ": " + error.message();
 }
 
-FileError rewrite_header(FileSystem& files, const std::string& path, const FileHeader& header) {
-  const auto file = files.open(path, FileSystem::Open::write);
-  if (!file) return file.error();
-  std::array<std::byte, kFileHeaderBytes> bytes{};
-  encode_file_header(bytes.data(), header);
-  const ByteSpan piece(bytes);
-  const FileError error = (*file)->pwritev({&piece, 1}, 0);
-  return error ? error : (*file)->sync_data();
+/// Takes a file out of use durably, and keeps it if it may hold anything.
+std::string give_up_file(FileSystem& files, const std::string& path, bool keeps) {
+  if (keeps)
+    log_for("storage")->warn("{} has no usable header; it is kept as {}.damaged", path, path);
+  const FileError error = keeps ? rename_to_damaged(files, path) : files.unlink(path);
+  return tidying_failure(path, error ? error : files.sync_directory(parent_directory(path)));
 }
 
 }  // namespace
@@ -39,15 +37,10 @@ std::string ReplicaSegments::load(std::vector<SurveyedSegment> found,
 /// The order is that of a recovery which finishes a removal.
 std::string ReplicaSegments::discard(const SurveyedSegment& found) {
   FileSystem& files = disk_.files();
-  for (const std::string& path : found.paths) {
-    const auto status = files.status(path);
-    const bool keeps = !found.retired && status && status->size_bytes > kFileHeaderBytes;
-    if (keeps) {
-      log_for("storage")->warn("{} has no usable header; it is kept as {}.damaged", path, path);
-    }
-    FileError error = keeps ? files.rename(path, path + ".damaged") : files.unlink(path);
-    if (!error) error = files.sync_directory(found.directory);
-    if (std::string failure = tidying_failure(path, error); !failure.empty()) return failure;
+  for (const PartFile& part : found.files) {
+    const bool keeps = !found.retired && part.has_content();
+    if (std::string failure = give_up_file(files, part.path, keeps); !failure.empty())
+      return failure;
   }
   Journal& journal = disk_.barrier().journal();
   if (found.journaled) journal.append({.kind = JournalKind::remove_segment, .segment = found.key});
@@ -63,14 +56,12 @@ std::string ReplicaSegments::discard(const SurveyedSegment& found) {
 
 std::string ReplicaSegments::take_over(SurveyedSegment& found) {
   FileSystem& files = disk_.files();
-  for (const std::string& path : found.void_paths) {
-    FileError error = files.unlink(path);
-    if (!error) error = files.sync_directory(found.directory);
-    if (error) return tidying_failure(path, error);
-  }
-  for (const auto& [path, header] : found.lost_headers) {
-    if (const FileError error = rewrite_header(files, path, header))
-      return tidying_failure(path, error);
+  for (const PartFile& part : found.files) {
+    if (part.is_intact()) continue;
+    std::string failure =
+        part.counts ? tidying_failure(part.path, rewrite_file_header(files, part.path, part.header))
+                    : give_up_file(files, part.path, !part.blank);
+    if (!failure.empty()) return failure;
   }
   Segment& segment = add(found.key, found.extent.incarnation, found.body_files);
   segment.extent = found.extent;

@@ -19,10 +19,6 @@ std::string originals_directory(const std::string& data_dir) {
   return data_dir + kSetAsideDirectory + "/originals";
 }
 
-bool is_absent(const FileError& error) {
-  return error == boost::system::errc::no_such_file_or_directory;
-}
-
 FileError sync_directories(FileSystem& files, const std::set<std::string>& directories) {
   for (const std::string& directory : directories) {
     if (FileError error = files.sync_directory(directory)) return error;

@@ -1,14 +1,13 @@
 #pragma once
 
-#include <functional>
+#include <map>
 #include <set>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "storage/format/change_codec.h"
-#include "storage/journal/journal_index.h"
-#include "storage/segment/stream_reader.h"
+#include "storage/segment/segment_opener.h"
 
 // Finds out what a data directory holds without recovering it. It changes no file, and it blocks.
 
@@ -31,14 +30,7 @@ struct SurveyedSegment {
   bool scanned = false;  // Its records were verified, and not taken on the word of a trailer.
   bool ends_with_record = false;  // The scan has ended at a whole record that nothing follows.
   bool damaged = false;  // Intact records follow the extent. Otherwise any rest is a torn tail.
-  std::vector<std::string> paths;       // of all its files, in the order of their removal
-  std::vector<std::string> void_paths;  // Nothing in these counts.
-  std::vector<std::pair<std::string, FileHeader>> lost_headers;
-};
-
-struct SurveyFailure {
-  FileError code;
-  std::string text;
+  std::vector<PartFile> files;  // in the order of their removal
 };
 
 class SegmentSurvey {
@@ -52,35 +44,18 @@ class SegmentSurvey {
         doubts_journal_(doubts_journal) {}
 
   /// Returns the segments in ascending order.
-  Result<std::vector<SurveyedSegment>, SurveyFailure> run();
+  Result<std::vector<SurveyedSegment>, StoreFailure> run();
   /// The ids of the queues for which run() has found a directory.
   const std::set<uint64_t>& queue_directories() const { return queue_directories_; }
   StreamReader reader(const SurveyedSegment& segment, bool ack_log) const;
 
  private:
-  struct Listed {
-    std::vector<uint32_t> record_parts, ack_parts;
-    bool retired = false;
-  };
-  struct PartFile {
-    std::string path;
-    bool ack_log = false;
-    uint32_t index = 0;
-    uint64_t size = 0;
-    HeaderCheck check = HeaderCheck::bad;
-    bool corrected = false;
-    FileHeader header;
-    uint64_t trailer_incarnation = 0;  // Only a file without a good header is asked for it.
-  };
-  using Outcome = Result<void, SurveyFailure>;
+  using Outcome = Result<void, StoreFailure>;
+  using Logs = std::map<SegmentKey, std::vector<DirectoryEntry>>;  // with the segment number 0
 
-  Outcome list_queue(uint64_t id, std::map<SegmentKey, Listed>& listed);
-  Outcome survey(SurveyedSegment& segment, Listed& listed);
-  Outcome read_header(const SegmentKey& key, PartFile& part);
-  void add_part(SurveyedSegment& segment, const PartFile& part) const;
-  void add_journal(SurveyedSegment& segment, bool ack_log) const;
-  Outcome measure_records(SurveyedSegment& segment, bool trusts_footer) const;
-  Outcome measure_acks(SurveyedSegment& segment) const;
+  Outcome list_queue(uint64_t id, Logs& logs);
+  Outcome survey(SurveyedSegment& segment, const ListedSegment& listed) const;
+  static void measure_records(SurveyedSegment& segment, OpenedStream& stream, bool trusts_footer);
 
   FileSystem& files_;
   const std::string data_dir_;

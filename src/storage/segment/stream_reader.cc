@@ -4,10 +4,6 @@
 
 namespace tarry {
 
-std::string read_failure_text(const std::string& path, const FileError& error) {
-  return "cannot read " + path + ": " + error.message();
-}
-
 std::string StreamReader::path(uint64_t offset) const {
   size_t i = parts.size() - 1;
   while (i > 0 && parts[i].start > offset) --i;

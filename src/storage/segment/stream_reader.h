@@ -5,12 +5,10 @@
 #include <string>
 #include <vector>
 
+#include "storage/files/file_calls.h"
 #include "storage/segment/log_stream.h"
 
 namespace tarry {
-
-/// Returns "cannot read PATH: CAUSE".
-std::string read_failure_text(const std::string& path, const FileError& error);
 
 /// Reads a stream from the journal and from the files of its parts, with one of those open at a
 /// time. It blocks.

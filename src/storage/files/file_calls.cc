@@ -1,0 +1,47 @@
+#include "storage/files/file_calls.h"
+
+#include <array>
+
+namespace tarry {
+
+Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path) {
+  const auto file = files.open(path, FileSystem::Open::read);
+  if (!file) return file.error();
+  const auto size = (*file)->size();
+  if (!size) return size.error();
+  std::vector<std::byte> bytes(*size);
+  const auto read = (*file)->pread(bytes, 0);
+  if (!read) return read.error();
+  bytes.resize(*read);
+  return bytes;
+}
+
+Result<std::vector<DirectoryEntry>> list_if_present(FileSystem& files, const std::string& path) {
+  auto entries = files.list(path);
+  if (is_absent(entries.error())) entries = {};
+  return entries;
+}
+
+FileError write_file_header(File& file, const FileHeader& header) {
+  std::array<std::byte, kFileHeaderBytes> bytes{};
+  encode_file_header(bytes.data(), header);
+  return write_at(file, bytes, 0);
+}
+
+FileError rewrite_file_header(FileSystem& files, const std::string& path,
+                              const FileHeader& header) {
+  return change_file(files, path, [&](File& file) {
+    const FileError error = write_file_header(file, header);
+    return error ? error : file.sync_data();
+  });
+}
+
+FileError rename_to_damaged(FileSystem& files, const std::string& path) {
+  for (int n = 0;; ++n) {
+    const std::string aside = path + (n == 0 ? "" : "." + std::to_string(n)) + ".damaged";
+    const FileError error = files.open(aside, FileSystem::Open::read).error();
+    if (error) return is_absent(error) ? files.rename(path, aside) : error;
+  }
+}
+
+}  // namespace tarry

@@ -1,0 +1,53 @@
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "storage/format/record_codec.h"
+#include "tarrymq/storage/file_system.h"
+
+// Short sequences of calls to the file system that several parts of the store need. They block.
+
+namespace tarry {
+
+/// Why stored data cannot be used.
+struct StoreFailure {
+  FileError code;    // the system's, or StoreError::damaged or wrong_format
+  std::string text;  // names the file and the cause
+};
+
+inline bool is_absent(const FileError& error) {
+  return error == boost::system::errc::no_such_file_or_directory;
+}
+
+/// Returns "cannot read PATH: CAUSE".
+inline std::string read_failure_text(const std::string& path, const FileError& error) {
+  return "cannot read " + path + ": " + error.message();
+}
+inline StoreFailure read_failure(const std::string& path, const FileError& error) {
+  return {error, read_failure_text(path, error)};
+}
+
+Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path);
+/// A directory that does not exist is empty.
+Result<std::vector<DirectoryEntry>> list_if_present(FileSystem& files, const std::string& path);
+
+[[nodiscard]] inline FileError write_at(File& file, ByteSpan bytes, uint64_t offset) {
+  return file.pwritev({&bytes, 1}, offset);
+}
+[[nodiscard]] FileError write_file_header(File& file, const FileHeader& header);
+
+/// Opens an existing file for writing, and returns `change(file)`.
+template <class Change>
+[[nodiscard]] FileError change_file(FileSystem& files, const std::string& path, Change change) {
+  const auto file = files.open(path, FileSystem::Open::write);
+  return file ? change(**file) : file.error();
+}
+/// Replaces the header of an existing file durably.
+[[nodiscard]] FileError rewrite_file_header(FileSystem& files, const std::string& path,
+                                            const FileHeader& header);
+/// Renames the file to `path`.damaged, or to `path`.N.damaged if that name is taken.
+[[nodiscard]] FileError rename_to_damaged(FileSystem& files, const std::string& path);
+
+}  // namespace tarry
