@@ -10,7 +10,6 @@
 #include "storage/replication/definition_changes.h"
 #include "storage/replication/follower_feed.h"
 #include "storage/replication/loss_mark.h"
-#include "storage/replication/record_repair.h"
 #include "storage/segment/staged_acks.h"
 #include "tarrymq/runtime/log.h"
 
@@ -158,16 +157,6 @@ ChangeLog::Fetch ChangeLog::fetch(const Change& wanted, uint32_t bytes,
   };
   const auto awaited = gate_.awaited();
   return {{}, {}, !awaited || std::ranges::any_of(*awaited, may_come)};
-}
-
-std::unique_ptr<DamageRepair> ChangeLog::repair_records(std::shared_ptr<SegmentFiles> files,
-                                                        uint32_t offset, uint32_t end) {
-  return std::make_unique<RecordRepair>(*this, std::move(files), offset, end);
-}
-
-std::unique_ptr<DamageRepair> ChangeLog::repair_body(BodyReference body, uint32_t offset,
-                                                     uint32_t bytes) {
-  return std::make_unique<BodyRepair>(*this, body, offset, bytes);
 }
 
 void ChangeLog::gave_up_records(const SegmentKey& segment) {
