@@ -31,7 +31,7 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
           .on_reader = std::bind_front(&WorkerThread::run, &store_thread),
           .on_remover = std::bind_front(&Impl::on_removal_thread, this),
           .on_space_changed = [this] { barrier->check_free_space_soon(); },
-          .disk_alarm = [this] { return barrier->disk_alarm(); },
+          .disk_alarm = [this] { return barrier->alarm().on(); },
       });
   Barrier::Options barrier_options;
   barrier_options.pool = pool;
@@ -288,11 +288,11 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
 
 void Store::on_store_thread(Task work) { impl_->store_thread.run(std::move(work)); }
 std::string Store::read_alarm() const { return impl_->read_alarm.text(); }
-std::string Store::disk_alarm_reason() const { return impl_->barrier->alarm_reason(); }
-bool Store::disk_alarm() const { return impl_->barrier->disk_alarm(); }
-bool Store::refuses_appends() const { return impl_->barrier->refuses_appends(); }
+std::string Store::disk_alarm_reason() const { return impl_->barrier->alarm().reason(); }
+bool Store::disk_alarm() const { return impl_->barrier->alarm().on(); }
+bool Store::refuses_appends() const { return impl_->barrier->alarm().refuses_appends(); }
 void Store::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {
-  impl_->barrier->on_disk_alarm(std::move(listener));
+  impl_->barrier->alarm().listen(std::move(listener));
 }
 
 }  // namespace tarry

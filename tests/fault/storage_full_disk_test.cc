@@ -52,7 +52,7 @@ TEST_F(StorageFullDisk, FreeSpaceIsCheckedAfterEachMebibyteAndOnRequest) {
   fs_.set_free_bytes(margin - 1);
   store_messages(110);
   EXPECT_TRUE(world_.store().disk_alarm());
-  EXPECT_LT(barrier().backlog_bytes_max(), margin / 2);
+  EXPECT_LT(barrier().alarm().backlog_bytes_max(), margin / 2);
   fs_.set_free_bytes(margin);
   barrier().check_free_space_soon();
   world_.round();

@@ -100,7 +100,7 @@ class Backup {
     if (FileError error = remove_tree(files_, staging_).error())
       return cannot("remove", staging_, error);
     if (FileError error = files_.make_directory(staging_)) return cannot("create", staging_, error);
-    if (store_.barrier->disk_alarm()) return "the disk alarm is on; free some space and try again";
+    if (store_.barrier->alarm().on()) return "the disk alarm is on; free some space and try again";
     std::promise<std::string> linked;
     auto answer = linked.get_future();
     if (!store_.barrier->run([this, &linked] { linked.set_value(stage_on_barrier_thread()); }))

@@ -37,6 +37,32 @@ bool BarrierLink::has_changes() const {
          std::ranges::any_of(outstanding, [](const auto& one) { return !one->calls.empty(); });
 }
 
+void BarrierLink::mark_unsynced() {
+  if (!std::exchange(anything_unsynced, true)) unsynced_since = steady_clock::now();
+}
+
+void BarrierLink::list_unsynced(const std::shared_ptr<SegmentFiles>& files, uint64_t& last_rank) {
+  if (!first_written) {
+    first_written =
+        (files->records().unsynced() ? files->records() : files->acks()).unsynced_file();
+    first_written_rank = ++last_rank;
+  }
+  if (!std::exchange(files->listed_unsynced, true)) unsynced.push_back(files);
+  mark_unsynced();
+}
+
+void BarrierLink::publish(bool all_durable, Replicator* replicator) {
+  std::vector<std::unique_ptr<Submission>> ready;
+  while (!failing && !outstanding.empty()) {
+    if (outstanding.front()->durable && !all_durable) break;
+    ready.push_back(std::move(outstanding.front()));
+    outstanding.pop_front();
+  }
+  if (ready.empty()) return;
+  if (replicator != nullptr) return publish_when_passed(*replicator, std::move(ready));
+  done(std::move(ready));
+}
+
 Barrier::Barrier(FileSystem& files, Options options)
     : files_(files),
       options_(std::move(options)),
@@ -47,7 +73,6 @@ Barrier::Barrier(FileSystem& files, Options options)
                {.data_dir = options_.data_dir,
                 .durability = options_.durability,
                 .pauses = options_.cleaner_pauses}) {
-  journal_link_.wants_room = [] {};
   links_.push_back(&journal_link_);
   if (!options_.manual) thread_ = std::thread([this] { thread_main(); });
 }
@@ -125,11 +150,6 @@ void Barrier::detach(BarrierLink& link) {
   if (replicator_ != nullptr) replicator_->cancel(&link);
 }
 
-void Barrier::on_disk_alarm(std::function<void(bool, const std::string&)> listener) {
-  std::lock_guard lock(mutex_);
-  listener_ = std::move(listener);
-}
-
 bool Barrier::wait_for_work() {
   std::unique_lock lock(mutex_);
   const bool lazy = std::ranges::any_of(links_, [](const BarrierLink* link) {
@@ -161,27 +181,16 @@ void Barrier::run_last_rounds() {
 }
 
 void Barrier::each_second() {
-  repairs_failure_ = repairs_.apply(files_);
+  causes_.repairs_failure = repairs_.apply(files_);
   check_free_space();
   open_files_->sweep();
   options_.each_second();
   options_.pool->each_second();
   if (cleans_) cleaner_.each_second();
-  if (++space_checks_ % kChecksATrim == 0 || disk_alarm()) options_.pool->trim_idle();
-  if (!disk_alarm()) return;
+  if (++space_checks_ % kChecksATrim == 0 || alarm_.on()) options_.pool->trim_idle();
+  if (!alarm_.on()) return;
   std::lock_guard lock(mutex_);
   for (const BarrierLink* link : links_) link->wants_room();
-}
-
-void Barrier::apply(BarrierLink& link, Submission& submission) {
-  for (BarrierCall& call : submission.calls) {
-    if (replicator_ != nullptr && call.files->durable) {
-      apply_and_ship(link, call);
-    } else {
-      apply(link, call);
-    }
-  }
-  link.sync_wanted |= submission.sync;
 }
 
 void Barrier::apply(BarrierLink& link, BarrierCall& call) {
@@ -237,20 +246,6 @@ FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStrea
   return error;
 }
 
-void Barrier::list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files) {
-  if (!link.first_written) {
-    link.first_written =
-        (files->records().unsynced() ? files->records() : files->acks()).unsynced_file();
-    link.first_written_rank = ++last_rank_;
-  }
-  if (!std::exchange(files->listed_unsynced, true)) link.unsynced.push_back(files);
-  mark_unsynced(link);
-}
-
-void Barrier::mark_unsynced(BarrierLink& link) {
-  if (!std::exchange(link.anything_unsynced, true)) link.unsynced_since = steady_clock::now();
-}
-
 void Barrier::prepare_retry(BarrierLink& link) {
   // Those that could not be removed are among them; of the others nothing is there any more.
   for (auto& files : std::exchange(link.removed, {})) remove(link, files, false);
@@ -282,7 +277,7 @@ void Barrier::write_link(BarrierLink& link, const std::vector<BarrierLink*>& all
       files->records().clear_durable();
       files->acks().clear_durable();
     } else if (files->records().unsynced() || files->acks().unsynced()) {
-      list_unsynced(link, files);
+      link.list_unsynced(files, last_rank_);
     }
     files->listed_unwritten = !good;
     if (!good) link.unwritten.push_back(files);
@@ -382,19 +377,6 @@ void Barrier::sync_names(BarrierLink& link) {
   finish_removals(link);
 }
 
-void Barrier::publish(BarrierLink& link, bool synced) {
-  std::vector<std::unique_ptr<Submission>> done;
-  while (!link.failing && !link.outstanding.empty()) {
-    bool owes_sync = link.outstanding.front()->durable && options_.durability == Durability::fsync;
-    if (owes_sync && !synced) break;
-    done.push_back(std::move(link.outstanding.front()));
-    link.outstanding.pop_front();
-  }
-  if (done.empty()) return;
-  if (replicator_ != nullptr) return publish_when_passed(link, std::move(done));
-  link.done(std::move(done));
-}
-
 void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry) {
   const bool journal_is_retried = may_retry && journal_link_.failing;
   if (may_retry) {
@@ -405,7 +387,10 @@ void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry
   if (replaced_ && !journal_link_.failing) sync_replacement();
   if (journal_is_retried && !journal_link_.failing) {
     sync_streams(links);  // the journal may need one of their descriptors
-    if (journal_link_.out_of_room) make_room_for_journal();
+    if (journal_link_.out_of_room) {
+      for (const auto& files : forgetting_) files->acks().empty_retired();
+      journal_.make_room();
+    }
     check_journal(journal_.write());
   }
   for (BarrierLink* link : links) {
@@ -416,7 +401,7 @@ void Barrier::write_links(const std::vector<BarrierLink*>& links, bool may_retry
 /// Returns the links for which everything that was written is durable now.
 std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& links,
                                               bool everything, bool lazily_too) {
-  if (journal_.pending() && !journal_link_.failing) mark_unsynced(journal_link_);
+  if (journal_.pending() && !journal_link_.failing) journal_link_.mark_unsynced();
   std::vector<BarrierLink*> syncing;
   for (BarrierLink* link : links) {
     if (everything ? !link->failing : sync_due(*link, lazily_too)) syncing.push_back(link);
@@ -451,7 +436,7 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
   for (BarrierLink* link : syncing) sync_names(*link);
   std::erase_if(syncing, [this](auto* link) { return link->failing || journal_link_.failing; });
   for (BarrierLink* link : syncing) link->sync_wanted = link->anything_unsynced = false;
-  if (journal_.pending() || !journal_link_.directories.empty()) mark_unsynced(journal_link_);
+  if (journal_.pending() || !journal_link_.directories.empty()) journal_link_.mark_unsynced();
   return syncing;
 }
 
@@ -463,13 +448,18 @@ bool Barrier::run_round(bool lazily_too) {
     batch.swap(inbox_);
     links = links_;
     in_round_ = true;
-    if (std::exchange(space_check_wanted_, false)) bytes_since_check_ = kBytesPerSpaceCheck;
+    if (std::exchange(space_check_wanted_, false))
+      bytes_since_check_ = DiskAlarm::kBytesPerSpaceCheck;
   }
   unlinks_in_round_ = 0;
   if (replicator_ != nullptr) round_began_.store(steady_clock::now(), std::memory_order_relaxed);
   for (Incoming& item : batch) {
     if (item.link) {
-      apply(*item.link, *item.submission);
+      for (BarrierCall& call : item.submission->calls) {
+        const bool ships = replicator_ != nullptr && call.files->durable;
+        ships ? apply_and_ship(*item.link, call) : apply(*item.link, call);
+      }
+      item.link->sync_wanted |= item.submission->sync;
       item.applied = item.link->outstanding.emplace_back(std::move(item.submission)).get();
     } else {
       item.task();
@@ -486,7 +476,9 @@ bool Barrier::run_round(bool lazily_too) {
   const std::vector<BarrierLink*> synced =
       sync_links(links, everything || cleans || installs, lazily_too);
   update_failures(links, may_retry);
-  for (BarrierLink* link : links) publish(*link, std::ranges::find(synced, link) != synced.end());
+  for (BarrierLink* link : links)
+    link->publish(options_.durability != Durability::fsync || std::ranges::count(synced, link) > 0,
+                  replicator_);
   if ((cleans || installs) && synced.size() == links.size()) {
     if (installs) {
       after_sync_.front()();
@@ -496,8 +488,13 @@ bool Barrier::run_round(bool lazily_too) {
     update_failures(links, true);
   }
   if (footers_wait_) {
-    if (synced.size() == links.size()) advance_flushes();
-    for (BarrierLink* link : links) release_footers(*link);
+    // A flush takes two rounds in which everything is synced. The second one writes the footers.
+    if (synced.size() == links.size()) {
+      for (Task& task : std::exchange(flushes_[1], std::exchange(flushes_[0], {}))) task();
+    }
+    for (BarrierLink* link : links) {
+      if (!journal_link_.failing) link->release_footers();
+    }
     round_began_.store({}, std::memory_order_relaxed);
   }
   {
@@ -517,7 +514,8 @@ void Barrier::update_failures(const std::vector<BarrierLink*>& links, bool was_a
   any_failing_ = std::any_of(links.begin(), links.end(),
                              [](const BarrierLink* link) { return link->failing; });
   out_of_room_ = std::ranges::any_of(links, [](auto* l) { return l->failing && l->out_of_room; });
-  if (bytes_since_check_ >= kBytesPerSpaceCheck) check_free_space();
+  causes_.write_failure = any_failing_ ? std::string_view(failure_) : "";
+  if (bytes_since_check_ >= DiskAlarm::kBytesPerSpaceCheck) check_free_space();
   if (!any_failing_) {
     failed_rounds_ = 0;
   } else if (was_attempt) {
@@ -525,7 +523,7 @@ void Barrier::update_failures(const std::vector<BarrierLink*>& links, bool was_a
                   std::min(milliseconds(retry_pause_ms(++failed_rounds_)), kRetryPauseMax);
   }
   // Before anybody hears that his message is stored: his next one is not to be refused.
-  if (alarm_.load() || any_failing_) update_alarm();
+  if (alarm_.on() || any_failing_) alarm_.update(causes_);
 }
 
 }  // namespace tarry

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "storage/commit/journal_cleaner.h"
+#include "storage/files/disk_alarm.h"
 #include "storage/files/repairs.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/replicator.h"
@@ -79,13 +80,20 @@ struct BarrierLink {
   /// it, or on a leader the thread that receives the last acknowledgement.
   std::function<void(std::vector<std::unique_ptr<Submission>>)> done;
   /// Called on the barrier's thread about once a second while the disk alarm is on.
-  std::function<void()> wants_room;
+  std::function<void()> wants_room = [] {};
 
  private:
   friend class Barrier;
   using Instant = std::chrono::steady_clock::time_point;
   /// Reports whether the shard has handed over anything that is not durable yet.
   bool has_changes() const;
+  void mark_unsynced();
+  void list_unsynced(const std::shared_ptr<SegmentFiles>& files, uint64_t& last_rank);
+  /// Gives submissions back in order. Those that owe a sync go only with `all_durable`.
+  void publish(bool all_durable, Replicator* replicator);
+  void publish_when_passed(Replicator& replicator, std::vector<std::unique_ptr<Submission>> ready);
+  void release_footers();
+
   std::deque<std::unique_ptr<Submission>> outstanding;
   std::vector<std::shared_ptr<SegmentFiles>> unwritten, unsynced;
   std::vector<std::shared_ptr<SegmentFiles>>
@@ -158,16 +166,11 @@ class Barrier {
   void check_free_space_soon();
   /// Repeats repairs that found the disk full. Appends are refused until they are made.
   void finish_repairs(Repairs repairs);
-  /// Returns how many bytes may wait to be written without overrunning disk_free_min_bytes by much.
-  uint64_t backlog_bytes_max() const { return backlog_bytes_max_.load(std::memory_order_relaxed); }
   /// Reports whether writes fail because the disk is full.
   bool out_of_room() const { return out_of_room_.load(std::memory_order_relaxed); }
-  bool disk_alarm() const { return alarm_.load(std::memory_order_relaxed); }
-  std::string alarm_reason();
+  DiskAlarm& alarm() { return alarm_; }
   /// Keeps the alarm on, without refusing appends, until it is called with "".
   void set_definitions_failure(const std::string& failure);
-  bool refuses_appends() const { return refuses_.load(std::memory_order_relaxed); }
-  void on_disk_alarm(std::function<void(bool, const std::string&)> listener);
   const std::shared_ptr<OpenFiles>& open_files() { return open_files_; }
   /// Other threads may use only those of its functions that say so.
   Journal& journal() { return journal_; }
@@ -196,7 +199,7 @@ class Barrier {
   void set_definitions_sequence(uint64_t sequence) { definitions_sequence_ = sequence; }
   /// Has a leader's stamp written with the next lazy sync, even if no log changes. Any thread.
   void stamp_soon() {
-    (void)run([this] { mark_unsynced(journal_link_); });
+    (void)run([this] { journal_link_.mark_unsynced(); });
   }
   /// Runs `task` on the barrier's thread once all that was submitted before can be read back.
   void when_readable(Task task);
@@ -224,8 +227,6 @@ class Barrier {
   void reach(const Stamp& stamp) { reached_ = stamp; }
 
  private:
-  static constexpr uint64_t kBytesPerSpaceCheck = uint64_t{1} << 20;
-
   struct Incoming {
     BarrierLink* link = nullptr;
     std::unique_ptr<Submission> submission;
@@ -235,31 +236,24 @@ class Barrier {
   void thread_main();
   void run_last_rounds();
   bool wait_for_work();
-  void apply(BarrierLink& link, Submission& submission);
   void apply(BarrierLink& link, BarrierCall& call);
   void apply_and_ship(BarrierLink& link, BarrierCall& call);
   void ship_round(const std::vector<Incoming>& batch);
-  void publish_when_passed(BarrierLink& link, std::vector<std::unique_ptr<Submission>> done);
   void add_footer(BarrierLink& link, const BarrierCall& call, std::vector<std::byte> footer);
-  void release_footers(BarrierLink& link);
   void write_waiting_footers(std::chrono::milliseconds patience);
   bool flush_wanted() const { return !flushes_[0].empty() || !flushes_[1].empty(); }
-  void advance_flushes();
   void remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files, bool may_recycle);
   void drop_given_up(const std::vector<BarrierLink*>& links);
   void prepare_retry(BarrierLink& link);
   [[nodiscard]] FileError unlink(LogStream& stream);
   void write_link(BarrierLink& link, const std::vector<BarrierLink*>& all);
-  void list_unsynced(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files);
   [[nodiscard]] FileError write_stream(BarrierLink& link, SegmentFiles& files, LogStream& stream);
-  void mark_unsynced(BarrierLink& link);
   void finish_removals(BarrierLink& link);
   void unlink_ack_log(SegmentFiles& files);
   /// Returns false if the stream has to be written to its file.
   bool write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
                         LogStream& stream);
   void check_journal(const FileError& error);
-  void make_room_for_journal();
   void write_links(const std::vector<BarrierLink*>& links, bool may_retry);
   bool stamp_if_syncing(const std::vector<BarrierLink*>& links, bool everything, bool lazily_too);
   std::vector<BarrierLink*> sync_links(const std::vector<BarrierLink*>& links, bool everything,
@@ -273,9 +267,7 @@ class Barrier {
   void sync_streams(const std::vector<BarrierLink*>& links);
   Result<bool> sync_at_once(const std::vector<BarrierLink*>& links);
   void sync_names(BarrierLink& link);
-  void publish(BarrierLink& link, bool synced);
   void failed(BarrierLink& link, const std::string& path, const char* what, const FileError& error);
-  void update_alarm();
 
   FileSystem& files_;
   const Options options_;
@@ -305,17 +297,15 @@ class Barrier {
   std::vector<Incoming> inbox_;
   std::vector<BarrierLink*> links_;
   bool stopping_ = false, in_round_ = false, space_check_wanted_ = false;
-  std::function<void(bool, const std::string&)> listener_;
-  std::string alarm_reason_;
+  bool lost_ = false;  // a shard left before all of its was written
+  std::string failure_;
 
-  std::atomic<bool> alarm_{false}, refuses_{false}, out_of_room_{false};
-  std::atomic<uint64_t> backlog_bytes_max_{UINT64_MAX};
-  bool lost_ = false;  // a shard left before all of its was written; under the mutex
-  uint64_t free_bytes_ = UINT64_MAX;  // at the last check
+  DiskAlarm alarm_{options_.data_dir, options_.disk_free_min_bytes};
+  DiskAlarm::Causes causes_;
+  std::atomic<bool> out_of_room_{false};
   uint64_t bytes_since_check_ = 0;
   Repairs repairs_;
-  bool low_space_ = false, no_space_ = false, any_failing_ = false;
-  std::string failure_, definitions_failure_, repairs_failure_;
+  bool any_failing_ = false;
   uint64_t space_checks_ = 0, last_rank_ = 0;
   uint32_t unlinks_in_round_ = 0;
   uint32_t failed_rounds_ = 0;  // in a row

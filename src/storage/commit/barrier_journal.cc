@@ -44,17 +44,12 @@ bool Barrier::write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentF
     return false;
   if (!std::exchange(files->journaled, true)) journal_.index().adopt(files);
   stream.write_to(journal_, files->records().has_durable_file());
-  if (options_.durability == Durability::fsync) mark_unsynced(link);
+  if (options_.durability == Durability::fsync) link.mark_unsynced();
   return true;
 }
 
 void Barrier::check_journal(const FileError& error) {
   if (error) failed(journal_link_, journal_.failed_path(), journal_.failed_action(), error);
-}
-
-void Barrier::make_room_for_journal() {
-  for (const auto& files : forgetting_) files->acks().empty_retired();
-  journal_.make_room();
 }
 
 bool Barrier::cleaning_due() const { return cleans_ && !any_failing_ && cleaner_.has_work(); }
@@ -63,10 +58,10 @@ void Barrier::clean_journal() {
   check_journal(journal_.commit());
   if (!journal_link_.failing) {
     if (cleaner_.step(journal_link_.directories, !options_.pool->closed.load()))
-      bytes_since_check_ = kBytesPerSpaceCheck;
+      bytes_since_check_ = DiskAlarm::kBytesPerSpaceCheck;
     check_journal(journal_.write());
   }
-  if (journal_.pending() || !journal_link_.directories.empty()) mark_unsynced(journal_link_);
+  if (journal_.pending() || !journal_link_.directories.empty()) journal_link_.mark_unsynced();
 }
 
 }  // namespace tarry

@@ -39,7 +39,7 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   if (!files->records().on_disk() && !files->acks().on_disk()) {
     if (!files->journaled) return;
     journal_.append(removal_of(*files));
-    return mark_unsynced(link);
+    return link.mark_unsynced();
   }
   if (!files->durable && unlinks_in_round_ >= kUnlinksPerRound)
     return files->records().unlink_later(*options_.pool);  // A transient segment has no ack log.
@@ -64,7 +64,7 @@ void Barrier::remove(BarrierLink& link, const std::shared_ptr<SegmentFiles>& fil
   }
   // A start removes all transient files, so their names matter only if the file is used again.
   if (files->durable || files->in_pool) link.directories.insert(files->directory());
-  mark_unsynced(link);
+  link.mark_unsynced();
 }
 
 /// Confirms wait for the round, so it leaves large files and mass removals to another thread.
@@ -123,7 +123,7 @@ void Barrier::unlink_ack_log(SegmentFiles& files) {
   // remove the new segment, so nothing more is acknowledged until the directory is synced.
   if (!options_.numbers_return) return;
   journal_link_.directories.insert(files.directory());
-  mark_unsynced(journal_link_);
+  journal_link_.mark_unsynced();
 }
 
 void Barrier::remove_queue(QueueId id, Task removed) {

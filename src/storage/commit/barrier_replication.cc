@@ -7,6 +7,32 @@
 
 namespace tarry {
 
+void BarrierLink::publish_when_passed(Replicator& replicator,
+                                      std::vector<std::unique_ptr<Submission>> ready) {
+  for (auto first = ready.begin(); first != ready.end();) {
+    const uint64_t awaited = (*first)->position;
+    const auto last = std::find_if(
+        first, ready.end(), [awaited](const auto& one) { return one->position != awaited; });
+    std::vector<std::unique_ptr<Submission>> group(std::make_move_iterator(first),
+                                                   std::make_move_iterator(last));
+    first = last;
+    replicator.when_passed(awaited, this,
+                           [this, group = std::move(group)]() mutable { done(std::move(group)); });
+  }
+}
+
+/// Two nodes that have the same footer do not compare the records, so a footer must not reach the
+/// disk before them. Nobody waits for a footer, because a start can make it again.
+void BarrierLink::release_footers() {
+  if (failing || anything_unsynced || !unwritten.empty()) return;
+  for (Footer& footer : std::exchange(footers, {})) {
+    if (footer.files->dropped()) continue;
+    footer.files->add_footer(footer.offset, std::move(footer.bytes));
+    if (!std::exchange(footer.files->listed_unwritten, true))
+      unwritten.push_back(std::move(footer.files));
+  }
+}
+
 void Barrier::replicate(Replicator* replicator) {
   std::unique_lock lock(mutex_);
   round_over_.wait(lock, [this] { return !in_round_; });
@@ -75,21 +101,6 @@ void Barrier::ship_round(const std::vector<Incoming>& batch) {
   }
 }
 
-void Barrier::publish_when_passed(BarrierLink& link,
-                                  std::vector<std::unique_ptr<Submission>> done) {
-  for (auto first = done.begin(); first != done.end();) {
-    const uint64_t position = (*first)->position;
-    const auto last = std::find_if(
-        first, done.end(), [position](const auto& one) { return one->position != position; });
-    std::vector<std::unique_ptr<Submission>> group(std::make_move_iterator(first),
-                                                   std::make_move_iterator(last));
-    first = last;
-    replicator_->when_passed(position, &link, [&link, group = std::move(group)]() mutable {
-      link.done(std::move(group));
-    });
-  }
-}
-
 void Barrier::add_footer(BarrierLink& link, const BarrierCall& call,
                          std::vector<std::byte> footer) {
   if (call.files->dropped()) return;
@@ -100,32 +111,14 @@ void Barrier::add_footer(BarrierLink& link, const BarrierCall& call,
   }
 }
 
-/// Two nodes that have the same footer do not compare the records, so a footer must not reach the
-/// disk before them. Nobody waits for a footer, because a start can make it again.
-void Barrier::release_footers(BarrierLink& link) {
-  if (link.failing || journal_link_.failing || link.anything_unsynced || !link.unwritten.empty())
-    return;
-  for (BarrierLink::Footer& footer : std::exchange(link.footers, {})) {
-    if (footer.files->dropped()) continue;
-    footer.files->add_footer(footer.offset, std::move(footer.bytes));
-    if (!std::exchange(footer.files->listed_unwritten, true))
-      link.unwritten.push_back(std::move(footer.files));
-  }
-}
-
 void Barrier::when_readable(Task task) {
   (void)run([this, task = std::move(task)]() mutable { flushes_[0].push_back(std::move(task)); });
-}
-
-/// A flush takes two rounds in which everything is synced. The second one writes the footers.
-void Barrier::advance_flushes() {
-  for (Task& task : std::exchange(flushes_[1], std::exchange(flushes_[0], {}))) task();
 }
 
 void Barrier::write_waiting_footers(std::chrono::milliseconds patience) {
   if (options_.manual) {
     run_round(true);
-  } else if (!refuses_appends()) {
+  } else if (!alarm_.refuses_appends()) {
     const auto written = std::make_shared<std::promise<void>>();
     when_readable([written] { written->set_value(); });
     (void)written->get_future().wait_for(patience);

@@ -83,7 +83,7 @@ bool Compactor::compact_records(Segment& segment) {
     });
     return true;
   }
-  const bool alarm = barrier.disk_alarm(), pressing = alarm || at_rest();
+  const bool alarm = barrier.alarm().on(), pressing = alarm || at_rest();
   const bool is_large = segment.end >= 2 * Compaction::kWorthBytes && !segment.all_gone();
   if (!worth_compacting(segment, alarm || (is_large && at_rest())))
     return is_large && !pressing && worth_compacting(segment, true);
@@ -109,7 +109,7 @@ void Compactor::finish_compaction(Compaction& work, const Result<uint64_t>& punc
   Segment* segment = log_.find(work.segment);
   if (!segment || segment->compaction.get() != &work) return;
   const bool needs_room = work.lacks_footer || means_out_of_room(punched.error());
-  const bool again = work.was_being_copied || (needs_room && log_.store().barrier->disk_alarm());
+  const bool again = work.was_being_copied || (needs_room && log_.store().barrier->alarm().on());
   if (!punched && !again) {
     log_for("storage")->warn("{}: could not reclaim space in {}: {}", log_.options.label, work.path,
                              punched.error().message());
@@ -168,7 +168,7 @@ bool Compactor::compact_acks(Segment& segment) {
   }
   if (!worth_rewriting(segment, true)) return false;
   const auto is_rewritten = [](const auto& one) { return one->rewrite != nullptr; };
-  if (!worth_rewriting(segment, at_rest() || log_.store().barrier->disk_alarm()) ||
+  if (!worth_rewriting(segment, at_rest() || log_.store().barrier->alarm().on()) ||
       !store.writing || log_.shard.shard().steady_now() < next_rewrite_ ||
       std::ranges::count_if(log_.segments, is_rewritten) >= kRewritesAtOnce)
     return true;

@@ -192,7 +192,7 @@ void LogBodies::sweep() {
   gone_.clear();
   // A full disk may need this space to store the settlements. If the process dies first, the next
   // start reports the bodies of these settled messages as missing, and nothing is lost.
-  if (log_.store().barrier->refuses_appends()) {
+  if (log_.store().barrier->alarm().refuses_appends()) {
     for (const auto& pins : releasing_) unpin(*pins);
   }
   std::erase_if(releasing_, [](const auto& pins) { return pins->empty(); });

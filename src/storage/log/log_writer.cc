@@ -100,7 +100,7 @@ Chunk& LogWriter::chunk_for(Segment& segment, uint32_t bytes) {
 }
 
 Result<Position> LogWriter::append(const RecordParts& parts) {
-  if (log_.options.durable && log_.store().barrier->refuses_appends()) [[unlikely]] {
+  if (log_.options.durable && log_.store().barrier->alarm().refuses_appends()) [[unlikely]] {
     return make_error_code(StoreError::disk_full);
   }
   uint32_t bytes = record_bytes(parts);
@@ -252,7 +252,7 @@ void LogWriter::remove_files(Segment& segment) {
 /// Confirms wait while the barrier removes files, so the segments of a long queue go a few at a
 /// time after a purge. Their ack logs say meanwhile that the records are gone.
 void LogWriter::defer_removals() {
-  if (log_.store().barrier->disk_alarm()) return;
+  if (log_.store().barrier->alarm().on()) return;
   size_t removals = 0;
   for (auto& segment : log_.segments) {
     // Only a dirty segment is sure to hand its events over.
@@ -264,7 +264,7 @@ void LogWriter::defer_removals() {
 }
 
 bool LogWriter::release_removals() {
-  size_t left = log_.store().barrier->disk_alarm() ? log_.segments.size() : kLargeRemovalsPerTick;
+  size_t left = log_.store().barrier->alarm().on() ? log_.segments.size() : kLargeRemovalsPerTick;
   for (auto& segment : log_.segments) {
     if (!segment->removal_deferred) continue;
     if (left-- == 0) return true;

@@ -154,14 +154,15 @@ bool StoreShard::Impl::memory_short() const {
   if (process_memory.reached(MemoryLevel::shedding)) return true;
   return context_.tail_bytes.load(std::memory_order_relaxed) >
          std::min(context_.options.tail_memory_bytes / 4 * 3,
-                  context_.barrier->backlog_bytes_max());
+                  context_.barrier->alarm().backlog_bytes_max());
 }
 
 bool StoreShard::Impl::disk_is_behind() const {
   const bool spills_wait = context_.shards_behind_with_spills.load(std::memory_order_relaxed) > 0;
   return (spills_wait ? context_.tail_bytes : context_.unsynced_bytes)
              .load(std::memory_order_relaxed) >
-         std::min(context_.options.tail_memory_bytes, context_.barrier->backlog_bytes_max());
+         std::min(context_.options.tail_memory_bytes,
+                  context_.barrier->alarm().backlog_bytes_max());
 }
 
 std::optional<std::string> StoreShard::Impl::event_text(const SegmentFiles& files,

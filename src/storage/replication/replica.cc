@@ -168,7 +168,7 @@ bool ReplicaStore::renew_manifest(const std::vector<SurveyedSegment>& found) {
 Replica::Status ReplicaStore::status() const {
   const std::lock_guard lock(status_mutex_);
   Status status = status_;
-  status.disk_alarm = disk_->barrier().disk_alarm();
+  status.disk_alarm = disk_->barrier().alarm().on();
   return status;
 }
 
@@ -203,8 +203,8 @@ void ReplicaStore::begin_comparison(std::string failure) {
   note(disk_->flush());
   // The trouble ends only well above the mark at which it begins.
   Barrier& barrier = disk_->barrier();
-  if (status_.trouble.empty() ? barrier.refuses_appends() : barrier.disk_alarm())
-    note(barrier.alarm_reason());
+  if (status_.trouble.empty() ? barrier.alarm().refuses_appends() : barrier.alarm().on())
+    note(barrier.alarm().reason());
 
   writer_->begin(ChangeFrameType::holdings, ++comparison_);
   if (definitions_) note(definitions_->begin_comparison(*writer_));
@@ -399,13 +399,13 @@ void ReplicaStore::watch_disk(SteadyTime now) {
   Barrier& barrier = disk_->barrier();
   if (!status_.trouble.empty()) {
     if (now >= next_comparison_) begin_comparison();
-  } else if (!barrier.refuses_appends()) {
+  } else if (!barrier.alarm().refuses_appends()) {
     refusing_since_.reset();
   } else if (!refusing_since_) {
     refusing_since_ = now;
   } else if (now >= refusing_since_->plus_ms(kPatienceMs) ||
              disk_->unsynced_bytes() > 4 * kFollowerUnsyncedBytesMax) {
-    begin_comparison(barrier.alarm_reason());
+    begin_comparison(barrier.alarm().reason());
   }
 }
 

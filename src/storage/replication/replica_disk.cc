@@ -28,7 +28,6 @@ ReplicaDisk::ReplicaDisk(const StoreOptions& options, FileSystem& files, bool ma
                        .cleaner_pauses = !manual,
                        .numbers_return = true}) {
   link_.done = std::bind_front(&ReplicaDisk::take_back, this);
-  link_.wants_room = [] {};
   barrier_.replicate(nullptr);
   barrier_.attach(link_);
 }
@@ -97,7 +96,7 @@ std::string ReplicaDisk::flush() {
     if (*readable && !has_unsynced() && !journal_changed_ && !barrier_.has_unfinished_removals())
       return {};
   }
-  const std::string reason = journal_changed_ ? journal_failure_ : barrier_.alarm_reason();
+  const std::string reason = journal_changed_ ? journal_failure_ : barrier_.alarm().reason();
   return reason.empty() ? "could not write to " + options_.data_dir : reason;
 }
 
