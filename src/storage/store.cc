@@ -54,16 +54,12 @@ Store::Impl::~Impl() = default;
 Store::Store() = default;
 
 Result<std::unique_ptr<Store>> open_manual_store(StoreOptions options, FileSystem& files) {
-  auto lock = take_data_directory(options.data_dir, files, nullptr);
-  if (!lock) return lock.error();
-  return Store::open_parts(std::move(options), files, std::move(*lock), true, nullptr);
+  return Store::open_parts(std::move(options), files, true, nullptr);
 }
 
 Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& files,
                                            std::string* why) {
-  auto lock = take_data_directory(options.data_dir, files, why);
-  if (!lock) return lock.error();
-  return open_parts(std::move(options), files, std::move(*lock), false, why);
+  return open_parts(std::move(options), files, false, why);
 }
 
 namespace {
@@ -123,12 +119,13 @@ FileError read_databases(Store::Impl& impl, std::string* why) {
 }  // namespace
 
 Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSystem& files,
-                                                 std::unique_ptr<FileLock> lock, bool manual,
-                                                 std::string* why) {
+                                                 bool manual, std::string* why) {
+  auto lock = take_data_directory(options.data_dir, files, why);
+  if (!lock) return lock.error();
   std::unique_ptr<Store> store(new Store);
   store->impl_ = std::make_unique<Impl>(std::move(options), files, manual);
   Impl& impl = *store->impl_;
-  impl.lock = std::move(lock);
+  impl.lock = std::move(*lock);
   auto inventory = Inventory::read(files, impl.options.data_dir);
   if (!inventory) {
     if (why) *why = read_failure_text(impl.options.data_dir + "/inventory", inventory.error());
@@ -286,7 +283,6 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
   });
 }
 
-void Store::on_store_thread(Task work) { impl_->store_thread.run(std::move(work)); }
 std::string Store::read_alarm() const { return impl_->read_alarm.text(); }
 std::string Store::disk_alarm_reason() const { return impl_->barrier->alarm().reason(); }
 bool Store::disk_alarm() const { return impl_->barrier->alarm().on(); }

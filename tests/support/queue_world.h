@@ -11,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "storage/log/store_context.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -280,7 +281,7 @@ class QueueWorld : public ::testing::Test {
       shard_->post([&] { queues_->store().when_durable([&] { durable = true; }); });
       wait_until([&] { return durable; });
       bool read = false;  // what was being read from disk
-      store_->on_store_thread([&] { shard_->post([&] { read = true; }); });
+      context_of(*store_).store_thread.run([&] { shard_->post([&] { read = true; }); });
       wait_until([&] { return read; });
       for (int quiet = 0; quiet < 3;) quiet = shard_->run_turn_for_test() ? 0 : quiet + 1;
     }

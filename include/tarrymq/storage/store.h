@@ -14,7 +14,6 @@
 namespace tarry {
 
 class BodyFiles;
-class FileLock;
 class FileSystem;
 class DefinitionStore;
 class DueStore;
@@ -99,9 +98,6 @@ class Store {
   /// thread.
   void remove_queue_directory(QueueId id, Task removed = {});
 
-  /// Runs `work` on the store thread; it may block. Any thread.
-  void on_store_thread(Task work);
-
   /// True while less than disk_free_min_bytes are free or writes fail. Any thread. `listener` is
   /// called on a thread of the store's at each change.
   bool disk_alarm() const;
@@ -120,8 +116,7 @@ class Store {
  private:
   friend Result<std::unique_ptr<Store>> open_manual_store(StoreOptions options, FileSystem& files);
   static Result<std::unique_ptr<Store>> open_parts(StoreOptions options, FileSystem& files,
-                                                   std::unique_ptr<FileLock> lock, bool manual,
-                                                   std::string* why);
+                                                   bool manual, std::string* why);
   Store();
   std::unique_ptr<Impl> impl_;
 };

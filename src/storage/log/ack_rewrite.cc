@@ -26,7 +26,7 @@ bool AckRewrite::write() {
   scan.is_cancelled = [this] { return cancelled.load(); };
   if (scan.run(*old_log_, old_end, files.seed())) {
     found_damage |= scan.whole_end < old_end;
-    for (const OrdinalRun& run : state_->gone_runs()) {
+    for (const OrdinalRun& run : state_->gone_runs(0, state_->count)) {
       put_gone(events_, run);
       flush(StagedAcks::kPieceBytes);
     }

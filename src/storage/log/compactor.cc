@@ -100,7 +100,7 @@ bool Compactor::compact_records(Segment& segment) {
   if (store.options.durability == Durability::os) work->sync_events_first(barrier.journal());
   work->passed = reader_.delivered_in(segment);
   work->gone_count = segment.gone_count;
-  work->gone = segment.gone_runs();
+  work->gone = segment.gone_runs(0, segment.count);
   segment.compaction = std::move(work);
   return true;
 }

@@ -161,7 +161,8 @@ void LogWriter::hand_over_records(Segment& segment, Submission& submission) {
     if (chunk.end_ordinal <= segment.handed_ordinal) continue;
     uint32_t from = segment.handed_offset, bytes = chunk.start + chunk.used - from;
     uint32_t first = segment.handed_ordinal, count = chunk.end_ordinal - first;
-    std::vector<OrdinalRun> dead = segment.elidable(first, chunk.end_ordinal);
+    std::vector<OrdinalRun> dead =
+        segment.gone_runs(first, chunk.end_ordinal, segment.unhanded_origins);
     if (!chunk.data || (dead.size() == 1 && dead[0].count == count)) {
       note_dead(segment, chunk);
       log_.list_sweep();
@@ -237,16 +238,6 @@ void LogWriter::free_chunk(Segment& segment, size_t index) {
   reader_.leave_chunk(*chunk);
   segment.chunks.erase(segment.chunks.begin() + static_cast<ptrdiff_t>(index));
   log_.shard.drop_chunk(chunk);
-}
-
-void LogWriter::remove_files(Segment& segment) {
-  if (!segment.has_files) return;
-  BarrierCall call;
-  call.kind = BarrierCall::Kind::remove;
-  call.files = segment.files;
-  // Space of it that is being given back: the store's thread may punch holes into the file yet.
-  call.recycle = !segment.compaction && segment.compacted_gone == 0;
-  log_.shard.add_call(std::move(call), log_.options.durable);
 }
 
 /// Confirms wait while the barrier removes files, so the segments of a long queue go a few at a
@@ -336,7 +327,7 @@ void LogWriter::sweep() {
     }
     reader_.leave_segment(i);
     if (segment.handed_offset < segment.end) unhanded_bytes_ -= segment.end - segment.handed_offset;
-    remove_files(segment);
+    log_.shard.remove_files(segment);
     while (!segment.chunks.empty()) free_chunk(segment, segment.chunks.size() - 1);
     std::erase(log_.dirty_segments, &segment);
     log_.segments.erase(log_.segments.begin() + static_cast<ptrdiff_t>(i));
@@ -368,8 +359,8 @@ void LogWriter::release_all_chunks() {
 }
 
 void LogWriter::destroy() {
-  for (auto& segment : log_.segments) remove_files(*segment);
-  log_.shard.send_calls();
+  for (auto& segment : log_.segments) log_.shard.remove_files(*segment);
+  log_.shard.send_removals();
   release_all_chunks();
   log_.dirty_segments.clear();
   log_.segments.clear();

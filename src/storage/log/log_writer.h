@@ -42,7 +42,6 @@ class LogWriter {
   void put_mark(Segment& segment);
   bool note_dead(Segment& segment, Chunk& chunk);
   bool sweep_segment(Segment& segment, uint64_t& kept);
-  void remove_files(Segment& segment);
   void free_chunk(Segment& segment, size_t index);
   void release_all_chunks();
 

@@ -154,7 +154,7 @@ void MessageLog::hand_over_all() {
   }
   log.shard.owe_durability();
   if (!log.dirty_segments.empty()) log.shard.submit_some(log);
-  log.shard.send_calls();
+  log.shard.send_removals();
 }
 
 }  // namespace tarry

@@ -53,27 +53,25 @@ uint32_t CounterMap::get(uint32_t ordinal) const {
   return ordinal < it->first + it->second.count ? it->second.counter : 0;
 }
 
-uint32_t Segment::mark_gone(OrdinalRun run) {
+void Segment::mark_gone(OrdinalRun run) {
   if (run.first == gone_prefix && gone.empty()) {
     gone_prefix += run.count;
     gone_count += run.count;
-    return run.count;
+    return;
   }
-  uint32_t from = std::max(run.first, gone_prefix), to = run.first + run.count, added = 0;
-  if (from >= to) return 0;
+  uint32_t from = std::max(run.first, gone_prefix), to = run.first + run.count;
+  if (from >= to) return;
   if (from == gone_prefix) {
     while (from < to) {  // the watermark passes over them: the set need not know
       uint32_t next = gone.find(from, to, true);
-      added += next - from;
+      gone_count += next - from;
       from = gone.find(next, to, false);
     }
     gone_prefix = gone.find(to, count, false);
     if (gone_prefix == count) gone.clear();
   } else {
-    for (uint32_t i = from; i < to; ++i) added += gone.set(i);
+    for (uint32_t i = from; i < to; ++i) gone_count += gone.set(i);
   }
-  gone_count += added;
-  return added;
 }
 
 void ErrorPlaces::set(uint32_t ordinal, ErrorPlace place) {
@@ -98,10 +96,11 @@ const std::string* ErrorPlaces::text(uint32_t ordinal) const {
   return it == texts_.end() ? nullptr : &it->second;
 }
 
-std::vector<OrdinalRun> Segment::elidable(uint32_t from, uint32_t to) const {
+std::vector<OrdinalRun> Segment::gone_runs(uint32_t from, uint32_t to,
+                                           std::span<const uint32_t> spared) const {
   std::vector<OrdinalRun> runs;
   auto add = [&](uint32_t first, uint32_t last) {
-    for (uint32_t kept : unhanded_origins) {
+    for (uint32_t kept : spared) {
       if (kept < first || kept >= last) continue;
       if (kept > first) runs.push_back({first, kept - first});
       first = kept + 1;
@@ -117,18 +116,6 @@ std::vector<OrdinalRun> Segment::elidable(uint32_t from, uint32_t to) const {
     uint32_t next = gone.find(from, to, false);
     if (next > from) add(from, next);
     from = next;
-  }
-  return runs;
-}
-
-std::vector<OrdinalRun> Segment::gone_runs() const {
-  std::vector<OrdinalRun> runs;
-  if (gone_prefix) runs.push_back({0, gone_prefix});
-  for (uint32_t at = gone_prefix; !gone.empty() && at < count;) {
-    at = gone.find(at, count, true);
-    const uint32_t run_end = gone.find(at, count, false);
-    if (run_end > at) runs.push_back({at, run_end - at});
-    at = run_end;
   }
   return runs;
 }

@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <unordered_map>
 #include <utility>
@@ -157,11 +158,10 @@ struct Segment {
   bool done_with() const {
     return sealed && all_gone() && open_moves == 0 && !parked && !removal_deferred;
   }
-  /// Marks as gone; returns how many were not yet.
-  uint32_t mark_gone(OrdinalRun run);
-  /// The gone ordinals in [from, to) as runs, without those in unhanded_origins.
-  std::vector<OrdinalRun> elidable(uint32_t from, uint32_t to) const;
-  std::vector<OrdinalRun> gone_runs() const;
+  void mark_gone(OrdinalRun run);
+  /// The gone ordinals in [from, to) as runs, without the `spared` ones, which are ascending.
+  std::vector<OrdinalRun> gone_runs(uint32_t from, uint32_t to,
+                                    std::span<const uint32_t> spared = {}) const;
   void put_gone_event(OrdinalRun run);
   /// Returns `events`, for appending any other event.
   std::vector<std::byte>& next_event() {

@@ -32,7 +32,10 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
       spillable_(&LogContext::listed_spillable),
       sweep_(&LogContext::listed_sweep),
       lazy_(&LogContext::listed_lazy),
-      age_timer_([this] { on_age_timer(); }),
+      age_timer_([this] {
+        age_due_ = true;  // done at this turn's end, when nothing is lent out
+        wake();
+      }),
       lazy_timer_([this] { on_lazy_timer(); }) {
   link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
     shard.post([alive, done = std::move(done)]() mutable {
@@ -52,7 +55,7 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
 StoreShard::Impl::~Impl() {
   *alive_ = nullptr;
   note_behind_with_spills(false);
-  if (!dirty_.empty() || !calls_.empty()) submit(true);
+  if (has_unhanded()) submit(true);
   context_.barrier->detach(link_);
   // Reads on their way post to the shard, which may end right after this.
   context_.store_thread.wait();
@@ -105,10 +108,17 @@ void StoreShard::Impl::forget(LogContext& log) {
   for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
 }
 
-void StoreShard::Impl::add_call(BarrierCall call, bool durable) {
-  calls_.push_back(std::move(call));
-  calls_durable_ |= durable;
+void StoreShard::Impl::remove_files(const Segment& segment) {
+  if (!segment.has_files) return;
+  // The store's thread may still punch holes into a file whose space is being given back.
+  removals_.add(BarrierCall::Kind::remove, segment.files).recycle =
+      !segment.compaction && segment.compacted_gone == 0;
+  removals_.durable |= segment.files->durable;
   wake();
+}
+
+void StoreShard::Impl::send_removals() {
+  if (!removals_.calls.empty()) send(std::make_unique<Submission>(std::exchange(removals_, {})));
 }
 
 Chunk* StoreShard::Impl::new_chunk(uint32_t bytes) {
@@ -206,12 +216,11 @@ void StoreShard::Impl::submit(bool sync) {
   auto submission = std::make_unique<Submission>();
   submission->epoch = epoch_;
   submission->sync = sync;
-  submission->durable = calls_durable_ || owes_ || sync;
+  submission->durable = removals_.durable || owes_ || sync;
   for (LogContext* log : dirty_.take())
     submission->durable |= state_of(*log).writer.hand_over(*submission);
-  std::move(calls_.begin(), calls_.end(), std::back_inserter(submission->calls));
-  calls_.clear();
-  calls_durable_ = false;
+  std::ranges::move(removals_.calls, std::back_inserter(submission->calls));
+  removals_ = {};
   ++epoch_;
   owes_ = false;
   if (sync) {
@@ -230,15 +239,6 @@ void StoreShard::Impl::submit_some(LogContext& log, bool new_spill_file) {
     // Submissions come back in order, and the next spills must not wait for a lazy sync.
     submission->sync = ++new_spill_files_ == kNewSpillFilesMax;
   }
-  send(std::move(submission));
-}
-
-void StoreShard::Impl::send_calls() {
-  if (calls_.empty()) return;
-  auto submission = std::make_unique<Submission>();
-  submission->durable = calls_durable_;
-  submission->calls.swap(calls_);
-  calls_durable_ = false;
   send(std::move(submission));
 }
 
@@ -277,10 +277,6 @@ void StoreShard::Impl::run_waiters() {
   }
 }
 
-void StoreShard::Impl::sweep_logs() {
-  for (LogContext* log : sweep_.take()) state_of(*log).sweep();
-}
-
 /// Writes out what may stay in memory only while there is plenty of it.
 void StoreShard::Impl::relieve_memory() {
   const size_t count = std::min(spillable_.size(), kSpillsAtOnce);
@@ -301,7 +297,7 @@ void StoreShard::Impl::on_turn_end() {
   run_waiters();
   // First, since the removal of a segment stands for the events about it that are not written any
   // more.
-  sweep_logs();
+  for (LogContext* log : sweep_.take()) state_of(*log).sweep();
   for (LogContext* log : std::vector<LogContext*>(dirty_.waiting())) {
     if (log->urgent) submit_some(*log);
   }
@@ -311,20 +307,10 @@ void StoreShard::Impl::on_turn_end() {
   note_behind_with_spills(spills && !spillable_.empty() && new_spill_files_ >= kNewSpillFilesMax);
   age_due_ |= memory_short();  // disk_is_behind() counts only what was handed over
   bool waited_for = !waiters_.empty() && !sync_outstanding_;
-  if (waited_for || (age_due_ && (!dirty_.empty() || !calls_.empty()))) submit(waited_for);
+  if (waited_for || (age_due_ && has_unhanded())) submit(waited_for);
   age_due_ = false;
-  arm_timers();
-}
-
-void StoreShard::Impl::arm_timers() {
-  if ((!dirty_.empty() || !calls_.empty()) && !age_timer_.scheduled()) {
+  if (has_unhanded() && !age_timer_.scheduled())
     shard_.timers().schedule(age_timer_, shard_.steady_now().plus_ms(kHandOverMs));
-  }
-}
-
-void StoreShard::Impl::on_age_timer() {
-  age_due_ = true;  // done at this turn's end, when nothing is lent out
-  wake();
 }
 
 void StoreShard::Impl::on_lazy_timer() {

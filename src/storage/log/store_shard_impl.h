@@ -44,11 +44,10 @@ class StoreShard::Impl : public TurnHook {
   void submit_some(LogContext& log, bool new_spill_file = false);
   /// Makes the next ticket cover all that was handed over, even what nobody has waited for.
   void owe_durability() { owes_ = true; }
-  /// Sends the calls added so far at once.
-  void send_calls();
   void forget(LogContext& log);
-  /// Submits calls that are due at once (removals), without an epoch.
-  void add_call(BarrierCall call, bool durable);
+  /// The removal goes with the next hand-over, or with send_removals().
+  void remove_files(const Segment& segment);
+  void send_removals();
 
   /// Events that were handed over and are not back yet: a piece of their text.
   std::optional<std::string> event_text(const SegmentFiles& files, uint64_t ack_offset) const;
@@ -74,16 +73,14 @@ class StoreShard::Impl : public TurnHook {
 
  private:
   void wake() { shard_.at_turn_end(TurnStage::storage, *this); }
+  bool has_unhanded() const { return !dirty_.empty() || !removals_.calls.empty(); }
   void submit(bool sync);
   void send(std::unique_ptr<Submission> submission);
   void take_back(std::vector<std::unique_ptr<Submission>> done);
   void run_waiters();
-  void sweep_logs();
   void relieve_memory();
   void note_behind_with_spills(bool behind);
-  void on_age_timer();
   void on_lazy_timer();
-  void arm_timers();
   void arm_lazy_timer();
   void wake_resting();
 
@@ -104,8 +101,7 @@ class StoreShard::Impl : public TurnHook {
 
   LogList dirty_, spillable_, sweep_, lazy_;
   std::unordered_set<LogContext*> resting_;
-  std::vector<BarrierCall> calls_;  // removals and the like
-  bool calls_durable_ = false;
+  Submission removals_;
   size_t new_spill_files_ = 0;  // that the barrier has not given back yet
   bool behind_with_spills_ = false;
 
