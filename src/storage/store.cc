@@ -19,7 +19,8 @@ namespace tarry {
 Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
     : StoreContext(std::move(o), f, is_manual),
       remover(f, std::bind_front(&Impl::on_removal_thread, this)) {
-  pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory, segment_bytes_max,
+  pool = std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory,
+                                       options.segment_bytes_max,
                                        std::bind_front(&Impl::on_removal_thread, this));
   bodies = std::make_shared<BodyStore>(
       files,
@@ -33,20 +34,20 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
           .on_space_changed = [this] { barrier->check_free_space_soon(); },
           .disk_alarm = [this] { return barrier->alarm().on(); },
       });
-  Barrier::Options barrier_options;
-  barrier_options.pool = pool;
-  barrier_options.data_dir = options.data_dir;
-  barrier_options.durability = options.durability;
-  barrier_options.disk_free_min_bytes = options.disk_free_min_bytes;
-  barrier_options.files_max = options.segment_files_max;
-  barrier_options.each_second = [this] {
+  const auto each_second = [this] {
     remover.retry();
     bodies->retry_unlinks();
   };
-  barrier_options.manual = manual;
-  barrier_options.cleaner_pauses = !manual;
-  barrier_options.journal = options.journal;
-  barrier = std::make_unique<Barrier>(files, barrier_options);
+  barrier = std::make_unique<Barrier>(
+      files, Barrier::Options{.data_dir = options.data_dir,
+                              .durability = options.durability,
+                              .disk_free_min_bytes = options.disk_free_min_bytes,
+                              .pool = pool,
+                              .files_max = options.segment_files_max,
+                              .journal = options.journal,
+                              .each_second = each_second,
+                              .manual = manual,
+                              .cleaner_pauses = !manual});
 }
 
 Store::Impl::~Impl() = default;
@@ -63,18 +64,6 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 }
 
 namespace {
-
-FileError take_journal(Store::Impl& impl, const Result<LoadedJournal, JournalFailure>& loaded,
-                       std::string* why) {
-  if (!loaded) {
-    if (why) *why = loaded.error().text;
-    return loaded.error().code;
-  }
-  for (const std::string& finding : loaded->damage) log_for("storage")->error("{}", finding);
-  impl.journal_damage = loaded->damage.size();
-  if (impl.journal_damage > 0) impl.bodies->doubt_references();
-  return {};
-}
 
 FileError read_databases(Store::Impl& impl, std::string* why) {
   const auto refuse = [why](const RocksFailure& failure) {
@@ -138,7 +127,14 @@ Result<std::unique_ptr<Store>> Store::open_parts(StoreOptions options, FileSyste
         return impl.barrier->load_journal(impl.inventory, impl.options.accept_journal_loss);
       });
   if (FileError error = manual ? FileError{} : read_databases(impl, why)) return error;
-  if (FileError error = take_journal(impl, journal.get(), why)) return error;
+  const auto loaded = journal.get();
+  if (!loaded) {
+    if (why) *why = loaded.error().text;
+    return loaded.error().code;
+  }
+  for (const std::string& finding : loaded->damage) log_for("storage")->error("{}", finding);
+  impl.journal_damage = loaded->damage.size();
+  if (impl.journal_damage > 0) impl.bodies->doubt_references();
   if (impl.options.defer_writing) return store;
   std::string failure = store->begin_writing();
   if (failure.empty()) return store;

@@ -25,13 +25,16 @@ class BackedUpStore {
   BackedUpStore(FaultyFileSystem& disk, const std::string& data_dir)
       : disk_(disk), env_(make_rocks_env(disk)) {
     set_rocks_env(env_.get());
-    auto store = Store::open({.data_dir = data_dir, .defer_writing = true}, disk, &refusal_);
+    auto store = Store::open({.data_dir = data_dir,
+                              .defer_writing = true,
+                              .segment_bytes_min = 4096,
+                              .segment_bytes_max = 4096},
+                             disk, &refusal_);
     if (!store) {
       refusal_ += " (" + store.error().message() + ")";
       return;
     }
     store_ = std::move(*store);
-    store_->impl().segment_bytes(4096, 4096);
     store_shard_ = std::make_unique<StoreShard>(*store_, shard_);
     MessageLog::Options options;
     options.queue_id = 1;

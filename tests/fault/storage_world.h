@@ -57,11 +57,11 @@ class StorageWorld {
     options.record_memory_bytes = record_memory_bytes;
     // One start lists what is parked, the next reads it when it is asked for.
     options.parked_listed_max = ++starts_ % 2 == 0 ? 0 : 1024;
+    if (segment_bytes) options.segment_bytes_min = options.segment_bytes_max = segment_bytes;
     auto store = open_manual_store(options, fs_);
     if (!store) return false;
     store_ = std::move(*store);
     on_opened(*store_);
-    if (segment_bytes) store_->impl().segment_bytes(segment_bytes, segment_bytes);
     shard_ = std::make_unique<Shard>(ShardId{1}, clock_);
     store_shard_ = std::make_unique<StoreShard>(*store_, *shard_);
     for (size_t i = 0; i < kLogs; ++i) {

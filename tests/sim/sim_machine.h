@@ -56,6 +56,7 @@ class Machine {
     options.data_dir = "/d";
     if (limits.small_segments) options.journal = kTinyJournal;
     if (limits.little_memory) options.tail_memory_bytes = options.parked_listed_max = 0;
+    if (limits.small_segments) options.segment_bytes_min = options.segment_bytes_max = 500;
     auto store = open_manual_store(options, *disk_.files);
     if (!store) return false;
     store_ = std::move(*store);
@@ -65,7 +66,6 @@ class Machine {
     definitions_ = definitions.get();
     store_->impl().databases.definitions = std::move(definitions);
     store_->impl().databases.due = make_due_store(std::make_unique<SimDueTable>(), run);
-    if (limits.small_segments) store_->impl().segment_bytes(500, 500);
     if (limits.little_memory) store_->impl().databases.due->set_memory_budget(2);
     std::vector<Shard*> shards;
     for (size_t i = 0; i < order_.count; ++i) {

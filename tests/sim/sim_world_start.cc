@@ -16,13 +16,13 @@ bool SimWorld::start() {
   options.journal = journal_;
   options.tail_memory_bytes = tail_memory_;
   options.parked_listed_max = parked_listed_max_;
+  options.segment_bytes_min = options.segment_bytes_max = segment_bytes_;
   auto store = open_manual_store(options, fs_);
   if (!store) {
     if (!fs_.crashed()) model_.fault("the store does not open: " + store.error().message());
     return false;
   }
   store_ = std::move(*store);
-  store_->impl().segment_bytes(segment_bytes_, segment_bytes_);
   auto run = [impl = &store_->impl()](Task task) { impl->store_thread.run(std::move(task)); };
   auto definitions = std::make_unique<SimDefinitionStore>(definitions_, run);
   definition_store_ = definitions.get();

@@ -53,6 +53,8 @@ struct StoreOptions {
   /// If set, a missing journal file counts as damage. Otherwise the store does not open.
   bool accept_journal_loss = false;
   JournalSizes journal = {};
+  /// The size of a log's first segments, and that of its largest, whose files are reused.
+  uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = 16u << 20;
 };
 
 /// The data directory of one process: its lock, the barrier thread (group commit), the store thread

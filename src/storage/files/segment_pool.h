@@ -15,8 +15,6 @@
 
 namespace tarry {
 
-inline constexpr uint32_t kSegmentBytesMax = 16u << 20;
-
 /// Files of large segments that nothing is left in, kept to be written over by new ones: blocks and
 /// pages that were written before are written again at half the price, and nothing has to be
 /// unlinked. A file comes in three steps: put() gives it a name in the pool's folder; when its old
@@ -28,7 +26,6 @@ class SegmentPool {
   /// files these are. `aside` runs what may block, on another thread, in order.
   SegmentPool(FileSystem& files, std::string directory, uint32_t segment_bytes,
               std::function<void(Task)> aside);
-  void segment_bytes(uint32_t bytes) { segment_bytes_ = bytes; }
 
   // -- The barrier's thread
 
@@ -95,7 +92,7 @@ class SegmentPool {
   FileSystem& files_;
   const std::function<void(Task)> aside_;
   const std::string directory_;
-  std::atomic<uint64_t> segment_bytes_;
+  const uint64_t segment_bytes_;
   uint64_t next_name_ = 0;
   std::atomic<uint64_t> taken_{0};
 

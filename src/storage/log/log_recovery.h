@@ -7,6 +7,7 @@
 #include "storage/files/inventory.h"
 #include "storage/files/repairs.h"
 #include "storage/format/segment_index.h"
+#include "storage/log/ack_replay.h"
 #include "storage/log/log_state.h"
 #include "storage/log/parked.h"
 #include "storage/segment/segment_opener.h"

@@ -53,14 +53,14 @@ uint32_t LogWriter::next_segment_bytes() const {
   constexpr int64_t kShortLifeMs = 125, kLongLifeMs = 1000;
   constexpr size_t kSegmentsWithoutBacklogMax = 2;
   constexpr uint32_t kStep = 4;
-  const StoreContext& store = log_.store();
+  const StoreOptions& sizes = log_.store().options;
   const SteadyTime now = log_.shard.shard().steady_now();
   const bool backlog =
       log_.segments.size() > kSegmentsWithoutBacklogMax || log_.segments.back()->gone_count == 0;
   if (backlog || now < segment_opened_.plus_ms(kShortLifeMs))
-    return std::min(segment_bytes_ * kStep, store.segment_bytes_max);
+    return std::min(segment_bytes_ * kStep, sizes.segment_bytes_max);
   if (now < segment_opened_.plus_ms(kLongLifeMs)) return segment_bytes_;
-  return std::max(segment_bytes_ / kStep, store.segment_bytes_min);
+  return std::max(segment_bytes_ / kStep, sizes.segment_bytes_min);
 }
 
 /// The segment that takes the next record; closes the last one if it is full.
@@ -83,7 +83,7 @@ Segment& LogWriter::open_segment(uint32_t bytes, bool body_file) {
   segment->target_bytes = segment_bytes_;
   // Where nobody waits for fdatasync, there is nothing to be had from it.
   if (log_.options.durable && log_.store().options.durability == Durability::fsync &&
-      segment_bytes_ == log_.store().segment_bytes_max)
+      segment_bytes_ == log_.store().options.segment_bytes_max)
     segment->files->records().use_pool(log_.store().pool);
   return *segment;
 }
@@ -343,7 +343,7 @@ bool LogWriter::rest() {
   // An empty queue at rest keeps neither file nor memory.
   if (!last.sealed && last.count > 0 && last.all_gone() && last.open_moves == 0) {
     last.sealed = true;
-    segment_bytes_ = log_.store().segment_bytes_min;
+    segment_bytes_ = log_.store().options.segment_bytes_min;
   }
   if (last.chunks.empty()) return false;
   const Chunk& tail = *last.chunks.back();

@@ -12,7 +12,7 @@ class LogWriter {
       : log_(log),
         reader_(reader),
         compactor_(compactor),
-        segment_bytes_(log.store().segment_bytes_min) {}
+        segment_bytes_(log.store().options.segment_bytes_min) {}
   ~LogWriter() { release_all_chunks(); }
 
   /// Recovery gives these the least number of the next segment, and the least time of its records.

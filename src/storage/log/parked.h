@@ -1,17 +1,13 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <memory>
-#include <string>
 #include <vector>
 
+#include "storage/format/ack_events.h"
 #include "storage/format/bitmap.h"
 #include "storage/format/segment_index.h"
-#include "storage/log/ack_replay.h"
-#include "storage/log/log_readings.h"
-#include "storage/segment/log_stream.h"
-#include "storage/segment/stream_reader.h"
+#include "storage/segment/segment_files.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {
@@ -31,47 +27,6 @@ struct ParkedKept {
   bool live = false;   // kept while running: the ends are those at the time of a read
   Bitmap ordinals;     // still to be read
   uint32_t count = 0;  // of these
-};
-
-/// Reads the first of them.
-class ParkedReading final : public LogReading {
- public:
-  using Done = std::function<void(ParkedRead)>;
-  static void begin(LogContext& log, uint32_t number, size_t at_most, Done done);
-
-  ParkedReading(uint32_t number, ParkedKept kept, size_t at_most, Done done)
-      : LogReading(Kind::parked, number),
-        kept_(std::move(kept)),
-        at_most_(at_most),
-        done_(std::move(done)) {}
-  std::string run() override;
-  void finish(LogContext& log, Segment* current) override;
-
- private:
-  /// A record to describe. `place` is that of its park event, or 0 if the event is damaged.
-  struct Wanted {
-    uint64_t place;
-    uint32_t ordinal, offset, body_bytes;
-  };
-  EventPlaces find_places(StreamReader& ack_log) const;
-  std::vector<Wanted> list_indexed(ByteSpan index_bytes, const EventPlaces& places) const;
-  std::vector<Wanted> list_live(const EventPlaces& places) const;
-  void take_earliest(std::vector<Wanted> wanted, StreamReader& ack_log, StreamReader& records);
-  RecoveredPark describe(const Wanted& wanted, StreamReader& ack_log, StreamReader& records);
-
-  const ParkedKept kept_;
-  const size_t at_most_;
-  Done done_;
-  ParkedRead read_;
-  uint32_t unreadable_ = 0;  // their events are damaged by now
-  struct Found {
-    uint64_t ends_ms;
-    RecoveredPark park;
-    bool operator<(const Found& other) const {
-      return ends_ms != other.ends_ms ? ends_ms < other.ends_ms
-                                      : park.position.ordinal < other.park.position.ordinal;
-    }
-  };
 };
 
 /// What a park event says of the record at `offset`, of which the index says `run`. `read_head`

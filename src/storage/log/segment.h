@@ -75,8 +75,6 @@ class ErrorPlaces {
 struct Segment {
   Segment();
   ~Segment();  // a compaction that is under way comes back to nobody
-  Segment(const Segment&) = delete;
-  Segment& operator=(const Segment&) = delete;
 
   LogContext* log = nullptr;
   uint32_t number = 0;

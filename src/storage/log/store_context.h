@@ -17,12 +17,6 @@ namespace tarry {
 struct StoreContext {
   StoreContext(StoreOptions o, FileSystem& f, bool is_manual)
       : options(std::move(o)), files(f), manual(is_manual) {}
-  /// Tests, before a log is opened.
-  void segment_bytes(uint32_t min, uint32_t max) {
-    segment_bytes_min = min;
-    segment_bytes_max = max;
-    pool->segment_bytes(max);
-  }
   /// Makes the repairs, or keeps them for begin_writing(). Any thread.
   void repair(Repairs wanted);
   void on_removal_thread(Task task) {
@@ -41,9 +35,6 @@ struct StoreContext {
   /// waits for it. A manual store uses store_thread instead.
   WorkerThread removal_thread{WorkerThread::AtStop::finish, manual ? 0U : 1U};
   std::shared_ptr<BodyStore> bodies;
-  /// The first segments of a log, and the largest, whose files are written over when they are
-  /// empty.
-  uint32_t segment_bytes_min = 64u << 10, segment_bytes_max = kSegmentBytesMax;
   /// A busy ack log is compacted when it exceeds twice its needed size by this much.
   uint64_t ack_slack_bytes = 256u << 10;
   std::shared_ptr<SegmentPool> pool;

@@ -15,7 +15,7 @@ ReplicaDisk::ReplicaDisk(const StoreOptions& options, FileSystem& files, bool ma
       removal_thread_(WorkerThread::AtStop::finish, manual ? 0 : 1),
       remover_(files, std::bind_front(&WorkerThread::run, &removal_thread_)),
       pool_(std::make_shared<SegmentPool>(files, options.data_dir + kSpareDirectory,
-                                          kSegmentBytesMax,
+                                          options.segment_bytes_max,
                                           std::bind_front(&WorkerThread::run, &removal_thread_))),
       barrier_(files, {.data_dir = options.data_dir,
                        .durability = options.durability,

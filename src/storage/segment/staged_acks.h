@@ -14,8 +14,6 @@ class StagedAcks {
   StagedAcks(FileSystem& files, const std::string& data_dir, std::shared_ptr<SegmentFiles> segment,
              Replicator* replicator);
   ~StagedAcks();
-  StagedAcks(const StagedAcks&) = delete;
-  StagedAcks& operator=(const StagedAcks&) = delete;
 
   /// Appends events that have their checksums. With `may_wait`, it waits for slow followers.
   [[nodiscard]] FileError append(ByteSpan events, bool may_wait = false);

@@ -36,10 +36,10 @@ class BackupTest : public testing::Test {
     options.disk_free_min_bytes = 0;
     options.journal = journal_;
     std::string why;
+    if (segment_bytes_) options.segment_bytes_min = options.segment_bytes_max = segment_bytes_;
     auto store = Store::open(options, posix_file_system(), &why);
     ASSERT_TRUE(store) << why << store.error().message();
     store_ = std::move(*store);
-    if (segment_bytes_) store_->impl().segment_bytes(segment_bytes_, segment_bytes_);
     shard_ = std::make_unique<Shard>(ShardId{1}, clock_);
     store_shard_ = std::make_unique<StoreShard>(*store_, *shard_);
     MessageLog::Options log;

@@ -38,10 +38,10 @@ class LogTest : public testing::Test {
   void start() {
     StoreOptions options = options_;
     options.data_dir = dir_ + "/data";
+    if (segment_bytes_) options.segment_bytes_min = options.segment_bytes_max = segment_bytes_;
     auto store = open_manual_store(options, files());
     ASSERT_TRUE(store) << store.error().message();
     store_ = std::move(*store);
-    if (segment_bytes_) store_->impl().segment_bytes(segment_bytes_, segment_bytes_);
     shard_ = std::make_unique<Shard>(ShardId{1}, clock_);
     store_shard_ = std::make_unique<StoreShard>(*store_, *shard_);
   }
