@@ -16,6 +16,8 @@
 
 namespace tarry {
 
+struct LogState;
+
 /// A record handed out by a log, with what the log knows about its past.
 struct Fetched {
   /// The spans stay valid until the storage stage of this turn's end (TurnStage::storage), or
@@ -297,8 +299,7 @@ class MessageLog {
 
  private:
   MessageLog();
-  struct State;
-  std::unique_ptr<State> state_;
+  std::unique_ptr<LogState> state_;
   uint64_t fresh_count_ = 0;
   uint64_t fresh_bytes_ = 0;
   uint32_t last_noted_segment_ = 0;  // the last one in which recovery found undelivered records

@@ -84,7 +84,6 @@ struct BarrierLink {
 
  private:
   friend class Barrier;
-  using Instant = std::chrono::steady_clock::time_point;
   /// Reports whether the shard has handed over anything that is not durable yet.
   bool has_changes() const;
   void mark_unsynced();
@@ -104,7 +103,7 @@ struct BarrierLink {
   std::shared_ptr<File> first_written;
   uint64_t first_written_rank = 0;
   bool needs_syncfs = false;  // some of `unsynced` have released their files
-  Instant unsynced_since{};
+  std::chrono::steady_clock::time_point unsynced_since{};
   bool anything_unsynced = false, sync_wanted = false, failing = false;
   bool out_of_room = false;  // the last failure was a full disk
   uint64_t failures = 0;  // in a row

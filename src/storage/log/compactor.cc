@@ -54,14 +54,6 @@ bool Compactor::may_compact(const Segment& segment) const {
          });
 }
 
-/// Holes need the index in the footer. At rest or during an alarm no publisher comes to fill the
-/// segment, so one waiting message would keep all of it.
-void Compactor::seal_for_compaction(Segment& segment) {
-  segment.sealed = true;
-  log_.touch(segment, true);
-  log_.shard.when_durable([] {});  // nothing else asks for a sync if the log is transient
-}
-
 bool Compactor::compact_records(Segment& segment) {
   StoreContext& store = log_.store();
   Barrier& barrier = *store.barrier;
@@ -91,7 +83,13 @@ bool Compactor::compact_records(Segment& segment) {
   const bool has_file = segment.files->records().on_disk();
   if (!has_file && (alarm || !is_large)) return alarm;
   if (!may_compact(segment) || (!has_file && !pressing)) {
-    if (pressing && !segment.seal_handed && (alarm || is_large)) seal_for_compaction(segment);
+    if (pressing && !segment.seal_handed && (alarm || is_large)) {
+      // Holes need the index in the footer. At rest or during an alarm no publisher comes to fill
+      // the segment, so one waiting message would keep all of it.
+      segment.sealed = true;
+      log_.touch(segment, true);
+      log_.shard.when_durable([] {});  // nothing else asks for a sync if the log is transient
+    }
     return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
   }
   auto work = std::make_shared<Compaction>(store.files);

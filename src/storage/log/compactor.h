@@ -26,7 +26,6 @@ class Compactor {
   bool at_rest() const { return quiet_ticks_ >= kRestTicks; }
   bool worth_compacting(const Segment& segment, bool pressing) const;
   bool may_compact(const Segment& segment) const;
-  void seal_for_compaction(Segment& segment);
   void finish_compaction(Compaction& work, const Result<uint64_t>& punched);
   bool worth_rewriting(const Segment& segment, bool at_rest) const;
   void finish_rewrite(Segment& segment);

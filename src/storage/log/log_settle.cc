@@ -164,7 +164,7 @@ void MessageLog::purge() {
     } else {
       segment.gone_prefix = segment.count;
       segment.counters = {};
-      segment.errors.clear();
+      segment.errors = {};
     }
     segment.gone = std::move(gone_set);
     segment.gone_count = segment.count - spared_count;

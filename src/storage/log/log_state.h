@@ -31,8 +31,4 @@ struct LogState : LogContext {
   std::vector<RecoveredOrigin> recovered_origins;
 };
 
-struct MessageLog::State : LogState {
-  using LogState::LogState;
-};
-
 }  // namespace tarry

@@ -202,7 +202,7 @@ bool LogWriter::hand_over_segment(Segment& segment, Submission& submission) {
   }
   if (!segment.has_files) {
     segment.take_events();  // about records that were never written
-    segment.errors.clear();
+    segment.errors = {};
     return false;
   }
   if (log_.writes_events()) put_mark(segment);

@@ -41,8 +41,8 @@ MessageLog::~MessageLog() = default;
 
 Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, Options options) {
   std::unique_ptr<MessageLog> log(new MessageLog);
-  log->state_ = std::make_unique<State>(shard.impl(), std::move(options), log->fresh_count_,
-                                        log->fresh_bytes_);
+  log->state_ = std::make_unique<LogState>(shard.impl(), std::move(options), log->fresh_count_,
+                                           log->fresh_bytes_);
   std::string why;
   if (FileError error = log->state_->recover(why)) {
     if (log->state_->options.durable) {

@@ -89,8 +89,6 @@ void ErrorPlaces::erase(OrdinalRun run) {
   if (text_bytes_ == 0) std::vector<uint64_t>().swap(at_);
 }
 
-void ErrorPlaces::clear() { *this = {}; }
-
 const std::string* ErrorPlaces::text(uint32_t ordinal) const {
   auto it = texts_.find(ordinal);
   return it == texts_.end() ? nullptr : &it->second;

@@ -51,7 +51,6 @@ class ErrorPlaces {
   void set(uint32_t ordinal, ErrorPlace place);
   void keep(uint32_t ordinal, std::string text) { texts_[ordinal] = std::move(text); }
   void erase(OrdinalRun run);
-  void clear();
   bool empty() const { return text_bytes_ == 0 && texts_.empty(); }
   bool has(uint32_t ordinal) const { return place(ordinal).bytes != 0 || texts_.contains(ordinal); }
   ErrorPlace place(uint32_t ordinal) const {

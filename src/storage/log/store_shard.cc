@@ -44,7 +44,8 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
   };
   link_.wants_room = [&shard, alive = alive_] {
     shard.post([alive] {
-      if (*alive) (*alive)->wake_resting();
+      if (!*alive) return;
+      for (LogContext* log : std::exchange((*alive)->resting_, {})) log->list_lazy();
     });
   };
   context_.barrier->attach(link_);
@@ -96,10 +97,6 @@ void StoreShard::Impl::arm_lazy_timer() {
 
 void StoreShard::Impl::list_resting(LogContext& log) {
   if (log.disk_bytes() >= kRestingBytesMin) resting_.insert(&log);
-}
-
-void StoreShard::Impl::wake_resting() {
-  for (LogContext* log : std::exchange(resting_, {})) list_lazy(*log);
 }
 
 void StoreShard::Impl::forget(LogContext& log) {

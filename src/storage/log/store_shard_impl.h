@@ -82,7 +82,6 @@ class StoreShard::Impl : public TurnHook {
   void note_behind_with_spills(bool behind);
   void on_lazy_timer();
   void arm_lazy_timer();
-  void wake_resting();
 
   Store& store_;
   StoreContext& context_;
