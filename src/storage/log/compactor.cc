@@ -166,8 +166,8 @@ bool Compactor::compact_acks(Segment& segment) {
   }
   if (!worth_rewriting(segment, true)) return false;
   const auto is_rewritten = [](const auto& one) { return one->rewrite != nullptr; };
-  if (!worth_rewriting(segment, at_rest() || log_.store().barrier->alarm().on()) ||
-      !store.writing || log_.shard.shard().steady_now() < next_rewrite_ ||
+  if (!worth_rewriting(segment, at_rest() || store.barrier->alarm().on()) || !store.writing ||
+      log_.shard.shard().steady_now() < next_rewrite_ ||
       std::ranges::count_if(log_.segments, is_rewritten) >= kRewritesAtOnce)
     return true;
   segment.rewrite =
@@ -195,8 +195,7 @@ void Compactor::finish_rewrite(Segment& segment) {
       Segment::kAckBytesPerRecord, fixed_bytes / std::max(work->live_records, 1u)));
   if (work->found_damage) {
     log_for("storage")->error(
-        "{}: {} was log_.damaged; after a restart, messages that were delayed there may be "
-        "delivered "
+        "{}: {} was damaged; after a restart, messages that were delayed there may be delivered "
         "early",
         log_.options.label, segment.files->acks().path());
   }

@@ -24,13 +24,12 @@ class ParkedReading final : public LogReading {
         done_(std::move(done)) {}
 
   static void begin(LogContext& log, uint32_t number, size_t at_most, Done done) {
-    Segment* segment = log.find(number);
-    ParkedKept* kept =
-        segment ? segment->parked.get() : nullptr;  // null if it was purged meanwhile
-    if (kept && kept->live) kept->ack_end = segment->files->acks().durable_end();
+    Segment* found = log.find(number);
+    ParkedKept* kept = found ? found->parked.get() : nullptr;  // null if it was purged meanwhile
+    if (kept && kept->live) kept->ack_end = found->files->acks().durable_end();
     auto work = std::make_shared<ParkedReading>(number, kept ? *kept : ParkedKept{}, at_most,
                                                 std::move(done));
-    if (kept) work->ack_replacements = segment->ack_replacements;
+    if (kept) work->ack_replacements = found->ack_replacements;
     log.readings.start(std::move(work), kept == nullptr);
   }
 
@@ -73,9 +72,8 @@ class ParkedReading final : public LogReading {
     if (unreadable_ > 0) {
       ++log.damaged;
       log_for("storage")->error(
-          "{}: the ack log of segment {:08x} of {} has become log.damaged; the due times of {} "
-          "waiting "
-          "messages are unknown",
+          "{}: the ack log of segment {:08x} of {} has become damaged; the due times of {} "
+          "waiting messages are unknown",
           log.options.label, segment, log.options.directory, unreadable_);
     }
     done_(std::move(read_));

@@ -8,6 +8,7 @@
 #include "storage/files/make_directories.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/definition_reader.h"
+#include "storage/segment/manifest.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/replication.h"
