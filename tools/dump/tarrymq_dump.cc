@@ -16,6 +16,7 @@
 #include "storage/offline/journal_snapshot.h"
 #include "storage/offline/restore.h"
 #include "storage/offline/store_digest.h"
+#include "storage/rocksdb/rocks_stores.h"
 #include "tarrymq/amqp/route.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/printable.h"

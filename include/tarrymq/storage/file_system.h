@@ -14,6 +14,14 @@ namespace tarry {
 
 using FileError = boost::system::error_code;  // the system's; no error = done in full
 
+inline bool is_absent(const FileError& error) {
+  return error == boost::system::errc::no_such_file_or_directory;
+}
+/// Returns "cannot read PATH: CAUSE".
+inline std::string read_failure_text(const std::string& path, const FileError& error) {
+  return "cannot read " + path + ": " + error.message();
+}
+
 /// An open file. Reads may come from any thread at once; writes, syncs and truncations from one
 /// thread at a time. Closed when destroyed (which syncs nothing).
 class File {

@@ -95,17 +95,13 @@ class StoredBody::Writing {
 };
 
 StoredBody::StoredBody(std::shared_ptr<BodyStore> store, BodyReference reference)
-    : BodyFile(reference.size, reference.persistent()),
-      recovered_(true),
-      store_(std::move(store)),
-      reference_(reference) {}
+    : ReferencedBody(reference), recovered_(true), store_(std::move(store)) {}
 
 StoredBody::StoredBody(std::shared_ptr<BodyStore> store, BodyReference reference,
                        uint64_t free_bytes_min)
-    : BodyFile(reference.size, reference.persistent()),
+    : ReferencedBody(reference),
       recovered_(false),
       store_(std::move(store)),
-      reference_(reference),
       writing_(std::make_unique<Writing>(*store_, reference, free_bytes_min)) {}
 
 StoredBody::~StoredBody() {
@@ -117,8 +113,8 @@ std::string StoredBody::write_now(ByteSpan bytes) {
   TARRY_INVARIANT(writing_ && !bytes.empty() && bytes.size() <= writing_->left());
   const uint32_t offset = writing_->written();
   std::string failure = writing_->append(bytes);
-  if (failure.empty() && store_->replicator != nullptr && reference_.persistent())
-    store_->replicator->body_written(reference_, offset, bytes);
+  if (failure.empty() && store_->replicator != nullptr && reference().persistent())
+    store_->replicator->body_written(reference(), offset, bytes);
   if (failure.empty() && writing_->left() == 0) {
     writing_.reset();
     health = Health::sound;
@@ -142,7 +138,7 @@ void StoredBody::read(Shard& shard, size_t offset, size_t bytes, std::function<v
   store_->options().on_reader([self = shared(), &shard, offset, bytes,
                                done = std::move(done)]() mutable {
     BodyStore& store = *self->store_;
-    const BodyReference written{self->reference_.id,
+    const BodyReference written{self->reference().id,
                                 self->writing_ ? self->writing_->written() : self->size()};
     Read got = read_body(store.files(), store.options().data_dir, written, offset, bytes);
     Health sound = Health::sound;
@@ -154,8 +150,8 @@ void StoredBody::read(Shard& shard, size_t offset, size_t bytes, std::function<v
 BodyFile::Read StoredBody::verify(size_t offset, size_t bytes) const {
   const std::string& data_dir = store_->options().data_dir;
   if (health == Health::missing_at_start)
-    return {{}, data_dir + reference_.name() + " is missing", true};
-  return verify_body(store_->files(), data_dir, reference_, offset, bytes);
+    return {{}, data_dir + reference().name() + " is missing", true};
+  return verify_body(store_->files(), data_dir, reference(), offset, bytes);
 }
 
 }  // namespace tarry

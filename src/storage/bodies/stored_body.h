@@ -11,7 +11,7 @@ namespace tarry {
 class BodyStore;
 
 /// A body file in the data directory. There is one object for each file (BodyStore).
-class StoredBody final : public BodyFile {
+class StoredBody final : public ReferencedBody {
  public:
   /// A log hands out only a sound body, because a delivery cannot be taken back once it has begun.
   /// A body is unchecked after a start and after a failed read.
@@ -35,7 +35,6 @@ class StoredBody final : public BodyFile {
   std::shared_ptr<StoredBody> shared() {
     return std::static_pointer_cast<StoredBody>(shared_from_this());
   }
-  const BodyReference& reference() const { return reference_; }
   bool recovered() const { return recovered_; }
 
   std::atomic<Health> health = Health::unchecked;
@@ -44,7 +43,6 @@ class StoredBody final : public BodyFile {
   class Writing;
   const bool recovered_;
   const std::shared_ptr<BodyStore> store_;
-  const BodyReference reference_;
   std::unique_ptr<Writing> writing_;  // null once the file is complete
 };
 

@@ -17,14 +17,6 @@ struct StoreFailure {
   std::string text;  // names the file and the cause
 };
 
-inline bool is_absent(const FileError& error) {
-  return error == boost::system::errc::no_such_file_or_directory;
-}
-
-/// Returns "cannot read PATH: CAUSE".
-inline std::string read_failure_text(const std::string& path, const FileError& error) {
-  return "cannot read " + path + ": " + error.message();
-}
 inline StoreFailure read_failure(const std::string& path, const FileError& error) {
   return {error, read_failure_text(path, error)};
 }

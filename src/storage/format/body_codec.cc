@@ -6,7 +6,6 @@
 #include <cstdio>
 
 #include "storage/format/record_codec.h"
-#include "storage/segment/stream_reader.h"
 
 namespace tarry {
 namespace {

@@ -33,6 +33,17 @@ struct BodyReference {
   uint64_t file_bytes() const;
 };
 
+/// Every BodyFile that a record refers to is one of these.
+class ReferencedBody : public BodyFile {
+ public:
+  explicit ReferencedBody(BodyReference body)
+      : BodyFile(body.size, body.persistent()), body_(body) {}
+  const BodyReference& reference() const { return body_; }
+
+ private:
+  const BodyReference body_;
+};
+
 /// Returns the size of the body in a file of this size.
 uint32_t body_size_in_file(uint64_t file_bytes);
 

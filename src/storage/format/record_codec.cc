@@ -4,8 +4,6 @@
 
 #include <cstring>
 
-#include "storage/bodies/stored_body.h"
-
 namespace tarry {
 namespace {
 
@@ -34,7 +32,7 @@ void encode_record(std::byte* out, const RecordParts& parts, uint32_t ordinal,
   if (parts.counter) flags |= kFlagCounter;
   if (parts.body.in_file()) [[unlikely]] {
     flags |= kFlagBodyFile;
-    static_cast<StoredBody&>(parts.body.file())
+    static_cast<ReferencedBody&>(parts.body.file())
         .reference()
         .store(out + length - kBodyReferenceBytes);
   }

@@ -1,7 +1,9 @@
 #include "storage/offline/inspect.h"
 
 #include <algorithm>
+#include <map>
 #include <optional>
+#include <utility>
 
 #include "storage/format/delivery_notes.h"
 #include "storage/format/salvage.h"

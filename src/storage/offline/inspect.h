@@ -1,9 +1,7 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "storage/format/ack_events.h"
@@ -57,10 +55,5 @@ struct LogInJournal {
 /// is one segment with an error. The call may refresh the snapshot.
 std::vector<InspectedSegment> inspect_log(FileSystem& files, const std::string& directory,
                                           const LogInJournal& journal = {});
-
-/// The definitions of a store, key and value as DefinitionStore has them; the database is not
-/// changed and may be open elsewhere. `error` is set if they cannot be read in full.
-std::vector<std::pair<std::string, std::string>> inspect_definitions(const std::string& data_dir,
-                                                                     std::string& error);
 
 }  // namespace tarry

@@ -29,10 +29,6 @@ class BatchEncoder final : public rocksdb::WriteBatch::Handler {
 
 }  // namespace
 
-bool is_replicated_key(std::string_view key) {
-  return key.starts_with(definition_keys::kPrefix) || key == definition_keys::kQueueId;
-}
-
 void encode_definition_change(std::vector<std::byte>& out, const DefinitionChange& change) {
   const ByteSpan key = as_bytes(change.key), value = as_bytes(change.value.value_or(""));
   const size_t at = out.size();

@@ -19,9 +19,6 @@ struct DefinitionChange {
   std::optional<std::string_view> value;  // Without one, the key is erased.
 };
 
-/// Reports whether a key has the same value on all nodes. The others describe one database.
-bool is_replicated_key(std::string_view key);
-
 void encode_definition_change(std::vector<std::byte>& out, const DefinitionChange& change);
 /// Encodes the changes of replicated keys in a RocksDB write batch.
 std::vector<std::byte> encode_definition_batch(const std::string& batch);

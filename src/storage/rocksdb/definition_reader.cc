@@ -3,7 +3,6 @@
 #include <rocksdb/utilities/checkpoint.h>
 
 #include "storage/format/record_codec.h"
-#include "storage/replication/definition_changes.h"
 #include "storage/rocksdb/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/printable.h"

@@ -18,6 +18,10 @@ inline constexpr char kPrefix = 'd';
 inline constexpr std::string_view kFormat = "m/format", kWritten = "m/written",
                                   kQueueId = "m/queue-id";
 }  // namespace definition_keys
+/// Reports whether a key has the same value on all nodes. The others describe one database.
+inline bool is_replicated_key(std::string_view key) {
+  return key.starts_with(definition_keys::kPrefix) || key == definition_keys::kQueueId;
+}
 /// The version also stands for the data directory, which may have a journal from version 3 on.
 inline constexpr std::string_view kDefinitionsFormat = "3", kFirstDefinitionsFormat = "1";
 

@@ -19,7 +19,6 @@
 
 #include "storage/due/due_store.h"
 #include "storage/files/out_of_room.h"
-#include "storage/offline/inspect.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/definition_store.h"
 #include "storage/rocksdb/rocks_check.h"
@@ -366,9 +365,8 @@ OpenedDb open_due_db(const RocksOptions& options) {
   return result;
 }
 
-std::vector<std::pair<std::string, std::string>> inspect_definitions(const std::string& data_dir,
-                                                                     std::string& error) {
-  std::vector<std::pair<std::string, std::string>> all;
+DefinitionList inspect_definitions(const std::string& data_dir, std::string& error) {
+  DefinitionList all;
   const std::string directory = data_dir + "/" + kRocksDirectoryName;
   rocksdb::Options options;
   options.info_log = std::make_shared<RocksLogger>();

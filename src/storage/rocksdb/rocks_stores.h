@@ -86,4 +86,8 @@ Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options)
 
 const RocksStores& databases_of(Store& store);
 
+/// Reads as many definitions as it can, for a tool. The database is not changed and may be open
+/// elsewhere. `error` is set if they cannot be read in full.
+DefinitionList inspect_definitions(const std::string& data_dir, std::string& error);
+
 }  // namespace tarry
