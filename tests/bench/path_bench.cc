@@ -104,7 +104,8 @@ struct Path {
     store = std::move(*opened);
     auto run = [impl = &store->impl()](Task task) { impl->store_thread.run(std::move(task)); };
     store->impl().databases.definitions = std::make_unique<sim::SimDefinitionStore>(disk, run);
-    store->impl().databases.due = make_due_store(std::make_unique<sim::SimDueTable>(), run);
+    store->impl().databases.due =
+        std::make_shared<DueStoreCore>(std::make_unique<sim::SimDueTable>(), run);
     BrokerOptions broker_options;
     broker_options.shards_share_thread = true;
     broker_options.stop_timeout_ms = 0;

@@ -10,6 +10,7 @@
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
 #include "support/rocks_files.h"
+#include "support/stored_definition.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/backup.h"
@@ -187,8 +188,8 @@ class BackupCrash : public testing::Test {
     while (auto text = opened.take()) found.push_back(*text);
     EXPECT_EQ(found, expected);
     EXPECT_EQ(opened.log().damaged_count(), 0u);
-    EXPECT_EQ(opened.store().definitions().read("before"), "defined");
-    EXPECT_EQ(opened.store().definitions().read("after").has_value(), later);
+    EXPECT_EQ(stored_definition(opened.store().definitions(), "before"), "defined");
+    EXPECT_EQ(stored_definition(opened.store().definitions(), "after").has_value(), later);
     ASSERT_TRUE(disk.exists(data_dir + "/clock"));
     EXPECT_EQ(disk.size_of(data_dir + "/clock"), 8u);
   }

@@ -127,8 +127,7 @@ TEST_F(RocksErrors, NothingIsWrittenBeforeBeginWriting) {
     EXPECT_EQ(keys(), expected);
     put("never");
     EXPECT_FALSE(stores_.definitions->next_queue_id());
-    EXPECT_FALSE(
-        static_cast<DueStoreImpl&>(*stores_.due).core()->table().put(1, due_items(1), true));
+    EXPECT_FALSE(static_cast<DueStoreCore&>(*stores_.due).table().put(1, due_items(1), true));
     run_tasks();
     stop();
     EXPECT_EQ(fs_.calls(), calls);
@@ -193,7 +192,7 @@ TEST_F(RocksErrors, AStartOnAFullDiskOpensBothDatabasesOnceThereIsRoom) {
   fs_.set_fault(nullptr);
   end_pauses();
   EXPECT_EQ(*alarm, "");
-  EXPECT_TRUE(static_cast<DueStoreImpl&>(*stores_.due).core()->table().put(1, due_items(1), true));
+  EXPECT_TRUE(static_cast<DueStoreCore&>(*stores_.due).table().put(1, due_items(1), true));
 }
 
 TEST_F(RocksErrors, AFailedReadAtTheStopDoesNotBecomeTheFingerprint) {

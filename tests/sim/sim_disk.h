@@ -41,18 +41,6 @@ class SimDefinitionStore final : public DefinitionStore {
   std::vector<std::pair<std::string, std::string>> read_all() override {
     return {disk_.values.begin(), disk_.values.end()};
   }
-  std::optional<std::string> read(std::string_view key) override {
-    for (auto one = pending_.rbegin(); one != pending_.rend(); ++one) {
-      for (auto put = one->batch.puts.rbegin(); put != one->batch.puts.rend(); ++put) {
-        if (put->first == key) return put->second;
-      }
-      for (const auto& erased : one->batch.erases) {
-        if (erased == key) return std::nullopt;
-      }
-    }
-    auto it = disk_.values.find(std::string(key));
-    return it == disk_.values.end() ? std::nullopt : std::optional(it->second);
-  }
   std::optional<QueueId> next_queue_id() override {
     // Now and then none is reserved: who declares has to come again.
     refused_ = !refused_ && disk_.next_id % 3 == 0;

@@ -65,7 +65,8 @@ class Machine {
     auto definitions = std::make_unique<SimDefinitionStore>(disk_.definitions, run);
     definitions_ = definitions.get();
     store_->impl().databases.definitions = std::move(definitions);
-    store_->impl().databases.due = make_due_store(std::make_unique<SimDueTable>(), run);
+    store_->impl().databases.due =
+        std::make_shared<DueStoreCore>(std::make_unique<SimDueTable>(), run);
     if (limits.little_memory) store_->impl().databases.due->set_memory_budget(2);
     std::vector<Shard*> shards;
     for (size_t i = 0; i < order_.count; ++i) {

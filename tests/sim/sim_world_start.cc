@@ -27,7 +27,8 @@ bool SimWorld::start() {
   auto definitions = std::make_unique<SimDefinitionStore>(definitions_, run);
   definition_store_ = definitions.get();
   store_->impl().databases.definitions = std::move(definitions);
-  store_->impl().databases.due = make_due_store(std::make_unique<SimDueTable>(), run);
+  store_->impl().databases.due =
+      std::make_shared<DueStoreCore>(std::make_unique<SimDueTable>(), run);
   store_->impl().databases.due->set_memory_budget(due_budget_);
   std::vector<Shard*> shards;
   for (size_t i = 0; i < shard_count_; ++i) {

@@ -3,7 +3,6 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -37,7 +36,6 @@ class DefinitionStore {
   virtual void if_out_of_room(Task then) = 0;
   /// Everything, in key order. For the start; blocks.
   virtual std::vector<std::pair<std::string, std::string>> read_all() = 0;
-  virtual std::optional<std::string> read(std::string_view key) = 0;
   /// A queue id never given before, also over a crash. Ids are reserved durably in blocks and ahead
   /// of need; none while all that are reserved are given away (a burst of declarations, or a disk
   /// that takes nothing). Never waits.

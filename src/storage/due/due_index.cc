@@ -21,7 +21,8 @@ constexpr uint64_t kKeepMs = 3000;  // what is due sooner would be read back at 
 }  // namespace
 
 std::unique_ptr<DueIndex> DueIndex::create(DueStore& store, Shard& shard, QueueId, uint8_t) {
-  return std::make_unique<DueIndexImpl>(static_cast<DueStoreImpl&>(store).core(), shard);
+  return std::make_unique<DueIndexImpl>(static_cast<DueStoreCore&>(store).shared_from_this(),
+                                        shard);
 }
 
 /// The source whose head comes first, and the key at which another source takes over. Sources:

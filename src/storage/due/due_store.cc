@@ -59,11 +59,4 @@ void DueStoreCore::erase(const Garbage& latest) {
     garbage_.pop_back();
 }
 
-std::unique_ptr<DueStore> make_due_store(std::unique_ptr<DueTable> table,
-                                         std::function<void(Task)> run_on_store_thread,
-                                         ReadAlarm* read_alarm) {
-  return std::make_unique<DueStoreImpl>(
-      std::make_shared<DueStoreCore>(std::move(table), std::move(run_on_store_thread), read_alarm));
-}
-
 }  // namespace tarry

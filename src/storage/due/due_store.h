@@ -65,10 +65,10 @@ class DueTable {
 };
 
 /// What all due indexes of the process share. Thread-safe; kept by the tasks under way.
-class DueStoreCore : public std::enable_shared_from_this<DueStoreCore> {
+class DueStoreCore final : public DueStore, public std::enable_shared_from_this<DueStoreCore> {
  public:
   DueStoreCore(std::unique_ptr<DueTable> table, std::function<void(Task)> run_on_store_thread,
-               ReadAlarm* read_alarm);
+               ReadAlarm* read_alarm = nullptr);
 
   ReadAlarm* read_alarm() { return read_alarm_; }  // may be null
   DueTable& table() { return *table_; }
@@ -77,7 +77,9 @@ class DueStoreCore : public std::enable_shared_from_this<DueStoreCore> {
   /// Removes on the store thread, again later if it fails.
   void erase_later(uint64_t generation, DueKey before);
 
-  void set_budget(size_t entries) { budget_.store(entries, std::memory_order_relaxed); }
+  void set_memory_budget(size_t entries) override {
+    budget_.store(entries, std::memory_order_relaxed);
+  }
   size_t budget() const { return budget_.load(std::memory_order_relaxed); }
   /// Entries in memory, those on their way to the table included. Indexes report in batches.
   void count(int64_t change) { in_memory_.fetch_add(change, std::memory_order_relaxed); }
@@ -98,19 +100,5 @@ class DueStoreCore : public std::enable_shared_from_this<DueStoreCore> {
   std::atomic<int64_t> in_memory_{0};
   std::vector<Garbage> garbage_;  // not erased yet; store thread only
 };
-
-class DueStoreImpl final : public DueStore {
- public:
-  explicit DueStoreImpl(std::shared_ptr<DueStoreCore> core) : core_(std::move(core)) {}
-  void set_memory_budget(size_t entries) override { core_->set_budget(entries); }
-  const std::shared_ptr<DueStoreCore>& core() const { return core_; }
-
- private:
-  const std::shared_ptr<DueStoreCore> core_;
-};
-
-std::unique_ptr<DueStore> make_due_store(std::unique_ptr<DueTable> table,
-                                         std::function<void(Task)> run_on_store_thread,
-                                         ReadAlarm* read_alarm = nullptr);
 
 }  // namespace tarry

@@ -40,7 +40,6 @@ class SegmentIndex {
   /// Finishes the present run; then encoded() is complete.
   void flush();
   ByteSpan encoded() const { return encoded_; }
-  size_t memory_bytes() const { return encoded_.capacity(); }
 
  private:
   void append(const IndexRun& run);
@@ -54,7 +53,6 @@ class IndexReader {
  public:
   explicit IndexReader(ByteSpan encoded) : rest_(encoded) {}
   std::optional<IndexRun> next();
-  bool at_end() const { return rest_.empty(); }
 
  private:
   ByteSpan rest_;

@@ -4,8 +4,8 @@
 
 #include <algorithm>
 #include <chrono>
-#include <condition_variable>
 #include <deque>
+#include <future>
 #include <mutex>
 #include <utility>
 
@@ -51,10 +51,11 @@ struct PendingWrite {
   bool local = false;  // `done` does not wait for followers.
 };
 
-/// What the store and its tasks share: a task may run after the store is gone.
-class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
+/// Its tasks hold it too, because one may run after the owner has closed it.
+class RocksDefinitions final : public DefinitionStore,
+                               public std::enable_shared_from_this<RocksDefinitions> {
  public:
-  DefinitionState(RocksOptions options, StoredDefinitions stored)
+  RocksDefinitions(RocksOptions options, StoredDefinitions stored)
       : options_(std::move(options)),
         created_(!stored.ever_written),
         has_format_(stored.has_format),
@@ -64,27 +65,31 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
         ids_until_(stored.next_queue_id),
         at_start_(std::move(stored.all)) {}
 
+  void write(DefinitionBatch batch, Task done) override {
+    enqueue({std::move(batch), std::move(done)});
+  }
+  void write_and_wait(DefinitionBatch batch) override;
+  void if_out_of_room(Task then) override { enqueue({{}, {}, std::move(then)}); }
+  DefinitionList read_all() override;
+  std::optional<QueueId> next_queue_id() override;
+  void when_queue_id(Task then) override;
+  bool created() const override { return created_; }
+
   std::string begin_writing();
-  void enqueue(PendingWrite pending);
-  /// On the store thread: writes the oldest of what is pending as one group.
-  void run_group();
   void close();
-  std::vector<std::pair<std::string, std::string>> read_all();
-  std::optional<std::string> read(std::string_view key);
-  std::optional<QueueId> next_queue_id();
-  void when_queue_id(Task then);
-  bool created() const { return created_; }
   std::string fingerprint();
   std::string checkpoint(const std::string& directory);
   Result<DefinitionList, std::string> snapshot();
   void skip_queue_ids(uint64_t first);
 
  private:
-  // These need db_mutex_. The first two return "" or an error line.
+  // These need db_mutex_, and return "" or an error line.
   std::string open_if_closed(bool create = false);
-  std::string write(rocksdb::WriteBatch& batch, bool sync);
-  DefinitionList read_written();
+  std::string commit(rocksdb::WriteBatch& batch, bool sync);
 
+  void enqueue(PendingWrite pending);
+  /// On the store thread: writes the oldest of what is pending as one group.
+  void run_group();
   bool write_group();
   void run_waiters(std::deque<PendingWrite>& written, uint64_t ids_until);
   void report_out_of_room();
@@ -119,14 +124,14 @@ class DefinitionState : public std::enable_shared_from_this<DefinitionState> {
   std::optional<DefinitionList> at_start_;
 };
 
-std::string DefinitionState::begin_writing() {
+std::string RocksDefinitions::begin_writing() {
   std::lock_guard writer(writer_);
   std::lock_guard db_lock(db_mutex_);
   std::string failure = open_if_closed(!has_format_);
   if (failure.empty() && !has_current_format_) {
     rocksdb::WriteBatch batch;
     (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);  // memory only
-    failure = write(batch, true);
+    failure = commit(batch, true);
     has_current_format_ = failure.empty();
   }
   if (has_current_format_) options_.on_current_format();
@@ -140,14 +145,21 @@ std::string DefinitionState::begin_writing() {
   return {};
 }
 
-void DefinitionState::enqueue(PendingWrite pending) {
+void RocksDefinitions::enqueue(PendingWrite pending) {
   std::lock_guard lock(mutex_);
   pending_.push_back(std::move(pending));
   schedule();
 }
 
+void RocksDefinitions::write_and_wait(DefinitionBatch batch) {
+  const auto done = std::make_shared<std::promise<void>>();
+  const std::future<void> written = done->get_future();
+  enqueue({.batch = std::move(batch), .done = [done] { done->set_value(); }, .local = true});
+  written.wait();
+}
+
 /// Under the mutex.
-void DefinitionState::schedule() {
+void RocksDefinitions::schedule() {
   if (scheduled_ || closed_ || (pending_.empty() && !ids_wanted_)) return;
   // An empty batch only waits for those before it, so it needs no database.
   if (!writable_ && (pending_.empty() || !pending_.front().batch.empty())) return;
@@ -155,7 +167,7 @@ void DefinitionState::schedule() {
   options_.run([self = shared_from_this()] { self->run_group(); });
 }
 
-void DefinitionState::run_group() {
+void RocksDefinitions::run_group() {
   std::lock_guard writer(writer_);
   if (closed_) return;
   if (!write_group()) {
@@ -171,7 +183,7 @@ void DefinitionState::run_group() {
 }
 
 /// The caller holds writer_.
-bool DefinitionState::write_group() {
+bool RocksDefinitions::write_group() {
   rocksdb::WriteBatch batch;
   (void)batch.PutLogData(log_synced_ ? kAfterSyncNote : kAfterNoSyncNote);  // memory only
   bool mark = false;
@@ -209,7 +221,7 @@ bool DefinitionState::write_group() {
   if (raises_format) (void)batch.Put(definition_keys::kFormat, kDefinitionsFormat);
   if (batch.Count() > 0) {
     std::unique_lock lock(db_mutex_);
-    const std::string failure = write(batch, sync);
+    const std::string failure = commit(batch, sync);
     log_outcome(failure);
     if (!failure.empty()) {
       lock.unlock();
@@ -240,7 +252,7 @@ bool DefinitionState::write_group() {
   return true;
 }
 
-void DefinitionState::run_waiters(std::deque<PendingWrite>& written, uint64_t ids_until) {
+void RocksDefinitions::run_waiters(std::deque<PendingWrite>& written, uint64_t ids_until) {
   std::vector<Task> have_ids;
   if (ids_until > 0) {
     std::lock_guard lock(mutex_);
@@ -255,7 +267,7 @@ void DefinitionState::run_waiters(std::deque<PendingWrite>& written, uint64_t id
 }
 
 /// The caller holds writer_.
-void DefinitionState::report_out_of_room() {
+void RocksDefinitions::report_out_of_room() {
   if (closed_) return;
   for (PendingWrite& one : writing_) {
     if (Task then = std::exchange(one.if_out_of_room, {})) then();
@@ -266,7 +278,7 @@ void DefinitionState::report_out_of_room() {
 /// gives up for good (and aborts the process where it is built with its assertions): it is closed,
 /// and opened anew, which begins a new log. What was written before is replayed; the batch that
 /// failed may be there too, which does no harm, as it comes again.
-std::string DefinitionState::write(rocksdb::WriteBatch& batch, bool sync) {
+std::string RocksDefinitions::commit(rocksdb::WriteBatch& batch, bool sync) {
   if (std::string failure = open_if_closed(); !failure.empty()) return failure;
   rocksdb::WriteOptions options;
   options.sync = sync;
@@ -276,7 +288,7 @@ std::string DefinitionState::write(rocksdb::WriteBatch& batch, bool sync) {
   return "cannot write to " + options_.directory + ": " + status.ToString();
 }
 
-std::string DefinitionState::open_if_closed(bool create) {
+std::string RocksDefinitions::open_if_closed(bool create) {
   if (db_) return {};
   auto opened = open_definitions_db(options_, create);
   if (!opened) return opened.error().text;
@@ -284,7 +296,7 @@ std::string DefinitionState::open_if_closed(bool create) {
   return {};
 }
 
-void DefinitionState::log_outcome(const std::string& failure) {
+void RocksDefinitions::log_outcome(const std::string& failure) {
   constexpr uint32_t kSayAgain = 20;  // attempts, which take about half a minute
   if (!failure.empty() || failures_ > 0) options_.on_write_failure(failure);
   if (failure.empty()) {
@@ -296,7 +308,7 @@ void DefinitionState::log_outcome(const std::string& failure) {
   }
 }
 
-std::string DefinitionState::fingerprint() {
+std::string RocksDefinitions::fingerprint() {
   std::lock_guard lock(db_mutex_);
   if (!db_) return {};
   const auto stored = read_definitions(*db_, false);
@@ -305,7 +317,7 @@ std::string DefinitionState::fingerprint() {
   return {};
 }
 
-std::string DefinitionState::checkpoint(const std::string& directory) {
+std::string RocksDefinitions::checkpoint(const std::string& directory) {
   std::lock_guard db_lock(db_mutex_);
   if (std::lock_guard lock(mutex_); !writable_ || !writing_.empty())
     return "the definitions cannot be written at the moment";
@@ -315,7 +327,7 @@ std::string DefinitionState::checkpoint(const std::string& directory) {
   return failure;
 }
 
-Result<DefinitionList, std::string> DefinitionState::snapshot() {
+Result<DefinitionList, std::string> RocksDefinitions::snapshot() {
   std::unique_lock db_lock(db_mutex_);
   const std::shared_ptr<RocksDb> db = db_;
   if (!db) return std::string("the definitions cannot be read while their writes fail");
@@ -327,12 +339,12 @@ Result<DefinitionList, std::string> DefinitionState::snapshot() {
   return all;
 }
 
-void DefinitionState::skip_queue_ids(uint64_t first) {
+void RocksDefinitions::skip_queue_ids(uint64_t first) {
   std::lock_guard lock(mutex_);
   next_id_ = ids_until_ = std::max(next_id_, first);
 }
 
-void DefinitionState::close() {
+void RocksDefinitions::close() {
   std::lock_guard writer(writer_);
   {
     std::lock_guard lock(mutex_);
@@ -356,58 +368,30 @@ void DefinitionState::close() {
   log_for("storage")->critical("{} changes to definitions could not be written and are lost", lost);
 }
 
-/// The broker reads definitions only while it starts. Only tests read them from the database.
-DefinitionList DefinitionState::read_written() {
-  if (at_start_) return *at_start_;
+DefinitionList RocksDefinitions::read_all() {
+  std::lock_guard lock(db_mutex_);
+  if (at_start_) return *std::exchange(at_start_, std::nullopt);
   auto stored = db_ ? read_definitions(*db_, true)
                     : read_definitions(RocksOptions{options_.directory, options_.durability});
   TARRY_INVARIANT(stored.has_value());
   return std::move(stored->all);
 }
 
-DefinitionList DefinitionState::read_all() {
-  std::lock_guard lock(db_mutex_);
-  return at_start_ ? *std::exchange(at_start_, std::nullopt) : read_written();
-}
-
-std::optional<std::string> DefinitionState::read(std::string_view key) {
-  {
-    // What was written but is not durable yet, latest first.
-    std::lock_guard lock(mutex_);
-    for (auto* list : {&pending_, &writing_}) {
-      for (auto one = list->rbegin(); one != list->rend(); ++one) {
-        const auto& puts = one->batch.puts;
-        for (auto put = puts.rbegin(); put != puts.rend(); ++put) {
-          if (put->first == key) return put->second;
-        }
-        for (const auto& erased : one->batch.erases) {
-          if (erased == key) return std::nullopt;
-        }
-      }
-    }
-  }
-  std::lock_guard lock(db_mutex_);
-  for (auto& [name, value] : read_written()) {
-    if (name == key) return std::move(value);
-  }
-  return std::nullopt;
-}
-
 /// Under the mutex.
-void DefinitionState::want_ids() {
+void RocksDefinitions::want_ids() {
   if (ids_wanted_ || ids_passing_) return;
   ids_wanted_ = true;
   schedule();
 }
 
-std::optional<QueueId> DefinitionState::next_queue_id() {
+std::optional<QueueId> RocksDefinitions::next_queue_id() {
   std::lock_guard lock(mutex_);
   if (ids_until_ - next_id_ <= queue_id_block / 2) want_ids();
   if (next_id_ == ids_until_) return std::nullopt;
   return QueueId(next_id_++);
 }
 
-void DefinitionState::when_queue_id(Task then) {
+void RocksDefinitions::when_queue_id(Task then) {
   std::lock_guard lock(mutex_);
   if (next_id_ < ids_until_) {  // they have come meanwhile
     options_.run(std::move(then));
@@ -417,47 +401,6 @@ void DefinitionState::when_queue_id(Task then) {
   want_ids();
 }
 
-class RocksDefinitionStore final : public DefinitionStore {
- public:
-  explicit RocksDefinitionStore(std::shared_ptr<DefinitionState> state)
-      : state_(std::move(state)) {}
-  ~RocksDefinitionStore() override { state_->close(); }
-
-  void write(DefinitionBatch batch, Task done) override {
-    state_->enqueue({std::move(batch), std::move(done)});
-  }
-
-  void if_out_of_room(Task then) override { state_->enqueue({{}, {}, std::move(then)}); }
-
-  void write_and_wait(DefinitionBatch batch) override {
-    struct Signal {
-      std::mutex mutex;
-      std::condition_variable changed;
-      bool done = false;
-    };
-    auto signal = std::make_shared<Signal>();
-    const auto done = [signal] {
-      std::lock_guard lock(signal->mutex);
-      signal->done = true;
-      signal->changed.notify_all();
-    };
-    state_->enqueue({.batch = std::move(batch), .done = done, .local = true});
-    std::unique_lock lock(signal->mutex);
-    signal->changed.wait(lock, [&] { return signal->done; });
-  }
-
-  std::vector<std::pair<std::string, std::string>> read_all() override {
-    return state_->read_all();
-  }
-  std::optional<std::string> read(std::string_view key) override { return state_->read(key); }
-  std::optional<QueueId> next_queue_id() override { return state_->next_queue_id(); }
-  void when_queue_id(Task then) override { state_->when_queue_id(std::move(then)); }
-  bool created() const override { return state_->created(); }
-
- private:
-  const std::shared_ptr<DefinitionState> state_;
-};
-
 }  // namespace
 
 Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options) {
@@ -465,13 +408,13 @@ Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& opti
   if (!stored) return stored.error();
   RocksStores stores;
   stores.found_sequence = stored->sequence;
-  auto state = std::make_shared<DefinitionState>(options, std::move(*stored));
+  auto state = std::make_shared<RocksDefinitions>(options, std::move(*stored));
   stores.begin_writing = [state] { return state->begin_writing(); };
   stores.fingerprint = [state] { return state->fingerprint(); };
   stores.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };
   stores.snapshot = [state] { return state->snapshot(); };
   stores.skip_queue_ids = [state](uint64_t first) { state->skip_queue_ids(first); };
-  stores.definitions = std::make_unique<RocksDefinitionStore>(std::move(state));
+  stores.definitions = {state.get(), [state](DefinitionStore*) { state->close(); }};
   return stores;
 }
 

@@ -394,7 +394,7 @@ Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options)
     if (std::string failure = definitions(); !failure.empty()) return failure;
     return due->open();
   };
-  stores->due = make_due_store(std::move(table), options.run, options.read_alarm);
+  stores->due = std::make_shared<DueStoreCore>(std::move(table), options.run, options.read_alarm);
   return stores;
 }
 

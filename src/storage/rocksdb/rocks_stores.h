@@ -60,8 +60,8 @@ struct RocksFailure {
 /// it (FORMAT_ROCKSDB.md). Two instances, since a write-ahead log that failed can only be left by
 /// opening anew.
 struct RocksStores {
-  std::unique_ptr<DefinitionStore> definitions;
-  std::unique_ptr<DueStore> due;
+  std::shared_ptr<DefinitionStore> definitions;  // Dropping it closes the database.
+  std::shared_ptr<DueStore> due;
   /// Opens both databases for writing and returns "" or an error line. The main thread calls it
   /// once. Until then, changes of definitions wait and due indexes keep their entries in memory.
   std::function<std::string()> begin_writing;

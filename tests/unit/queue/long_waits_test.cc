@@ -31,9 +31,7 @@ class LongWaits : public QueueWorld {
   void pass_seconds(int count) {
     for (int i = 0; i < count; ++i) advance(1000);
   }
-  int64_t entries_in_memory() {
-    return static_cast<DueStoreImpl&>(store_->due()).core()->in_memory();
-  }
+  int64_t entries_in_memory() { return static_cast<DueStoreCore&>(store_->due()).in_memory(); }
 };
 
 TEST_F(LongWaits, Rule25_PostponementsWriteNothing) {

@@ -48,8 +48,8 @@ class MapTable final : public DueTable {
 class CompanionTest : public testing::Test {
  protected:
   CompanionTest() : shard(ShardId(0), clock) {
-    store = make_due_store(std::make_unique<MapTable>(),
-                           [this](Task task) { work.push_back(std::move(task)); });
+    store = std::make_shared<DueStoreCore>(std::make_unique<MapTable>(),
+                                           [this](Task task) { work.push_back(std::move(task)); });
     open();
   }
   void open() {
@@ -102,7 +102,7 @@ class CompanionTest : public testing::Test {
   ManualClock clock;
   Shard shard;
   std::deque<Task> work;
-  std::unique_ptr<DueStore> store;
+  std::shared_ptr<DueStore> store;
   Ticket ticket = 1;
   Ticket durable = 0;
   std::vector<Task> asked;

@@ -10,6 +10,7 @@
 
 #include "storage/store_impl.h"
 #include "support/journal_sizes.h"
+#include "support/stored_definition.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/file_system.h"
@@ -124,7 +125,7 @@ TEST_F(BackupTest, HasWhatWasDurableAndNothingOfWhatCameLater) {
   open(directory_ + "/copy");
   EXPECT_EQ(bodies(), (std::vector<std::string>{"one", "two"}));
   EXPECT_EQ(log_->damaged_count(), 0u);
-  EXPECT_EQ(store_->definitions().read("queue"), "seven");
+  EXPECT_EQ(stored_definition(store_->definitions(), "queue"), "seven");
   close();
   open(data());
   EXPECT_EQ(bodies(), (std::vector<std::string>{"one", "two", "three"}));

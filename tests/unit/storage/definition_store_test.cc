@@ -16,6 +16,7 @@
 
 #include "storage/rocksdb/definition_store.h"
 #include "storage/rocksdb/rocks_stores.h"
+#include "support/stored_definition.h"
 
 namespace tarry {
 namespace {
@@ -114,8 +115,8 @@ TEST_F(DefinitionStoreTest, WhatWasWrittenIsThereAfterAReopenInKeyOrder) {
   EXPECT_EQ(all[1].first, "kept");
   EXPECT_EQ(all[2].first, "last");
   EXPECT_EQ(all[3], std::make_pair(zero, std::string("2")));
-  EXPECT_EQ(store().read(zero), "2");
-  EXPECT_EQ(store().read("gone"), std::nullopt);
+  EXPECT_EQ(stored_definition(store(), zero), "2");
+  EXPECT_EQ(stored_definition(store(), "gone"), std::nullopt);
 }
 
 TEST_F(DefinitionStoreTest, TablesHaveTheFormatOfRocksDb78) {
@@ -169,18 +170,7 @@ TEST_F(DefinitionStoreTest, DoneRunsOnTheStoreThreadInOrderOfTheWrites) {
   ASSERT_EQ(order.size(), static_cast<size_t>(kCount));
   EXPECT_TRUE(std::is_sorted(order.begin(), order.end()));
   for (auto id : where) EXPECT_EQ(id, thread_->id());
-  EXPECT_EQ(store().read("same key"), std::to_string(kCount - 1));
-}
-
-TEST_F(DefinitionStoreTest, AReadSeesWhatWasWrittenBeforeIt) {
-  put("a", "old");
-  std::promise<void> gate;
-  thread_->run([free = gate.get_future().share()] { free.wait(); });  // the store thread is busy
-  store().write({{{"a", "new"}, {"b", "1"}}, {}}, {});
-  store().write({{}, {"b"}}, {});
-  EXPECT_EQ(store().read("a"), "new");
-  EXPECT_EQ(store().read("b"), std::nullopt);
-  gate.set_value();
+  EXPECT_EQ(stored_definition(store(), "same key"), std::to_string(kCount - 1));
 }
 
 TEST_F(DefinitionStoreTest, TheEndWritesWhatIsPending) {
@@ -192,7 +182,7 @@ TEST_F(DefinitionStoreTest, TheEndWritesWhatIsPending) {
   EXPECT_TRUE(done);
   gate.set_value();
   open();
-  EXPECT_EQ(store().read("late"), "1");
+  EXPECT_EQ(stored_definition(store(), "late"), "1");
 }
 
 TEST_F(DefinitionStoreTest, QueueIdsAreNeverGivenTwice) {

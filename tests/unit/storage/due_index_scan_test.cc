@@ -50,13 +50,13 @@ class DueScan : public testing::Test {
   DueScan() : shard(ShardId(0), clock) {
     auto made = std::make_unique<ScanTable>();
     table = made.get();
-    store = make_due_store(std::move(made), [this](Task task) { work.push_back(std::move(task)); });
+    store = std::make_shared<DueStoreCore>(std::move(made),
+                                           [this](Task task) { work.push_back(std::move(task)); });
   }
   ~DueScan() override {
     index.reset();
     settle();
-    EXPECT_EQ(static_cast<DueStoreImpl&>(*store).core()->in_memory(), 0)
-        << "the budget's count went wrong";
+    EXPECT_EQ(static_cast<DueStoreCore&>(*store).in_memory(), 0) << "the budget's count went wrong";
   }
   void open(size_t budget) {
     store->set_memory_budget(budget);
@@ -133,7 +133,7 @@ class DueScan : public testing::Test {
   Shard shard;
   std::deque<Task> work;
   ScanTable* table = nullptr;
-  std::unique_ptr<DueStore> store;
+  std::shared_ptr<DueStore> store;
   std::unique_ptr<DueIndex> index;
 };
 

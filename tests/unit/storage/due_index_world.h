@@ -73,7 +73,7 @@ class DueIndexWorld {
       fake = fake_table.get();
       table = std::move(fake_table);
     }
-    store = make_due_store(
+    store = std::make_shared<DueStoreCore>(
         std::move(table), [this](Task task) { work.push_back(std::move(task)); }, alarm);
     store->set_memory_budget(budget);
     open();
@@ -110,13 +110,13 @@ class DueIndexWorld {
     shard.run_turn_for_test();
   }
   uint64_t now() { return shard.now().floor_ms(); }
-  DueStoreCore& core() { return *static_cast<DueStoreImpl&>(*store).core(); }
+  DueStoreCore& core() { return static_cast<DueStoreCore&>(*store); }
 
   ManualClock clock;
   Shard shard;
   std::deque<Task> work;
   FakeTable* fake = nullptr;
-  std::unique_ptr<DueStore> store;
+  std::shared_ptr<DueStore> store;
   std::unique_ptr<DueIndex> index;
   int wakes = 0;
 };

@@ -11,6 +11,7 @@
 #include "storage/format/change_codec.h"
 #include "storage/offline/store_digest.h"
 #include "storage/store_impl.h"
+#include "support/stored_definition.h"
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store_error.h"
 
@@ -128,7 +129,7 @@ TEST_F(ReplicatedDefinitions, ChangesAndQueueIdsWaitForTheFollower) {
 
   lead("b");
   EXPECT_FALSE(store_->definitions().created());
-  EXPECT_EQ(store_->definitions().read("queue"), "1");
+  EXPECT_EQ(stored_definition(store_->definitions(), "queue"), "1");
   follow("a");
   std::optional<QueueId> next;
   exchange_until([&] { return (next = store_->definitions().next_queue_id()).has_value(); });
