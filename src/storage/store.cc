@@ -66,7 +66,7 @@ Result<std::unique_ptr<Store>> Store::open(StoreOptions options, FileSystem& fil
 namespace {
 
 FileError read_databases(Store::Impl& impl, std::string* why) {
-  const auto refuse = [why](const RocksFailure& failure) {
+  const auto refuse = [why](const StoreFailure& failure) {
     if (why)
       *why = failure.text;
     else

@@ -72,7 +72,7 @@ class DefinitionWorld {
   FaultyFileSystem& fs_;
   std::unique_ptr<rocksdb::Env> env_;
   std::deque<Task> tasks_;
-  std::unique_ptr<DefinitionStore> store_;
+  std::shared_ptr<DefinitionStore> store_;
 };
 
 using Contents = std::map<std::string, std::string>;

@@ -42,11 +42,6 @@ bool means_no_hard_links(const FileError& error) {
          error == errc::cross_device_link || error == errc::too_many_links;
 }
 
-/// Returns "cannot <action> <path>: <cause>", or "" if there is no error.
-std::string cannot(const char* action, const std::string& path, const FileError& error) {
-  return error ? std::string("cannot ") + action + " " + path + ": " + error.message() : "";
-}
-
 /// Each function returns "" on success and an error line otherwise.
 class Backup {
  public:
@@ -213,7 +208,7 @@ class Backup {
   std::string copy_clock() {
     const std::string from = data_dir_ + "/clock";
     const FileError error = files_.status(from).error();
-    if (error == boost::system::errc::no_such_file_or_directory) return {};
+    if (is_absent(error)) return {};
     if (error) return cannot("read", from, error);
     BackupProgress uncounted;
     return copier_.copy(from, target_.path() + "/clock", std::nullopt, uncounted);

@@ -4,6 +4,7 @@
 #include <array>
 #include <cstring>
 
+#include "storage/backup/backup_target.h"
 #include "storage/format/record_codec.h"
 
 namespace tarry {
@@ -33,13 +34,13 @@ Result<BackupCopier::Digest, std::string> BackupCopier::read(const std::string& 
                                                              std::optional<uint64_t> bytes,
                                                              Use use) {
   const auto file = files_.open(path, FileSystem::Open::read);
-  if (!file) return "cannot read " + path + ": " + file.error().message();
+  if (!file) return read_failure_text(path, file.error());
   Digest digest;
   for (const uint64_t end = bytes.value_or(UINT64_MAX); digest.bytes < end;) {
     if (cancel_.load(std::memory_order_relaxed)) return std::string("cancelled");
     const size_t wanted = std::min<uint64_t>(buffer_.size(), end - digest.bytes);
     const auto got = (*file)->pread({buffer_.data(), wanted}, digest.bytes);
-    if (!got) return "cannot read " + path + ": " + got.error().message();
+    if (!got) return read_failure_text(path, got.error());
     if (*got == 0 && bytes) return path + " has become shorter since the backup began";
     if (*got == 0) break;
     if (std::string failure = use(ByteSpan(buffer_.data(), *got), digest.bytes); !failure.empty())
@@ -52,18 +53,15 @@ Result<BackupCopier::Digest, std::string> BackupCopier::read(const std::string& 
 
 std::string BackupCopier::copy(const std::string& from, const std::string& to,
                                std::optional<uint64_t> bytes, BackupProgress& progress) {
-  const auto write_failure = [&](const FileError& error) {
-    return error ? "cannot write " + to + ": " + error.message() : "";
-  };
   auto out = files_.open(to, FileSystem::Open::create);
-  if (!out) return write_failure(out.error());
+  if (!out) return cannot("write", to, out.error());
   const auto original = read(from, bytes, [&](ByteSpan piece, uint64_t offset) {
     progress.bytes += piece.size();
-    return write_failure(write_sparsely(**out, piece, offset));
+    return cannot("write", to, write_sparsely(**out, piece, offset));
   });
   if (!original) return original.error();
-  if (FileError error = (*out)->truncate(original->bytes)) return write_failure(error);
-  if (FileError error = (*out)->sync_data()) return write_failure(error);
+  if (FileError error = (*out)->truncate(original->bytes)) return cannot("write", to, error);
+  if (FileError error = (*out)->sync_data()) return cannot("write", to, error);
   (*out)->drop_cached_pages();
   out->reset();
   const auto copied = read(to, std::nullopt, [](ByteSpan, uint64_t) { return std::string(); });

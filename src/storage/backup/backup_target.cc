@@ -17,8 +17,7 @@ std::string BackupTarget::check(const std::string& data_dir) const {
   for (const std::string& path : {directory_, partial_}) {
     const FileError error = files_.status(path).error();
     if (!error) return path + " already exists; a backup needs a new directory";
-    if (error != boost::system::errc::no_such_file_or_directory)
-      return path + ": " + error.message();
+    if (!is_absent(error)) return path + ": " + error.message();
   }
   // This only resolves symbolic links, which FileSystem does not model.
   std::error_code error;
@@ -32,11 +31,9 @@ std::string BackupTarget::check(const std::string& data_dir) const {
 }
 
 std::string BackupTarget::create() {
-  if (FileError error = files_.make_directory(partial_))
-    return "cannot create " + partial_ + ": " + error.message();
+  if (FileError error = files_.make_directory(partial_)) return cannot("create", partial_, error);
   state_ = State::empty;
-  if (FileError error = mark()) return "cannot create " + mark_path() + ": " + error.message();
-  return {};
+  return cannot("create", mark_path(), mark());
 }
 
 FileError BackupTarget::mark() {
@@ -50,17 +47,13 @@ FileError BackupTarget::mark() {
 
 std::string BackupTarget::complete() {
   state_ = State::unmarked;  // even an unlink that fails may have taken effect
-  if (FileError error = files_.unlink(mark_path()))
-    return "cannot remove " + mark_path() + ": " + error.message();
-  if (FileError error = files_.sync_directory(partial_))
-    return "cannot sync " + partial_ + ": " + error.message();
+  if (FileError error = files_.unlink(mark_path())) return cannot("remove", mark_path(), error);
+  if (FileError error = files_.sync_directory(partial_)) return cannot("sync", partial_, error);
   if (FileError error = files_.rename(partial_, directory_))
-    return "cannot rename " + partial_ + " to " + directory_ + ": " + error.message();
+    return cannot("rename", partial_ + " to " + directory_, error);
   state_ = State::renamed;
   const std::string parent = parent_directory(directory_);
-  if (FileError error = files_.sync_directory(parent))
-    return "cannot sync " + parent + ": " + error.message();
-  return {};
+  return cannot("sync", parent, files_.sync_directory(parent));
 }
 
 void BackupTarget::discard() {

@@ -7,6 +7,11 @@
 
 namespace tarry {
 
+/// Returns "cannot <action> <path>: <cause>", or "" if there is no error.
+inline std::string cannot(const char* action, const std::string& path, const FileError& error) {
+  return error ? std::string("cannot ") + action + " " + path + ": " + error.message() : "";
+}
+
 /// The directory that a backup is written to. It is called `<directory>.partial` until it is
 /// complete. A crash at any point leaves it absent, empty, marked as incomplete, or complete.
 ///

@@ -3,8 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "storage/files/make_directories.h"
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/files/read_alarm.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
@@ -22,9 +21,6 @@ constexpr uint64_t kChecksATrim = 10;
 constexpr milliseconds kDetachPatience{5000};
 constexpr size_t kSyncFilesMax = 32;  // above: one syncfs
 
-bool missing(const FileError& error) {
-  return error == boost::system::errc::no_such_file_or_directory;
-}
 bool no_descriptor(const FileError& error) {
   return error.value() == EMFILE || error.value() == ENFILE;
 }
@@ -234,7 +230,7 @@ FileError Barrier::write_stream(BarrierLink& link, SegmentFiles& files, LogStrea
   std::set<std::string>& directories = files.durable ? link.directories : never_synced;
   bool created = false;
   FileError error = stream.write(created);
-  if (missing(error)) {
+  if (is_absent(error)) {
     error = make_directories(files_, options_.data_dir, files.directory(), directories);
     if (error) return error;
     error = stream.write(created);
@@ -368,7 +364,7 @@ void Barrier::sync_streams(const std::vector<BarrierLink*>& links) {
 void Barrier::sync_names(BarrierLink& link) {
   for (auto it = link.directories.begin(); it != link.directories.end();) {
     FileError error = files_.sync_directory(*it);
-    if (error && !missing(error)) {
+    if (error && !is_absent(error)) {
       failed(link, *it, "sync directory", error);
       return;
     }

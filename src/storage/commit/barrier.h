@@ -174,7 +174,7 @@ class Barrier {
   /// Other threads may use only those of its functions that say so.
   Journal& journal() { return journal_; }
   /// Reads the journal of earlier runs. Call it once, before anything is submitted.
-  Result<LoadedJournal, JournalFailure> load_journal(const Inventory& inventory, bool accept_loss);
+  Result<LoadedJournal, StoreFailure> load_journal(const Inventory& inventory, bool accept_loss);
   /// Ends the validity of the last run's inventory. Returns "" or the error line.
   [[nodiscard]] std::string begin_inventory();
   /// Sends small writes to the journal from now on.

@@ -5,8 +5,8 @@
 
 namespace tarry {
 
-Result<LoadedJournal, JournalFailure> Barrier::load_journal(const Inventory& inventory,
-                                                            bool accept_loss) {
+Result<LoadedJournal, StoreFailure> Barrier::load_journal(const Inventory& inventory,
+                                                          bool accept_loss) {
   // The mutex keeps the barrier's thread out of a new round, in which it would look at the journal.
   std::unique_lock lock(mutex_);
   round_over_.wait(lock, [this] { return !in_round_; });

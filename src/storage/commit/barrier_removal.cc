@@ -2,7 +2,7 @@
 #include <utility>
 
 #include "storage/commit/barrier.h"
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "storage/files/make_directories.h"
+#include "storage/files/file_calls.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {

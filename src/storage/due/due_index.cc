@@ -126,8 +126,10 @@ void DueIndexImpl::pop(size_t source) {
   } else {
     page_.pop_front();
   }
-  if (!nothing_in(source) && head(source).dead()) [[unlikely]]
-    drop_dead(source);
+}
+
+void DueIndexImpl::drop_dead(size_t source) {
+  for (; !nothing_in(source) && head(source).dead(); pop(source)) count_change(-1);
 }
 
 DueIndexImpl::Heads DueIndexImpl::find_heads() const {
@@ -159,6 +161,7 @@ size_t DueIndexImpl::take_due(uint64_t now_ms, std::span<DueEntry> out) {
       scan_taken_ = std::max(scan_taken_, head(source).key());
       out[taken++] = head(source).unpack();
       pop(source);
+      drop_dead(source);
       more = !nothing_in(source) && taken < out.size() && head(source).key() < heads.second &&
              takeable(head(source), now_ms);
     }

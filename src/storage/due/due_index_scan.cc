@@ -13,16 +13,6 @@ namespace {
 
 bool by_key(const DueItem& a, const DueItem& b) { return a.key() < b.key(); }
 
-/// The first `most` of `items` by key, in order.
-void keep_first(std::vector<DueItem>& items, size_t most) {
-  if (items.size() > most) {
-    std::nth_element(items.begin(), items.begin() + static_cast<ptrdiff_t>(most), items.end(),
-                     by_key);
-    items.resize(most);
-  }
-  std::sort(items.begin(), items.end(), by_key);
-}
-
 std::vector<DueFound> found_in(const std::vector<DueItem>& items, size_t skip, size_t count) {
   std::vector<DueFound> found;
   const size_t end = std::min(items.size(), skip + count);
@@ -33,8 +23,7 @@ std::vector<DueFound> found_in(const std::vector<DueItem>& items, size_t skip, s
 
 /// In a sequence that is in order: the place of `key`, or null.
 DueItem* find_in(std::deque<DueItem>& items, DueKey key) {
-  auto at = std::lower_bound(items.begin(), items.end(), key,
-                             [](const DueItem& item, const DueKey& k) { return item.key() < k; });
+  auto at = std::ranges::lower_bound(items, key, {}, &DueItem::key);
   return at != items.end() && at->key() == key && !at->dead() ? &*at : nullptr;
 }
 
@@ -44,8 +33,7 @@ DueItem* find_in(std::deque<DueItem>& items, DueKey key) {
 std::vector<DueItem> DueIndexImpl::held_from(DueKey from, size_t most) {
   std::vector<DueItem> held;
   const auto add_from = [&](const std::deque<DueItem>& items) {
-    auto at = std::lower_bound(items.begin(), items.end(), from,
-                               [](const DueItem& item, const DueKey& k) { return item.key() < k; });
+    auto at = std::ranges::lower_bound(items, from, {}, &DueItem::key);
     for (size_t n = 0; n < most && at != items.end(); ++at) {
       if (at->dead()) continue;
       held.push_back(*at);
@@ -68,7 +56,9 @@ std::vector<DueItem> DueIndexImpl::held_from(DueKey from, size_t most) {
     std::push_heap(first.begin(), first.end(), by_key);
   }
   held.insert(held.end(), first.begin(), first.end());
-  keep_first(held, most);
+  const auto kept = std::min(held.size(), most);
+  std::ranges::partial_sort(held, held.begin() + static_cast<ptrdiff_t>(kept), by_key);
+  held.resize(kept);
   return held;
 }
 
@@ -213,18 +203,6 @@ void DueIndexImpl::erase(std::span<DueFound> found) {
   erase_in_table(elsewhere);
   size_ -= erased;
   for (size_t source = 0; source < lanes_.size() + 2; ++source) drop_dead(source);
-}
-
-void DueIndexImpl::drop_dead(size_t source) {
-  while (!nothing_in(source) && head(source).dead()) {
-    count_change(-1);
-    if (source < lanes_.size())
-      lanes_[source].fifo.pop_front();
-    else if (source == lanes_.size())
-      heap_.pop();
-    else
-      page_.pop_front();
-  }
 }
 
 }  // namespace tarry

@@ -21,11 +21,6 @@ size_t page_count(const DueStoreCore& core) {
   return core.in_memory() > plenty ? kDuePageCount / 32 : kDuePageCount;
 }
 
-void sort_by_key(std::vector<DueItem>& items) {
-  std::sort(items.begin(), items.end(),
-            [](const DueItem& a, const DueItem& b) { return a.key() < b.key(); });
-}
-
 }  // namespace
 
 /// Nothing here waits for a disk but in the worst case. While the store thread keeps pace it does
@@ -57,7 +52,7 @@ void DueIndexImpl::spill_items(std::vector<DueItem>& items, Pressure pressure) {
 }
 
 bool DueIndexImpl::put_here(std::vector<DueItem>& batch, bool may_wait) {
-  sort_by_key(batch);
+  std::ranges::sort(batch, {}, &DueItem::key);
   if (!core_->table().put(generation_, batch, may_wait)) return false;
   core_->count(-static_cast<int64_t>(batch.size()));
   return true;
@@ -66,7 +61,7 @@ bool DueIndexImpl::put_here(std::vector<DueItem>& batch, bool may_wait) {
 void DueIndexImpl::put_later(std::vector<DueItem> batch) {
   core_->run([core = core_, self = self_, shard = &shard_, generation = generation_,
               moved = std::move(batch)]() mutable {
-    sort_by_key(moved);
+    std::ranges::sort(moved, {}, &DueItem::key);
     if (core->table().put(generation, moved, true)) {
       core->count(-static_cast<int64_t>(moved.size()));
       return;

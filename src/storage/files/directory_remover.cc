@@ -9,9 +9,8 @@
 namespace tarry {
 
 Result<bool> remove_tree(FileSystem& files, const std::string& path) {
-  constexpr auto kMissing = boost::system::errc::no_such_file_or_directory;
   const auto entries = files.list(path);
-  if (entries.error() == kMissing) return false;
+  if (is_absent(entries.error())) return false;
   if (!entries) return {kAsError, entries.error()};
   FileError first;
   // In reverse order a segment goes before its ack log, so a crash revives no settled message.
@@ -20,7 +19,7 @@ Result<bool> remove_tree(FileSystem& files, const std::string& path) {
     const std::string child = path + "/" + entry.name;
     const FileError error =
         entry.directory ? remove_tree(files, child).error() : files.unlink(child);
-    if (!first && error != kMissing) first = error;
+    if (!first && !is_absent(error)) first = error;
   }
   if (!first) first = files.remove_directory(path);
   if (first) return {kAsError, first};

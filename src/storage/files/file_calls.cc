@@ -22,6 +22,18 @@ Result<std::vector<DirectoryEntry>> list_if_present(FileSystem& files, const std
   return entries;
 }
 
+FileError make_directories(FileSystem& files, const std::string& root, const std::string& directory,
+                           std::set<std::string>& to_sync) {
+  for (size_t slash = root.size(); slash != std::string::npos;) {
+    slash = directory.find('/', slash + 1);
+    const std::string path = directory.substr(0, slash);
+    const FileError error = files.make_directory(path);
+    if (error && error != boost::system::errc::file_exists) return error;
+    if (!error) to_sync.insert(path.substr(0, path.rfind('/')));
+  }
+  return {};
+}
+
 FileError write_file_header(File& file, const FileHeader& header) {
   std::array<std::byte, kFileHeaderBytes> bytes{};
   encode_file_header(bytes.data(), header);

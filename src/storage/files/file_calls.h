@@ -1,13 +1,16 @@
 #pragma once
 
+#include <cerrno>
 #include <cstdint>
+#include <set>
 #include <string>
+#include <system_error>
 #include <vector>
 
 #include "storage/format/record_codec.h"
 #include "tarrymq/storage/file_system.h"
 
-// Short sequences of calls to the file system that several parts of the store need. They block.
+// Short sequences of calls to the file system, which block, and what their errors mean.
 
 namespace tarry {
 
@@ -21,9 +24,25 @@ inline StoreFailure read_failure(const std::string& path, const FileError& error
   return {error, read_failure_text(path, error)};
 }
 
+/// Reports whether a call failed for lack of blocks, inodes or quota.
+inline bool means_out_of_room(const FileError& error) {
+  return error.value() == ENOSPC || error.value() == EDQUOT;
+}
+
+/// Does the same for an error line. RocksDB keeps only the text of many errors.
+inline bool means_out_of_room(const std::string& failure) {
+  return failure.find(std::generic_category().message(ENOSPC)) != std::string::npos ||
+         failure.find(std::generic_category().message(EDQUOT)) != std::string::npos;
+}
+
 Result<std::vector<std::byte>> read_whole_file(FileSystem& files, const std::string& path);
 /// A directory that does not exist is empty.
 Result<std::vector<DirectoryEntry>> list_if_present(FileSystem& files, const std::string& path);
+/// Makes `directory` and its missing parents below `root`. Each directory that gets a new name in
+/// it is added to `to_sync`.
+[[nodiscard]] FileError make_directories(FileSystem& files, const std::string& root,
+                                         const std::string& directory,
+                                         std::set<std::string>& to_sync);
 
 [[nodiscard]] inline FileError write_at(File& file, ByteSpan bytes, uint64_t offset) {
   return file.pwritev({&bytes, 1}, offset);

@@ -1,12 +1,11 @@
 #include "storage/files/inventory.h"
 
-#include <cinttypes>
-#include <cstdio>
 #include <sstream>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "storage/files/file_calls.h"
 #include "storage/format/journal_codec.h"
 #include "storage/format/record_codec.h"
 #include "tarrymq/runtime/log.h"
@@ -50,9 +49,8 @@ FileError write_inventory(FileSystem& files, const std::string& data_dir, std::s
     return error;
   for (const auto& [name, bytes] : journal)
     lines += std::to_string(bytes) + " " + kJournalDirectory + "/" + name + "\n";
-  char head[64];
-  std::snprintf(head, sizeof head, "%s %d %08" PRIx32 "\n", kInventoryWord, kInventoryVersion,
-                text_checksum(lines));
+  const std::string head =
+      fmt::format("{} {} {:08x}\n", kInventoryWord, kInventoryVersion, text_checksum(lines));
   return replace_file(files, data_dir + kInventoryName, as_bytes(head + lines));
 }
 
@@ -88,21 +86,17 @@ FileError Inventory::write_running(FileSystem& files, const std::string& data_di
 FileError Inventory::remove(FileSystem& files, const std::string& data_dir) {
   const FileError error = files.unlink(data_dir + kInventoryName);
   // An earlier call may have unlinked it and then failed to sync.
-  if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+  if (error && !is_absent(error)) return error;
   return files.sync_directory(data_dir);
 }
 
 Result<Inventory> Inventory::read(FileSystem& files, const std::string& data_dir) {
   Inventory inventory;
   const std::string path = data_dir + kInventoryName;
-  auto file = files.open(path, FileSystem::Open::read);
-  if (file.error() == boost::system::errc::no_such_file_or_directory) return inventory;
-  if (!file) return file.error();
-  auto bytes = (*file)->size();
+  const auto bytes = read_whole_file(files, path);
+  if (is_absent(bytes.error())) return inventory;
   if (!bytes) return bytes.error();
-  std::string text(*bytes, '\0');
-  auto read = (*file)->pread({reinterpret_cast<std::byte*>(text.data()), text.size()}, 0);
-  if (!read) return read.error();
+  const std::string text(as_text(*bytes));
   std::istringstream in(text);
   std::string word;
   int version = 0;

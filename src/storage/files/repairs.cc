@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "storage/files/file_calls.h"
-#include "storage/files/out_of_room.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -46,7 +45,7 @@ void change_durably(FileSystem& files, std::vector<Repairs::Seal>& seals, Postpo
       postponed.seals.push_back(seal);
       postponed.directories.insert(directory);
       postponed.reason = "could not seal " + seal.path + ": " + error.message();
-    } else if (error && error != boost::system::errc::no_such_file_or_directory) {
+    } else if (error && !is_absent(error)) {
       warn_of_repair("seal " + seal.path, error);
     }
     return error.failed();
@@ -88,7 +87,7 @@ void Repairs::unlink_in_order(const std::string& directory,
     for (const auto& group : groups) {
       for (const std::string& path : group) {
         const FileError error = files.unlink(path);
-        if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+        if (error && !is_absent(error)) return error;
       }
       if (&group == &groups.back()) break;
       if (FileError error = files.sync_directory(directory)) return error;

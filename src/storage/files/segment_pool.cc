@@ -3,6 +3,7 @@
 #include <array>
 #include <utility>
 
+#include "storage/files/file_calls.h"
 #include "storage/format/record_codec.h"
 #include "tarrymq/runtime/log.h"
 
@@ -35,7 +36,7 @@ std::optional<std::string> SegmentPool::put(const std::string& path) {
 std::optional<std::string> SegmentPool::move_in(const std::string& path) {
   const std::string name = std::to_string(next_name_++);
   FileError error = files_.rename(path, path_of(name));
-  if (error == boost::system::errc::no_such_file_or_directory) {
+  if (is_absent(error)) {
     error = files_.make_directory(directory_);
     if (!error) error = files_.rename(path, path_of(name));
   }
@@ -60,7 +61,7 @@ bool SegmentPool::discard(const std::string& path) {
 void SegmentPool::unlink_later(std::string path) {
   aside_([this, path = std::move(path)] {
     const FileError error = files_.unlink(path);
-    if (error && error != boost::system::errc::no_such_file_or_directory)
+    if (error && !is_absent(error))
       log_for("storage")->warn("could not unlink {}: {}", path, error.message());
   });
 }
@@ -102,11 +103,9 @@ FileError SegmentPool::make_unusable(const std::string& path) {
     return make_error_code(boost::system::errc::file_too_large);
   std::array<std::byte, kFileHeaderBytes> header{};
   encode_unused_header(header.data());
-  const ByteSpan front(header);
   const std::array<std::byte, kTrailerBytes> nothing{};
-  const ByteSpan back(nothing);
-  FileError error = (*file)->pwritev({&back, 1}, *size - nothing.size());
-  if (!error) error = (*file)->pwritev({&front, 1}, 0);
+  FileError error = write_at(**file, nothing, *size - nothing.size());
+  if (!error) error = write_at(**file, header, 0);
   return error ? error : (*file)->sync_data();
 }
 
@@ -153,23 +152,19 @@ std::optional<uint64_t> SegmentPool::end_of(const std::string& path) {
   return it == ends_.end() ? std::optional<uint64_t>() : it->second.bytes;
 }
 
-FileError SegmentPool::cut(const std::string& path, uint64_t bytes) {
-  auto file = files_.open(path, FileSystem::Open::write);
-  if (!file && file.error() == boost::system::errc::no_such_file_or_directory) return {};
-  return file ? (*file)->truncate(bytes) : file.error();
-}
-
-FileError SegmentPool::sync(const std::string& path) {
-  auto file = files_.open(path, FileSystem::Open::write);
-  if (!file && file.error() == boost::system::errc::no_such_file_or_directory) return {};
-  return file ? (*file)->sync_data() : file.error();
+FileError SegmentPool::cut(const std::string& path, uint64_t bytes, bool durably) {
+  const FileError error = change_file(files_, path, [&](File& file) {
+    const FileError failed = file.truncate(bytes);
+    return failed || !durably ? failed : file.sync_data();
+  });
+  return is_absent(error) ? FileError{} : error;
 }
 
 void SegmentPool::trim_idle() {
   std::lock_guard lock(mutex_);
   for (auto it = ends_.begin(); it != ends_.end();) {
     const bool was_idle = std::exchange(it->second.idle, true);
-    if (was_idle && !cut(it->first, it->second.bytes))
+    if (was_idle && !cut(it->first, it->second.bytes, false))
       it = ends_.erase(it);
     else
       ++it;
@@ -190,8 +185,7 @@ FileError SegmentPool::trim_all() {
   std::lock_guard lock(mutex_);
   FileError first;
   for (const auto& [path, end] : ends_) {
-    FileError error = cut(path, end.bytes);
-    if (!error) error = sync(path);
+    const FileError error = cut(path, end.bytes, true);
     if (error && !first) first = error;
   }
   ends_.clear();

@@ -81,8 +81,7 @@ class SegmentPool {
     bool idle = false;  // not written since the last look
   };
   [[nodiscard]] FileError make_unusable(const std::string& path);
-  [[nodiscard]] FileError cut(const std::string& path, uint64_t bytes);
-  [[nodiscard]] FileError sync(const std::string& path);
+  [[nodiscard]] FileError cut(const std::string& path, uint64_t bytes, bool durably);
   std::string path_of(const std::string& name) const { return directory_ + "/" + name; }
   std::optional<std::string> move_in(const std::string& path);
   void unlink(const std::string& name);

@@ -119,7 +119,7 @@ std::string text_behind_length(ByteSpan bytes) {
 void seal_events(std::span<std::byte> events, uint32_t seed) {
   while (!events.empty()) {
     uint32_t bytes = load_le<uint32_t>(events.data() + 4);
-    store_le<uint32_t>(events.data(), checksum(events.data() + 4, bytes - 4, seed));
+    seal_record(events.data(), bytes, seed);
     events = events.subspan(bytes);
   }
 }
@@ -194,9 +194,7 @@ std::optional<AckEvent> decode_event(ByteSpan in, uint32_t seed) {
   const std::byte* p = in.data();
   AckEvent event;
   event.bytes = load_le<uint32_t>(p + 4);
-  if (event.bytes < kEventHeadBytes + 4 || event.bytes > in.size() || event.bytes > kEventBytesMax)
-    return {};
-  if (load_le<uint32_t>(p) != checksum(p + 4, event.bytes - 4, seed)) return {};
+  if (event.bytes > kEventBytesMax || !has_right_checksum(in, kEventHeadBytes + 4, seed)) return {};
   event.kind = static_cast<AckKind>(p[8]);
   const uint32_t flags = load_le<uint32_t>(p + 8) >> 8;  // with the two reserved bytes
   if (flags > (event.kind == AckKind::park ? kParkFlags : 0)) return {};

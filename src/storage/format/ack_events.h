@@ -58,6 +58,19 @@ struct AckEvent {
   uint32_t error_at = 0,
            error_bytes = 0;  // where in the event its error text is; none: an earlier one holds on
   std::vector<OrdinalRun> spared;  // kind all_gone
+
+  /// Calls `visit(first, count)` for each run of records that the event settles for good.
+  template <class Visit>
+  void for_each_gone(Visit visit) const {
+    if (kind == AckKind::gone) visit(first, count);
+    if (kind != AckKind::all_gone) return;
+    uint32_t from = 0;
+    for (const OrdinalRun& run : spared) {
+      if (run.first > from) visit(from, run.first - from);
+      from = run.first + run.count;
+    }
+    if (first > from) visit(from, first - from);
+  }
 };
 
 inline constexpr uint32_t kEventHeadBytes = 12;

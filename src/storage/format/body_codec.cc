@@ -1,9 +1,9 @@
 #include "storage/format/body_codec.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <charconv>
-#include <cinttypes>
-#include <cstdio>
 
 #include "storage/format/record_codec.h"
 
@@ -23,11 +23,7 @@ uint32_t block_seed(BodyReference body, size_t block) {
 
 }  // namespace
 
-std::string BodyReference::name() const {
-  char digits[kBodyNameDigits + 2];
-  (void)std::snprintf(digits, sizeof digits, "/%016" PRIx64, id);
-  return std::string(kBodiesDirectory) + digits;
-}
+std::string BodyReference::name() const { return fmt::format("{}/{:016x}", kBodiesDirectory, id); }
 
 uint64_t BodyReference::file_bytes() const { return size + blocks_in(size) * kBodyChecksumBytes; }
 

@@ -1,8 +1,8 @@
 #include "storage/format/journal_codec.h"
 
-#include <array>
+#include <fmt/core.h>
+
 #include <charconv>
-#include <cstdio>
 
 #include "storage/format/record_codec.h"
 
@@ -52,18 +52,6 @@ bool journal_head_is_intact(const std::byte* head, uint32_t seed, uint32_t offse
          load_le<uint32_t>(head) == journal_head_checksum(head, seed);
 }
 
-bool repair_journal_head(std::byte* head, uint32_t seed, uint32_t offset) {
-  for (size_t at = 0; at < kJournalHeadBytes; ++at) {
-    const std::byte found = head[at];
-    for (unsigned value = 0; value <= UINT8_MAX; ++value) {
-      head[at] = static_cast<std::byte>(value);
-      if (journal_head_is_intact(head, seed, offset)) return true;
-    }
-    head[at] = found;
-  }
-  return false;
-}
-
 std::string unknown_in_journal_head(const std::byte* head) {
   const auto version = static_cast<unsigned>(head[kJournalVersionAt]);
   if (version != kJournalVersion) return "a record of format version " + std::to_string(version);
@@ -100,9 +88,7 @@ JournalRecord decode_journal_head(const std::byte* head) {
 }
 
 std::string JournalFileName::text() const {
-  std::array<char, 32> name{};
-  (void)std::snprintf(name.data(), name.size(), "%08x-%08x.jnl", sequence, seed);
-  return name.data();
+  return fmt::format("{:08x}-{:08x}.jnl", sequence, seed);
 }
 
 std::optional<JournalFileName> JournalFileName::parse(const std::string& name) {

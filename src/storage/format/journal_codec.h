@@ -67,8 +67,6 @@ void encode_journal_head(std::byte* out, const JournalRecord& record);
 void seal_journal_head(std::byte* head, uint32_t seed, uint32_t offset);
 /// Reports whether the bytes are an intact head that was sealed for this place.
 bool journal_head_is_intact(const std::byte* head, uint32_t seed, uint32_t offset);
-/// Corrects a head in which one byte is wrong. Returns false if no such change makes it intact.
-bool repair_journal_head(std::byte* head, uint32_t seed, uint32_t offset);
 /// Describes what this version does not define in an intact head. Returns "" if it knows all of it.
 std::string unknown_in_journal_head(const std::byte* head);
 JournalRecord decode_journal_head(const std::byte* head);

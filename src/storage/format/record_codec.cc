@@ -103,6 +103,24 @@ uint32_t checksum(const std::byte* p, size_t bytes, uint32_t seed) {
   return crc32_iscsi(data, static_cast<int>(bytes), seed);
 }
 
+bool has_right_checksum(ByteSpan bytes, uint32_t length_min, uint32_t seed) {
+  const uint32_t length = bytes.size() < length_min ? 0 : load_le<uint32_t>(bytes.data() + 4);
+  return length >= length_min && length <= bytes.size() &&
+         load_le<uint32_t>(bytes.data()) == checksum(bytes.data() + 4, length - 4, seed);
+}
+
+bool correct_one_byte(std::span<std::byte> bytes, const std::function<bool()>& is_intact) {
+  for (std::byte& byte : bytes) {
+    const std::byte found = byte;
+    for (int other = 1; other < 256; ++other) {
+      byte = found ^ static_cast<std::byte>(other);
+      if (is_intact()) return true;
+    }
+    byte = found;
+  }
+  return false;
+}
+
 void seal_record(std::byte* p, uint32_t length, uint32_t seed) {
   store_le<uint32_t>(p, checksum(p + 4, length - 4, seed));
 }
@@ -137,9 +155,7 @@ bool head_makes_sense(const RecordHead& head) {
 std::optional<RecordHead> check_record(ByteSpan bytes, uint32_t seed) {
   if (bytes.size() < kHeadBytes) return {};
   RecordHead head = load_head(bytes.data());
-  if (!head_makes_sense(head) || head.length > bytes.size()) return {};
-  if (load_le<uint32_t>(bytes.data()) != checksum(bytes.data() + 4, head.length - 4, seed))
-    return {};
+  if (!head_makes_sense(head) || !has_right_checksum(bytes, kHeadBytes, seed)) return {};
   return head;
 }
 
@@ -162,19 +178,6 @@ void encode_unused_header(std::byte* out) {
   std::memcpy(out, kUnusedMagic, 8);
   store_le<uint32_t>(out + 8, kFirstFormatVersion);
   store_le<uint32_t>(out + 60, checksum(out, 60, kHeaderSeed));
-}
-
-bool repair_file_header(std::span<std::byte, kFileHeaderBytes> bytes) {
-  FileHeader header;
-  for (std::byte& byte : bytes) {
-    const std::byte found = byte;
-    for (int other = 1; other < 256; ++other) {
-      byte = found ^ static_cast<std::byte>(other);
-      if (decode_file_header(bytes, header) != HeaderCheck::bad) return true;
-    }
-    byte = found;
-  }
-  return false;
 }
 
 HeaderCheck decode_file_header(ByteSpan bytes, FileHeader& out) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <span>
 
@@ -82,6 +83,11 @@ Origin decode_origin(const std::byte* p);  // Requires: kFlagOrigin
 /// What checksums are seeded with, so that bytes of another file can't pass as this one's.
 uint32_t checksum_seed(uint64_t incarnation);
 uint32_t checksum(const std::byte* p, size_t bytes, uint32_t seed);
+/// Verifies the record or event that begins `bytes`: both begin with their checksum and their
+/// length, which must be at least `length_min`.
+bool has_right_checksum(ByteSpan bytes, uint32_t length_min, uint32_t seed);
+/// Changes the one byte with which `is_intact()` becomes true. Returns false if there is none.
+bool correct_one_byte(std::span<std::byte> bytes, const std::function<bool()>& is_intact);
 /// Sets the checksum of a whole record of head.length bytes.
 void seal_record(std::byte* p, uint32_t length, uint32_t seed);
 void encode_skip(std::byte* out, uint32_t first_ordinal, uint32_t ordinals, uint32_t bytes,
@@ -109,8 +115,5 @@ void encode_file_header(std::byte* out, const FileHeader& header);
 void encode_unused_header(std::byte* out);
 enum class HeaderCheck : uint8_t { good, bad, other_version, unused };
 HeaderCheck decode_file_header(ByteSpan bytes, FileHeader& out);
-/// Of a header whose checksum is wrong: puts right the one byte whose change would make it right.
-/// False: there is none.
-bool repair_file_header(std::span<std::byte, kFileHeaderBytes> bytes);
 
 }  // namespace tarry

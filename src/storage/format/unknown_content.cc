@@ -7,13 +7,6 @@
 namespace tarry {
 namespace {
 
-/// Records and events both begin with their checksum and their length.
-bool has_right_checksum(ByteSpan bytes, uint32_t head_bytes, uint32_t seed) {
-  const auto length = load_le<uint32_t>(bytes.data() + 4);
-  return length >= head_bytes && length <= bytes.size() &&
-         load_le<uint32_t>(bytes.data()) == checksum(bytes.data() + 4, length - 4, seed);
-}
-
 std::string kind_and_flags(std::byte kind, uint32_t flags) {
   std::string text = "of kind " + std::to_string(static_cast<int>(kind));
   return flags == 0 ? text : text + " with flags " + std::to_string(flags);
@@ -33,10 +26,7 @@ std::string unknown_in_record(ByteSpan bytes, uint32_t seed) {
 }
 
 std::string unknown_in_event(ByteSpan bytes, uint32_t seed) {
-  if (bytes.size() < kEventHeadBytes || !has_right_checksum(bytes, kEventHeadBytes, seed) ||
-      decode_event(bytes, seed)) {
-    return {};
-  }
+  if (!has_right_checksum(bytes, kEventHeadBytes, seed) || decode_event(bytes, seed)) return {};
   return "a " + std::to_string(load_le<uint32_t>(bytes.data() + 4)) + "-byte ack event " +
          kind_and_flags(bytes[8], load_le<uint32_t>(bytes.data() + 8) >> 8);
 }

@@ -4,7 +4,7 @@
 #include <array>
 #include <utility>
 
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "tarrymq/runtime/random.h"
 
 namespace tarry {
@@ -25,7 +25,7 @@ Journal::Journal(FileSystem& files, std::shared_ptr<OpenFiles> open_files, std::
       sizes_(sizes),
       index_(sizes.write_bytes / 4 * 3) {}
 
-Result<LoadedJournal, JournalFailure> Journal::load(const Inventory& inventory, bool accept_loss) {
+Result<LoadedJournal, StoreFailure> Journal::load(const Inventory& inventory, bool accept_loss) {
   auto loaded =
       load_journal(files_, open_files_, data_dir_, inventory, accept_loss, index_, manifest_);
   if (!loaded) return loaded;

@@ -24,7 +24,7 @@ class Journal {
           Durability durability, const JournalSizes& sizes);
 
   /// Reads what earlier runs wrote. The thread that opens the store calls it before anything else.
-  Result<LoadedJournal, JournalFailure> load(const Inventory& inventory, bool accept_loss);
+  Result<LoadedJournal, StoreFailure> load(const Inventory& inventory, bool accept_loss);
   /// Replaces the last run's inventory with one that names the journal's files. The thread that
   /// opens the store calls it before any log changes.
   [[nodiscard]] FileError begin_inventory();

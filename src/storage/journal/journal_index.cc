@@ -7,15 +7,6 @@
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
-namespace {
-
-template <class Extents>
-auto first_extent_ending_after(Extents& extents, uint64_t offset) {
-  return std::partition_point(extents.begin(), extents.end(),
-                              [offset](const auto& extent) { return extent.end() <= offset; });
-}
-
-}  // namespace
 
 const std::shared_ptr<JournalFile>* JournalIndex::find_file(uint32_t sequence) const {
   const auto found = std::partition_point(
@@ -33,7 +24,7 @@ JournalSlice JournalIndex::slice(const SegmentKey& segment, bool ack_log, uint64
   const Stream& stream = entry->second.stream(ack_log);
   slice.known = true;
   slice.sealed = stream.sealed;
-  for (auto extent = first_extent_ending_after(stream.extents, from);
+  for (auto extent = std::ranges::upper_bound(stream.extents, from, {}, &Extent::end);
        extent != stream.extents.end() && extent->offset < to; ++extent) {
     const auto* file = find_file(extent->place.file);
     TARRY_INVARIANT(file != nullptr && (*file)->name().sequence == extent->place.file);
@@ -234,7 +225,7 @@ void JournalIndex::write(const JournalRecord& record, JournalPosition position, 
       record.offset, record.payload_bytes, {position.file, position.offset + kJournalHeadBytes}};
   if (record.copy && !intact) {
     // A torn copy must not hide its original.
-    const auto original = first_extent_ending_after(stream.extents, extent.offset);
+    const auto original = std::ranges::upper_bound(stream.extents, extent.offset, {}, &Extent::end);
     if (original != stream.extents.end() && original->offset < extent.end()) return;
   }
   entry.damaged |= !intact;
@@ -252,7 +243,7 @@ void JournalIndex::replace(Entry& entry, Stream& stream, uint32_t from, uint32_t
   std::vector<Extent>& extents = stream.extents;
   auto first = extents.end();
   if (!extents.empty() && extents.back().end() > from)
-    first = first_extent_ending_after(extents, from);
+    first = std::ranges::upper_bound(extents, from, {}, &Extent::end);
   auto last = first;
   for (; last != extents.end() && last->offset < to; ++last)
     entry.bytes -= uint64_t{kJournalHeadBytes} + last->bytes;

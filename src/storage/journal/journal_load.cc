@@ -4,7 +4,6 @@
 #include <optional>
 
 #include "storage/format/unknown_content.h"
-#include "storage/segment/stream_reader.h"
 #include "tarrymq/storage/store_error.h"
 
 namespace tarry {
@@ -27,8 +26,12 @@ class JournalFileScan {
     while (at + kJournalHeadBytes <= bytes_.size()) {
       std::byte* head = bytes_.data() + at;
       const auto offset = static_cast<uint32_t>(at);
-      const bool head_intact = journal_head_is_intact(head, file_.name().seed, offset);
-      if (!head_intact && (at != expected_ || !repair_journal_head(head, seed(), offset))) {
+      const auto is_intact = [&] {
+        return journal_head_is_intact(head, file_.name().seed, offset);
+      };
+      const bool head_intact = is_intact();
+      if (!head_intact &&
+          (at != expected_ || !correct_one_byte({head, kJournalHeadBytes}, is_intact))) {
         ++at;
         continue;
       }
@@ -66,7 +69,6 @@ class JournalFileScan {
     uint32_t offset = 0;
     bool intact = false;  // its payload is
   };
-  uint32_t seed() const { return file_.name().seed; }
 
   void apply(const JournalRecord& record, uint32_t offset, bool intact) {
     const JournalPosition place{file_.name().sequence, offset};
@@ -98,25 +100,23 @@ class JournalFileScan {
   std::vector<Doubtful> doubtful_;
 };
 
-std::optional<JournalFailure> load_journal_file(FileSystem& files, JournalFile& file,
-                                                std::optional<uint64_t> end_at_stop,
-                                                std::vector<std::byte>& buffer, JournalIndex& index,
-                                                Manifest& manifest, LoadedJournal& loaded) {
-  const auto cannot_read = [&](const FileError& error) {
-    return JournalFailure{error, read_failure_text(file.path(), error)};
-  };
+std::optional<StoreFailure> load_journal_file(FileSystem& files, JournalFile& file,
+                                              std::optional<uint64_t> end_at_stop,
+                                              std::vector<std::byte>& buffer, JournalIndex& index,
+                                              Manifest& manifest, LoadedJournal& loaded) {
   const auto opened = files.open(file.path(), FileSystem::Open::read);
-  if (!opened) return cannot_read(opened.error());
+  if (!opened) return read_failure(file.path(), opened.error());
   const auto size = (*opened)->size();
-  if (!size) return cannot_read(size.error());
+  if (!size) return read_failure(file.path(), size.error());
   file.size_bytes = *size;
   // The missing end of a truncated file reads as zeros, and so is reported like other damage.
   buffer.assign(std::min<uint64_t>(end_at_stop.value_or(*size), UINT32_MAX), std::byte{0});
-  if (const auto read = (*opened)->pread(buffer, 0); !read) return cannot_read(read.error());
+  if (const auto read = (*opened)->pread(buffer, 0); !read)
+    return read_failure(file.path(), read.error());
   std::string refusal =
       JournalFileScan(file, buffer, index, manifest, loaded).run(end_at_stop.has_value());
   if (refusal.empty()) return {};
-  return JournalFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
+  return StoreFailure{make_error_code(StoreError::wrong_format), std::move(refusal)};
 }
 
 /// Returns the journal files among `entries`, the oldest first.
@@ -141,18 +141,16 @@ std::string missing_files_text(const std::string& directory, const Inventory::Si
 
 }  // namespace
 
-Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
-                                                   const std::shared_ptr<OpenFiles>& open_files,
-                                                   const std::string& data_dir,
-                                                   const Inventory& inventory, bool accept_loss,
-                                                   JournalIndex& index, Manifest& manifest) {
+Result<LoadedJournal, StoreFailure> load_journal(FileSystem& files,
+                                                 const std::shared_ptr<OpenFiles>& open_files,
+                                                 const std::string& data_dir,
+                                                 const Inventory& inventory, bool accept_loss,
+                                                 JournalIndex& index, Manifest& manifest) {
   if (const FileError error = manifest.read(files, data_dir))
-    return JournalFailure{error, read_failure_text(data_dir + "/" + kManifestName, error)};
+    return read_failure(data_dir + "/" + kManifestName, error);
   const std::string directory = data_dir + kJournalDirectory;
-  auto entries = files.list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
-  if (!entries)
-    return JournalFailure{entries.error(), read_failure_text(directory, entries.error())};
+  const auto entries = list_if_present(files, directory);
+  if (!entries) return read_failure(directory, entries.error());
   LoadedJournal loaded;
   Inventory::Sizes missing = inventory.needed();
   for (const DirectoryEntry& entry : *entries) {
@@ -163,10 +161,10 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
   if (!missing.empty()) {
     const std::string text = missing_files_text(directory, missing);
     if (!accept_loss) {
-      return JournalFailure{make_error_code(StoreError::damaged),
-                            text +
-                                "; restore the journal, or start once with "
-                                "--accept-journal-loss to go on without the messages in it"};
+      return StoreFailure{make_error_code(StoreError::damaged),
+                          text +
+                              "; restore the journal, or start once with "
+                              "--accept-journal-loss to go on without the messages in it"};
     }
     loaded.damage.push_back(text + "; messages there are lost or delivered again");
   }
@@ -176,10 +174,9 @@ Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
     const std::string text = name.text();
     const JournalFile* before = index.files().empty() ? nullptr : index.files().back().get();
     if (before != nullptr && !sequence_precedes(before->name().sequence, name.sequence)) {
-      return JournalFailure{
-          make_error_code(StoreError::damaged),
-          before->path() + " and " + text +
-              " have the same number; one of them is from another data directory"};
+      return StoreFailure{make_error_code(StoreError::damaged),
+                          before->path() + " and " + text +
+                              " have the same number; one of them is from another data directory"};
     }
     std::optional<uint64_t> end_at_stop;
     if (at_stop != nullptr && at_stop->contains(text)) end_at_stop = at_stop->at(text);

@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "storage/files/file_calls.h"
 #include "storage/files/inventory.h"
 #include "storage/journal/journal_index.h"
 #include "storage/segment/manifest.h"
@@ -17,18 +18,13 @@ struct LoadedJournal {
   bool has_reserve = false;
 };
 
-struct JournalFailure {
-  FileError code;
-  std::string text;  // names the file and the cause
-};
-
 /// Reads all journal files of a data directory into the empty `index` and `manifest`, and changes
 /// none of them. A file that the inventory needs and that is missing is a failure, or with
 /// `accept_loss` damage. It blocks.
-Result<LoadedJournal, JournalFailure> load_journal(FileSystem& files,
-                                                   const std::shared_ptr<OpenFiles>& open_files,
-                                                   const std::string& data_dir,
-                                                   const Inventory& inventory, bool accept_loss,
-                                                   JournalIndex& index, Manifest& manifest);
+Result<LoadedJournal, StoreFailure> load_journal(FileSystem& files,
+                                                 const std::shared_ptr<OpenFiles>& open_files,
+                                                 const std::string& data_dir,
+                                                 const Inventory& inventory, bool accept_loss,
+                                                 JournalIndex& index, Manifest& manifest);
 
 }  // namespace tarry

@@ -4,15 +4,9 @@
 
 namespace tarry {
 
-std::vector<JournalSlice::Piece>::const_iterator JournalSlice::first_ending_after(
-    uint64_t offset) const {
-  return std::partition_point(pieces.begin(), pieces.end(),
-                              [offset](const Piece& piece) { return piece.end() <= offset; });
-}
-
 bool JournalSlice::covers(uint64_t offset, uint64_t bytes) const {
   uint64_t at = offset;
-  for (auto piece = first_ending_after(offset);
+  for (auto piece = std::ranges::upper_bound(pieces, offset, {}, &Piece::end);
        piece != pieces.end() && piece->offset <= at && at < offset + bytes; ++piece) {
     at = piece->end();
   }
@@ -22,8 +16,8 @@ bool JournalSlice::covers(uint64_t offset, uint64_t bytes) const {
 FileError JournalSlice::overlay(std::span<std::byte> out, uint64_t offset, Blocking blocking,
                                 std::string* failed_path) const {
   const uint64_t out_end = offset + out.size();
-  for (auto piece = first_ending_after(offset); piece != pieces.end() && piece->offset < out_end;
-       ++piece) {
+  for (auto piece = std::ranges::upper_bound(pieces, offset, {}, &Piece::end);
+       piece != pieces.end() && piece->offset < out_end; ++piece) {
     const uint64_t from = std::max<uint64_t>(offset, piece->offset);
     const uint64_t to = std::min<uint64_t>(out_end, piece->end());
     if (FileError error = piece->file->read(out.subspan(from - offset, to - from),

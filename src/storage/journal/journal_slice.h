@@ -41,9 +41,6 @@ struct JournalSlice {
   };
   /// Joins adjacent pieces into runs. A run grows only while it is shorter than `bytes_max`.
   std::vector<Run> runs(uint32_t bytes_max) const;
-
- private:
-  std::vector<Piece>::const_iterator first_ending_after(uint64_t offset) const;
 };
 
 }  // namespace tarry

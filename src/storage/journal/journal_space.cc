@@ -30,8 +30,7 @@ FileError Journal::retire_oldest_file(bool may_reuse) {
   const std::string kept_path = reuse ? spare_path : file.path() + ".damaged";
   const FileError error =
       reuse || file.damaged ? files_.rename(file.path(), kept_path) : files_.unlink(file.path());
-  if (error && error != boost::system::errc::no_such_file_or_directory)
-    return failed("remove", file.path(), error);
+  if (error && !is_absent(error)) return failed("remove", file.path(), error);
   index_.drop_oldest_file();
   names_unsynced_ = true;
   if (!reuse || error) return {};

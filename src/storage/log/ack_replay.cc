@@ -85,7 +85,9 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
     segment.errors.set(first, {offset + event.error_at, event.error_bytes});
   switch (event.kind) {
     case AckKind::gone:
-      replay_gone(segment, first, event.count);
+    case AckKind::all_gone:
+      event.for_each_gone(
+          [&](uint32_t from, uint32_t count) { replay_gone(segment, from, count); });
       break;
     case AckKind::park:
       if (!lives) break;
@@ -119,15 +121,6 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
       segment.redelivered_below = segment.marked =
           std::max(segment.marked, std::min(first, segment.count));
       break;
-    case AckKind::all_gone: {
-      uint32_t at = 0;
-      for (const OrdinalRun& spared : event.spared) {
-        if (spared.first > at) replay_gone(segment, at, spared.first - at);
-        at = spared.first + spared.count;
-      }
-      if (at < first) replay_gone(segment, at, first - at);
-      break;
-    }
     case AckKind::move_closed:
       if (first < segment.count) closed_moves.set(first);
       break;

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/log/ack_rewrite.h"
 #include "storage/segment/compaction.h"
 #include "tarrymq/runtime/log.h"

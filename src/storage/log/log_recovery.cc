@@ -39,20 +39,14 @@ FileError LogState::recover(std::string& why) {
   return error;
 }
 
-FileError LogRecovery::cannot_read(const std::string& path, const FileError& error) {
-  failure = read_failure_text(path, error);
-  return error;
-}
-
-FileError LogRecovery::error_of(const StreamReader& stream) {
-  failure = stream.failure();
-  return stream.error();
+FileError LogRecovery::fail(const StoreFailure& why) {
+  failure = why.text;
+  return why.code;
 }
 
 FileError LogRecovery::refuse(const std::string& path, uint64_t offset,
                               const std::string& unknown) {
-  failure = unknown_content_text(path, offset, unknown);
-  return make_error_code(StoreError::wrong_format);
+  return fail({StoreError::wrong_format, unknown_content_text(path, offset, unknown)});
 }
 
 FileError LogRecovery::run() {
@@ -76,10 +70,7 @@ FileError LogRecovery::run() {
 
 FileError LogRecovery::recover_segment(const ListedSegment& found) {
   auto opened = open_segment(files_, &journal_, found, OpenFor::writing);
-  if (!opened) {
-    failure = opened.error().text;
-    return opened.error().code;
-  }
+  if (!opened) return fail(opened.error());
   act_on_findings(opened->records, false);
   if (opened->records.parts.empty()) {
     found.records.empty() ? put_aside_acks(found, opened->acks) : quarantine(found, *opened);

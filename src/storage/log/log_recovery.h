@@ -60,8 +60,10 @@ class LogRecovery {
   std::optional<uint64_t> size_at_stop(const std::string& path) const;
 
   // These three set `failure` and return the error.
-  FileError cannot_read(const std::string& path, const FileError& error);
-  FileError error_of(const StreamReader& stream);
+  FileError fail(const StoreFailure& why);
+  FileError error_of(const StreamReader& stream) {
+    return fail({stream.error(), stream.failure()});
+  }
   FileError refuse(const std::string& path, uint64_t offset, const std::string& unknown);
 
   [[nodiscard]] FileError recover_segment(const ListedSegment& found);

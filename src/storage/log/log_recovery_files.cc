@@ -77,7 +77,7 @@ Result<std::map<uint32_t, ListedSegment>> LogRecovery::list() {
                         !std::ranges::binary_search(*directories, log_.options.queue_id);
   const auto entries =
       has_none ? std::vector<DirectoryEntry>() : list_if_present(files_, log_.options.directory);
-  if (!entries) return cannot_read(log_.options.directory, entries.error());
+  if (!entries) return fail(read_failure(log_.options.directory, entries.error()));
   report_vanished(*entries);
   for (const DirectoryEntry& entry : *entries) {
     auto name = SegmentFileName::parse(entry.name);

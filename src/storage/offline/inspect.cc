@@ -210,7 +210,8 @@ class SegmentInspector {
     }
     switch (event.kind) {
       case AckKind::gone:
-        return each(event.first, event.count, go);
+      case AckKind::all_gone:
+        return event.for_each_gone([&](uint32_t first, uint32_t count) { each(first, count, go); });
       case AckKind::park:
         return each(event.first, 1, [&](InspectedRecord& r) {
           if (r.state == RecordState::gone) return;
@@ -233,15 +234,6 @@ class SegmentInspector {
         return each(event.first, 1, [](InspectedRecord& r) {
           if (r.state != RecordState::gone) r.state = RecordState::dying;
         });
-      case AckKind::all_gone: {
-        uint32_t from = 0;
-        for (const OrdinalRun& spared : event.spared) {
-          if (spared.first > from) each(from, spared.first - from, go);
-          from = spared.first + spared.count;
-        }
-        if (event.first > from) each(from, event.first - from, go);
-        return;
-      }
       case AckKind::move_closed:
       case AckKind::error:
         return;

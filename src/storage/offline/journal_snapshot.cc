@@ -4,8 +4,6 @@
 #include <array>
 #include <utility>
 
-#include "storage/segment/stream_reader.h"
-
 namespace tarry {
 namespace {
 
@@ -35,20 +33,16 @@ JournalSnapshot::JournalSnapshot(FileSystem& files, std::string data_dir)
   if (const auto second = load()) keep_repeated(damage_, second->damage);
 }
 
-Result<LoadedJournal, JournalFailure> JournalSnapshot::load() {
+Result<LoadedJournal, StoreFailure> JournalSnapshot::load() {
   const auto inventory = Inventory::read(files_, data_dir_);
-  if (!inventory) {
-    return JournalFailure{inventory.error(),
-                          read_failure_text(data_dir_ + "/inventory", inventory.error())};
-  }
+  if (!inventory) return read_failure(data_dir_ + "/inventory", inventory.error());
   for (int attempt = 1;; ++attempt) {
     auto index = std::make_unique<JournalIndex>(0);
     Manifest unused;
     auto loaded = load_journal(files_, open_files_, data_dir_, *inventory, true, *index, unused);
     if (loaded) index_ = std::move(index);
     // A running broker may retire a file after it was listed.
-    if (loaded || loaded.error().code != boost::system::errc::no_such_file_or_directory ||
-        attempt == kSnapshotAttemptsMax) {
+    if (loaded || !is_absent(loaded.error().code) || attempt == kSnapshotAttemptsMax) {
       return loaded;
     }
   }

@@ -27,7 +27,7 @@ class JournalSnapshot {
 
  private:
   /// Replaces the index only if it succeeds.
-  Result<LoadedJournal, JournalFailure> load();
+  Result<LoadedJournal, StoreFailure> load();
   bool outdated() const;
 
   FileSystem& files_;

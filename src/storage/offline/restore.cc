@@ -135,8 +135,7 @@ class SegmentRestorer {
     const auto marker = files_.open(retired, FileSystem::Open::read);
     if (marker)
       return leave_all("the segment is being removed; start and stop the broker, then try again");
-    if (marker.error() != boost::system::errc::no_such_file_or_directory)
-      return succeeded(marker.error(), "open " + retired);
+    if (!is_absent(marker.error())) return succeeded(marker.error(), "open " + retired);
     for (SegmentMember& member : members_) {
       auto bytes = read_whole_file(files_, member.path());
       if (!bytes) return succeeded(bytes.error(), "read " + member.path());
@@ -284,8 +283,7 @@ class SegmentRestorer {
       const std::string path = folder + "/" + name + "." + std::to_string(number);
       const auto taken = files_.open(path, FileSystem::Open::read);
       if (taken) continue;
-      if (taken.error() != boost::system::errc::no_such_file_or_directory)
-        return succeeded(taken.error(), "open " + path);
+      if (!is_absent(taken.error())) return succeeded(taken.error(), "open " + path);
       text += "; the original is kept as " + path;
       return write(path, 0, member.bytes, true) && sync(folder) && sync(run_.data_dir);
     }

@@ -31,7 +31,6 @@ class SegmentDigest {
   std::string line() const;
 
  private:
-  void mark_gone(uint32_t first, uint64_t end);
   void add_record(StreamReader& records, uint32_t at, const RecordHead& head);
 
   FileSystem& files_;
@@ -43,25 +42,16 @@ class SegmentDigest {
   uint32_t damage_at_ = 0;
 };
 
-void SegmentDigest::mark_gone(uint32_t first, uint64_t end) {
-  for (uint64_t i = first; i < std::min<uint64_t>(end, gone_.size()); ++i) gone_[i] = true;
-}
-
 std::string SegmentDigest::read_acks(StreamReader acks) {
   std::vector<std::byte> bytes(segment_.acks.size);
   if (!acks.read(bytes, 0)) return acks.failure();
   for (size_t at = kFileHeaderBytes; at < bytes.size();) {
     const auto event = decode_event(ByteSpan(bytes).subspan(at), seed_);
     at += event ? event->bytes : 1;
-    if (event && event->kind == AckKind::gone)
-      mark_gone(event->first, uint64_t{event->first} + event->count);
-    if (!event || event->kind != AckKind::all_gone) continue;
-    uint32_t from = 0;
-    for (const OrdinalRun& spared : event->spared) {
-      mark_gone(from, spared.first);
-      from = spared.first + spared.count;
-    }
-    mark_gone(from, event->first);
+    if (!event) continue;
+    event->for_each_gone([this](uint64_t first, uint64_t count) {
+      for (uint64_t i = first; i < std::min(first + count, gone_.size()); ++i) gone_[i] = true;
+    });
   }
   return {};
 }

@@ -103,28 +103,29 @@ void Comparison::end_batch() {
 
 Comparison::Step Comparison::step() {
   std::unique_lock lock(log_.mutex_);
-  const Stage stage = stage_;
-  const bool has_bodies = !bodies_.empty(), has_footers = !late_footers_.empty();
   if (is_throttled()) return Step::waiting;
-  lock.unlock();
-  switch (stage) {
+  const auto unlocked = [&](Step (Comparison::*blocking)()) {
+    lock.unlock();
+    return (this->*blocking)();
+  };
+  switch (stage_) {
     case Stage::surplus:
       return remove_surplus();
     case Stage::estimate:
       return estimate();
     case Stage::definitions:
-      return compare_definitions();
+      return unlocked(&Comparison::compare_definitions);
     case Stage::segments:
       // A follower that is elected now should not find records whose bodies it lacks.
-      if (!batch_readable_) return has_bodies ? copy_body() : begin_batch();
-      return batch_.empty() ? finish_batch() : copy_batch();
+      if (!batch_readable_) return bodies_.empty() ? begin_batch(lock) : copy_body(lock);
+      return batch_.empty() ? finish_batch() : unlocked(&Comparison::copy_batch);
     case Stage::missing_bodies:
       return list_missing_bodies();
     case Stage::bodies:
-      return has_bodies ? copy_body() : finish_bodies();
+      return bodies_.empty() ? finish_bodies() : copy_body(lock);
     case Stage::live:
-      if (has_bodies) return copy_body();
-      return has_footers ? copy_late_footers() : send_holes();
+      if (!bodies_.empty()) return copy_body(lock);
+      return late_footers_.empty() ? send_holes() : unlocked(&Comparison::copy_late_footers);
     case Stage::stopped:
       break;
   }
@@ -189,8 +190,6 @@ SegmentHolding Comparison::holding_of(const SegmentKey& key, uint64_t incarnatio
 
 /// This comes before the copy, because the follower may need the space.
 Comparison::Step Comparison::remove_surplus() {
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   auto theirs = theirs_.segments.lower_bound(cursor_);
   for (size_t n = 0; n < kComparedEntriesPerStep && theirs != theirs_.segments.end(); ++n) {
     const auto& [key, holding] = *theirs++;
@@ -206,8 +205,6 @@ Comparison::Step Comparison::remove_surplus() {
 }
 
 Comparison::Step Comparison::estimate() {
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   auto ours = catalog_.segments.lower_bound(cursor_);
   for (size_t n = 0; n < kComparedEntriesPerStep && ours != catalog_.segments.end(); ++n) {
     const auto& [key, segment] = *ours++;
@@ -266,9 +263,7 @@ Comparison::Step Comparison::compare_definitions() {
   return Step::advanced;
 }
 
-Comparison::Step Comparison::begin_batch() {
-  std::unique_lock lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
+Comparison::Step Comparison::begin_batch(std::unique_lock<std::mutex>& lock) {
   auto ours = catalog_.segments.lower_bound(compared_until_);
   uint64_t bytes = 0;
   size_t count = 0;
@@ -365,8 +360,6 @@ Comparison::Step Comparison::copy_batch() {
 }
 
 Comparison::Step Comparison::finish_batch() {
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   if (!release(held_segments_)) return Step::advanced;
   end_batch();
   compared_until_ = batch_until_;
@@ -395,8 +388,6 @@ Comparison::Step Comparison::copy_late_footers() {
 /// They come last, because the follower needs the events that allow them, and the footer.
 Comparison::Step Comparison::send_holes() {
   constexpr size_t kSegmentsPerStep = 64;
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   for (size_t n = 0; n < kSegmentsPerStep && !holed_.empty(); ++n, holed_.pop_back()) {
     const auto found = catalog_.segments.find(holed_.back());
     if (found == catalog_.segments.end() || catalog_.damaged_segments.contains(found->first))
@@ -410,8 +401,6 @@ Comparison::Step Comparison::send_holes() {
 }
 
 Comparison::Step Comparison::list_missing_bodies() {
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   auto ours = catalog_.body_sizes.lower_bound(body_cursor_);
   for (size_t n = 0; n < kComparedEntriesPerStep && ours != catalog_.body_sizes.end(); ++n) {
     const auto [id, size] = *ours++;
@@ -427,16 +416,15 @@ Comparison::Step Comparison::list_missing_bodies() {
   return Step::advanced;
 }
 
-Comparison::Step Comparison::copy_body() {
-  std::unique_lock lock(log_.mutex_);
+Comparison::Step Comparison::copy_body(std::unique_lock<std::mutex>& lock) {
   const BodyReference body = bodies_.front();
   lock.unlock();
   const ChangeLog::Parts& store = log_.parts_;
   const BodyFile::Read read =
       read_body(store.files, store.data_dir, body, body_offset_, kCopiedBytesPerStep);
-  const bool is_lost = read.damaged || (!read.failure.empty() &&
-                                        store.files.status(store.data_dir + body.name()).error() ==
-                                            boost::system::errc::no_such_file_or_directory);
+  const bool is_lost =
+      read.damaged || (!read.failure.empty() &&
+                       is_absent(store.files.status(store.data_dir + body.name()).error()));
   const ByteSpan bytes = as_bytes(read.bytes);
   std::vector<OwnedChange> piece;
   piece.push_back(
@@ -462,8 +450,6 @@ Comparison::Step Comparison::copy_body() {
 
 /// A body goes only when the events that have settled its messages are durable on the follower.
 Comparison::Step Comparison::finish_bodies() {
-  const std::lock_guard lock(log_.mutex_);
-  if (stage_ == Stage::stopped) return Step::finished;
   const bool troubled = !theirs_.trouble.empty();
   const bool damaged = catalog_.damaged_anywhere || !catalog_.damaged_queues.empty();
   bool synced = troubled;

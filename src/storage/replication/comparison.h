@@ -4,6 +4,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <set>
 #include <string>
 #include <vector>
@@ -64,24 +65,23 @@ class Comparison {
     stopped
   };
 
-  // Each of these takes the mutex.
-  Step remove_surplus();
-  Step estimate();
+  // These may block, and take the mutex only to send.
   Step compare_definitions();
-  Step begin_batch();
   Step copy_batch();
-  Step finish_batch();
-  Step list_missing_bodies();
-  Step copy_body();
-  Step finish_bodies();
   Step copy_late_footers();
-  Step send_holes();
-
   std::string list_differing_definitions();
   Step report(const std::string& failure);
   void await_readable();
 
-  // These need the mutex.
+  // These need the mutex. The first two release it where they may block.
+  Step begin_batch(std::unique_lock<std::mutex>& lock);
+  Step copy_body(std::unique_lock<std::mutex>& lock);
+  Step remove_surplus();
+  Step estimate();
+  Step finish_batch();
+  Step list_missing_bodies();
+  Step finish_bodies();
+  Step send_holes();
   void offer_body(const Change& change, ByteSpan payload);
   void send(const std::vector<OwnedChange>& changes);
   void send_position();

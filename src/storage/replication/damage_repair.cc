@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "storage/commit/barrier.h"
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/replication/change_log.h"
 #include "storage/segment/record_scanner.h"
 #include "tarrymq/runtime/log.h"

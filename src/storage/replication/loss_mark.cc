@@ -34,7 +34,7 @@ Result<bool, std::string> mark_losses(FileSystem& files, const std::string& data
       std::string path = directory;
       path.append("/").append(name);
       const auto status = files.status(path);
-      if (!status && status.error() != boost::system::errc::no_such_file_or_directory)
+      if (!status && !is_absent(status.error()))
         return {kAsError, read_failure_text(path, status.error())};
       if (bytes <= kFileHeaderBytes || (status && status->size_bytes >= bytes)) continue;
       lost = true;

@@ -3,14 +3,14 @@
 #include <utility>
 
 #include "storage/files/data_directory.h"
+#include "storage/files/file_calls.h"
 #include "storage/replication/set_aside.h"
 
 namespace tarry {
 
 std::string ReplicaBodies::load() {
   const std::string directory = disk_.options().data_dir + kBodiesDirectory;
-  const auto entries = disk_.files().list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) return {};
+  const auto entries = list_if_present(disk_.files(), directory);
   if (!entries) return read_failure_text(directory, entries.error());
   for (const DirectoryEntry& entry : *entries) {
     const auto id = parse_body_name(entry.name);

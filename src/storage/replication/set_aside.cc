@@ -5,12 +5,13 @@
 #include <set>
 
 #include "storage/files/data_directory.h"
-#include "storage/files/make_directories.h"
+#include "storage/files/file_calls.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/segment/manifest.h"
 #include "storage/segment/stream_reader.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/replace_file.h"
 #include "tarrymq/storage/replication.h"
 
 namespace tarry {
@@ -31,20 +32,16 @@ FileError copy_stream_to(FileSystem& files, LogStream& stream, uint32_t size,
                          const std::string& path) {
   constexpr uint32_t kPieceBytes = uint32_t{256} << 10;
   if (size <= kFileHeaderBytes || files.status(path)) return {};
-  const auto file = files.open(path + ".new", FileSystem::Open::create);
-  if (!file) return file.error();
-  std::vector<std::byte> bytes(kFileHeaderBytes);
-  encode_file_header(bytes.data(), stream.header());
-  StreamReader reader = stream.snapshot();
-  for (uint32_t at = 0; at < size;) {
-    const ByteSpan piece(bytes);
-    if (FileError error = (*file)->pwritev({&piece, 1}, at)) return error;
-    at += static_cast<uint32_t>(bytes.size());
-    bytes.resize(std::min(kPieceBytes, size - at));
-    if (!reader.read(bytes, at)) return reader.error();
-  }
-  if (FileError error = (*file)->sync_data()) return error;
-  return files.rename(path + ".new", path);
+  return replace_file(files, path, path + ".new", [&](File& file) {
+    StreamReader reader = stream.snapshot();
+    std::vector<std::byte> bytes;
+    for (uint64_t at = kFileHeaderBytes; at < size; at += bytes.size()) {
+      bytes.resize(std::min<uint64_t>(kPieceBytes, size - at));
+      if (!reader.read(bytes, at)) return reader.error();
+      if (FileError error = write_at(file, bytes, at)) return error;
+    }
+    return write_file_header(file, stream.header());
+  });
 }
 
 /// Returns where a segment's copy goes. Another leader's segment of that number may be there.
@@ -162,9 +159,9 @@ std::string set_definitions_aside(FileSystem& files, const std::string& data_dir
 }
 
 Result<bool> holds_broker_data(FileSystem& files, const std::string& data_dir) {
-  const auto queues = files.list(data_dir + "/queues");
-  if (!queues && !is_absent(queues.error())) return {kAsError, queues.error()};
-  if (queues && !queues->empty()) return true;
+  const auto queues = list_if_present(files, data_dir + "/queues");
+  if (!queues) return {kAsError, queues.error()};
+  if (!queues->empty()) return true;
   // Definitions that cannot be read are somebody's too.
   const auto stored = read_definitions(RocksOptions{data_dir + "/" + kRocksDirectoryName});
   return !stored || stored->ever_written;

@@ -19,7 +19,7 @@ uint32_t add_to_fingerprint(uint32_t sum, std::string_view bytes) {
 
 }  // namespace
 
-RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
+StoreFailure definitions_of_another_version(const std::string& directory, const std::string& what,
                                             std::string_view bytes) {
   return {StoreError::wrong_format,
           "the definitions in " + directory + " have " + what + " '" + printable(bytes, 100) +
@@ -37,7 +37,7 @@ std::string checkpoint_definitions(RocksDb& open, const std::string& directory) 
   return status.ok() ? "" : "cannot copy the definitions: " + status.ToString();
 }
 
-Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all) {
+Result<StoredDefinitions, StoreFailure> read_definitions(RocksDb& open, bool keep_all) {
   const std::string& directory = open.db->GetName();
   StoredDefinitions stored;
   std::string format;
@@ -74,7 +74,7 @@ Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool kee
   return stored;
 }
 
-Result<void, RocksFailure> visit_replicated_definitions(
+Result<void, StoreFailure> visit_replicated_definitions(
     RocksDb& open, const std::function<void(std::string_view key, std::string_view value)>& visit,
     const std::function<void()>& on_begun) {
   rocksdb::ReadOptions once;
@@ -89,7 +89,7 @@ Result<void, RocksFailure> visit_replicated_definitions(
   return {};
 }
 
-Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options) {
+Result<StoredDefinitions, StoreFailure> read_definitions(const RocksOptions& options) {
   const auto opened = read_definitions_db(options);
   if (!opened) return opened.error();
   if (!*opened) return StoredDefinitions{};
@@ -97,7 +97,7 @@ Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& opt
   // Earlier releases stored the text of a read error in place of the fingerprint.
   const bool known = !options.fingerprint.empty() && !options.fingerprint.starts_with("unreadable");
   if (!stored || !known || stored->fingerprint == options.fingerprint) return stored;
-  return RocksFailure{StoreError::damaged,
+  return StoreFailure{StoreError::damaged,
                       "the definitions in " + options.directory +
                           " have changed since the last stop (fingerprint then: " +
                           options.fingerprint + "); fingerprint now: " + stored->fingerprint};

@@ -36,15 +36,15 @@ struct StoredDefinitions {
 };
 
 /// Reads every key, or fails. Without `keep_all`, the member `all` stays empty.
-Result<StoredDefinitions, RocksFailure> read_definitions(RocksDb& open, bool keep_all);
+Result<StoredDefinitions, StoreFailure> read_definitions(RocksDb& open, bool keep_all);
 
 /// Reads a database that nobody has open, changes no file, and compares it with
 /// `options.fingerprint`. A database that does not exist is empty.
-Result<StoredDefinitions, RocksFailure> read_definitions(const RocksOptions& options);
+Result<StoredDefinitions, StoreFailure> read_definitions(const RocksOptions& options);
 
 /// Visits the keys that all nodes of a cluster share, in order. `on_begun` runs as soon as later
 /// writes no longer affect the result.
-Result<void, RocksFailure> visit_replicated_definitions(
+Result<void, StoreFailure> visit_replicated_definitions(
     RocksDb& open, const std::function<void(std::string_view key, std::string_view value)>& visit,
     const std::function<void()>& on_begun = [] {});
 
@@ -52,7 +52,7 @@ Result<void, RocksFailure> visit_replicated_definitions(
 std::string checkpoint_definitions(RocksDb& open, const std::string& directory);
 
 /// Words the refusal of something that this version does not know. `bytes` is its stored name.
-RocksFailure definitions_of_another_version(const std::string& directory, const std::string& what,
+StoreFailure definitions_of_another_version(const std::string& directory, const std::string& what,
                                             std::string_view bytes);
 
 }  // namespace tarry

@@ -9,7 +9,7 @@
 #include <mutex>
 #include <utility>
 
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/rocks_check.h"
 #include "storage/rocksdb/rocks_stores_db.h"
@@ -403,7 +403,7 @@ void RocksDefinitions::when_queue_id(Task then) {
 
 }  // namespace
 
-Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options) {
+Result<RocksStores, StoreFailure> open_definition_store(const RocksOptions& options) {
   auto stored = read_definitions(options);
   if (!stored) return stored.error();
   RocksStores stores;

@@ -22,6 +22,6 @@ inline uint64_t queue_id_block = 10'000;
 inline std::chrono::milliseconds definition_retry_pause{50};
 
 /// Does what open_rocks_stores() does, but for the definitions alone: `due` stays null.
-Result<RocksStores, RocksFailure> open_definition_store(const RocksOptions& options);
+Result<RocksStores, StoreFailure> open_definition_store(const RocksOptions& options);
 
 }  // namespace tarry

@@ -6,7 +6,7 @@
 #include <condition_variable>
 
 #include "storage/due/due_store.h"
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/files/read_alarm.h"
 #include "storage/rocksdb/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"

@@ -87,20 +87,16 @@ bool belongs_to_a_database(const std::string& name) {
          (name.starts_with("MANIFEST-") && name != "MANIFEST-000001");
 }
 
-RocksFailure definitions_damaged(const std::string& what) {
+StoreFailure definitions_damaged(const std::string& what) {
   return {StoreError::damaged, "the definitions are damaged: " + what};
 }
 
-RocksFailure unreadable_path(const std::string& path, const std::string& cause) {
+StoreFailure unreadable_path(const std::string& path, const std::string& cause) {
   return {make_error_code(boost::system::errc::io_error), path + " cannot be read: " + cause};
 }
 
-bool means_absent(const FileError& error) {
-  return error == boost::system::errc::no_such_file_or_directory;
-}
-
 /// Lists a directory. One that does not exist is empty.
-Result<std::vector<std::string>, RocksFailure> names_in_database(const std::string& directory) {
+Result<std::vector<std::string>, StoreFailure> names_in_database(const std::string& directory) {
   std::vector<std::string> names;
   if (&current_rocks_env() != rocksdb::Env::Default()) {
     const auto status = current_rocks_env().GetChildren(directory, &names);
@@ -108,14 +104,13 @@ Result<std::vector<std::string>, RocksFailure> names_in_database(const std::stri
     return unreadable_path(directory, status.ToString());
   }
   // RocksDB's own listing reports EACCES and ENOTDIR as "not found".
-  const auto listed = posix_file_system().list(directory);
-  if (!listed && means_absent(listed.error())) return names;
+  const auto listed = list_if_present(posix_file_system(), directory);
   if (!listed) return unreadable_path(directory, listed.error().message());
   for (const DirectoryEntry& entry : *listed) names.push_back(entry.name);
   return names;
 }
 
-Result<std::string, RocksFailure> read_database_file(const std::string& path) {
+Result<std::string, StoreFailure> read_database_file(const std::string& path) {
   std::string bytes;
   const auto status = rocksdb::ReadFileToString(&current_rocks_env(), path, &bytes);
   if (!status.ok()) return definitions_read_failure(path, status);
@@ -133,7 +128,7 @@ std::string rocks_cause(const rocksdb::Status& status) {
   return at == std::string::npos ? text : text.substr(at, text.find('\n', at) - at);
 }
 
-RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status) {
+StoreFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status) {
   const std::string text = rocks_cause(status);
   if (status.IsPathNotFound() || text.find("No such file") != std::string::npos)
     return definitions_damaged(path + ": " + text);
@@ -141,7 +136,7 @@ RocksFailure definitions_read_failure(const std::string& path, const rocksdb::St
                                         : unreadable_path(path, text);
 }
 
-Result<DefinitionFiles, RocksFailure> check_definition_files(const std::string& directory,
+Result<DefinitionFiles, StoreFailure> check_definition_files(const std::string& directory,
                                                              Durability durability) {
   const auto names = names_in_database(directory);
   if (!names) return names.error();
@@ -169,20 +164,19 @@ Result<DefinitionFiles, RocksFailure> check_definition_files(const std::string& 
   return found;
 }
 
-Result<void, RocksFailure> check_definitions_present(FileSystem& files,
+Result<void, StoreFailure> check_definitions_present(FileSystem& files,
                                                      const std::string& data_dir) {
   const std::string directory = data_dir + "/" + kRocksDirectoryName;
   const auto names = names_in_database(directory);
   if (!names) return names.error();
   if (std::any_of(names->begin(), names->end(), belongs_to_a_database)) return {};
-  const auto queues = files.list(data_dir + "/queues");
-  if (!queues && !means_absent(queues.error()))
-    return unreadable_path(data_dir + "/queues", queues.error().message());
+  const auto queues = list_if_present(files, data_dir + "/queues");
+  if (!queues) return unreadable_path(data_dir + "/queues", queues.error().message());
   const auto clock = files.open(data_dir + "/clock", FileSystem::Open::read);
-  if (!clock && !means_absent(clock.error()))
+  if (!clock && !is_absent(clock.error()))
     return unreadable_path(data_dir + "/clock", clock.error().message());
-  if (!clock && (!queues || queues->empty())) return {};
-  return RocksFailure{StoreError::damaged,
+  if (!clock && queues->empty()) return {};
+  return StoreFailure{StoreError::damaged,
                       directory +
                           " holds no definitions, but this data directory has been used before; "
                           "refusing to start an empty broker on existing data"};

@@ -27,11 +27,11 @@ struct DefinitionFiles {
 
 /// Looks for damage that RocksDB would not report: a missing CURRENT file, and a log that has lost
 /// synced bytes. It changes no file. `durability` stands in for the note in records that have none.
-Result<DefinitionFiles, RocksFailure> check_definition_files(const std::string& directory,
+Result<DefinitionFiles, StoreFailure> check_definition_files(const std::string& directory,
                                                              Durability durability);
 
 /// Fails if the data directory was in use but has no definitions, or if that cannot be told.
-Result<void, RocksFailure> check_definitions_present(FileSystem& files,
+Result<void, StoreFailure> check_definitions_present(FileSystem& files,
                                                      const std::string& data_dir);
 
 }  // namespace tarry

@@ -18,7 +18,7 @@
 #include <vector>
 
 #include "storage/due/due_store.h"
-#include "storage/files/out_of_room.h"
+#include "storage/files/file_calls.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/definition_store.h"
 #include "storage/rocksdb/rocks_check.h"
@@ -199,7 +199,7 @@ void limit_descriptors(rocksdb::Options& options, size_t files_max) {
       std::min(options.level0_slowdown_writes_trigger, level0_max * 3 / 4);
 }
 
-RocksFailure cannot_open_for_writing(const std::string& directory, const std::string& cause) {
+StoreFailure cannot_open_for_writing(const std::string& directory, const std::string& cause) {
   return {make_error_code(boost::system::errc::io_error),
           "cannot open the database in " + directory + " for writing: " + cause};
 }
@@ -385,7 +385,7 @@ DefinitionList inspect_definitions(const std::string& data_dir, std::string& err
   return all;
 }
 
-Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options) {
+Result<RocksStores, StoreFailure> open_rocks_stores(const RocksOptions& options) {
   auto stores = open_definition_store(options);
   if (!stores) return stores;
   auto table = make_rocks_due_table(options);

@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "storage/files/file_calls.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/definition_store.h"
@@ -50,12 +51,6 @@ using DefinitionList = std::vector<std::pair<std::string, std::string>>;
 /// call it.
 using DefinitionSnapshot = std::function<Result<DefinitionList, std::string>()>;
 
-/// Why the definitions cannot be used.
-struct RocksFailure {
-  boost::system::error_code code;  // StoreError::damaged or wrong_format, or errc::io_error
-  std::string text;                // names the file and the cause
-};
-
 /// What the process keeps in RocksDB: the definitions in `directory`, the due index in `due` below
 /// it (FORMAT_ROCKSDB.md). Two instances, since a write-ahead log that failed can only be left by
 /// opening anew.
@@ -82,7 +77,7 @@ struct RocksStores {
 ///
 /// Destroy the stores after the shards have stopped. If begin_writing() has succeeded, the
 /// destructor writes the definitions that still wait. Tasks that run later, or never, do no harm.
-Result<RocksStores, RocksFailure> open_rocks_stores(const RocksOptions& options);
+Result<RocksStores, StoreFailure> open_rocks_stores(const RocksOptions& options);
 
 const RocksStores& databases_of(Store& store);
 

@@ -32,7 +32,7 @@ struct RocksDb {
   std::unique_ptr<rocksdb::DB> db;
 };
 
-using OpenedDb = Result<std::shared_ptr<RocksDb>, RocksFailure>;
+using OpenedDb = Result<std::shared_ptr<RocksDb>, StoreFailure>;
 
 /// Opens the definitions without changing a file. The value is null if there is no database yet.
 OpenedDb read_definitions_db(const RocksOptions& options);
@@ -60,6 +60,6 @@ rocksdb::Env& current_rocks_env();
 std::string rocks_cause(const rocksdb::Status& status);
 
 /// Describes a failed read of `path`, which holds definitions, as damage or as an I/O error.
-RocksFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status);
+StoreFailure definitions_read_failure(const std::string& path, const rocksdb::Status& status);
 
 }  // namespace tarry

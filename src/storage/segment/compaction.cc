@@ -96,7 +96,7 @@ Result<uint64_t> Compaction::punch() {
     auto acks = store_files.open(ack_path, FileSystem::Open::write);
     const FileError error = acks ? (*acks)->sync_data() : acks.error();
     // On a full disk the last part may not have been created yet.
-    if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+    if (error && !is_absent(error)) return error;
   }
   auto file = store_files.open(path, FileSystem::Open::write);
   if (!file) return file.error();

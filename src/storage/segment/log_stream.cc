@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "storage/files/file_calls.h"
 #include "storage/journal/journal_index.h"
 #include "storage/segment/stream_reader.h"
 
@@ -64,7 +65,7 @@ Result<std::shared_ptr<File>> LogStream::open_part(bool& created) {
   auto file = files_.open(path, there ? FileSystem::Open::write : FileSystem::Open::create);
   if (!file) {
     // Whoever removed the directory took it along: the next try makes a new one.
-    if (file.error() == boost::system::errc::no_such_file_or_directory) written_over_ = false;
+    if (is_absent(file.error())) written_over_ = false;
     return file.error();
   }
   std::shared_ptr<File> opened = std::move(*file);
@@ -87,10 +88,7 @@ FileError LogStream::write_header(File& file, const Part& part) const {
   header.written_over = written_over_ && part.index == 0;
   header.part = part.index;
   header.start = part.start;
-  std::byte bytes[kFileHeaderBytes];
-  encode_file_header(bytes, header);
-  ByteSpan piece(bytes);
-  return file.pwritev({&piece, 1}, 0);
+  return write_file_header(file, header);
 }
 
 FileError LogStream::write(bool& created) {
@@ -220,10 +218,10 @@ FileError LogStream::retire() {
   }
   for (uint32_t part = 0; part <= last; ++part) {
     FileError error = files_.rename(part_name(base_, true, part), retired_name(base_));
-    if (error != boost::system::errc::no_such_file_or_directory) return error;
+    if (!is_absent(error)) return error;
   }
   const FileError error = files_.open(retired_name(base_), FileSystem::Open::create).error();
-  return error == boost::system::errc::no_such_file_or_directory ? FileError{} : error;
+  return is_absent(error) ? FileError{} : error;
 }
 
 void LogStream::empty_retired() {
@@ -239,8 +237,7 @@ FileError LogStream::unlink_all(SegmentPool* discard_to) {
   const auto unlink = [&](const std::string& path) {
     if (discard_to && discard_to->discard(path)) return;
     FileError error = files_.unlink(path);
-    if (error && error != boost::system::errc::no_such_file_or_directory && !first_error)
-      first_error = error;
+    if (error && !is_absent(error) && !first_error) first_error = error;
   };
   for (uint32_t part = 0; part <= parts_.back().index; ++part)
     unlink(part_name(base_, header_.ack_log, part));

@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "storage/files/file_calls.h"
 #include "storage/journal/journal.h"
 #include "storage/segment/log_stream.h"
 
@@ -54,13 +55,12 @@ void LogStream::overwrite_in(Journal& journal, uint64_t offset, ByteSpan bytes) 
 FileError LogStream::cut(uint64_t offset, Journal& journal) {
   const auto shorten = [this](const Part& part, uint64_t size_bytes) -> FileError {
     if (!part.on_disk) return {};
-    const auto file =
-        files_.open(part_name(base_, header_.ack_log, part.index), FileSystem::Open::write);
-    if (!file) return file.error();
-    const auto size = (*file)->size();
-    if (!size || *size <= size_bytes) return size.error();
-    const FileError error = (*file)->truncate(size_bytes);
-    return error ? error : (*file)->sync_data();
+    return change_file(files_, part_name(base_, header_.ack_log, part.index), [&](File& file) {
+      const auto size = file.size();
+      if (!size || *size <= size_bytes) return size.error();
+      const FileError error = file.truncate(size_bytes);
+      return error ? error : file.sync_data();
+    });
   };
   cached_.clear();
   size_t kept = parts_.size();
@@ -82,7 +82,7 @@ FileError LogStream::cut(uint64_t offset, Journal& journal) {
   while (parts_.size() > kept) {
     FileError error = files_.unlink(part_name(base_, header_.ack_log, parts_.back().index));
     if (!error) error = files_.sync_directory(base_.substr(0, base_.rfind('/')));
-    if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+    if (error && !is_absent(error)) return error;
     const std::lock_guard lock(mutex_);
     parts_.pop_back();
   }
@@ -131,8 +131,7 @@ FileError LogStream::write_back_part(size_t index, const JournalSlice& slice,
     }
     buffer.resize(to - from);
     if (FileError error = slice.overlay(buffer, from, Blocking::yes)) return error;
-    const ByteSpan piece(buffer);
-    if (FileError error = file->pwritev({&piece, 1}, from)) return error;
+    if (FileError error = write_at(*file, buffer, from)) return error;
     blocks_bytes_ += buffer.size();
     written_end = to;
   }

@@ -5,6 +5,7 @@
 #include <cstring>
 #include <utility>
 
+#include "storage/files/file_calls.h"
 #include "storage/format/record_codec.h"
 #include "storage/segment/segment_files.h"
 #include "tarrymq/runtime/log.h"
@@ -33,14 +34,11 @@ void move_ends(Manifest::Ends& from, Manifest::Ends& to) {
 
 FileError Manifest::read(FileSystem& files, const std::string& data_dir) {
   const std::string path = data_dir + "/" + kManifestName;
-  const auto file = files.open(path, FileSystem::Open::read);
-  if (file.error() == boost::system::errc::no_such_file_or_directory) return {};
-  if (!file) return file.error();
-  const auto size = (*file)->size();
-  if (!size) return size.error();
-  std::vector<uint64_t> words(std::max<size_t>(*size / sizeof(uint64_t), kManifestHeadWords));
-  if (const auto got = (*file)->pread(std::as_writable_bytes(std::span(words)), 0); !got)
-    return got.error();
+  const auto bytes = read_whole_file(files, path);
+  if (!bytes) return is_absent(bytes.error()) ? FileError{} : bytes.error();
+  std::vector<uint64_t> words(std::max(bytes->size() / sizeof(uint64_t), kManifestHeadWords));
+  const auto stored = std::as_writable_bytes(std::span(words));
+  std::copy_n(bytes->begin(), std::min(bytes->size(), stored.size()), stored.begin());
   if (words[0] != manifest_checksum(words) || words[1] != kManifestVersion) {
     log_for("storage")->error("{} is damaged, so this node cannot say how far its data goes", path);
     return {};
@@ -75,7 +73,7 @@ FileError Manifest::write(FileSystem& files, const std::string& data_dir, Journa
 
 FileError Manifest::remove(FileSystem& files, const std::string& data_dir) {
   const FileError error = files.unlink(data_dir + "/" + kManifestName);
-  if (error && error != boost::system::errc::no_such_file_or_directory) return error;
+  if (error && !is_absent(error)) return error;
   place_.reset();
   return {};
 }

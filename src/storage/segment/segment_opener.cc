@@ -154,10 +154,10 @@ Result<void, OpenFailure> judge_header(PartFile& part, ByteSpan first_bytes) {
   HeaderCheck check = decode_file_header(bytes, found);
   part.damaged = check == HeaderCheck::bad;
   part.blank = !part.has_content() || check == HeaderCheck::unused || bytes == decltype(bytes){};
-  if (part.damaged) {
-    if (part.blank || !repair_file_header(bytes)) return {};
-    check = decode_file_header(bytes, found);
-  }
+  const auto decodes = [&] {
+    return (check = decode_file_header(bytes, found)) != HeaderCheck::bad;
+  };
+  if (part.damaged && (part.blank || !correct_one_byte(bytes, decodes))) return {};
   const FileError later = make_error_code(StoreError::wrong_format);
   if (check == HeaderCheck::other_version) {
     const auto version = load_le<uint32_t>(bytes.data() + 8);
