@@ -402,9 +402,7 @@ TEST(OpenApi, DescribesEachRouteAndNoOther) {
   for (const http::ApiOperation& operation : http::api_operations()) {
     const std::string key = http::operation_key(operation.method, operation.path);
     EXPECT_TRUE(described.insert(key).second) << key << " is described twice";
-    // The routes for retry-spec 43 to 45 are not implemented, so they are not served.
-    const bool may_miss = std::string_view(operation.tag) == "Retries";
-    EXPECT_TRUE(may_miss || routes.contains(key)) << key << " is not there";
+    EXPECT_TRUE(routes.contains(key)) << key << " is not there";
   }
   for (const std::string& route : routes)
     EXPECT_TRUE(described.contains(route)) << route << " is not in openapi_operations.cc";
