@@ -21,6 +21,8 @@ namespace tarry::http_test {
 /// written down. Users: guest (administrator), watcher (monitoring), maker (policymaker), tenant
 /// (management, only in "tenant"), nobody (no tag). All have the password "pw" but guest ("guest").
 struct FakeState {
+  FakeState& operator=(const FakeState&) = delete;  // A virtual base could be moved twice.
+
   std::vector<UserInfo> user_list{
       {"guest", "", "rabbit_password_hashing_sha256", {"administrator"}},
       {"watcher", "", "rabbit_password_hashing_sha256", {"monitoring"}},
