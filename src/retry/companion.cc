@@ -11,7 +11,6 @@ namespace {
 // The barrier is asked to hurry when an entry comes due in less than this and its park event is not
 // durable yet. By then it mostly is: events that nobody waits for are synced within 200 ms.
 constexpr uint64_t kAskAheadMs = 10;
-constexpr uint8_t kParked = 0;  // DueIndex's purpose
 constexpr size_t kLookEvery = 4096;
 // Entries at the gate are outside the index's budget. If so many wait, a timer moves them on.
 constexpr size_t kGatedIdleMax = 64;
@@ -21,12 +20,12 @@ uint64_t ask_at(uint64_t due_ms) { return due_ms > kAskAheadMs ? due_ms - kAskAh
 
 }  // namespace
 
-Companion::Companion(DueStore& store, Shard& shard, QueueId queue, CompanionGate gate,
+Companion::Companion(DueStore& store, Shard& shard, CompanionGate gate,
                      std::function<void()> on_due)
     : shard_(shard),
       gate_(std::move(gate)),
       on_due_(std::move(on_due)),
-      index_(DueIndex::create(store, shard, queue, kParked)),
+      index_(DueIndex::create(store, shard)),
       timer_([this] { wake(); }),
       self_(std::make_shared<Companion*>(this)) {
   index_->set_waker([this] {

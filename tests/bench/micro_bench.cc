@@ -201,7 +201,7 @@ BENCHMARK(log_ack_backwards);
 /// Parked with one delay, or with delays all over (jitter), and taken when due.
 void due_index(State& state) {
   LogWorld world(true);
-  auto index = DueIndex::create(world.store->due(), world.shard, QueueId(1), 0);
+  auto index = DueIndex::create(world.store->due(), world.shard);
   uint64_t now_ms = 1'000'000, random = 1;
   std::vector<DueEntry> taken(static_cast<size_t>(kBurst));
   for (auto _ : state) {

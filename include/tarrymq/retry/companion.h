@@ -40,8 +40,7 @@ class Companion {
   /// `on_due` is called from a timer when something can be drained; it calls drain() once or a few
   /// times and returns. While more is due it is called again in the next turn, so other work runs
   /// between batches.
-  Companion(DueStore& store, Shard& shard, QueueId queue, CompanionGate gate,
-            std::function<void()> on_due);
+  Companion(DueStore& store, Shard& shard, CompanionGate gate, std::function<void()> on_due);
   ~Companion();
   Companion(const Companion&) = delete;
   Companion& operator=(const Companion&) = delete;

@@ -88,8 +88,7 @@ struct ColdEntries {
 /// shard only.
 class DueIndex {
  public:
-  static std::unique_ptr<DueIndex> create(DueStore& store, Shard& shard, QueueId queue,
-                                          uint8_t purpose);
+  static std::unique_ptr<DueIndex> create(DueStore& store, Shard& shard);
   virtual ~DueIndex() = default;
 
   virtual void add(const DueEntry& entry) = 0;

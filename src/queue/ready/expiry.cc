@@ -8,7 +8,6 @@
 namespace tarry {
 namespace {
 
-constexpr uint8_t kExpiryPurpose = 2;  // among a queue's due indexes
 // These need no budget, so that the checks keep pace with the returns that cause them.
 constexpr size_t kFreeExpiryChecks = 8192;
 // One turn's search leaves half of the shard's budget for the messages that expire meanwhile.
@@ -121,7 +120,7 @@ void Expiry::index(const Check& check, const Fetched& fetched) {
 void Expiry::add_entry(const DueEntry& entry) {
   auto& index = kind_of(entry) == DueKind::expire_fresh ? fresh_index_ : came_back_index_;
   if (!index) {
-    index = DueIndex::create(queue_.store.store().due(), queue_.shard, queue_.id, kExpiryPurpose);
+    index = DueIndex::create(queue_.store.store().due(), queue_.shard);
     index->set_waker([this] { queue_.schedule(); });
   }
   index->add(entry);

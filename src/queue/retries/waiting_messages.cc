@@ -58,7 +58,7 @@ Companion& WaitingMessages::made_companion() {
       durable ? gate_of(queue_.store)
               : CompanionGate{[](Ticket) { return true; },
                               [this](Task task) { queue_.shard.post(std::move(task)); }};
-  companion_ = std::make_unique<Companion>(queue_.store.store().due(), queue_.shard, queue_.id,
+  companion_ = std::make_unique<Companion>(queue_.store.store().due(), queue_.shard,
                                            std::move(gate), [this] { drain(); });
   if (durable) {
     companion_->set_cold_keeper([this](uint8_t lane, uint32_t segment, auto entries) {

@@ -20,7 +20,7 @@ constexpr uint64_t kKeepMs = 3000;  // what is due sooner would be read back at 
 
 }  // namespace
 
-std::unique_ptr<DueIndex> DueIndex::create(DueStore& store, Shard& shard, QueueId, uint8_t) {
+std::unique_ptr<DueIndex> DueIndex::create(DueStore& store, Shard& shard) {
   return std::make_unique<DueIndexImpl>(static_cast<DueStoreCore&>(store).shared_from_this(),
                                         shard);
 }

@@ -54,7 +54,7 @@ class CompanionTest : public testing::Test {
   }
   void open() {
     companion = std::make_unique<Companion>(
-        *store, shard, QueueId(1),
+        *store, shard,
         CompanionGate{[this](Ticket t) { return t <= durable; },
                       [this](Task t) { asked.push_back(std::move(t)); }},
         [this] { drain(); });

@@ -60,7 +60,7 @@ class DueScan : public testing::Test {
   }
   void open(size_t budget) {
     store->set_memory_budget(budget);
-    index = DueIndex::create(*store, shard, QueueId(1), 0);
+    index = DueIndex::create(*store, shard);
     index->set_waker([] {});
   }
   bool run_work() {

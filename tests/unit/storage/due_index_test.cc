@@ -176,7 +176,7 @@ TEST(DueIndex, ManyDifferentDelaysAreOrderedToo) {
 
 TEST(DueIndex, SeveralIndexesShareTheBudget) {
   DueIndexWorld world(1000);
-  auto second = DueIndex::create(*world.store, world.shard, QueueId(2), 0);
+  auto second = DueIndex::create(*world.store, world.shard);
   const uint64_t t = world.now();
   for (uint32_t i = 0; i < 20'000; ++i) {
     world.index->add(entry(t + 60'000, i, 60'000));

@@ -87,7 +87,7 @@ class DueIndexWorld {
     }
   }
   void open() {
-    index = DueIndex::create(*store, shard, QueueId(1), 0);
+    index = DueIndex::create(*store, shard);
     index->set_waker([this] { ++wakes; });
   }
   bool run_work() {
