@@ -1,5 +1,7 @@
 #include "cluster/leader.h"
 
+#include <algorithm>
+
 namespace tarry::cluster {
 namespace {
 

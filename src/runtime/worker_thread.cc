@@ -55,9 +55,9 @@ void WorkerThread::wait() {
     return;
   }
   std::promise<void> reached;
-  // cppcheck-suppress danglingLifetime  // it has run when the wait ends
-  run([&reached] { reached.set_value(); });
-  reached.get_future().wait();
+  const std::future<void> done = reached.get_future();
+  run([reached = std::move(reached)]() mutable { reached.set_value(); });
+  done.wait();
 }
 
 bool WorkerThread::run_queued() {

@@ -29,7 +29,7 @@ class WorkerThread {
   void run_after(std::chrono::milliseconds pause, Task task);
   /// Returns when no task runs any more. Tasks whose pause has not passed are dropped.
   void stop();
-  /// Returns when the earlier tasks have run. It is for a single thread that has not been stopped.
+  /// Returns when the earlier tasks have run or were dropped. It is for a single thread.
   void wait();
   /// Runs the tasks that are queued now on the caller's thread. Returns false if there were none.
   bool run_queued();

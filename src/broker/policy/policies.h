@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "broker/patterns/rule_set.h"
+#include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/broker/pattern.h"
 #include "tarrymq/queue/queue_settings.h"

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "broker/patterns/rule_set.h"
+#include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/broker/pattern.h"
 

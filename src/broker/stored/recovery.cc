@@ -350,7 +350,7 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   return {};
 }
 
-/// The definition of a vhost is the first that its deletion erases (vhost_deletion.cc).
+/// The definition of a vhost is the first that its deletion erases (vhost_manager.cc).
 void Recovery::find_rest_of_deleted_vhosts() {
   for (const auto& [kind, definitions] : stored_) {
     if (kind == Kind::user || kind == Kind::redrive) continue;

@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "storage/log/log_reader.h"
+#include "storage/segment/compaction.h"
 
 namespace tarry {
 

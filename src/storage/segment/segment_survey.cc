@@ -81,7 +81,7 @@ SegmentSurvey::Outcome SegmentSurvey::survey(SurveyedSegment& segment,
     return {};
   }
   auto opened = open_segment(files_, &journal_, listed, OpenFor::reading);
-  if (!opened) return StoreFailure(opened.error());
+  if (!opened) return StoreFailure{opened.error().code, opened.error().text};
   OpenedStream &records = opened->records, &acks = opened->acks;
   keep_files(records.files, acks.files);
   // An ack log counts without records, because a leader may send it first. If the files and the

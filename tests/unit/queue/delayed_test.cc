@@ -1,4 +1,5 @@
-// The holding queue of an x-delayed-message exchange (queue/delayed.cc), and deduplication.
+// The holding queue of an x-delayed-message exchange (queue/retries/delayed_exchange.cc), and
+// deduplication.
 #include <gtest/gtest.h>
 
 #include "support/queue_world.h"
