@@ -2,7 +2,7 @@
 
 Each worker has a neighbour that publishes one durable message every 50 ms. No confirm may take more than a third of
 the time that the load lasts. The full size is five times the load with 1, 2 and 4 workers. There the chains must also
-keep every confirm within 100 ms, which needs an otherwise idle machine. docs/performance.md has the figures.
+keep every confirm within 100 ms, which needs an otherwise idle machine.
 
     tools/test tests/load/neighbours.py
     TARRY_TEST_FULL_SIZE=1 tools/test tests/load/neighbours.py -n 0 -s --timeout 0

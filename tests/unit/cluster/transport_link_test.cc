@@ -22,7 +22,7 @@ struct LinkRecorder : LinkReceiver {
       return;
     }
     since_idle += payload.size();
-    most_between_idles = std::max(most_between_idles.load(), since_idle);
+    most_between_idles = std::max(most_between_idles.load(), since_idle.load());
     frames.put({kind, std::string(as_text(payload))});
   }
   int64_t on_idle() override {
@@ -37,7 +37,7 @@ struct LinkRecorder : LinkReceiver {
   Inbox<LinkEnd> ended;
   Inbox<bool> blocked, resume;
   std::atomic<int64_t> idle_ms{3'600'000}, idles{0};
-  size_t since_idle = 0;
+  std::atomic<size_t> since_idle{0};  // Several links may share a recorder.
   std::atomic<size_t> most_between_idles{0};
 };
 
