@@ -17,10 +17,10 @@ include(cmake/compiler.cmake)
 include(cmake/dependencies.cmake)
 include(cmake/modules.cmake)
 
-# The modules, lowest first. What each may include is in tools/check_layers; src/README.md is the map.
+# The modules, lowest first, but io comes after those that are optimised more (see tarrymq below).
+# What each may include is in tools/check_layers; src/README.md is the map.
 # Ninja compiles them in this order, so small ones at the end keep every core busy.
 tarry_module(runtime LINK spdlog::spdlog Boost::headers Threads::Threads)
-tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
 tarry_module(amqp MODULES runtime)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(routing MODULES runtime amqp)
@@ -28,6 +28,7 @@ tarry_module(retry MODULES runtime storage)
 tarry_module(queue MODULES runtime amqp storage retry)
 tarry_module(session MODULES runtime amqp routing queue)
 tarry_module(net MODULES runtime io session)
+tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
 tarry_module(cluster COLD MODULES runtime io storage LINK nlohmann_json::nlohmann_json isal::isal)
 tarry_module(broker COLD MODULES runtime io amqp storage routing retry queue session net
            LINK nlohmann_json::nlohmann_json OpenSSL::Crypto re2::re2 pcre2::pcre2 crypt)

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "tarrymq/io/socket_address.h"
+
 namespace tarry {
 
 namespace ip = boost::asio::ip;

@@ -27,10 +27,6 @@ class Networks {
   std::vector<boost::asio::ip::network_v6> v6_;
 };
 
-/// What is one customer's: the IPv4 address itself, of an IPv6 address its first 64 bits.
-/// `address`: as text; what is no address stays as it is.
-std::string neighbourhood_of(const std::string& address);
-
 /// `address`, or the IPv4 address that it wraps.
 boost::asio::ip::address unmapped(const boost::asio::ip::address& address);
 

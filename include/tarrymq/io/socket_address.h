@@ -41,6 +41,10 @@ SocketAddresses resolve(const HostPort& where, bool numeric);
 HostPort local_end(int socket);
 HostPort remote_end(int socket);
 
+/// What is one customer's: the IPv4 address itself, of an IPv6 address its first 64 bits.
+/// `address`: as text; what is no address stays as it is.
+std::string neighbourhood_of(const std::string& address);
+
 /// Turns off Nagle's algorithm, and lets the kernel notice a dead peer after about `silence_s`.
 void tune_connection(int socket, int silence_s);
 /// Makes close() reset the connection and drop the bytes that are not sent yet.

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/io/networks.h"
+#include "tarrymq/io/socket_address.h"
 
 namespace tarry {
 namespace {

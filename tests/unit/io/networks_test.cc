@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include "tarrymq/io/socket_address.h"
+
 namespace tarry {
 namespace {
 
