@@ -98,7 +98,7 @@ TEST(RetryArguments, Rule2_TheLargestIntegersAreAccepted) {
   EXPECT_EQ(result->retry.min_ms, static_cast<uint64_t>(INT64_MAX));
 }
 
-TEST(RetryArguments, Rule3_ValuesOutOfRangeNameFieldValueAndRange) {
+TEST(RetryArguments, Rule3_ValuesOutOfRangeNameArgumentValueAndRange) {
   for (std::string name : {"x-delayed-retry-min", "x-delayed-retry-multiplier",
                            "x-delayed-retry-max", "x-delayed-retry-max-age"}) {
     for (int64_t value : {int64_t{0}, int64_t{-1}, INT64_MIN}) {
