@@ -84,6 +84,13 @@ class ActorHandle final : public QueueHandle {
                   std::function<void(WaitingOutcome)> done) override {
     tell<&QueueActor::park_given>(std::move(messages), std::move(done));
   }
+  void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) override {
+    tell<&QueueActor::list_groups>(std::move(query), std::move(done));
+  }
+  void purge_group(std::string key, std::function<void(GroupAnswer)> done) override {
+    tell<&QueueActor::purge_group>(std::move(key), std::move(done));
+  }
+  void close_breakers() override { tell<&QueueActor::close_breakers>(); }
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                RedriveEvents events) override {
     tell<&QueueActor::redrive>(std::move(order), std::move(progress), std::move(events));

@@ -173,6 +173,16 @@ void QueueActor::park_given(std::span<const GivenMessage> messages,
   park_given_messages(parts(), messages, std::move(done));
 }
 
+void QueueActor::list_groups(GroupQuery, std::function<void(GroupAnswer)> done) {
+  done({.error = PeerError::precondition_failed(queue_.label(" has no groups"))});
+}
+
+void QueueActor::purge_group(std::string, std::function<void(GroupAnswer)> done) {
+  list_groups({}, std::move(done));
+}
+
+void QueueActor::close_breakers() {}
+
 void QueueActor::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                          RedriveEvents events) {
   if (queue_.gone()) return events.ended(RedriveEnd::stopped, queue_.gone_error().text);

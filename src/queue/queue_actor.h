@@ -71,6 +71,9 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   void list_waiting(WaitingQuery query, std::function<void(WaitingPage)> done);
   void act_on_waiting(WaitingOrder order, std::function<void(WaitingOutcome)> done);
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);
+  void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
+  void purge_group(std::string key, std::function<void(GroupAnswer)> done);
+  void close_breakers();
   void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress, RedriveEvents events);
   void go_redrive(uint64_t id);
   void cancel_redrive(uint64_t id);

@@ -57,6 +57,14 @@ enum class Figure : uint8_t {
   dropped,
   copies_dropped,
   duplicates_dropped,
+  groups,
+  groups_halted,
+  groups_breaker_open,
+  breaker_open,
+  paused,
+  unsorted,
+  suspects,
+  free_returns,
 };
 
 /// How a figure changes, and so how the figures of several queues are combined.
@@ -418,6 +426,18 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .help = "Messages that a queue with x-message-deduplication dropped as duplicates",
      .retry_stat = "duplicates_dropped",
      .retry_metric = "tarrymq_duplicates_dropped_total"},
+
+    // -- Groups, breakers, suspects and pauses
+    {.figure = Figure::groups, .help = "Groups that have messages"},
+    {.figure = Figure::groups_halted, .help = "Groups that a halted message has stopped"},
+    {.figure = Figure::groups_breaker_open, .help = "Groups whose breaker is open"},
+    {.figure = Figure::breaker_open, .help = "1 while the queue's breaker is open"},
+    {.figure = Figure::paused, .help = "1 while the queue is paused"},
+    {.figure = Figure::unsorted, .help = "Messages that have yet to be sorted into their groups"},
+    {.figure = Figure::suspects, .help = "Messages that were lost with a consumer and go out alone"},
+    {.figure = Figure::free_returns,
+     .kind = FigureKind::counter,
+     .help = "Returns that did not count against the delivery limit"},
 });
 
 constexpr const FigureRow& row_of(Figure figure) {

@@ -4,6 +4,7 @@
 #include <functional>
 #include <memory>
 #include <span>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -102,6 +103,13 @@ class QueueHandle {
   /// Answers when the messages are durable. If the outcome has an error, none of them was stored.
   virtual void park_given(std::vector<GivenMessage> messages,
                           std::function<void(WaitingOutcome)> done) = 0;
+
+  // flow.h describes the arguments of these three.
+  virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) = 0;
+  /// Removes the ready and waiting messages of a group, and answers when that is durable.
+  virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done) = 0;
+  /// Closes the breakers of the queue and of all its groups.
+  virtual void close_breakers() = 0;
 
   // redrive.h describes the steps of a redrive.
   virtual void redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,

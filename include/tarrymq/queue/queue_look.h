@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "tarrymq/queue/flow.h"
 #include "tarrymq/runtime/ids.h"
 
 namespace tarry {
@@ -28,6 +29,7 @@ struct QueueLook {
   /// if no message is ready, if that message has no timestamp, or if the message is still being
   /// read from the disk. In the last case the next look has it.
   std::optional<uint64_t> head_timestamp_s{};
+  FlowLook flow{};
 };
 
 }  // namespace tarry

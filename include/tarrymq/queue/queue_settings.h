@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -9,6 +10,8 @@
 #include "tarrymq/retry/policy.h"
 
 namespace tarry {
+
+struct FlowSettings;
 
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx };
 
@@ -45,6 +48,7 @@ struct QueueSettings {
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   std::optional<uint64_t> consumer_timeout_ms;
   RetrySettings retry;  // only meaningful when retry_enabled
+  std::shared_ptr<const FlowSettings> flow;  // null unless a flow setting or a pause is in effect
 };
 
 }  // namespace tarry

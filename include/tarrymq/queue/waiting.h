@@ -35,6 +35,7 @@ struct WaitingMessage {
   std::string id;
   uint64_t due_ms = 0;   // when it leaves: the end of its delay, or its expiry if that comes first
   bool expires = false;  // the latter
+  bool halted = false;   // it is never retried by itself; unless it expires, `due_ms` is no time
   uint64_t rejected_ms = 0;     // when the present delay began
   uint32_t delivery_count = 0;  // what its next delivery carries as x-delivery-count
   std::string exchange, routing_key;
@@ -79,6 +80,8 @@ struct WaitingFilter {
   std::optional<std::string> value;              // ... with this value as text
   std::optional<uint64_t> count_min, count_max;  // delivery_count
   std::optional<uint64_t> due_before_ms, due_after_ms;
+  std::optional<bool> halted;
+  std::optional<std::string> group;  // the key, as the queue groups its messages at present
 };
 
 enum class WaitingAct : uint8_t {

@@ -159,6 +159,9 @@ class FakeHandle final : public QueueHandle {
   void park_given(std::vector<GivenMessage>, std::function<void(WaitingOutcome)>) override {
     unexpected();
   }
+  void list_groups(GroupQuery, std::function<void(GroupAnswer)>) override { unexpected(); }
+  void purge_group(std::string, std::function<void(GroupAnswer)>) override { unexpected(); }
+  void close_breakers() override { unexpected(); }
   void redrive(RedriveOrder, std::shared_ptr<RedriveProgress>, RedriveEvents) override {
     unexpected();
   }

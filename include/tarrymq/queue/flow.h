@@ -1,0 +1,99 @@
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tarrymq/amqp/peer_error.h"
+
+// The settings that decide when a queue delivers which message, and what an operator sees of their
+// effect (docs/internals/flow-specification.md). Instants are broker time in ms.
+namespace tarry {
+
+inline constexpr size_t kGroupKeyBytesMax = 255, kGroupExceptionsMax = 10'000;
+inline constexpr size_t kGroupsListedMax = 1000;
+
+/// Allows `count` evenly spaced deliveries in each period, and `burst` at once after idle time.
+struct Rate {
+  uint32_t count = 1;
+  uint32_t period_ms = 1000;
+  uint32_t burst = 1;
+  friend bool operator==(const Rate&, const Rate&) = default;
+};
+
+/// Says where the key of a message comes from.
+struct GroupBy {
+  enum class Source : uint8_t { header, routing_key, correlation_id, user_id, queue };
+  Source source = Source::queue;
+  std::string header{};  // The name, if the source is a header.
+  friend bool operator==(const GroupBy&, const GroupBy&) = default;
+};
+
+enum class GroupOrder : uint8_t { none, keep, strict };
+
+/// What an operator has set for one key. An unset value is that of the queue's other groups.
+struct GroupException {
+  std::optional<uint64_t> limit{};
+  std::optional<Rate> rate{};
+  bool paused = false;
+  friend bool operator==(const GroupException&, const GroupException&) = default;
+};
+using GroupExceptions = std::map<std::string, GroupException, std::less<>>;
+
+/// The settings that are in effect. The broker leaves out those whose prerequisites are missing.
+struct FlowSettings {
+  std::optional<GroupBy> group_by{};
+  GroupOrder group_order = GroupOrder::none;
+  std::optional<uint64_t> group_limit{};
+  std::optional<Rate> group_rate{}, rate{};
+  uint32_t breaker_failures = 0;  // 0 means that there is no breaker.
+  uint64_t breaker_probe_max_ms = 10'000, breaker_hold_max_ms = 86'400'000;
+  bool isolate_suspects = false;
+  uint64_t paused_until_ms = 0;  // 0 if there is no pause, and UINT64_MAX if it has no end.
+  std::shared_ptr<const GroupExceptions> exceptions{};  // It may be null.
+  friend bool operator==(const FlowSettings&, const FlowSettings&) = default;
+};
+
+struct BreakerLook {
+  bool open = false;
+  // The remaining fields are set only while the breaker is open.
+  uint64_t opened_ms = 0, next_probe_ms = 0;
+  bool spares = false;       // Returns are still free, because breaker_hold_max has not passed.
+  std::string last_error{};  // The latest text that a consumer gave in this streak, or "".
+};
+
+/// The part of a QueueLook that tells why a queue holds messages back. The counts are figures.
+struct FlowLook {
+  bool rate_reached = false;  // Ready messages wait for the queue's rate.
+  BreakerLook breaker{};
+};
+
+/// A group has the first of these states that applies.
+enum class GroupState : uint8_t { paused, halted, breaker, retrying, busy, rate, ready, idle };
+
+struct GroupLook {
+  std::string key;
+  uint64_t ready = 0, unacked = 0, delayed = 0;
+  GroupState state = GroupState::idle;
+  std::optional<GroupException> exception{};
+};
+
+/// Asks for the group with `key`, or else for the `count` groups that have the most messages.
+struct GroupQuery {
+  std::optional<std::string> key{};
+  size_t count = 100;                 // At most kGroupsListedMax.
+  std::optional<GroupState> state{};  // Lists only the groups in this state.
+};
+
+/// Answers a query or a purge. The error is 406 for a queue without groups.
+struct GroupAnswer {
+  std::vector<GroupLook> groups{};
+  uint64_t purged = 0;
+  std::optional<PeerError> error{};
+};
+
+}  // namespace tarry
