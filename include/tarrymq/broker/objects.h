@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/flow_values.h"
 #include "tarrymq/queue/queue_figures.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/retry/retry_override.h"
@@ -66,11 +67,19 @@ struct ParameterInfo {
   std::string component, vhost, name;  // global ones: component and vhost are ""
   std::string value_json;
 };
-/// Gives retries to the queues whose names match a pattern (retry-spec 43).
+/// Gives retries, flow settings or both to the queues whose names match a pattern (retry-spec 43,
+/// flow-spec 4).
 struct RetryRuleInfo {
   std::string vhost, name, pattern;
   int64_t priority = 0;
   RetryOverride settings;
+  FlowValues flow{};
+};
+/// The pause of a queue (flow-spec 38). Its instants are the time of day.
+struct Pause {
+  std::string note{};
+  uint64_t since_ms = 0;
+  std::optional<uint64_t> until_ms{};
 };
 /// A queue's retry settings, and the three sources that they are merged from (retry-spec 43).
 struct RetryInfo {

@@ -1,6 +1,7 @@
 #include "broker/policy/queue_arguments.h"
 
 #include <algorithm>
+#include <vector>
 
 namespace tarry {
 namespace argument_table {
@@ -100,6 +101,17 @@ constexpr QueueArgument kRows[] = {
     {"x-stream-filter-size-bytes", integer(16, 255), kStream | kPolicy | kNoEffect},
 };
 
+std::vector<QueueArgument> all_rows() {
+  std::vector<QueueArgument> rows(std::begin(kRows), std::end(kRows));
+  for (const FlowKey& key : flow_keys()) {
+    const bool may_be_integer =
+        key.type == FlowKey::Type::integer || key.type == FlowKey::Type::rate;
+    const ArgumentValues other = key.type == FlowKey::Type::boolean ? kBoolean : kText;
+    rows.push_back({key.argument, may_be_integer ? integer() : other, kQueues | kFlow});
+  }
+  return rows;
+}
+
 }  // namespace argument_table
 
 bool ArgumentValues::include(const FieldValue& value) const {
@@ -121,7 +133,10 @@ std::string ArgumentValues::expected() const {
   return text;
 }
 
-std::span<const QueueArgument> queue_arguments() { return argument_table::kRows; }
+std::span<const QueueArgument> queue_arguments() {
+  static const std::vector<QueueArgument> rows = argument_table::all_rows();
+  return rows;
+}
 
 const QueueArgument* find_queue_argument(std::string_view name) {
   for (const QueueArgument& row : queue_arguments()) {

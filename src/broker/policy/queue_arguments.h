@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/flow_values.h"
 #include "tarrymq/queue/queue_settings.h"
 
 namespace tarry {
@@ -15,6 +16,7 @@ namespace tarry {
 struct CheckedQueue {
   QueueIdentity identity;
   QueueSettings settings;
+  FlowValues flow{};
 };
 
 /// The values that an argument may have.
@@ -41,6 +43,7 @@ struct QueueArgument {
     kPolicies = kPolicy | 16,  // Operator policies may have it too.
     kRetry = 32,               // check_retry_arguments() checks the argument.
     kNoEffect = 64,            // It is accepted only because RabbitMQ accepts it.
+    kFlow = 128,               // The row is made from a FlowKey, which checks the argument.
   };
 
   std::string_view name;

@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/success.h"
@@ -30,6 +31,17 @@ constexpr std::array kSystemExchanges = {
 bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
 
 bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
+
+const QueueFlow& QueueEntry::flow() const {
+  static const QueueFlow none;
+  return own_flow ? *own_flow : none;
+}
+
+QueueFlow& QueueEntry::changed_flow() {
+  if (!own_flow) own_flow = std::make_unique<QueueFlow>();
+  ++revision;
+  return *own_flow;
+}
 
 Exchange* Vhost::find_exchange(std::string_view name_) const {
   auto it = exchanges.find(name_);
@@ -255,6 +267,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
   QueueSettings own = entry.declared;
   own.revision = entry.revision;
   merge_retry_settings(identity, entry, own);
+  own.flow = effective_flow(identity, entry);
   return effective_settings(std::move(own), entry.arguments, entry.definition);
 }
 

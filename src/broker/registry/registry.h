@@ -42,6 +42,16 @@ using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
 template <class T>
 using FlatByName = boost::unordered_flat_map<std::string, T, NameHash, std::equal_to<>>;
 
+/// The sources of a queue's flow settings (flow-spec 3), its pause and its exceptions.
+struct QueueFlow {
+  FlowValues declared, changes;
+  SharedRetryRule rule;  // It wins for this name among the rules with flow settings.
+  std::optional<Pause> pause;
+  uint64_t pause_ends_ms = 0;                         // in broker time, or UINT64_MAX
+  std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
+  MemoryClaim claim{process_memory.definitions};
+};
+
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
@@ -51,6 +61,7 @@ struct QueueEntry {
   QueueSettings declared;        // by the arguments alone
   RetryOverride retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
+  std::unique_ptr<QueueFlow> own_flow;  // Most queues never need it.
   uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
   ConnectionId exclusive_owner;  // 0: not exclusive
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
@@ -62,6 +73,8 @@ struct QueueEntry {
   MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
 
   const QueueIdentity& identity() const { return handle->identity; }
+  const QueueFlow& flow() const;
+  QueueFlow& changed_flow();
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk
 };
 

@@ -344,6 +344,7 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   r.entry->durable = true;
   r.entry->arguments = std::move(stored.declare.arguments);
   r.entry->declared = std::move(checked->settings);
+  if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);
   r.entry->retry_override = stored.retry_override;
   Registry::refresh_policy(*vhost, r.identity, *r.entry);
   Registry::refresh_retry_rule(*vhost, r.identity, *r.entry);

@@ -30,6 +30,20 @@ std::optional<std::string> argument_complaint(const QueueArgument& row, const Fi
   return std::nullopt;
 }
 
+/// Needs the queue's retry settings and priorities in `queue` (flow-spec 1 and 2).
+std::optional<ArgumentComplaint> check_flow_arguments(const FieldTable& arguments,
+                                                      CheckedQueue& queue) {
+  for (const FlowKey& key : flow_keys()) {
+    const FieldValue* value = arguments.find(key.argument);
+    if (!value) continue;
+    if (auto set = key.set(queue.flow, *value); !set) return {{key.argument, set.error()}};
+  }
+  const auto skipped = drop_skipped(queue.flow, queue.settings.retry_enabled,
+                                    queue.identity.max_priority > 0, &FlowKey::argument);
+  if (skipped.empty()) return std::nullopt;
+  return {{skipped[0].key->argument, skipped[0].reason}};
+}
+
 /// No x-queue-type is classic.
 bool same_queue_type(const FieldValue* a, const FieldValue* b) {
   static const FieldValue classic = FieldValue::text("classic");
@@ -68,7 +82,9 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
     return invalid_argument(complaint.argument, queue_named(declare.name, vhost), complaint.text);
   };
   for (const QueueArgument& row : queue_arguments()) {
-    if (!has_effect_on_queue(row) || row.has(QueueArgument::kRetry)) continue;
+    if (!has_effect_on_queue(row) || row.has(QueueArgument::kRetry) ||
+        row.has(QueueArgument::kFlow))
+      continue;
     const FieldValue* value = declare.arguments.find(row.name);
     if (!value) continue;
     if (auto complaint = argument_complaint(row, *value, declare))
@@ -76,6 +92,7 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
     if (row.store) row.store(*value, out);
   }
   if (auto complaint = check_retry_arguments(declare, out.settings)) return refuse(*complaint);
+  if (auto complaint = check_flow_arguments(declare.arguments, out)) return refuse(*complaint);
   auto deduplication = deduplication_of(declare.arguments);
   if (!deduplication) return refuse(deduplication.error());
   out.identity.deduplication = std::move(*deduplication);

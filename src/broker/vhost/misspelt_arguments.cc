@@ -65,12 +65,23 @@ bool asks_for_attempts(std::string_view name) {
                              [name](const char* word) { return name.find(word) != name.npos; });
 }
 
+/// `name` is the usual spelling of `argument` (flow-spec 1).
+std::optional<std::string> flow_hint(std::string_view argument, std::string_view name) {
+  if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
+  const auto keys = flow_keys();
+  const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
+  if (!has_prefix && std::ranges::count(keys, name, &FlowKey::argument) == 0) return std::nullopt;
+  const FlowKey nearest = std::ranges::min(
+      keys, {}, [name](const FlowKey& key) { return edit_distance(name, key.argument); });
+  return "unknown flow argument; did you mean " + std::string(nearest.argument) + "?";
+}
+
 }  // namespace
 
 std::optional<std::string> spelling_hint(std::string_view argument) {
   if (find_queue_argument(argument)) return std::nullopt;
   const std::string name = in_usual_spelling(argument);
-  if (!looks_like_retry_argument(name)) return std::nullopt;
+  if (!looks_like_retry_argument(name)) return flow_hint(argument, name);
   std::string hint = "unknown retry argument; did you mean ";
   hint.append(nearest_retry_argument(name)).append("?");
   if (asks_for_attempts(name)) hint += " The number of retries is set by x-delivery-limit.";

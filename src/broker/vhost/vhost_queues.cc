@@ -273,6 +273,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   entry->durable = declare.durable;
   entry->arguments = std::move(declare.arguments);
   entry->declared = checked->settings;
+  if (!checked->flow.empty()) entry->changed_flow().declared = std::move(checked->flow);
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
   QueueShard& home = *core_.queue_shards[core_.shard_index_of(*id)];
   Registry::refresh_policy(*vhost_, checked->identity, *entry);

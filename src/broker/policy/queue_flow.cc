@@ -1,0 +1,34 @@
+#include "broker/policy/queue_flow.h"
+
+#include "broker/policy/queue_retry.h"
+
+namespace tarry {
+
+MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
+                      const FlowValues& changes, const FlowValues& of_rule) {
+  MergedFlow out{of_rule, {}};
+  for (const FlowValues* stronger : {&entry.flow().declared, &changes}) {
+    for (const auto& [name, value] : stronger->entries) out.values.set(name, value);
+  }
+  out.skipped = drop_skipped(out.values, has_retries, identity.max_priority > 0);
+  return out;
+}
+
+MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry) {
+  const QueueFlow& flow = entry.flow();
+  return merge_flow(identity, entry, has_retries(identity, entry, entry.retry_override),
+                    flow.changes, flow.rule ? flow.rule->info.flow : FlowValues());
+}
+
+std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity,
+                                                   const QueueEntry& entry) {
+  if (!entry.own_flow) return nullptr;
+  const QueueFlow& flow = entry.flow();
+  FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values);
+  if (flow.pause) settings.paused_until_ms = flow.pause_ends_ms;
+  if (settings.group_by) settings.exceptions = flow.exceptions;
+  if (settings == FlowSettings()) return nullptr;
+  return std::make_shared<const FlowSettings>(std::move(settings));
+}
+
+}  // namespace tarry

@@ -1,0 +1,25 @@
+#pragma once
+
+// Merges the flow override, the arguments and the retry rule of a queue (flow-spec 3). These
+// functions need the registry's lock, and a shared one is enough.
+
+#include <memory>
+#include <vector>
+
+#include "broker/registry/registry.h"
+
+namespace tarry {
+
+struct MergedFlow {
+  FlowValues values;  // They are in effect.
+  std::vector<SkippedSetting> skipped;
+};
+/// Returns what would be in effect on the queue with this override and these settings of a rule.
+MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bool has_retries,
+                      const FlowValues& changes, const FlowValues& of_rule);
+MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry);
+/// Returns null if no flow setting, pause or exception is in effect.
+std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity,
+                                                   const QueueEntry& entry);
+
+}  // namespace tarry
