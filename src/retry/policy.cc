@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -15,10 +16,39 @@ uint64_t times_capped(uint64_t a, uint64_t b, uint64_t cap) {
 
 }  // namespace
 
+Result<RetryDelays, std::string> RetryDelays::parse(std::string_view text) {
+  if (text.empty()) return "got an empty text, " + std::string(kExpected);
+  std::vector<uint64_t> list;
+  for (size_t begin = 0; begin <= text.size();) {
+    if (list.size() == kEntriesMax) return "got too many entries, " + std::string(kExpected);
+    const std::string_view entry = text.substr(begin, text.find(',', begin) - begin);
+    const auto ms = parse_duration_ms(entry);
+    if (!ms) {
+      return "entry " + std::to_string(list.size() + 1) + " is '" +
+             std::string(entry.substr(0, 30)) + "', expected " + std::string(kDurationForm);
+    }
+    list.push_back(*ms);
+    begin += entry.size() + 1;
+  }
+  RetryDelays delays;
+  delays.ms_ = std::make_shared<const std::vector<uint64_t>>(std::move(list));
+  return delays;
+}
+
+std::string RetryDelays::text() const {
+  std::string out;
+  for (const uint64_t one : ms()) out += (out.empty() ? "" : ",") + duration_text(one);
+  return out;
+}
+
 uint64_t retry_delay_ms(const RetrySettings& settings, uint64_t n) {
   TARRY_INVARIANT(n >= 1);
   TARRY_INVARIANT(settings.min_ms >= 1);
   const uint64_t cap = std::min(settings.max_ms.value_or(kDelayMsMax), kDelayMsMax);
+  if (settings.delays) {
+    const std::vector<uint64_t>& list = settings.delays.ms();
+    return std::min(list[std::min<uint64_t>(n, list.size()) - 1], cap);
+  }
   if (!settings.multiplier) return times_capped(settings.min_ms, n, cap);
   const uint64_t multiplier = *settings.multiplier;
   uint64_t delay = std::min(settings.min_ms, cap);

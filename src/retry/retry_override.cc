@@ -37,21 +37,35 @@ Result<void, std::string> set_retry_value(RetryOverride& out, std::string_view k
                                   [&](const RetryKey& k) { return k.name == key; });
   if (known == kRetryKeys.end()) {
     return "unknown key '" + std::string(key) +
-           "': expected min, multiplier, max, limit, jitter or max_age" +
+           "': expected min, multiplier, delays, max, limit, jitter or max_age" +
            (key == "type" ? "; only the queue argument x-delayed-retry-type sets the type" : "");
   }
   if (auto set = known->set(out, value); !set) return std::string(key) + ": " + set.error();
   return {};
 }
 
+Result<void, std::string> set_retry_delays(RetryOverride& out, std::string_view text) {
+  auto delays = RetryDelays::parse(text);
+  if (!delays) return delays.error();
+  if (out.min_ms || out.multiplier) {
+    return std::string("a list of delays takes the place of min and multiplier, so leave out ") +
+           (out.min_ms ? "min" : "multiplier") + " or the list";
+  }
+  out.delays = std::move(*delays);
+  return {};
+}
+
 RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback) {
+  if (!settings.has_first_delay()) settings.delays = fallback.delays;
   for (const RetryKey& key : kRetryKeys) {
     if (!(settings.*key.value)) settings.*key.value = fallback.*key.value;
   }
+  if (settings.delays) settings.min_ms = settings.multiplier = std::nullopt;
   return settings;
 }
 
 RetrySettings with_override(RetrySettings declared, const RetryOverride& changes) {
+  if (changes.has_first_delay()) declared.delays = changes.delays;
   if (changes.min_ms) declared.min_ms = *changes.min_ms;
   if (changes.multiplier) declared.multiplier = changes.multiplier;
   if (changes.max_ms) declared.max_ms = changes.max_ms;
@@ -82,7 +96,7 @@ RetrySchedule retry_schedule(const RetrySettings& settings, uint64_t limit) {
   // Behind the list: a linear schedule grows until its cap, the others have long become constant.
   const uint64_t cap = std::min(settings.max_ms.value_or(kDelayMsMax), kDelayMsMax);
   uint64_t constant_from = listed + 1;
-  if (!settings.multiplier) {
+  if (!settings.multiplier && !settings.delays) {
     const uint64_t growing =
         std::min(limit, cap / settings.min_ms);  // the last n with min * n <= cap
     if (growing > listed) {

@@ -40,7 +40,7 @@ std::string retry_state(const Json& retry) {
   const Json reason = at_path(retry, "unavailable");
   if (!reason.is_null()) return "off, and the queue cannot have them: " + cell(reason);
   if (at_path(retry, "declared.type") == "disabled")
-    return "off, and retry rules skip the queue; only retry_set --min turns them on";
+    return "off, and retry rules skip the queue; only retry_set --min or --delays turns them on";
   return "off; turn them on with retry_set --min or with retry_rule_set";
 }
 
@@ -78,7 +78,7 @@ void set_override(Session& session, const std::string& vhost, const std::string&
                   const Json& settings) {
   if (settings.empty()) {
     throw Failure{kExitUsage,
-                  "retry_set needs at least one of --min, --multiplier, --max, --limit, "
+                  "retry_set needs at least one of --min, --multiplier, --delays, --max, --limit, "
                   "--jitter, --max-age"};
   }
   const std::string at = path("queues", vhost, queue) + "/retry";
@@ -102,7 +102,8 @@ void clear_override(Session& session, const std::string& vhost, const std::strin
   if (had_retries && retry.is_object() && !has_retries(retry)) {
     session.say("retries are now off for queue '" + queue +
                 "'; waiting messages still come back at their due time");
-  } else if (has_retries(retry) && at_path(retry, "sources.min") == "rule") {
+  } else if (has_retries(retry) && (at_path(retry, "sources.min") == "rule" ||
+                                    at_path(retry, "sources.delays") == "rule")) {
     session.say("queue '" + queue + "' still has retries from retry rule '" +
                 cell(at_path(retry, "rule.name")) + "'");
   }
@@ -122,7 +123,8 @@ void add_schedules(CLI::App& app, Session& session) {
       ->required();
   CLI::App* set = add_command_in_vhost(
       app, session, kRetryGroup, "retry_set",
-      "Overrides the retry settings of a queue for future rejections; --min turns retries on",
+      "Overrides the retry settings of a queue for future rejections; --min or --delays turns "
+      "retries on",
       [=, &session](const std::string& vhost) {
         set_override(session, vhost, o->queue, o->settings.given());
       });

@@ -135,7 +135,6 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->add_option("pattern", o->pattern, "Regular expression that queue names must match")
       ->required();
   o->settings.add_to(*set);
-  set->get_option("--min")->required();
   set->add_option("--priority", o->priority,
                   "If several rules match, the one with the highest priority applies")
       ->capture_default_str();

@@ -21,13 +21,15 @@ std::string in_seconds(int64_t ms) {
 }  // namespace
 
 void RetryOptions::add_to(CLI::App& command) {
-  const auto add = [&command](const char* name, std::optional<int64_t>& value, const char* help) {
+  const auto add = [&command](const char* name, auto& value, const char* help) {
     command.add_option(name, value, help)->check(not_empty());
   };
   add("--min", min, "First delay in ms");
   add("--multiplier", multiplier,
       "Growth of the delay: 1 is constant, 2 or more is exponential; without a multiplier it is "
       "linear");
+  add("--delays", delays,
+      "The delay of each retry, such as 1s,10s,1m,1h, instead of --min and --multiplier");
   add("--max", max, "Maximum length of one delay in ms");
   add("--limit", limit, "Maximum number of redeliveries");
   add("--jitter", jitter, "Random variation of each delay, in percent (0 to 100)");
@@ -41,12 +43,14 @@ Json RetryOptions::given() const {
         std::pair{"limit", limit}, std::pair{"jitter", jitter}, std::pair{"max_age", max_age}}) {
     if (value) settings[key] = *value;
   }
+  if (delays) settings["delays"] = *delays;
   return settings;
 }
 
 std::string settings_text(const Json& settings) {
   std::string text;
-  for (const char* key : {"jitter", "limit", "max", "max_age", "min", "multiplier", "type"}) {
+  for (const char* key :
+       {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier", "type"}) {
     const Json value = at_path(settings, key);
     if (!value.is_null()) text += (text.empty() ? "" : " ") + std::string(key) + "=" + cell(value);
   }

@@ -93,6 +93,17 @@ struct RetryInfo {
   bool limit_from_policy = false;
   std::optional<std::string> dead_letter_exchange;
   std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
+
+  /// Names where the effective value of a member of RetryOverride comes from.
+  template <class Value>
+  std::string_view source_of(Value RetryOverride::*setting) const {
+    if constexpr (!std::is_same_v<Value, RetryDelays>) {
+      if (setting == &RetryOverride::limit && limit_from_policy) return "policy";
+    }
+    if (enabled && changes.*setting) return "override";
+    if (declared.*setting) return "declared";
+    return rule_settings.*setting ? "rule" : "default";
+  }
 };
 struct RedriveRequest {
   std::string target;             // queue; "": the one that each died in last

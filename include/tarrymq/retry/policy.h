@@ -1,7 +1,13 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "tarrymq/runtime/result.h"
 
 namespace tarry {
 
@@ -20,6 +26,28 @@ enum class RetryType : uint8_t {
   returned,    // basic.nack, consumer timeout
 };
 
+/// A list of delays (flow-spec 30), or none. Copies share the list, and any thread may use them.
+class RetryDelays {
+ public:
+  static constexpr size_t kEntriesMax = 100;
+  static constexpr std::string_view kExpected =
+      "expected 1 to 100 durations with commas between them, such as \"1s,10s,1m\"";
+
+  /// The error says what is wrong and what is allowed.
+  static Result<RetryDelays, std::string> parse(std::string_view text);
+  std::string text() const;
+
+  explicit operator bool() const { return ms_ != nullptr; }
+  /// Requires that there is a list.
+  const std::vector<uint64_t>& ms() const { return *ms_; }
+  friend bool operator==(const RetryDelays& a, const RetryDelays& b) {
+    return a && b ? a.ms() == b.ms() : !a && !b;
+  }
+
+ private:
+  std::shared_ptr<const std::vector<uint64_t>> ms_;
+};
+
 /// Checked values of a queue's retry arguments (retry-spec, section 1). All in ms but multiplier.
 struct RetrySettings {
   uint64_t min_ms = 1;                 // >= 1
@@ -28,13 +56,17 @@ struct RetrySettings {
   uint8_t jitter_percent = 0;          // 0..100 (retry-spec 33)
   std::optional<uint64_t> max_age_ms;  // >= 1; since it came into the queue (retry-spec 34)
   RetryType type = RetryType::rejections;
+  RetryDelays delays{};  // If it is set, it takes the place of min_ms and multiplier.
+
+  /// The delivery limit if nothing else sets one.
+  uint64_t default_limit() const { return delays ? delays.ms().size() : kDefaultDeliveryLimit; }
   friend bool operator==(const RetrySettings&, const RetrySettings&) = default;
 };
 
 /// The delay before the retry that follows the `n`-th counted return, n >= 1 (retry-spec 1 and 2):
 /// unset multiplier `min * n`; 1: `min`; m >= 2: `min * m^(n-1)`; then capped by max and
 /// kDelayMsMax. Saturates, never wraps. For example min 500, multiplier 2, max 30000: 500, 1000,
-/// 2000, 4000, 8000, 16000, 30000, 30000.
+/// 2000, 4000, 8000, 16000, 30000, 30000. A list gives its entry n, or else its last one.
 uint64_t retry_delay_ms(const RetrySettings& settings, uint64_t n);
 
 /// A delay drawn evenly from `delay*(1-j) .. delay*(1+j)`, then capped as above, at least 1

@@ -22,6 +22,9 @@ inline constexpr size_t kRetryQueueNameBytesMax = 255 - kCompanionPrefix.size();
 /// preview have this form. Ranges are those of the arguments (retry-spec, sections 1 and 7).
 struct RetryOverride {
   std::optional<uint64_t> min_ms, multiplier, max_ms, limit, jitter_percent, max_age_ms;
+  RetryDelays delays{};
+  /// Whether these settings turn retries on (flow-spec 31).
+  bool has_first_delay() const { return min_ms || delays; }
   bool empty() const { return *this == RetryOverride(); }
   friend bool operator==(const RetryOverride&, const RetryOverride&) = default;
 };
@@ -29,7 +32,8 @@ struct RetryOverride {
 /// An integer, or else a description of the value for an error text.
 using RetryValue = std::variant<int64_t, std::string>;
 
-/// A setting with its key in JSON and in stored definitions, its queue argument and its range.
+/// A numeric setting with its key in JSON and in stored definitions, its queue argument and its
+/// range.
 struct RetryKey {
   const char* name;
   const char* argument;
@@ -50,8 +54,17 @@ inline constexpr std::array<RetryKey, 6> kRetryKeys{{
      " (milliseconds)"},
 }};
 inline constexpr const RetryKey& kRetryLimitKey = kRetryKeys[3];
+inline constexpr const char* kRetryDelaysKey = "delays";
+inline constexpr const char* kRetryDelaysArgument = "x-delayed-retry-delays";
+inline constexpr const char* kFirstDelayMissing =
+    "min is missing: it sets the first delay in milliseconds, unless delays lists them all";
 
-/// Returns `settings` with each unset value taken from `fallback`.
+/// Sets the list of delays, after all other values of the same source, because it excludes two of
+/// them (flow-spec 31). The error says what is allowed.
+Result<void, std::string> set_retry_delays(RetryOverride& out, std::string_view text);
+
+/// Returns `settings` with each unset value taken from `fallback`. The first of the two that has
+/// a minimum or a list of delays decides between them (flow-spec 31).
 RetryOverride with_fallback(RetryOverride settings, const RetryOverride& fallback);
 
 /// Sets one value by its key in the HTTP API: min, multiplier, max, limit, jitter or max_age

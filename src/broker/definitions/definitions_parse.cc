@@ -370,6 +370,10 @@ class DefinitionsParser {
       if (!number) continue;
       if (auto set = set_retry_value(rule.settings, key.name, *number); !set) in.fail(set.error());
     }
+    if (const auto list = in.text(kRetryDelaysKey)) {
+      if (auto set = set_retry_delays(rule.settings, *list); !set)
+        in.fail("delays: " + set.error());
+    }
     if (in.find("type"))
       note("'type' left out: only the queue argument x-delayed-retry-type sets the retry type");
     add(in, out_.retry_rules, std::move(rule));

@@ -111,6 +111,7 @@ json to_json(const RetryOverride& changes) {
   for (const RetryKey& key : kRetryKeys) {
     if (const auto& value = changes.*key.value) out[key.name] = *value;
   }
+  if (changes.delays) out[kRetryDelaysKey] = changes.delays.text();
   return out;
 }
 
@@ -118,8 +119,17 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
   if (!object.is_object()) return std::string("expected an object");
   RetryOverride changes;
   for (const auto& [key, value] : object.items()) {
+    if (key == kRetryDelaysKey) continue;
     if (auto set = set_retry_value(changes, key, argument_from_json(value)); !set)
       return set.error();
+  }
+  if (const auto list = object.find(kRetryDelaysKey); list != object.end()) {
+    if (!list->is_string()) {
+      return "delays: got " + std::string(list->type_name()) + ", " +
+             std::string(RetryDelays::kExpected);
+    }
+    if (auto set = set_retry_delays(changes, list->get_ref<const std::string&>()); !set)
+      return "delays: " + set.error();
   }
   return changes;
 }

@@ -43,7 +43,7 @@ Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverr
   if (is_import || has_retries(identity, entry, changes)) return {};
   return bad_request("min is missing: " + queue +
                      " gets no retries from its arguments or from a retry rule, so the override "
-                     "must set the first delay in milliseconds");
+                     "must set the first delay in milliseconds, or delays");
 }
 
 void note_retries_turned_on(QueueEntry& entry) {
@@ -270,7 +270,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
   if (changes) {
     if (auto valid = check_override(entry, *changes, login == nullptr); !valid)
       return refuse(valid.error());
-    if (changes->min_ms && !has_retries(entry.identity(), entry, entry.retry_override))
+    if (changes->has_first_delay() && !has_retries(entry.identity(), entry, entry.retry_override))
       note_retries_turned_on(entry);
   }
   entry.retry_override = changes.value_or(RetryOverride());

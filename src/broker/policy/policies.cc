@@ -137,7 +137,7 @@ QueueSettings effective_settings(QueueSettings declared, const FieldTable& argum
   QueueSettings& out = merged.settings;
   if (out.dead_letter_exchange)
     out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
-  if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = kDefaultDeliveryLimit;
+  if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = out.retry.default_limit();
   return std::move(out);
 }
 

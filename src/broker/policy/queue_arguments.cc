@@ -71,6 +71,7 @@ constexpr QueueArgument kRows[] = {
      lower<&QueueSettings::delivery_limit>},
     {"x-delayed-retry-min", integer(), kQueues | kRetry},
     {"x-delayed-retry-multiplier", integer(), kQueues | kRetry},
+    {"x-delayed-retry-delays", kText, kQueues | kRetry},
     {"x-delayed-retry-max", integer(), kQueues | kRetry},
     {"x-delayed-retry-jitter", integer(), kQueues | kRetry},
     {"x-delayed-retry-max-age", integer(), kQueues | kRetry},

@@ -21,6 +21,7 @@ RetryOverride declared_retry_settings(const QueueEntry& entry) {
   if (entry.arguments.find("x-delayed-retry-min")) out.min_ms = retry.min_ms;
   if (entry.arguments.find("x-delayed-retry-jitter")) out.jitter_percent = retry.jitter_percent;
   out.multiplier = retry.multiplier;
+  out.delays = retry.delays;
   out.max_ms = retry.max_ms;
   out.max_age_ms = retry.max_age_ms;
   out.limit = entry.declared.delivery_limit;
@@ -63,7 +64,8 @@ const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEnt
 
 bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
                  const RetryOverride& changes) {
-  return entry.declared.retry_enabled || (changes.min_ms && retry_obstacle(identity).empty()) ||
+  return entry.declared.retry_enabled ||
+         (changes.has_first_delay() && retry_obstacle(identity).empty()) ||
          ruling_retry_rule(identity, entry) != nullptr;
 }
 

@@ -78,6 +78,7 @@ FieldValue retry_settings_value(const RetryOverride& settings) {
     if (const auto& value = settings.*key.value)
       t.set(key.name, FieldValue::int64(static_cast<int64_t>(*value)));
   }
+  if (settings.delays) t.set(kRetryDelaysKey, FieldValue::text(settings.delays.text()));
   return FieldValue::table(std::move(t));
 }
 
@@ -92,6 +93,7 @@ RetryOverride retry_settings_of(const FieldTable& table, std::string_view name) 
   for (const RetryKey& key : kRetryKeys) {
     if (values.find(key.name)) out.*key.value = static_cast<uint64_t>(number_of(values, key.name));
   }
+  if (auto delays = RetryDelays::parse(text_of(values, kRetryDelaysKey))) out.delays = *delays;
   return out;
 }
 

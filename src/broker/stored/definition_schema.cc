@@ -32,9 +32,9 @@ constexpr KnownField kPermissionFields[] = {{"configure", 'S'}, {"write", 'S'}, 
 constexpr KnownField kTopicPermissionFields[] = {{"write", 'S'}, {"read", 'S'}};
 constexpr KnownField kExchangeFields[] = {
     {"type", 'S'}, {"auto_delete", 't'}, {"internal", 't'}, {"arguments", 'F'}};
-constexpr KnownField kRetryOverrideFields[] = {{"min", 'l'},    {"multiplier", 'l'},
-                                               {"max", 'l'},    {"limit", 'l'},
-                                               {"jitter", 'l'}, {"max_age", 'l'}};
+constexpr KnownField kRetryOverrideFields[] = {
+    {"min", 'l'},    {"multiplier", 'l'}, {"max", 'l'},   {"limit", 'l'},
+    {"jitter", 'l'}, {"max_age", 'l'},    {"delays", 'S'}};
 constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"auto_delete", 't'},
                                        {"arguments", 'F'},

@@ -336,6 +336,13 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
     saturate_amounts(stored.declare.arguments);
     checked = check_queue(vhost->name, stored.declare);
   }
+  if (!checked && stored.declare.arguments.find(kRetryDelaysArgument)) {
+    // Early releases stored this argument with any value, and ignored it.
+    log_for("broker")->warn("a stored argument has no effect: {}", checked.error().text);
+    QueueDeclare without = stored.declare;
+    without.arguments.erase(kRetryDelaysArgument);
+    checked = check_queue(vhost->name, without);
+  }
   if (!checked)
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
   if (auto spelt = check_spelling(vhost->name, stored.declare, {}); !spelt)

@@ -14,9 +14,10 @@ namespace tarry {
 namespace {
 
 /// Of two names that are equally near, the hint gives the earlier one.
-constexpr std::array<std::string_view, 6> kSuggestedNames{
+constexpr std::array<std::string_view, 7> kSuggestedNames{
     "x-delayed-retry-min",    "x-delayed-retry-max",  "x-delayed-retry-multiplier",
-    "x-delayed-retry-jitter", "x-delayed-retry-type", "x-delayed-retry-max-age"};
+    "x-delayed-retry-jitter", "x-delayed-retry-type", "x-delayed-retry-max-age",
+    "x-delayed-retry-delays"};
 
 /// Removes the differences of case, of separators and of a missing "x-".
 std::string in_usual_spelling(std::string_view argument) {

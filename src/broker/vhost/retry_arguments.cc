@@ -11,7 +11,8 @@ namespace {
 
 constexpr const char* kRetryMin = "x-delayed-retry-min";
 constexpr const char* kRetryType = "x-delayed-retry-type";
-constexpr const char* kNeedsRetryMin = "requires x-delayed-retry-min, which is missing";
+constexpr const char* kNeedsRetryMin =
+    "requires x-delayed-retry-min, which is missing, or x-delayed-retry-delays";
 
 RetryValue as_retry_value(const FieldValue& value) {
   if (const auto number = value.integer()) return *number;
@@ -26,22 +27,22 @@ std::optional<RetryType> retry_type_named(std::string_view word) {
 }
 
 /// Returns what keeps this queue from having retries (retry-spec 5).
-std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& declare) {
+std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& declare,
+                                                       const std::string& enabler) {
   if (const FieldValue* on = declare.arguments.find("x-message-deduplication");
       on && on->boolean() == true) {
     return {{"x-message-deduplication",
-             "a queue with x-delayed-retry-min does not support message deduplication"}};
+             "a queue with " + enabler + " does not support message deduplication"}};
   }
   if (asks_for_stream(declare.arguments)) {
-    return {
-        {"x-queue-type", "got " + value_in_words(declare.arguments.find("x-queue-type")) +
-                             ", expected classic or quorum on a queue with x-delayed-retry-min"}};
+    return {{"x-queue-type", "got " + value_in_words(declare.arguments.find("x-queue-type")) +
+                                 ", expected classic or quorum on a queue with " + enabler}};
   }
   if (declare.name.size() <= kRetryQueueNameBytesMax) return std::nullopt;
-  return {{kRetryMin, "the queue name has " + std::to_string(declare.name.size()) +
-                          " bytes, but at most " + std::to_string(kRetryQueueNameBytesMax) +
-                          " are allowed, because waiting messages are kept in '" +
-                          companion_name("<queue>'")}};
+  return {{enabler, "the queue name has " + std::to_string(declare.name.size()) +
+                        " bytes, but at most " + std::to_string(kRetryQueueNameBytesMax) +
+                        " are allowed, because waiting messages are kept in '" +
+                        companion_name("<queue>'")}};
 }
 
 }  // namespace
@@ -55,17 +56,26 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
     return {{kRetryType, "got " + (type->is_integer() ? type->to_text() : value_in_words(type)) +
                              ", expected all, failed, returned or disabled"}};
   }
+  const FieldValue* list = declare.arguments.find(kRetryDelaysArgument);
   RetryOverride given;
   for (const RetryKey& key : kRetryKeys) {
     const FieldValue* value = declare.arguments.find(key.argument);
     if (!value || &key == &kRetryLimitKey) continue;
     if (auto set = key.set(given, as_retry_value(*value)); !set)
       return {{key.argument, set.error()}};
-    if (!given.min_ms && !disabled) return {{key.argument, kNeedsRetryMin}};
+    if (!given.min_ms && !list && !disabled) return {{key.argument, kNeedsRetryMin}};
   }
-  if (type && !given.min_ms && !disabled)
+  if (list && !list->text()) {
+    return {{kRetryDelaysArgument,
+             "got " + value_in_words(list) + ", " + std::string(RetryDelays::kExpected)}};
+  }
+  if (list) {
+    if (auto set = set_retry_delays(given, *list->text()); !set)
+      return {{kRetryDelaysArgument, set.error()}};
+  }
+  if (type && !given.has_first_delay() && !disabled)
     return {{kRetryType, std::string("any type other than disabled ") + kNeedsRetryMin}};
-  const bool enabled = settings.retry_enabled = given.min_ms && !disabled;
+  const bool enabled = settings.retry_enabled = given.has_first_delay() && !disabled;
   settings.retry = with_override({}, given);
   settings.retry.type = retry_type_named(word).value_or(RetryType::rejections);
 
@@ -76,7 +86,8 @@ std::optional<ArgumentComplaint> check_retry_arguments(const QueueDeclare& decla
       return {{kRetryLimitKey.argument, set.error() + (enabled ? "" : ", or -1 for no limit")}};
     settings.delivery_limit = given.limit;
   }
-  return enabled ? conflict_with_retries(declare) : std::nullopt;
+  if (!enabled) return std::nullopt;
+  return conflict_with_retries(declare, list ? kRetryDelaysArgument : kRetryMin);
 }
 
 }  // namespace tarry

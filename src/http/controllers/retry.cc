@@ -17,6 +17,7 @@ Json or_null(const std::optional<Value>& value) {
 Json settings_json(const RetryOverride& settings, const std::string& type) {
   Json out{{"type", type.empty() ? Json() : Json(type)}};
   for (const RetryKey& key : kRetryKeys) out[key.name] = or_null(settings.*key.value);
+  out[kRetryDelaysKey] = settings.delays ? Json(settings.delays.text()) : Json();
   return out;
 }
 
@@ -24,25 +25,21 @@ RetryOverride effective_values(const RetryInfo& info) {
   RetryOverride out;
   out.limit = info.effective_limit;
   if (!info.enabled) return out;
-  out.min_ms = info.effective.min_ms;
-  out.multiplier = info.effective.multiplier;
+  out.delays = info.effective.delays;
+  if (!out.delays) {
+    out.min_ms = info.effective.min_ms;
+    out.multiplier = info.effective.multiplier;
+  }
   out.max_ms = info.effective.max_ms;
   out.jitter_percent = info.effective.jitter_percent;
   out.max_age_ms = info.effective.max_age_ms;
   return out;
 }
 
-const char* source_of(const RetryInfo& info, const RetryKey& key) {
-  if (key.value == &RetryOverride::limit && info.limit_from_policy) return "policy";
-  if (info.enabled && info.changes.*key.value) return "override";
-  if (info.declared.*key.value) return "declared";
-  return info.rule_settings.*key.value ? "rule" : "default";
-}
-
 Json retry_json(const RetryInfo& info) {
   RetryOverride declared = info.declared;
   // A declaration with retries shows the default jitter, unless a rule replaces it.
-  if (declared.min_ms && !declared.jitter_percent && !info.rule_settings.jitter_percent)
+  if (declared.has_first_delay() && !declared.jitter_percent && !info.rule_settings.jitter_percent)
     declared.jitter_percent = 0;
   const RetryOverride effective = effective_values(info);
   Json out{{"enabled", info.enabled},
@@ -61,10 +58,11 @@ Json retry_json(const RetryInfo& info) {
     out["rule"]["name"] = info.rule;
   }
   for (const RetryKey& key : kRetryKeys) {
-    if (effective.*key.value) out["sources"][key.name] = source_of(info, key);
+    if (effective.*key.value) out["sources"][key.name] = info.source_of(key.value);
   }
+  if (effective.delays) out["sources"][kRetryDelaysKey] = info.source_of(&RetryOverride::delays);
   if (info.enabled) {
-    put_schedule(out, info.effective, effective.limit.value_or(kDefaultDeliveryLimit));
+    put_schedule(out, info.effective, effective.limit);
   } else {
     out["schedule"] = Json::array();
     out["total_ms"] = 0;
@@ -122,21 +120,20 @@ Response preview(Context&, const Request& request) {
       if (value == "all" || value == "failed" || value == "returned") continue;
       return Response::bad_request("type: got '" + value + "', expected all, failed or returned");
     }
-    values[key] = value_of(value);
+    values[key] = key == kRetryDelaysKey ? Json(value) : value_of(value);
   }
   auto asked = retry_override_from_json(values);
   if (!asked) return Response::bad_request(asked.error());
-  if (!asked->min_ms)
-    return Response::bad_request("min is missing: it sets the first delay in milliseconds");
+  if (!asked->has_first_delay()) return Response::bad_request(kFirstDelayMissing);
   Json out = Json::object();
-  put_schedule(out, with_override({}, *asked), asked->limit.value_or(kDefaultDeliveryLimit));
+  put_schedule(out, with_override({}, *asked), asked->limit);
   return Response::json(out);
 }
 
 }  // namespace
 
-void put_schedule(Json& out, const RetrySettings& settings, uint64_t limit) {
-  const RetrySchedule schedule = retry_schedule(settings, limit);
+void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64_t> limit) {
+  const RetrySchedule schedule = retry_schedule(settings, limit.value_or(settings.default_limit()));
   out["schedule"] = schedule.delays_ms;
   if (schedule.cut) out["schedule_truncated"] = true;
   out["total_ms"] = schedule.total_ms;

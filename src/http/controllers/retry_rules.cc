@@ -56,7 +56,7 @@ Json preview_json(const RetryRulePreview& preview) {
   out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
   const RetryOverride& settings = preview.state.rule.settings;
-  put_schedule(out, with_override({}, settings), settings.limit.value_or(kDefaultDeliveryLimit));
+  put_schedule(out, with_override({}, settings), settings.limit);
   return out;
 }
 
@@ -89,6 +89,8 @@ RetryOverride read_rule_settings(Json body, BodyReader& reader) {
   for (const RetryKey& key : kRetryKeys) {
     if (body.contains(key.name) && body[key.name].is_null()) body.erase(key.name);
   }
+  if (body.contains(kRetryDelaysKey) && body[kRetryDelaysKey].is_null())
+    body.erase(kRetryDelaysKey);
   for (const char* key : kOtherRuleKeys) body.erase(key);
   auto settings = retry_override_from_json(body);
   if (settings) return *settings;

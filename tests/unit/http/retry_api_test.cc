@@ -25,11 +25,13 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
   const auto reply = client->call("GET", kRetryPath);
   ASSERT_EQ(reply.status, 200);
   EXPECT_EQ(reply.json(), Json::parse(R"({
-    "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null},
+    "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null,
+                 "delays": null},
     "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
     "dead_letter_problem": null,
     "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
-    "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null},
+    "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null,
+                  "delays": null},
     "schedule": [500, 1000, 2000, 3000], "total_ms": 6500, "deliveries_max": 5})"));
 }
 
@@ -60,7 +62,8 @@ TEST_F(RetryApi, Rule36_ABadValueIs400AndChangesNothing) {
       {R"({"multiplier": 1.5})", "multiplier: got number 1.5, expected an integer >= 1"},
       {R"({"limit": null})", "limit: got null, expected an integer >= 0"},
       {R"({"type": "all"})",
-       "unknown key 'type': expected min, multiplier, max, limit, jitter or max_age; only the "
+       "unknown key 'type': expected min, multiplier, delays, max, limit, jitter or max_age; only "
+       "the "
        "queue argument x-delayed-retry-type sets the type"}};
   for (const auto& [body, reason] : cases) {
     const auto reply = client->call("PUT", kRetryPath, body);
@@ -102,7 +105,8 @@ TEST_F(RetryApi, Rule36_APreviewTakesTheNumbersThatADeclarationTakes) {
 
 TEST_F(RetryApi, Rule36_ABadPreviewSaysWhatIsAllowed) {
   const std::pair<const char*, const char*> cases[] = {
-      {"?limit=5", "min is missing: it sets the first delay in milliseconds"},
+      {"?limit=5",
+       "min is missing: it sets the first delay in milliseconds, unless delays lists them all"},
       {"?min=0", "min: got 0, expected an integer >= 1 (milliseconds)"},
       {"?min=5s", "min: got string \"5s\", expected an integer >= 1 (milliseconds)"},
       {"?min=5&type=never", "type: got 'never', expected all, failed or returned"}};

@@ -20,7 +20,7 @@ export const QUEUE_ARGUMENTS = {
   'x-queue-type': 'classic or quorum; a quorum queue stores every message, whatever its delivery mode',
 };
 const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
-  limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
+  delays: 'x-delayed-retry-delays', limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };
 
 export function DeclareQueue({ close, vhost }) {
   const vhosts = useVhosts();

@@ -7,7 +7,7 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule, retry_texts, retry_values, setting_text } from './schedule.js';
+import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule, has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
 
 export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
 
@@ -16,9 +16,8 @@ const has_override = (data) => has_values(data.override);
 
 /** Returns the settings that apply where the override has none. */
 function inherited(data) {
-  const texts = { ...retry_texts(data.rule), ...retry_texts(data.declared) };
-  if (data.declared.type === 'disabled') delete texts.min;
-  return texts;
+  const texts = laid_over(retry_texts(data.rule), retry_texts(data.declared));
+  return data.declared.type === 'disabled' ? { ...texts, min: undefined, delays: undefined } : texts;
 }
 
 function DropWarning({ data }) {
@@ -38,9 +37,9 @@ function Override({ close, here, data, policy_limit }) {
         : 'From now on, a rejected message will wait before it is delivered again. Clients keep declaring the queue as they do today.'}
         ${' '}An empty field keeps the value of the queue's arguments or its retry rule, which is shown as a placeholder.</p>
       <${DropWarning} data=${data} />
-      <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${base.min === undefined} />
+      <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${!has_first_delay(base)} />
       ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
-      <${Preview} texts=${{ ...base, ...given }} policy_limit=${policy_limit} drops=${data.dead_letter_exchange === null} />
+      <${Preview} texts=${laid_over(base, given)} policy_limit=${policy_limit} drops=${data.dead_letter_exchange === null} />
     <//>`;
 }
 
@@ -98,7 +97,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
   };
   return html`
     <${Loaded} live=${live} missing="This queue does not exist.">${(data) => {
-      const turns_off = data.enabled && inherited(data).min === undefined;
+      const turns_off = data.enabled && !has_first_delay(inherited(data));
       const tools = html`
         ${data.enabled && html`<button onClick=${() => change(data)}>${has_override(data) ? 'Change the override …' : 'Override …'}</button>`}
         ${has_override(data) && html`<button onClick=${() => remove(turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;

@@ -34,8 +34,9 @@ export function Schedule({ of, drops = false }) {
 export const RETRY_KEYS = [
   ['min', 'First delay', 'milliseconds, or a duration such as 30s, 5m or 2h', true],
   ['multiplier', 'Multiplier', 'empty: linear growth; 1: constant; 2 or more: exponential'],
+  ['delays', 'List of delays', 'such as 1s,10s,1m,1h; replaces the first delay and the multiplier'],
   ['max', 'Max delay', 'empty: no limit', true],
-  ['limit', 'Max redeliveries', 'then the message is dead-lettered; 20 by default'],
+  ['limit', 'Max redeliveries', 'then the message is dead-lettered; by default 20, or the length of the list'],
   ['jitter', 'Jitter', 'random variation of each delay, 0 to 100 percent'],
   ['max_age', 'Max age', 'an older message is dead-lettered when rejected; empty: no limit', true],
 ];
@@ -45,7 +46,7 @@ export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
 
 /** Returns the value of a setting as people read it. */
 export function setting_text(key, value) {
-  if (key === 'type') return value;
+  if (key === 'type' || key === 'delays') return value;
   if (key === 'jitter') return `${value} %`;
   return RETRY_KEYS.some(([name, , , is_time]) => name === key && is_time) ? duration(value) : count(value);
 }
@@ -60,12 +61,22 @@ function exact_duration(ms) {
 export const retry_texts = (values) => Object.fromEntries(RETRY_KEYS.filter(([key]) => (values?.[key] ?? null) !== null)
   .map(([key, , , is_time]) => [key, is_time ? exact_duration(values[key]) : String(values[key])]));
 
+/** Whether these settings turn retries on. */
+export const has_first_delay = (settings) => settings.min !== undefined || settings.delays !== undefined;
+
+/** Whether a list of delays takes the place of this field. */
+const is_replaced = (texts, key) => ['min', 'multiplier'].includes(key) && Boolean(texts.delays?.trim());
+
+/** Lays one source of texts over another. The upper one decides between a first delay and a list. */
+export const laid_over = (lower, upper) => ({ ...lower, ...(upper.min === undefined ? {} : { delays: undefined }), ...upper });
+
 /** Texts of a form to what the API takes. Throws an Error that names the field. */
 export function retry_values(texts) {
   const out = {};
   for (const [key, label, , is_time] of RETRY_KEYS) {
-    const text = (texts[key] ?? '').trim();
+    const text = is_replaced(texts, key) ? '' : (texts[key] ?? '').trim();
     if (text === '') continue;
+    if (key === 'delays') { out.delays = text; continue; }
     const value = is_time ? parse_duration(text) : Number(text);
     if (!Number.isInteger(value)) throw new Error(`${label}: "${text}" is not a ${is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
     out[key] = value;
@@ -76,8 +87,8 @@ export function retry_values(texts) {
 /** `inherited` holds the texts that apply where a field is left empty. They are shown as placeholders. */
 export const RetryFields = ({ values, change, inherited = {}, needs_min = false }) => html`
   <div class="row three">${RETRY_KEYS.map(([key, label, hint]) => html`
-    <${Text} key=${key} label=${label} hint=${hint} value=${values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
-      placeholder=${inherited[key] ?? ''} required=${needs_min && key === 'min'} />`)}
+    <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
+      placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min'} />`)}
   </div>`;
 
 /** What the schedule of these texts would be. `policy_limit` replaces the default limit and any higher one. */
@@ -88,8 +99,8 @@ export function Preview({ texts, policy_limit, drops }) {
   if (policy_limit >= 0) values.limit = Math.min(values.limit ?? Infinity, policy_limit);
   const asked = useSettled(JSON.stringify(values), 300);
   const usable = JSON.parse(asked);
-  const live = useLive(usable.min === undefined ? null : query('retry-preview', usable), { every: false });
+  const live = useLive(has_first_delay(usable) ? query('retry-preview', usable) : null, { every: false });
   if (wrong) return html`<p class="problem">${wrong}</p>`;
-  if (usable.min === undefined) return html`<p class="quiet">Enter a first delay to see the schedule.</p>`;
+  if (!has_first_delay(usable)) return html`<p class="quiet">Enter a first delay or a list of delays to see the schedule.</p>`;
   return html`<${Loaded} live=${live} missing="This broker cannot preview schedules.">${(data) => html`<${Schedule} of=${data} drops=${drops} />`}<//>`;
 }
