@@ -52,6 +52,11 @@ std::string dead_letter_gap(const Json& retry) {
   return problem.is_string() ? cell(problem) : "";
 }
 
+void say_warnings(const Session& session, const Json& retry) {
+  for (const Json& warning : at_path(retry, "warnings"))
+    session.say("tarrymqctl: warning: " + cell(warning));
+}
+
 void show_retry(Session& session, const std::string& vhost, const std::string& queue) {
   const Json retry = session.client().get(path("queues", vhost, queue) + "/retry");
   if (session.format() == Format::json) return print_object(retry, Format::json);
@@ -72,6 +77,7 @@ void show_retry(Session& session, const std::string& vhost, const std::string& q
   }
   show_so_far(session.client().get(path("queues", vhost, queue),
                                    {{"columns", "retry_stats,messages_delayed"}}));
+  say_warnings(session, retry);
 }
 
 void set_override(Session& session, const std::string& vhost, const std::string& queue,
@@ -84,12 +90,12 @@ void set_override(Session& session, const std::string& vhost, const std::string&
   const std::string at = path("queues", vhost, queue) + "/retry";
   const bool had_retries = has_retries(session.client().try_get(at));
   session.client().send("PUT", at, settings);
-  if (had_retries) return;
   const Json retry = session.client().try_get(at);
   if (!has_retries(retry)) return;
-  session.say("retries are now on for queue '" + queue + "'");
+  if (!had_retries) session.say("retries are now on for queue '" + queue + "'");
+  say_warnings(session, retry);
   const std::string gap = dead_letter_gap(retry);
-  if (gap.empty()) return;
+  if (had_retries || gap.empty()) return;
   session.say("tarrymqctl: warning: the queue drops a message when delivery " +
               cell(at_path(retry, "deliveries_max")) + " fails, because " + gap);
 }

@@ -93,6 +93,7 @@ struct RetryInfo {
   bool limit_from_policy = false;
   std::optional<std::string> dead_letter_exchange;
   std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
+  std::vector<std::string> warnings;
 
   /// Names where the effective value of a member of RetryOverride comes from.
   template <class Value>

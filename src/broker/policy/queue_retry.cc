@@ -105,6 +105,7 @@ RetryInfo retry_info(const Registry& registry, const QueueEntry& entry) {
   info.limit_from_policy = of_policy && of_policy->integer().value_or(-1) >= 0 &&
                            effective.delivery_limit != own.delivery_limit;
   info.dead_letter_exchange = effective.dead_letter_exchange;
+  info.warnings = retry_warnings(info, entry, effective.message_ttl_ms);
   return info;
 }
 

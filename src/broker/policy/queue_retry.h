@@ -24,6 +24,10 @@ void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry
                           QueueSettings& settings);
 
 RetryInfo retry_info(const Registry& registry, const QueueEntry& entry);
+/// Returns a sentence for each way in which the override or the rule does not do what it says.
+/// `ttl_ms` is the queue's effective message TTL.
+std::vector<std::string> retry_warnings(const RetryInfo& info, const QueueEntry& entry,
+                                        std::optional<uint64_t> ttl_ms);
 /// Returns the name that the arguments or the policies give, or null.
 const std::string* dead_letter_exchange_of(const QueueEntry& entry);
 /// Returns why no dead letter of the queue can reach a queue, although it names an exchange.

@@ -50,6 +50,7 @@ Json retry_json(const RetryInfo& info) {
            {"effective",
             settings_json(effective, info.enabled && info.type == "disabled" ? "" : info.type)},
            {"sources", Json::object()},
+           {"warnings", info.warnings},
            {"dead_letter_exchange", or_null(info.dead_letter_exchange)},
            {"dead_letter_problem",
             info.dead_letter_obstacle.empty() ? Json() : Json(info.dead_letter_obstacle)}};

@@ -105,6 +105,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
         <div class="columns">
           ${data.enabled ? html`
             <${Panel} title="Schedule"><${DropWarning} data=${data} />
+              ${data.warnings.map((warning) => html`<p key=${warning} class="caution">${warning}</p>`)}
               <${Schedule} of=${data} drops=${data.dead_letter_exchange === null} /><//>` : html`
             <${Panel} title="Retries are off" tools=${!data.unavailable && html`<button class="primary" onClick=${() => change(data)}>Turn retries on …</button>`}>
               <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
