@@ -126,6 +126,8 @@ struct FigureRow {
   // -- Prometheus
   /// The name after `tarrymq_queue_`, or after `tarrymq_detailed_queue_`.
   std::string_view metric{};
+  /// Only queues with flow settings or a pause have a sample of `metric`.
+  bool needs_flow = false;
   /// The name after `rabbitmq_queue_`, or after `rabbitmq_detailed_queue_`.
   std::string_view rabbitmq_metric{};
   /// The same for RabbitMQ's family queue_delivery_metrics. The total over all queues also has this
@@ -428,16 +430,43 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .retry_metric = "tarrymq_duplicates_dropped_total"},
 
     // -- Groups, breakers, suspects and pauses
-    {.figure = Figure::groups, .help = "Groups that have messages"},
-    {.figure = Figure::groups_halted, .help = "Groups that a halted message has stopped"},
-    {.figure = Figure::groups_breaker_open, .help = "Groups whose breaker is open"},
-    {.figure = Figure::breaker_open, .help = "1 while the queue's breaker is open"},
-    {.figure = Figure::paused, .help = "1 while the queue is paused"},
-    {.figure = Figure::unsorted, .help = "Messages that have yet to be sorted into their groups"},
-    {.figure = Figure::suspects, .help = "Messages that were lost with a consumer and go out alone"},
+    {.figure = Figure::groups,
+     .help = "Groups that have messages",
+     .field = "groups",
+     .metric = "groups",
+     .needs_flow = true},
+    {.figure = Figure::groups_halted,
+     .help = "Groups that a halted message has stopped",
+     .field = "groups_halted",
+     .metric = "groups_halted",
+     .needs_flow = true},
+    {.figure = Figure::groups_breaker_open,
+     .help = "Groups whose breaker is open",
+     .field = "groups_breaker_open",
+     .metric = "groups_breaker_open",
+     .needs_flow = true},
+    {.figure = Figure::breaker_open,
+     .help = "1 while the queue's breaker is open",
+     .field = "breaker_open",
+     .metric = "breaker_open",
+     .needs_flow = true},
+    {.figure = Figure::paused,
+     .help = "1 while the queue is paused",
+     .metric = "paused",
+     .needs_flow = true},
+    {.figure = Figure::unsorted,
+     .help = "Messages that have yet to be sorted into their groups",
+     .metric = "messages_unsorted",
+     .needs_flow = true},
+    {.figure = Figure::suspects,
+     .help = "Messages that were lost with a consumer and go out alone",
+     .metric = "messages_suspect",
+     .needs_flow = true},
     {.figure = Figure::free_returns,
      .kind = FigureKind::counter,
-     .help = "Returns that did not count against the delivery limit"},
+     .help = "Returns that did not count against the delivery limit",
+     .metric = "free_returns_total",
+     .needs_flow = true},
 });
 
 constexpr const FigureRow& row_of(Figure figure) {

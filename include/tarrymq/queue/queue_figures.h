@@ -154,6 +154,7 @@ class QueueFigures {
   std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
   std::atomic<bool> retry_enabled{false};
+  std::atomic<bool> has_flow{false};             // It has flow settings or a pause.
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:

@@ -77,7 +77,7 @@ static_assert(std::ranges::none_of(kFigureTable,
 struct QueueSnapshot {
   struct Column {
     const FigureRow* row;
-    std::vector<double> values;  // one for each of `labels`
+    std::vector<double> values;  // one for each of labels_of(*row)
   };
   struct Retrying {
     std::string labels;
@@ -93,7 +93,7 @@ struct QueueSnapshot {
     labels.reserve(expected);
     for (const FigureRow& row : kFigureTable) {
       if (has_plain_metric(row) && !metric_names(row, selection).empty())
-        columns.emplace_back(Column{&row, {}}).values.reserve(expected);
+        columns.emplace_back(Column{&row, {}}).values.reserve(row.needs_flow ? 0 : expected);
     }
     for (const Scope& scope : selection.scopes()) add(broker, scope, selection);
   }
@@ -105,10 +105,12 @@ struct QueueSnapshot {
       std::string own = metric_labels({{"vhost", queue.vhost}, {"queue", queue.name}});
       if (with_state && has_retry_metrics(queue)) retrying.push_back({own, queue.numbers});
       if (queue.internal) return;  // Of a delayed exchange, only the drops are shown.
+      if (queue.has_flow) flow_labels.push_back(own);
       labels.push_back(std::move(own));
       types.push_back(queue.type);
       for (Column& column : columns) {
         const FigureRow& row = *column.row;
+        if (row.needs_flow && !queue.has_flow) continue;
         column.values.push_back(row.shape == FigureShape::consumer_use
                                     ? queue.numbers.consumer_capacity(now_ns)
                                     : metric_value(row, queue.numbers[row.figure]));
@@ -116,9 +118,13 @@ struct QueueSnapshot {
     });
   }
 
+  const std::vector<std::string>& labels_of(const FigureRow& row) const {
+    return row.needs_flow ? flow_labels : labels;
+  }
+
   bool with_state;  // The scrape selects more than the counters of deliveries and publishes.
   int64_t now_ns;
-  std::vector<std::string> labels;
+  std::vector<std::string> labels, flow_labels;
   std::vector<QueueType> types;
   std::vector<Column> columns;
   std::deque<Retrying> retrying;
@@ -151,9 +157,9 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
             }};
   }
   const auto column = std::ranges::find(queues->columns, &row, &QueueSnapshot::Column::row);
-  return {name, row.help, metric_type(row), queues->labels.size(),
+  return {name, row.help, metric_type(row), column->values.size(),
           [queues, column](size_t i, SampleWriter& out) {
-            out.sample(queues->labels[i], column->values[i]);
+            out.sample(queues->labels_of(*column->row)[i], column->values[i]);
           }};
 }
 

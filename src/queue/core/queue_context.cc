@@ -41,6 +41,7 @@ void QueueContext::set_settings(QueueSettings settings) {
       settings_.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
   ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
   figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
+  figures().has_flow.store(settings_.flow != nullptr, std::memory_order_relaxed);
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);

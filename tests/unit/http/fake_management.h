@@ -266,7 +266,7 @@ struct FakeQueueOperations : QueueOperations, virtual FakeState {
     for (const auto& q : queue_list) {
       if (!scope.vhost.empty() && scope.vhost != q.vhost) continue;
       visit({q.vhost, q.name, q.owner, q.policy, q.type, q.durable, q.exclusive, q.auto_delete,
-             q.internal, q.retry_enabled, q.numbers, q.id});
+             q.internal, q.retry_enabled, q.numbers, q.id, q.numbers[Figure::groups] > 0});
     }
   }
   void look_at(std::string, std::string name, std::function<void(QueueLook)> answer) override {

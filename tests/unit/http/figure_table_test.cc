@@ -165,6 +165,14 @@ TEST_F(FigureTable, EveryFigureShowsInTheMetrics) {
   }
 }
 
+TEST_F(FigureTable, F44_OnlyAQueueWithFlowSettingsHasSamplesOfThem) {
+  broker.queue_list.insert(broker.queue_list.begin(), make_queue("/", "plain"));
+  const std::string each = get("/metrics/per-object").body;
+  EXPECT_EQ(sample_value(each, R"(tarrymq_queue_consumers{vhost="/",queue="plain"})"), 0);
+  EXPECT_EQ(sample_value(each, R"(tarrymq_queue_paused{vhost="/",queue="plain"})"), -1);
+  expect_metric(each, "tarrymq_queue_paused", R"(vhost="/",queue="q")", row_of(Figure::paused));
+}
+
 TEST_F(FigureTable, TotalsCombineEachFigureByItsKind) {
   QueueNumbers total, deleted;
   for (const QueueNumbers& queue : {numbers, QueueNumbers{}, numbers}) total.add(queue);

@@ -33,6 +33,7 @@ struct QueueSummary {
   bool durable, exclusive, auto_delete, internal, retry_enabled;
   const QueueNumbers& numbers;
   uint64_t id;
+  bool has_flow = false;  // The queue has flow settings or a pause.
 };
 enum class GetMode : uint8_t {
   ack_requeue_true,      // peek: back to the old place, counter untouched (retry-spec 42)
