@@ -54,7 +54,9 @@ def a_rule_is_set_replaced_shown_and_listed(rig: Rig) -> None:
 
 
 def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
-    check(rig.run("retry_set", "shop.safe", "--max", "700000") == ("", ""), "a remark although retries were on")
+    check(rig.run("retry_set", "shop.safe", "--max", "700000") == ("", (
+        "tarrymqctl: warning: The queue's arguments take precedence over these settings of retry rule 'shop': limit.\n"
+    )), "another remark although retries were on")
     out, _ = rig.run("retry", "shop.safe")
     contains(out, "retries: on\n", "rule: 'shop' with limit=2 min=600000\n", "override: max=700000\n",
              "limit=declared max=override min=rule\n")
@@ -64,6 +66,16 @@ def retry_shows_where_each_value_comes_from(rig: Rig) -> None:
     contains(rig.run("retry", "shop.lost")[0], "because its dead-letter exchange 'absent' does not exist")
     contains(rig.run("retry", "shop.unique")[0], "retries: off, and the queue cannot have them: ", "deduplication")
     contains(rig.run("retry_set", "shop.unique", "--min", "5", status=REFUSED)[1], "deduplication")
+
+
+def a_defeated_override_is_reported(rig: Rig) -> None:
+    warning = "tarrymqctl: warning: The delivery limit of 2 from retry rule 'shop' ends the retries before the last"
+    contains(rig.run("retry_set", "shop.bare", "--delays", "1s, 1m,1h")[1], warning)
+    out, err = rig.run("retry", "shop.bare")
+    contains(out, "override: delays=1s,1m,1h\n", "retry 2: 60.0 s later")
+    contains(err, warning)
+    rig.run("retry_clear", "shop.bare")
+    check(rig.json("retry_preview", "--delays", "1s,1m")["schedule"] == [1000, 60000], "the preview")
 
 
 def an_override_turns_retries_on_and_off(rig: Rig) -> None:
@@ -141,7 +153,7 @@ def rig():
 
 @steps([
     a_dry_run_names_the_queues_and_changes_nothing, a_rule_is_set_replaced_shown_and_listed,
-    retry_shows_where_each_value_comes_from, an_override_turns_retries_on_and_off,
+    retry_shows_where_each_value_comes_from, a_defeated_override_is_reported, an_override_turns_retries_on_and_off,
     migrate_waiting_accepts_a_queue_that_a_rule_covers, mistakes_are_named, names_cannot_control_the_terminal,
     rules_travel_in_definitions_and_can_be_removed, options_are_completed_after_an_alias,
 ])

@@ -105,6 +105,22 @@ check('a user without the tag policymaker sees retry rules but cannot change the
   none(troubles);
 });
 
+check('a list of delays replaces the first delay, and a cap that defeats it is named', async (world) => {
+  const here = 'queues/%2F/capped';
+  await world.api.call('PUT', here, { arguments: { 'x-delayed-retry-min': 500, 'x-delayed-retry-max': 3000 } });
+  const { page, troubles } = await page_of(world, 'watcher');
+  await visit(page, world.base, `${here}?tab=retry`);
+  await button(page, 'Override').click();
+  await top_dialog(page).getByLabel('First delay').fill('1h');
+  await top_dialog(page).getByLabel('List of delays').fill('1s, 1m');
+  await top_dialog(page).getByText('At most 3 deliveries, the last one at least 4 s after the first').waitFor();
+  await button(top_dialog(page), 'Apply').click();
+  await page.getByText("The cap of 3s from the queue's arguments cuts the delay of 1m").waitFor();
+  await page.getByRole('row', { name: 'List of delays 1s,1m override' }).waitFor();
+  await world.api.call('DELETE', here);
+  none(troubles);
+});
+
 check('retries are turned on and off for a queue, and what waits stays visible', async (world) => {
   const { api, base } = world;
   const here = 'queues/%2F/as-it-is';

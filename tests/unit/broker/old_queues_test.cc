@@ -49,6 +49,12 @@ TEST_F(OldQueues, Rule4_AStoredMisspellingOpensAndMayBeRedeclared) {
   EXPECT_TRUE(another.error().text.ends_with("did you mean x-delayed-retry-max?"));
 }
 
+TEST_F(OldQueues, F31_AStoredListOfDelaysThatIsInvalidOpensWithoutEffect) {
+  restart_with("q", arguments({{"x-delayed-retry-min", FieldValue::int32(500)},
+                               {"x-delayed-retry-delays", FieldValue::int32(3)}}));
+  EXPECT_EQ(management().queues->find("/", "q").value().delivery_limit, 20u);
+}
+
 TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {
   const FieldValue huge{'L', int64_t{-2}};
   ExchangeDeclare x = exchange("x", "fanout");
