@@ -129,8 +129,8 @@ def rule43_each_setting_comes_from_the_override_the_arguments_or_the_rule(w: Wor
     w.rule("r", "q", min=1, multiplier=3, max=10, jitter=50, limit=9)
     w.override("q", max=700)
     shown = w.retry("q")
-    same(shown["effective"],
-         {"min": 7, "multiplier": 3, "max": 700, "jitter": 0, "limit": 9, "max_age": None, "type": None, "delays": None})
+    same(shown["effective"], {"min": 7, "multiplier": 3, "delays": None, "max": 700, "jitter": 0, "limit": 9,
+                              "max_age": None, "type": None})
     same(shown["sources"],
          {"min": "declared", "multiplier": "rule", "max": "override", "jitter": "declared", "limit": "rule"})
     for of_policy, limit, source in ((4, 4, "policy"), (30, 9, "rule")):
