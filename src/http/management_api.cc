@@ -118,6 +118,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_delayed_routes(router_, context_);
   add_redrive_routes(router_, context_);
   add_retry_routes(router_, context_);
+  add_flow_routes(router_, context_);
   add_retry_rule_routes(router_, context_);
   add_binding_routes(router_, context_);
   add_connection_routes(router_, context_);

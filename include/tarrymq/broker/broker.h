@@ -37,6 +37,8 @@ struct BrokerOptions {
   uint32_t stop_timeout_ms = 10'000;    // most that stop() waits for the disk
   /// start() asks this between queues, from any thread, and gives up once it is true. May be empty.
   std::function<bool()> interrupted;
+  /// Returns the storage format that all nodes know. It is empty on a single broker.
+  std::function<uint32_t()> cluster_format;
   /// The process exits after the broker, so the broker closes its queues but does not free them.
   bool process_ends_with_broker = false;
   bool shards_share_thread =

@@ -34,6 +34,8 @@ struct FlowKey {
 std::span<const FlowKey> flow_keys();
 /// Returns null if no setting has this name.
 const FlowKey* find_flow_key(std::string_view name);
+/// Lists the names for an error text.
+std::string flow_key_names();
 
 /// Reads a text such as "10/s" or "300/15m burst 50".
 std::optional<Rate> parse_rate(std::string_view text);

@@ -27,6 +27,11 @@ nlohmann::json to_json(const RetryOverride& changes);
 /// The whole of an object. The error names the key, what the value was and what is allowed.
 Result<RetryOverride, std::string> retry_override_from_json(const nlohmann::json& object);
 
+/// These read the whole of an object, in which null counts as missing. The error names the key.
+Result<FlowValues, std::string> flow_values_from_json(const nlohmann::json& object);
+Result<GroupException, std::string> exception_from_json(const nlohmann::json& object);
+nlohmann::json to_json(const GroupException& exception);
+
 /// These objects look the same in the HTTP API and in a definitions file.
 nlohmann::json to_json(const UserInfo& user);
 nlohmann::json to_json(const PermissionInfo& permission);

@@ -31,6 +31,7 @@ struct Management {
   std::shared_ptr<class DefinitionOperations> definitions;
   std::shared_ptr<class RetryOperations> retries;
   std::shared_ptr<class RetryRuleOperations> retry_rules;
+  std::shared_ptr<class FlowOperations> flows;
 };
 
 }  // namespace tarry

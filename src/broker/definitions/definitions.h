@@ -41,6 +41,8 @@ struct QueueDefinition {
   QueueDeclare declare;
   std::string type;  // RabbitMQ exports it beside the arguments, but ignores it in an import.
   std::optional<RetryOverride> retry_override;
+  std::optional<FlowValues> flow_override;
+  std::optional<GroupExceptions> exceptions;
 };
 
 /// The key is the user or vhost and the name of the limit, because files have several places for a

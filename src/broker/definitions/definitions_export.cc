@@ -7,6 +7,7 @@
 
 #include "broker/definitions/definitions.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/stored/flow_format.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/parameters.h"
@@ -52,6 +53,8 @@ struct ExportedQueue {
   bool durable, auto_delete;
   FieldTable arguments;
   RetryOverride retry_override;
+  FlowValues flow_override;
+  std::shared_ptr<const GroupExceptions> exceptions;
 };
 
 /// A classic queue that is older than its vhost's default type needs x-queue-type, because an
@@ -251,6 +254,7 @@ class Export {
       entry["pattern"] = rule->info.pattern;
       entry["priority"] = rule->info.priority;
       entry.update(to_json(rule->info.settings));
+      entry.update(to_json(rule->info.flow));
     }
   }
 
@@ -270,7 +274,8 @@ class Export {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
           if (!is_exported(queue)) return;
           out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
-                         queue.arguments, queue.retry_override});
+                         heeded_arguments(queue), queue.retry_override, queue.flow().changes,
+                         queue.flow().exceptions});
         });
       });
     };
@@ -283,6 +288,10 @@ class Export {
     entry["auto_delete"] = queue.auto_delete;
     entry["arguments"] = queue_arguments_json(vhost, queue);
     if (!queue.retry_override.empty()) entry["retry_override"] = to_json(queue.retry_override);
+    if (!queue.flow_override.empty()) entry["flow_override"] = to_json(queue.flow_override);
+    if (!queue.exceptions) return;
+    for (const auto& [key, exception] : *queue.exceptions)
+      entry["group_exceptions"][key] = to_json(exception);
   }
 
   void add_bindings(const std::vector<BindingInfo>& bindings) {

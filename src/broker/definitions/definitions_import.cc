@@ -8,9 +8,11 @@
 #include "broker/definitions/definitions.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/policy/queue_flow.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
+#include "broker/stored/flow_format.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -332,6 +334,25 @@ class Import : public std::enable_shared_from_this<Import> {
       change_retry_override(core_, nullptr, entry.vhost, name, *wanted.retry_override,
                             step<void>(entry.label + ": retry_override"));
     }
+    const auto change = [&](const char* what, const QueueEdit& edit) {
+      change_queue(core_, nullptr, entry.vhost, name, what, edit,
+                   step<void>(entry.label + ": " + what));
+    };
+    if (wanted.flow_override && !wanted.flow_override->empty()) {
+      change("flow_override", [&](QueueEntry& queue, DefinitionBatch& batch) {
+        auto set = set_flow_override(core_, queue, *wanted.flow_override, batch);
+        for (const auto& [key, reason] : merge_flow(queue.identity(), queue).skipped) {
+          if (queue.flow().changes.find(key->name))
+            note(entry.label + ": " + key->name + " is kept but has no effect: it " + reason);
+        }
+        return set;
+      });
+    }
+    if (wanted.exceptions && !wanted.exceptions->empty()) {
+      change("group_exceptions", [&](QueueEntry& queue, DefinitionBatch& batch) {
+        return set_exceptions(core_, queue, *wanted.exceptions, batch);
+      });
+    }
   }
 
   /// Returns whether the queue exists, and reports how it differs from the file. The queue is not
@@ -347,7 +368,7 @@ class Import : public std::enable_shared_from_this<Import> {
       declare.arguments.set("x-queue-type", *type);
     const auto same = check_queue_equivalent(
         vhost.name, declare,
-        {existing->durable, existing->identity().auto_delete, existing->arguments});
+        {existing->durable, existing->identity().auto_delete, heeded_arguments(*existing)});
     if (existing->identity().exclusive)
       note(entry.label + kKeepsItsSettings + ": it is exclusive to a connection");
     else if (!same)
@@ -355,6 +376,12 @@ class Import : public std::enable_shared_from_this<Import> {
     const auto& wanted_override = entry.value.retry_override;
     if (wanted_override && *wanted_override != existing->retry_override)
       note(entry.label + ": retry_override left out: the queue" + kKeepsItsSettings);
+    const QueueFlow& flow = existing->flow();
+    if (entry.value.flow_override && !entry.value.flow_override->equivalent(flow.changes))
+      note(entry.label + ": flow_override left out: the queue" + kKeepsItsSettings);
+    const auto& exceptions = entry.value.exceptions;
+    if (exceptions && (flow.exceptions ? *exceptions != *flow.exceptions : !exceptions->empty()))
+      note(entry.label + ": group_exceptions left out: the queue" + kKeepsItsSettings);
     return true;
   }
 

@@ -374,6 +374,14 @@ class DefinitionsParser {
       if (auto set = set_retry_delays(rule.settings, *list); !set)
         in.fail("delays: " + set.error());
     }
+    json flow = json::object();
+    for (const FlowKey& key : flow_keys()) {
+      if (const json* value = in.find(key.name)) flow[key.name] = *value;
+    }
+    if (auto values = flow_values_from_json(flow))
+      rule.flow = std::move(*values);
+    else
+      in.fail(values.error());
     if (in.find("type"))
       note("'type' left out: only the queue argument x-delayed-retry-type sets the retry type");
     add(in, out_.retry_rules, std::move(rule));
@@ -415,7 +423,34 @@ class DefinitionsParser {
       note("'exclusive' is ignored: an imported queue belongs to no connection");
     if (const json* values = in.find("retry_override"))
       queue.retry_override = read_retry_override(*values);
+    if (const json* values = in.find("flow_override")) {
+      if (auto changes = flow_values_from_json(is_blank_json(*values) ? json::object() : *values))
+        queue.flow_override = std::move(*changes);
+      else
+        note("flow_override left out: " + changes.error());
+    }
+    if (const json* values = in.find("group_exceptions"))
+      queue.exceptions = read_exceptions(*values);
     add(in, out_.queues, std::move(queue));
+  }
+
+  std::optional<GroupExceptions> read_exceptions(const json& by_key) {
+    GroupExceptions all;
+    if (is_blank_json(by_key)) return all;
+    if (!by_key.is_object() || by_key.size() > kGroupExceptionsMax) {
+      note("group_exceptions left out: expected an object with at most 10000 keys");
+      return std::nullopt;
+    }
+    for (const auto& [key, values] : by_key.items()) {
+      const auto exception = exception_from_json(values);
+      if (key.empty() || key.size() > kGroupKeyBytesMax)
+        note("an exception left out: its key must have 1 to 255 bytes");
+      else if (!exception)
+        note("exception '" + key + "' left out: " + exception.error());
+      else if (*exception != GroupException())
+        all.emplace(key, *exception);
+    }
+    return all;
   }
 
   std::optional<RetryOverride> read_retry_override(json values) {

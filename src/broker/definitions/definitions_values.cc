@@ -23,6 +23,18 @@ RetryValue argument_from_json(const json& value) {
          value.dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
+/// `name` is what the error calls the setting.
+Result<void, std::string> set_from_json(const FlowKey& key, const std::string& name, json value,
+                                        FlowValues& out) {
+  if (value.is_null()) return {};
+  if (const auto flag = flag_from_json(value)) value = *flag;
+  if (const auto number = integer_from_json(value)) value = *number;
+  const auto field = value_from_json(value);
+  const auto set = field ? key.set(out, *field) : field.error();
+  if (!set) return name + ": " + set.error();
+  return {};
+}
+
 }  // namespace
 
 json to_json(const FieldTable& table) {
@@ -132,6 +144,37 @@ Result<RetryOverride, std::string> retry_override_from_json(const json& object) 
       return "delays: " + set.error();
   }
   return changes;
+}
+
+Result<FlowValues, std::string> flow_values_from_json(const json& object) {
+  if (!object.is_object()) return std::string("expected an object");
+  FlowValues values;
+  for (const auto& [name, value] : object.items()) {
+    const FlowKey* key = find_flow_key(name);
+    if (!key) return "unknown key '" + name + "': expected " + flow_key_names();
+    if (auto set = set_from_json(*key, name, value, values); !set) return set.error();
+  }
+  return values;
+}
+
+/// Each key of an exception has the values of a flow setting.
+Result<GroupException, std::string> exception_from_json(const json& object) {
+  if (!object.is_object()) return std::string("expected an object");
+  FlowValues values;
+  for (const auto& [name, value] : object.items()) {
+    if (name != "limit" && name != "rate" && name != "paused")
+      return "unknown key '" + name + "': expected limit, rate or paused";
+    const FlowKey* like = find_flow_key(name == "paused" ? "isolate_suspects" : "group_" + name);
+    if (auto set = set_from_json(*like, name, value, values); !set) return set.error();
+  }
+  const FlowSettings read = flow_settings_of(values);
+  return GroupException{read.group_limit, read.group_rate, read.isolate_suspects};
+}
+
+json to_json(const GroupException& exception) {
+  return {{"limit", exception.limit ? json(*exception.limit) : json()},
+          {"rate", exception.rate ? json(rate_text(*exception.rate)) : json()},
+          {"paused", exception.paused}};
 }
 
 json to_json(const UserInfo& user) {

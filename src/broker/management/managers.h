@@ -28,16 +28,36 @@ std::shared_ptr<ParameterOperations> make_parameter_manager(Core& core);
 std::shared_ptr<DefinitionOperations> make_definition_manager(Core& core, const Management& broker);
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core);
 std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);
+std::shared_ptr<FlowOperations> make_flow_manager(Core& core);
 
 /// Does what UserOperations::put does. Only the import at the start may replace a protected user.
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,
                 bool even_if_protected, const Answer<bool>& answer);
+/// Returns the queue whose `settings` a request is about, if `login` is null or has the right. The
+/// caller holds the registry's lock.
+Result<std::shared_ptr<QueueEntry>, PeerError> managed_queue(const Core& core, const Login* login,
+                                                             Right right, std::string_view vhost,
+                                                             std::string_view queue,
+                                                             std::string_view settings);
+/// Changes a queue's entry and adds what has to be stored to the batch, or fails and leaves the
+/// entry as it is.
+using QueueEdit = std::function<Result<void, PeerError>(QueueEntry&, DefinitionBatch&)>;
+/// Edits a live queue. The answer comes when that is durable and the queue has been sent its new
+/// settings. Only the first shard may call it. An import has no `login` and needs no right.
+void change_queue(Core& core, const Login* login, const std::string& vhost,
+                  const std::string& queue, std::string_view settings, const QueueEdit& edit,
+                  const Answer<void>& answer);
+/// These two edits do not ask whether what they set has an effect, because an export may hold an
+/// override or exceptions that have lost their rule. An empty exception removes that of its key.
+Result<void, PeerError> set_flow_override(const Core& core, QueueEntry& entry,
+                                          const FlowValues& changes, DefinitionBatch& batch);
+Result<void, PeerError> set_exceptions(const Core& core, QueueEntry& entry,
+                                       const GroupExceptions& changes, DefinitionBatch& batch);
 /// Replaces the override of a live queue (retry-spec 36), or removes it if `changes` has no value.
-/// The answer comes when that is durable and in effect. Only the first shard may call it. An import
-/// has no `login` and needs no right.
+/// The rest is as for change_queue().
 void change_retry_override(Core& core, const Login* login, const std::string& vhost,
                            const std::string& queue, const std::optional<RetryOverride>& changes,
-                           Answer<void> answer);
+                           const Answer<void>& answer);
 
 /// One change of the registry and of its stored definitions. It holds the registry's lock until it
 /// is refused or committed, so that no answer is given under the lock.

@@ -7,6 +7,7 @@
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/flow_format.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
@@ -19,19 +20,7 @@
 namespace tarry {
 namespace {
 
-/// Under the registry's lock.
-Result<std::shared_ptr<QueueEntry>, PeerError> find_retry_queue(const Vhost& vhost,
-                                                                std::string_view queue) {
-  if (is_companion_name(queue)) {  // listed like any queue, so "no queue" would not be true
-    return PeerError::soft(400, queue_named(std::string(queue), vhost.name) +
-                                    " is internal: its retry settings belong to queue '" +
-                                    companion_owner(queue) + "'");
-  }
-  auto entry = vhost.find_queue(queue);
-  if (!entry) return no_queue(queue, vhost.name);
-  if (is_holding_name(queue)) return bad_request(internal_queue(queue, vhost.name).text);
-  return entry;
-}
+constexpr std::string_view kRetryNoun = "retry settings";
 
 /// An export may hold an override that has lost its rule, so an import accepts one without effect.
 Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes,
@@ -110,7 +99,8 @@ class RetryManager final : public RetryOperations {
     std::shared_lock lock(core_.registry.mutex);
     auto vhost = core_.registry.find_vhost(vhost_name);
     if (!vhost) return no_vhost(vhost_name);
-    auto entry = find_retry_queue(*vhost, meant_queue(*vhost, queue));
+    auto entry = managed_queue(core_, nullptr, Right::read, vhost_name, meant_queue(*vhost, queue),
+                               kRetryNoun);
     if (!entry) return entry.error();
     RetryInfo info = retry_info(core_.registry, **entry);
     info.dead_letter_obstacle = dead_letter_obstacle(*vhost, **entry);
@@ -251,39 +241,57 @@ class RetryManager final : public RetryOperations {
 
 }  // namespace
 
-void change_retry_override(Core& core, const Login* login, const std::string& vhost_name,
-                           const std::string& queue, const std::optional<RetryOverride>& changes,
-                           Answer<void> answer) {
+Result<std::shared_ptr<QueueEntry>, PeerError> managed_queue(const Core& core, const Login* login,
+                                                             Right right,
+                                                             std::string_view vhost_name,
+                                                             std::string_view queue,
+                                                             std::string_view settings) {
+  const auto vhost = core.registry.find_vhost(vhost_name);
+  if (!vhost) return no_vhost(vhost_name);
+  if (is_companion_name(queue)) {  // listed like any queue, so "no queue" would not be true
+    return bad_request(queue_named(queue, vhost_name) + " is internal: its " +
+                       std::string(settings) + " belong to queue '" + companion_owner(queue) + "'");
+  }
+  auto entry = vhost->find_queue(queue);
+  if (!entry) return no_queue(queue, vhost_name);
+  if (is_holding_name(queue)) return bad_request(internal_queue(queue, vhost_name).text);
+  if (auto allowed = check_right(*vhost, login, right, "queue", queue); !allowed)
+    return allowed.error();
+  return entry;
+}
+
+void change_queue(Core& core, const Login* login, const std::string& vhost,
+                  const std::string& queue, std::string_view settings, const QueueEdit& edit,
+                  const Answer<void>& answer) {
   std::unique_lock lock(core.registry.mutex);
-  const auto refuse = [&](PeerError error) {
-    lock.unlock();
-    answer(std::move(error));
-  };
-  auto vhost = core.registry.find_vhost(vhost_name);
-  if (!vhost) return refuse(no_vhost(vhost_name));
-  auto found = find_retry_queue(*vhost, queue);
-  if (!found) return refuse(found.error());
-  if (auto right = check_right(*vhost, login, Right::configure, "queue", queue); !right) {
-    return refuse(right.error());
-  }
-  QueueEntry& entry = **found;
-  if (changes) {
-    if (auto valid = check_override(entry, *changes, login == nullptr); !valid)
-      return refuse(valid.error());
-    if (changes->has_first_delay() && !has_retries(entry.identity(), entry, entry.retry_override))
-      note_retries_turned_on(entry);
-  }
-  entry.retry_override = changes.value_or(RetryOverride());
-  ++entry.revision;
+  const auto entry = managed_queue(core, login, Right::configure, vhost, queue, settings);
   DefinitionBatch batch;
-  if (entry.stored()) {
-    batch.puts.emplace_back(definition::queue_key(vhost_name, queue),
-                            definition::queue_value(entry));
+  if (auto edited = entry ? edit(**entry, batch) : entry.error(); !edited) {
+    lock.unlock();
+    return answer(std::move(edited));
   }
-  core.commit(lock, std::move(batch), [&core, handle = entry.handle, answer] {
+  core.commit(lock, std::move(batch), [&core, handle = (*entry)->handle, answer] {
     apply_effective(core, *handle);
     answer({});
   });
+}
+
+void change_retry_override(Core& core, const Login* login, const std::string& vhost,
+                           const std::string& queue, const std::optional<RetryOverride>& changes,
+                           const Answer<void>& answer) {
+  const auto edit = [&](QueueEntry& entry, DefinitionBatch& batch) -> Result<void, PeerError> {
+    if (changes) {
+      if (auto valid = check_override(entry, *changes, login == nullptr); !valid) return valid;
+      if (auto allowed = check_flow_format(core); changes->delays && !allowed) return allowed;
+      if (changes->has_first_delay() && !has_retries(entry.identity(), entry, entry.retry_override))
+        note_retries_turned_on(entry);
+    }
+    entry.retry_override = changes.value_or(RetryOverride());
+    ++entry.revision;
+    definition::put_queue(entry, batch);
+    return {};
+  };
+  change_queue(core, login, vhost, queue, kRetryNoun, edit, answer);
 }
 
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core) {

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "broker/management/managers.h"
+#include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/registry_reader.h"
@@ -14,29 +15,98 @@
 namespace tarry {
 namespace {
 
+/// What a rule does to a queue for which it wins with its retry settings, its flow settings or
+/// both.
+struct RuleEffect {
+  bool gives_retries = false, gives_flow = false;
+  std::string skipped;  // why a part of it has no effect, or ""
+  // The rest is set only if it gives retries.
+  std::string dead_letter_obstacle;
+  bool lacks_exchange = false, asks_for_no_limit = false, is_own_target = false;
+};
+
+/// `flow` has the flow settings with which the rule wins. `has_rule_retries` says whether any rule
+/// with retry settings matches the queue.
+RuleEffect effect_on(const Vhost& vhost, const QueueEntry& entry, bool wins_retries,
+                     const FlowValues& flow, bool has_rule_retries) {
+  const QueueIdentity& identity = entry.identity();
+  const std::string_view obstacle = retry_rule_obstacle(identity, entry);
+  RuleEffect out;
+  if (wins_retries) out.skipped = obstacle;
+  if (wins_retries && obstacle.empty()) {
+    out.gives_retries = true;
+    out.dead_letter_obstacle = dead_letter_obstacle(vhost, entry);
+    out.lacks_exchange = dead_letter_exchange_of(entry) == nullptr;
+    out.asks_for_no_limit = asks_for_no_limit(entry);
+    out.is_own_target = dead_letters_to_itself(vhost, entry);
+  }
+  if (flow.empty()) return out;
+  const bool retries = has_own_retries(identity, entry, entry.retry_override) ||
+                       (has_rule_retries && obstacle.empty());
+  const QueueFlow& own = entry.flow();
+  const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, flow);
+  for (const auto& setting : flow.entries)
+    out.gives_flow |= merged.values.find(setting.first) != nullptr;
+  for (const auto& [key, reason] : merged.skipped) {
+    if (flow.find(key->name) && !own.changes.find(key->name) && !own.declared.find(key->name))
+      out.skipped += (out.skipped.empty() ? "" : "; ") + (key->name + (" " + reason));
+  }
+  return out;
+}
+
+void count_effect(const std::string& queue, const RuleEffect& effect, RetryRuleState& state) {
+  if (!effect.skipped.empty()) state.skipped.push_back({queue, effect.skipped});
+  if (effect.gives_retries || effect.gives_flow) ++state.queues;
+  if (effect.lacks_exchange) ++state.without_dead_letter_exchange;
+  if (!effect.dead_letter_obstacle.empty()) ++state.with_unroutable_dead_letters;
+  if (effect.asks_for_no_limit) state.asking_for_no_limit.add(queue);
+  if (effect.is_own_target) state.dead_lettering_to_themselves.add(queue);
+}
+
+bool has_rule_name(const SharedRetryRule& rule, const std::string& name) {
+  return rule && rule->info.name == name;
+}
+
+/// Returns what the rule with this name does to the queue at present.
+RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name) {
+  const bool wins_retries = has_rule_name(entry.retry_rule, name);
+  const bool wins_flow = has_rule_name(entry.flow().rule, name);
+  if (!wins_retries && !wins_flow) return {};
+  return effect_on(vhost, entry, wins_retries,
+                   wins_flow ? entry.flow().rule_values() : FlowValues(),
+                   entry.retry_rule != nullptr);
+}
+
 /// What a preview needs of a queue. It is copied, so that the new pattern is tried under no lock.
 struct RuleCandidate {
   std::string name;
-  std::string_view obstacle;
-  std::string dead_letter_obstacle;
-  SharedRetryRule stronger;  // It matches the name, and outranks the new rule.
-  bool has_exchange = false, covered_now = false, asks_for_no_limit = false, is_own_target = false;
+  RuleEffect effect;         // if the pattern matches
+  SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
+  bool gets_retries_now = false, gets_flow_now = false;  // from the rule that is replaced
 };
 
 RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
-  const QueueIdentity& identity = entry.identity();
-  const RetryRule* ruling = ruling_retry_rule(identity, entry);
-  const auto stronger = [&](const RetryRule& other) {
-    return other.info.name != rule.info.name && outranks(other, rule);
+  const std::string& name = entry.identity().name;
+  const auto best_other = [&](bool (*is_of_kind)(const RetryRule&)) {
+    return vhost.retry_rules.winner(name, [&](const RetryRule& other) {
+      return other.info.name != rule.info.name && is_of_kind(other);
+    });
   };
-  return {identity.name,
-          retry_rule_obstacle(identity, entry),
-          dead_letter_obstacle(vhost, entry),
-          vhost.retry_rules.winner(identity.name, stronger),
-          dead_letter_exchange_of(entry) != nullptr,
-          ruling && ruling->info.name == rule.info.name,
-          asks_for_no_limit(entry),
-          dead_letters_to_itself(vhost, entry)};
+  RuleCandidate out{name, {}, {}};
+  const auto wins_over = [&](const SharedRetryRule& other) {
+    if (!other || outranks(rule, *other)) return true;
+    out.stronger = other;
+    return false;
+  };
+  const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
+  const SharedRetryRule other = best_other(gives_retries);
+  const bool wins_retries = gives_retries(rule) && wins_over(other);
+  out.effect = effect_on(vhost, entry, wins_retries, wins_flow ? rule.info.flow : FlowValues(),
+                         wins_retries || other);
+  const RuleEffect now = present_effect(vhost, entry, rule.info.name);
+  out.gets_retries_now = now.gives_retries;
+  out.gets_flow_now = now.gives_flow;
+  return out;
 }
 
 /// Returns, in order and without overlap, the prefixes of the names that `rule` or the rule that it
@@ -52,31 +122,23 @@ std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& 
 }
 
 void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  const bool matches = rule.pattern.matches(queue.name);
-  if (!matches || queue.stronger) {
-    if (queue.covered_now) out.no_longer_covered.push_back(queue.name);
-    if (matches) out.overruled.push_back({std::move(queue.name), queue.stronger->info.name});
-  } else if (!queue.obstacle.empty()) {
-    out.state.skipped.push_back({std::move(queue.name), std::string(queue.obstacle)});
-  } else {
-    if (!queue.has_exchange) out.without_dead_letter_exchange.push_back(queue.name);
-    if (queue.asks_for_no_limit) out.state.asking_for_no_limit.add(queue.name);
-    if (queue.is_own_target) out.state.dead_lettering_to_themselves.add(queue.name);
-    if (!queue.dead_letter_obstacle.empty())
-      out.unroutable.push_back({queue.name, std::move(queue.dead_letter_obstacle)});
-    out.queues.push_back(std::move(queue.name));
-  }
+  if (!rule.pattern.matches(queue.name))
+    queue.effect = {};
+  else if (queue.stronger)
+    out.overruled.push_back({queue.name, queue.stronger->info.name});
+  const RuleEffect& effect = queue.effect;
+  count_effect(queue.name, effect, out.state);
+  if (!effect.gives_retries &&
+      (queue.gets_retries_now || (queue.gets_flow_now && !effect.gives_flow)))
+    out.no_longer_covered.push_back(queue.name);
+  if (effect.lacks_exchange) out.without_dead_letter_exchange.push_back(queue.name);
+  if (!effect.dead_letter_obstacle.empty())
+    out.unroutable.push_back({queue.name, effect.dead_letter_obstacle});
+  if (effect.gives_retries || effect.gives_flow) out.queues.push_back(std::move(queue.name));
 }
 
 void count_ruled_queue(const Vhost& vhost, const QueueEntry& entry, RetryRuleState& state) {
-  const QueueIdentity& identity = entry.identity();
-  if (const auto obstacle = retry_rule_obstacle(identity, entry); !obstacle.empty())
-    return state.skipped.push_back({identity.name, std::string(obstacle)});
-  ++state.queues;
-  if (!dead_letter_exchange_of(entry)) ++state.without_dead_letter_exchange;
-  if (!dead_letter_obstacle(vhost, entry).empty()) ++state.with_unroutable_dead_letters;
-  if (asks_for_no_limit(entry)) state.asking_for_no_limit.add(identity.name);
-  if (dead_letters_to_itself(vhost, entry)) state.dead_lettering_to_themselves.add(identity.name);
+  count_effect(entry.identity().name, present_effect(vhost, entry, state.rule.name), state);
 }
 
 void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<RetryRuleState>& out) {
@@ -89,8 +151,14 @@ void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<Retr
   });
   reader.each_queue(vhost, {.name = true}, [&](const QueueIndex::Item& queue) {
     const QueueEntry& entry = *queue.entry;
-    const auto state = entry.retry_rule ? states.find(entry.retry_rule->info.name) : states.end();
-    if (state != states.end()) count_ruled_queue(vhost, entry, *state->second);
+    const auto count = [&](const SharedRetryRule& rule) {
+      const auto state = rule ? states.find(rule->info.name) : states.end();
+      if (state != states.end()) count_ruled_queue(vhost, entry, *state->second);
+    };
+    count(entry.retry_rule);
+    if (const auto& rule = entry.flow().rule;
+        rule && !has_rule_name(entry.retry_rule, rule->info.name))
+      count(rule);
   });
 }
 
@@ -117,8 +185,7 @@ class RetryRuleManager final : public RetryRuleOperations {
     if (!rule) return std::nullopt;
     RetryRuleState state{rule->info};
     reader.each_queue_by_name(*vhost, rule->pattern.prefix(), [&](const QueueEntry& entry) {
-      if (entry.retry_rule && entry.retry_rule->info.name == name)
-        count_ruled_queue(*vhost, entry, state);
+      count_ruled_queue(*vhost, entry, state);
     });
     return state;
   }
@@ -142,9 +209,6 @@ class RetryRuleManager final : public RetryRuleOperations {
     if (!has_vhost) return no_vhost(rule.info.vhost);
     RetryRulePreview out{{rule.info}};
     for (RuleCandidate& queue : queues) add_to_preview(rule, std::move(queue), out);
-    out.state.queues = out.queues.size();
-    out.state.without_dead_letter_exchange = out.without_dead_letter_exchange.size();
-    out.state.with_unroutable_dead_letters = out.unroutable.size();
     return out;
   }
 

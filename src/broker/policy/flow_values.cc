@@ -109,6 +109,15 @@ const FlowKey* find_flow_key(std::string_view name) {
   return nullptr;
 }
 
+std::string flow_key_names() {
+  std::string names;
+  for (const FlowKey& key : flow_keys()) {
+    if (!names.empty()) names += &key == &flow_keys().back() ? " or " : ", ";
+    names += key.name;
+  }
+  return names;
+}
+
 Result<void, std::string> FlowKey::set(FlowValues& out, const FieldValue& given) const {
   FieldValue value = given;
   if (const auto number = given.integer()) {

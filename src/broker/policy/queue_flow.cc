@@ -17,7 +17,7 @@ MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry, bo
 MergedFlow merge_flow(const QueueIdentity& identity, const QueueEntry& entry) {
   const QueueFlow& flow = entry.flow();
   return merge_flow(identity, entry, has_retries(identity, entry, entry.retry_override),
-                    flow.changes, flow.rule ? flow.rule->info.flow : FlowValues());
+                    flow.changes, flow.rule_values());
 }
 
 std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity,
@@ -25,7 +25,7 @@ std::shared_ptr<const FlowSettings> effective_flow(const QueueIdentity& identity
   if (!entry.own_flow) return nullptr;
   const QueueFlow& flow = entry.flow();
   FlowSettings settings = flow_settings_of(merge_flow(identity, entry).values);
-  if (flow.pause) settings.paused_until_ms = flow.pause_ends_ms;
+  settings.paused_until_ms = flow.pause_ends_ms;
   if (settings.group_by) settings.exceptions = flow.exceptions;
   if (settings == FlowSettings()) return nullptr;
   return std::make_shared<const FlowSettings>(std::move(settings));

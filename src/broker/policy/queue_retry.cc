@@ -62,11 +62,15 @@ const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEnt
   return entry.retry_rule.get();
 }
 
+bool has_own_retries(const QueueIdentity& identity, const QueueEntry& entry,
+                     const RetryOverride& changes) {
+  return entry.declared.retry_enabled ||
+         (changes.has_first_delay() && retry_obstacle(identity).empty());
+}
+
 bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
                  const RetryOverride& changes) {
-  return entry.declared.retry_enabled ||
-         (changes.has_first_delay() && retry_obstacle(identity).empty()) ||
-         ruling_retry_rule(identity, entry) != nullptr;
+  return has_own_retries(identity, entry, changes) || ruling_retry_rule(identity, entry) != nullptr;
 }
 
 void merge_retry_settings(const QueueIdentity& identity, const QueueEntry& entry,

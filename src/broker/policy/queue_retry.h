@@ -16,6 +16,9 @@ std::string_view retry_obstacle(const QueueIdentity& identity);
 std::string_view retry_rule_obstacle(const QueueIdentity& identity, const QueueEntry& entry);
 /// Returns the rule from which the queue takes settings, or null.
 const RetryRule* ruling_retry_rule(const QueueIdentity& identity, const QueueEntry& entry);
+/// Returns true if the queue's arguments or this override give it retries.
+bool has_own_retries(const QueueIdentity& identity, const QueueEntry& entry,
+                     const RetryOverride& changes);
 /// Returns true if the queue has retries with this override.
 bool has_retries(const QueueIdentity& identity, const QueueEntry& entry,
                  const RetryOverride& changes);

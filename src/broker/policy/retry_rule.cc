@@ -9,7 +9,8 @@ namespace tarry {
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");
-  if (!info.settings.has_first_delay()) return bad_request(kFirstDelayMissing);
+  const bool has_only_flow = info.settings.empty() && !info.flow.empty();
+  if (!info.settings.has_first_delay() && !has_only_flow) return bad_request(kFirstDelayMissing);
   auto pattern = Pattern::compile(info.pattern);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});

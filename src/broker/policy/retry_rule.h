@@ -19,6 +19,10 @@ struct RetryRule {
 using SharedRetryRule = std::shared_ptr<const RetryRule>;
 using RetryRuleSet = RuleSet<RetryRule>;
 
+/// A queue's rule is chosen once among each of these two kinds (flow-spec 4).
+inline bool gives_retries(const RetryRule& rule) { return !rule.info.settings.empty(); }
+inline bool gives_flow(const RetryRule& rule) { return !rule.info.flow.empty(); }
+
 /// The error is a 400.
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info);
 

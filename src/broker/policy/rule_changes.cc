@@ -6,6 +6,7 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/flow_format.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 
@@ -125,6 +126,9 @@ Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRul
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && RetryRuleKind::value(present->info) == RetryRuleKind::value(info)) return present;
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
+  if (rule && (gives_flow(**rule) || (*rule)->info.settings.delays)) {
+    if (auto allowed = check_flow_format(core); !allowed) return allowed.error();
+  }
   if (rule && !present && !definitions_may_grow())
     return no_memory_for(named("retry rule", (*rule)->info.name, (*rule)->info.vhost));
   return rule;

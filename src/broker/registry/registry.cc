@@ -9,6 +9,7 @@
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/time_of_day.h"
 
 namespace tarry {
 namespace {
@@ -31,6 +32,22 @@ constexpr std::array kSystemExchanges = {
 bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); }
 
 bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
+
+void QueueFlow::set_pause(std::optional<Pause> given, const Clock& clock) {
+  pause = std::move(given);
+  pause_ends_ms = pause ? UINT64_MAX : 0;
+  if (pause && pause->until_ms)
+    pause_ends_ms = TimeOfDayMeter().read(clock).to_broker_ms(*pause->until_ms);
+  pause_claim.set(pause ? sizeof *this + pause->note.size() : 0);
+}
+
+void QueueFlow::set_exceptions(GroupExceptions all) {
+  constexpr uint64_t kNodeBytes = 128;
+  uint64_t bytes = 0;
+  for (const auto& named : all) bytes += kNodeBytes + named.first.size();
+  exceptions_claim.set(bytes);
+  exceptions = all.empty() ? nullptr : std::make_shared<const GroupExceptions>(std::move(all));
+}
 
 const QueueFlow& QueueEntry::flow() const {
   static const QueueFlow none;
@@ -248,8 +265,11 @@ bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
 bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                   QueueEntry& entry) {
   if (identity.type == QueueType::holding) return false;
-  SharedRetryRule rule = vhost.retry_rules.winner(identity.name);
-  if (rule == entry.retry_rule) return false;
+  SharedRetryRule for_flow = vhost.retry_rules.winner(identity.name, gives_flow);
+  const bool has_new_flow = for_flow != entry.flow().rule;
+  if (has_new_flow) entry.changed_flow().rule = std::move(for_flow);
+  SharedRetryRule rule = vhost.retry_rules.winner(identity.name, gives_retries);
+  if (rule == entry.retry_rule) return has_new_flow;
   entry.retry_rule = std::move(rule);
   ++entry.revision;
   return true;

@@ -22,6 +22,7 @@
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
+#include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/session/vhost_port.h"
@@ -47,14 +48,19 @@ struct QueueFlow {
   FlowValues declared, changes;
   SharedRetryRule rule;  // It wins for this name among the rules with flow settings.
   std::optional<Pause> pause;
-  uint64_t pause_ends_ms = 0;                         // in broker time, or UINT64_MAX
+  uint64_t pause_ends_ms = 0;                         // as FlowSettings::paused_until_ms
   std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
-  MemoryClaim claim{process_memory.definitions};
+  MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};
+
+  FlowValues rule_values() const { return rule ? rule->info.flow : FlowValues(); }
+  void set_pause(std::optional<Pause> given, const Clock& clock);
+  void set_exceptions(GroupExceptions all);
 };
 
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
+  bool ignores_flow_arguments = false;  // An older release stored them (stored/flow_format.h).
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
   FieldTable arguments;          // as declared
@@ -183,7 +189,7 @@ class Registry {
   /// to be applied.
   static bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
   static void refresh_policy(const Vhost& vhost, Exchange& exchange);
-  /// The same for the retry rules.
+  /// The same for the two retry rules of a queue (flow-spec 4).
   static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
                                  QueueEntry& entry);
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;

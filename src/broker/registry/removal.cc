@@ -37,6 +37,10 @@ void Removal::remove_queue(QueueEntry& entry) {
   if (entry.stored()) {
     batch_.erases.push_back(definition::queue_key(vhost_->name, name));
     batch_.puts.emplace_back(definition::tombstone_key(id), definition::tombstone_value());
+    if (const auto& exceptions = entry.flow().exceptions) {
+      for (const auto& named : *exceptions)
+        batch_.erases.push_back(definition::exception_key(vhost_->name, name, named.first));
+    }
   }
   add_leftover({Destination::to_queue(id, name), entry.stored(), std::move(entry.sources), {}});
   vhost_->drop_queue(entry);

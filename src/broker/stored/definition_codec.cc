@@ -3,16 +3,17 @@
 #include <array>
 #include <initializer_list>
 
+#include "broker/stored/flow_format.h"
 #include "tarrymq/amqp/table_view.h"
 
 namespace tarry::definition {
 namespace {
 
-constexpr std::array<std::string_view, 13> kKindNames = {
-    "vhost",     "user",      "permission",       "exchange",
-    "queue",     "binding",   "policy",           "operator_policy",
-    "parameter", "tombstone", "topic_permission", "redrive",
-    "retry_rule"};
+constexpr std::array<std::string_view, 14> kKindNames = {
+    "vhost",      "user",           "permission",       "exchange",
+    "queue",      "binding",        "policy",           "operator_policy",
+    "parameter",  "tombstone",      "topic_permission", "redrive",
+    "retry_rule", "group_exception"};
 
 std::string make_key(Kind kind, std::initializer_list<std::string_view> parts) {
   std::string key(kKindNames[static_cast<size_t>(kind)]);
@@ -48,6 +49,11 @@ bool flag_of(const FieldTable& table, std::string_view name) {
 int64_t number_of(const FieldTable& table, std::string_view name) {
   const FieldValue* value = table.find(name);
   return value ? value->integer().value_or(0) : 0;
+}
+
+std::optional<uint64_t> amount_of(const FieldTable& table, std::string_view name) {
+  if (!table.find(name)) return std::nullopt;
+  return static_cast<uint64_t>(number_of(table, name));
 }
 
 FieldValue texts_value(const std::vector<std::string>& texts) {
@@ -132,6 +138,9 @@ std::string policy_key(std::string_view vhost, std::string_view name, bool opera
 std::string retry_rule_key(std::string_view vhost, std::string_view name) {
   return make_key(Kind::retry_rule, {vhost, name});
 }
+std::string exception_key(std::string_view vhost, std::string_view queue, std::string_view key) {
+  return make_key(Kind::group_exception, {vhost, queue, key});
+}
 std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name) {
   return make_key(Kind::parameter, {component, vhost, name});
@@ -156,7 +165,7 @@ std::optional<Parsed> parse_key(std::string_view key) {
     parsed.parts.emplace_back(rest.substr(4, size));
     rest.remove_prefix(4 + size);
   }
-  static constexpr std::array<size_t, 13> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2};
+  static constexpr std::array<size_t, 14> kParts = {1, 1, 2, 2, 2, 6, 2, 2, 3, 1, 3, 1, 2, 3};
   if (parsed.parts.size() != kParts[kind]) return std::nullopt;
   return parsed;
 }
@@ -216,6 +225,31 @@ std::string queue_value(const QueueEntry& entry) {
   // without retries. It refuses a field that it does not know instead.
   const char* field = entry.declared.retry_enabled ? "retry_override" : "added_retries";
   if (!entry.retry_override.empty()) t.set(field, retry_settings_value(entry.retry_override));
+  // This field only makes an older release refuse the queue, whose arguments it would ignore.
+  if (!entry.ignores_flow_arguments && needs_flow_format(entry.arguments))
+    t.set("flow_arguments", FieldValue::boolean(true));
+  const QueueFlow& flow = entry.flow();
+  if (!flow.changes.empty()) t.set("flow_override", FieldValue::table(flow.changes));
+  if (const auto& pause = flow.pause) {
+    t.set("pause_note", FieldValue::text(pause->note));
+    t.set("paused_since_ms", FieldValue::int64(static_cast<int64_t>(pause->since_ms)));
+    if (pause->until_ms)
+      t.set("paused_until_ms", FieldValue::int64(static_cast<int64_t>(*pause->until_ms)));
+  }
+  return make_value(t);
+}
+
+void put_queue(const QueueEntry& entry, DefinitionBatch& batch) {
+  if (!entry.stored()) return;
+  batch.puts.emplace_back(queue_key(entry.identity().vhost, entry.identity().name),
+                          queue_value(entry));
+}
+
+std::string exception_value(const GroupException& exception) {
+  FieldTable t;
+  if (exception.limit) t.set("limit", FieldValue::int64(static_cast<int64_t>(*exception.limit)));
+  if (exception.rate) t.set("rate", FieldValue::text(rate_text(*exception.rate)));
+  t.set("paused", FieldValue::boolean(exception.paused));
   return make_value(t);
 }
 
@@ -243,6 +277,7 @@ std::string retry_rule_value(const RetryRuleInfo& rule) {
   t.set("pattern", FieldValue::text(rule.pattern));
   t.set("priority", FieldValue::int64(rule.priority));
   t.set("settings", retry_settings_value(rule.settings));
+  if (!rule.flow.empty()) t.set("flow", FieldValue::table(rule.flow));
   return make_value(t);
 }
 
@@ -316,7 +351,15 @@ StoredQueue queue_from(const std::string& name, const FieldTable& table) {
   stored.declare.arguments = table_of(table, "arguments");
   stored.retry_override =
       retry_settings_of(table, table.find("added_retries") ? "added_retries" : "retry_override");
+  stored.heeds_flow_arguments = flag_of(table, "flow_arguments");
+  stored.flow_override = table_of(table, "flow_override");
+  if (const auto since_ms = amount_of(table, "paused_since_ms"))
+    stored.pause = {text_of(table, "pause_note"), *since_ms, amount_of(table, "paused_until_ms")};
   return stored;
+}
+
+GroupException exception_from(const FieldTable& table) {
+  return {amount_of(table, "limit"), parse_rate(text_of(table, "rate")), flag_of(table, "paused")};
 }
 
 BindingSpec binding_from(const FieldTable& table) {
@@ -342,8 +385,12 @@ PolicyInfo policy_from(const std::string& vhost, const std::string& name, const 
 
 RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,
                               const FieldTable& table) {
-  return {vhost, name, text_of(table, "pattern"), number_of(table, "priority"),
-          retry_settings_of(table, "settings")};
+  return {vhost,
+          name,
+          text_of(table, "pattern"),
+          number_of(table, "priority"),
+          retry_settings_of(table, "settings"),
+          table_of(table, "flow")};
 }
 
 ParameterInfo parameter_from(const std::vector<std::string>& parts, const FieldTable& table) {

@@ -32,7 +32,8 @@ enum class Kind : uint8_t {
   tombstone,
   topic_permission,
   redrive,
-  retry_rule
+  retry_rule,
+  group_exception
 };
 
 std::string vhost_key(std::string_view vhost);
@@ -46,6 +47,7 @@ std::string binding_key(std::string_view vhost, std::string_view source, const D
                         std::string_view key, const FieldTable& arguments);
 std::string policy_key(std::string_view vhost, std::string_view name, bool operator_policy);
 std::string retry_rule_key(std::string_view vhost, std::string_view name);
+std::string exception_key(std::string_view vhost, std::string_view queue, std::string_view key);
 std::string parameter_key(std::string_view component, std::string_view vhost,
                           std::string_view name);
 /// The queue with this id was deleted; its directory may still be there.
@@ -64,6 +66,9 @@ std::string permission_value(const PermissionInfo& permission);
 std::string topic_permission_value(const TopicPermissionInfo& permission);
 std::string exchange_value(const ExchangeSpec& spec);
 std::string queue_value(const QueueEntry& entry);
+/// Adds the queue's definition to the batch, if it has one.
+void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
+std::string exception_value(const GroupException& exception);
 std::string binding_value(const BindingSpec& binding);
 std::string policy_value(const PolicyInfo& policy);
 std::string retry_rule_value(const RetryRuleInfo& rule);
@@ -77,6 +82,9 @@ struct StoredQueue {
   QueueId id;
   QueueDeclare declare;
   RetryOverride retry_override;
+  bool heeds_flow_arguments = false;
+  FlowValues flow_override;
+  std::optional<Pause> pause;
 };
 /// The table of a value. The error says what is wrong with it.
 Result<FieldTable, std::string> open_value(std::string_view value);
@@ -88,6 +96,7 @@ PermissionInfo permission_from(const std::string& vhost, const std::string& user
                                const FieldTable& table);
 ExchangeDeclare exchange_from(const std::string& name, const FieldTable& table);
 StoredQueue queue_from(const std::string& name, const FieldTable& table);
+GroupException exception_from(const FieldTable& table);
 BindingSpec binding_from(const FieldTable& table);
 PolicyInfo policy_from(const std::string& vhost, const std::string& name, const FieldTable& table);
 RetryRuleInfo retry_rule_from(const std::string& vhost, const std::string& name,

@@ -15,7 +15,20 @@ struct KnownField {
   std::span<const KnownField> fields = {};
   /// The values of a text, if only certain ones have a meaning.
   std::span<const std::string_view> values = {};
+  /// Checks a value of the right type further.
+  bool (*is_understood)(const FieldValue&) = nullptr;
 };
+
+bool is_stored_rate(const FieldValue& value) { return parse_rate(*value.text()).has_value(); }
+
+bool are_flow_values(const FieldValue& value) {
+  FlowValues checked;
+  for (const auto& [name, setting] : value.table()->entries) {
+    const FlowKey* key = find_flow_key(name);
+    if (!key || !key->set(checked, setting)) return false;
+  }
+  return checked == *value.table();
+}
 
 constexpr KnownField kVhostLimitFields[] = {{"max-connections", 'l'}, {"max-queues", 'l'}};
 constexpr KnownField kVhostFields[] = {{"description", 'S'},
@@ -39,9 +52,18 @@ constexpr KnownField kQueueFields[] = {{"id", 'l'},
                                        {"auto_delete", 't'},
                                        {"arguments", 'F'},
                                        {"retry_override", 'F', kRetryOverrideFields},
-                                       {"added_retries", 'F', kRetryOverrideFields}};
-constexpr KnownField kRetryRuleFields[] = {
-    {"pattern", 'S'}, {"priority", 'l'}, {"settings", 'F', kRetryOverrideFields}};
+                                       {"added_retries", 'F', kRetryOverrideFields},
+                                       {"flow_arguments", 't'},
+                                       {"flow_override", 'F', {}, {}, are_flow_values},
+                                       {"pause_note", 'S'},
+                                       {"paused_since_ms", 'l'},
+                                       {"paused_until_ms", 'l'}};
+constexpr KnownField kExceptionFields[] = {
+    {"limit", 'l'}, {"rate", 'S', {}, {}, is_stored_rate}, {"paused", 't'}};
+constexpr KnownField kRetryRuleFields[] = {{"pattern", 'S'},
+                                           {"priority", 'l'},
+                                           {"settings", 'F', kRetryOverrideFields},
+                                           {"flow", 'F', {}, {}, are_flow_values}};
 constexpr KnownField kBindingFields[] = {{"source", 'S'},
                                          {"destination", 'S'},
                                          {"destination_is_queue", 't'},
@@ -97,6 +119,8 @@ std::span<const KnownField> known_fields(Kind kind) {
       return kRedriveFields;
     case Kind::retry_rule:
       return kRetryRuleFields;
+    case Kind::group_exception:
+      return kExceptionFields;
     case Kind::tombstone:
       break;
   }
@@ -137,6 +161,8 @@ std::string first_unknown(const FieldTable& table, std::span<const KnownField> f
     if (!known->values.empty() &&
         std::count(known->values.begin(), known->values.end(), *value.text()) == 0)
       return "the unknown value " + quote_stored(*value.text()) + " in the field " + shown();
+    if (known->is_understood && !known->is_understood(value))
+      return "an unknown value in the field " + shown();
     if (known->fields.empty()) continue;
     std::string nested = first_unknown(*value.table(), known->fields, prefix + name + ".");
     if (!nested.empty()) return nested;

@@ -16,6 +16,7 @@
 #include "broker/registry/removal.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/definition_schema.h"
+#include "broker/stored/flow_format.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -48,7 +49,20 @@ struct Returning {
   QueueId id;
   QueueIdentity identity;  // The queue takes it when it is opened.
   std::shared_ptr<QueueEntry> entry;  // The vhost takes it.
+  bool has_changed = false;           // Its definition has to be written again.
 };
+
+/// An older release stored flow arguments without checking or heeding them. They take effect now if
+/// they are valid and the format allows it, and otherwise the queue opens without them.
+bool must_ignore_flow_arguments(const Core& core, const std::string& vhost, QueueDeclare declare) {
+  saturate_amounts(declare.arguments);
+  const auto checked = check_queue(vhost, declare);
+  const auto usable = checked ? check_flow_format(core) : checked.error();
+  log_for("broker")->warn("the flow arguments that an older release stored for {} {}",
+                          queue_named(declare.name, vhost),
+                          usable ? "now take effect" : "have no effect: " + usable.error().text);
+  return !usable;
+}
 
 /// glibc extends the heap of a thread with a system call for each page, and each page then causes a
 /// fault. Taking, filling and returning one large block does both in one step.
@@ -151,6 +165,7 @@ class Recovery {
   std::string refusal_;  // set before the third step
   std::map<Kind, std::vector<StoredDefinition>> stored_;
   std::vector<Returning> returning_;
+  std::map<std::pair<std::string, std::string>, GroupExceptions> exceptions_;  // by vhost and queue
   std::set<uint64_t> tombstones_;
   /// The vhosts and names of the exchanges that had bindings to deleted destinations.
   std::set<std::pair<std::string, std::string>> unbound_;
@@ -305,6 +320,8 @@ Result<void, std::string> Recovery::make_retry_rules() {
 Result<void, std::string> Recovery::make_queues(const std::vector<const RawDefinition*>& queues) {
   constexpr size_t kEntriesPerHeapStep = 512;
   const size_t count = core_.shards.size();
+  for (const StoredDefinition& s : stored_[Kind::group_exception])
+    exceptions_[{s.parts[0], s.parts[1]}][s.parts[2]] = definition::exception_from(s.table);
   returning_.resize(queues.size());
   std::vector<std::string> errors(count);
   on_each_shard([&](size_t shard) {
@@ -331,17 +348,18 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   if (vhost == nullptr) return {};
   const std::string& name = decoded->key.parts[1];
   definition::StoredQueue stored = definition::queue_from(name, decoded->table);
-  auto checked = check_queue(vhost->name, stored.declare);
+  const bool is_older = !stored.heeds_flow_arguments && needs_flow_format(stored.declare.arguments);
+  const bool ignores = is_older && must_ignore_flow_arguments(core_, vhost->name, stored.declare);
+  const auto check = [&] {
+    if (!ignores) return check_queue(vhost->name, stored.declare);
+    QueueDeclare heeded = stored.declare;
+    heeded.arguments = without_flow_arguments(std::move(heeded.arguments));
+    return check_queue(vhost->name, heeded);
+  };
+  auto checked = check();
   if (!checked) {
     saturate_amounts(stored.declare.arguments);
-    checked = check_queue(vhost->name, stored.declare);
-  }
-  if (!checked && stored.declare.arguments.find(kRetryDelaysArgument)) {
-    // Early releases stored this argument with any value, and ignored it.
-    log_for("broker")->warn("a stored argument has no effect: {}", checked.error().text);
-    QueueDeclare without = stored.declare;
-    without.arguments.erase(kRetryDelaysArgument);
-    checked = check_queue(vhost->name, without);
+    checked = check();
   }
   if (!checked)
     return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
@@ -353,6 +371,15 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   r.entry->declared = std::move(checked->settings);
   if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);
   r.entry->retry_override = stored.retry_override;
+  r.entry->ignores_flow_arguments = ignores;
+  if (!stored.flow_override.empty()) r.entry->changed_flow().changes = stored.flow_override;
+  const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
+                                                   core_.clock.system_now().floor_ms();
+  if (stored.pause && !pause_has_ended)
+    r.entry->changed_flow().set_pause(stored.pause, core_.clock);
+  r.has_changed = pause_has_ended || (is_older && !ignores);
+  const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
+  if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
   Registry::refresh_policy(*vhost, r.identity, *r.entry);
   Registry::refresh_retry_rule(*vhost, r.identity, *r.entry);
   return {};
@@ -476,6 +503,7 @@ void Recovery::add_queues() {
       __builtin_prefetch(returning_[i + 8].entry->handle.get());
       __builtin_prefetch(&returning_[i + 4].entry->identity().name);
     }
+    if (returning_[i].has_changed) definition::put_queue(*returning_[i].entry, cleanup_);
     returning_[i].vhost->add_queue(std::move(returning_[i].entry));
   }
 }

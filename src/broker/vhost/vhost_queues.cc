@@ -5,6 +5,7 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/flow_format.h"
 #include "broker/success.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
@@ -152,7 +153,17 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   if (auto spelt = check_spelling(name(), declare, entry->arguments); !spelt)
     return answer(spelt.error());
   saturate_amounts(declare.arguments, &entry->arguments);
-  ExistingQueue existing{entry->durable, entry->identity().auto_delete, entry->arguments};
+  // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
+  FieldTable heeded;
+  if (entry->ignores_flow_arguments) {
+    heeded = heeded_arguments(*entry);
+    std::erase_if(declare.arguments.entries, [&](const auto& given) {
+      const FieldValue* kept = entry->arguments.find(given.first);
+      return needs_flow_format(given.first) && kept && kept->equivalent(given.second);
+    });
+  }
+  ExistingQueue existing{entry->durable, entry->identity().auto_delete,
+                         entry->ignores_flow_arguments ? heeded : entry->arguments};
   if (auto same = check_queue_equivalent(name(), declare, existing); !same) {
     answer(same.error());
     return;
@@ -219,6 +230,9 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   }
   if (auto foreign = check_foreign_arguments(name(), declare); !foreign)
     return answer(foreign.error());
+  if (needs_flow_format(declare.arguments)) {
+    if (auto allowed = check_flow_format(core_); !allowed) return answer(allowed.error());
+  }
   const auto again = [&]() -> Task {
     return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {
       self->declare_queue_unchecked(kept.actor(), declare, answer);
@@ -285,8 +299,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   DefinitionBatch batch;
   if (entry->stored()) {
-    batch.puts.emplace_back(definition::queue_key(name(), declare.name),
-                            definition::queue_value(*entry));
+    definition::put_queue(*entry, batch);
     core_.commit(lock, std::move(batch));
     return tell(answer, QueueDeclared{std::move(declare.name), 0, 0}, Stored::not_yet);
   }

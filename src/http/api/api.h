@@ -81,6 +81,7 @@ void add_message_routes(Router& router, Context& context);
 void add_delayed_routes(Router& router, Context& context);
 void add_redrive_routes(Router& router, Context& context);
 void add_retry_routes(Router& router, Context& context);
+void add_flow_routes(Router& router, Context& context);
 void add_retry_rule_routes(Router& router, Context& context);
 void add_binding_routes(Router& router, Context& context);
 void add_connection_routes(Router& router, Context& context);

@@ -7,6 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/queue/flow.h"
 #include "tarrymq/runtime/base64.h"
 
 namespace tarry::http {
@@ -55,7 +56,8 @@ ShownMessage shown_waiting(WaitingMessage& message, TimeOfDay day) {
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
   out["id"] = message.id;
-  out["due_at"] = day.from_broker_ms(message.due_ms);
+  out["due_at"] = message.halted ? Json() : Json(day.from_broker_ms(message.due_ms));
+  out["halted"] = message.halted;
   out["expires"] = message.expires;
   out["rejected_at"] = day.from_broker_ms(message.rejected_ms);
   out["attempt"] = message.delivery_count;  // the how many-th retry it waits for
@@ -199,7 +201,7 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   }
   if (!only_known(object,
                   {"exchange", "routing_key", "error", "header", "value", "delivery_count_min",
-                   "delivery_count_max", "due_before", "due_after"},
+                   "delivery_count_max", "due_before", "due_after", "halted", "group"},
                   "'filter'", outer)) {
     return filter;
   }
@@ -209,6 +211,10 @@ WaitingFilter read_waiting_filter(const Json& object, TimeOfDay day, BodyReader&
   filter.error = reader.optional_text("error");
   filter.header = reader.text("header");
   filter.value = text_or_number(object, "value", reader);
+  if (reader.has("halted")) filter.halted = reader.flag("halted", false);
+  filter.group = text_or_number(object, "group", reader);
+  if (filter.group && (filter.group->empty() || filter.group->size() > kGroupKeyBytesMax))
+    reader.fail("'group' must have 1 to 255 bytes");
   const auto number = [&](const char* key, std::optional<uint64_t>& out) {
     if (reader.has(key)) out = static_cast<uint64_t>(reader.integer(key, 0, 0, INT64_MAX));
   };

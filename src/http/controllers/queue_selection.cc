@@ -77,7 +77,8 @@ std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
 /// Returns nothing if only the rendered queue has the field.
 std::optional<SortKey> sort_key(Context& context, const std::string& path) {
   using Queue = const QueueSummary&;
-  if (path.empty() || path == "node" || path == "state") return SortKey{};
+  if (path.empty() || path == "node") return SortKey{};
+  if (path == "state") return SortKey{[](Queue q) { return q.numbers[Figure::paused] == 0; }};
   if (path == "name") return SortKey{.text = [](Queue q) { return q.name; }};
   if (path == "vhost") return SortKey{.text = [](Queue q) { return std::string_view(q.vhost); }};
   if (path == "policy") return SortKey{.text = [](Queue q) { return std::string_view(q.policy); }};

@@ -32,6 +32,7 @@ Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
 
 Json rule_json(const RetryRuleState& state) {
   Json out = to_json(state.rule.settings);
+  out.update(to_json(state.rule.flow));
   out["vhost"] = state.rule.vhost;
   out["name"] = state.rule.name;
   out["pattern"] = state.rule.pattern;
@@ -56,6 +57,10 @@ Json preview_json(const RetryRulePreview& preview) {
   out["unroutable_dead_letters"] = notes_json(preview.unroutable, "reason");
   out["overruled"] = notes_json(preview.overruled, "rule");
   const RetryOverride& settings = preview.state.rule.settings;
+  if (settings.empty()) {
+    out.update({{"schedule", Json::array()}, {"total_ms", 0}, {"deliveries_max", nullptr}});
+    return out;
+  }
   put_schedule(out, with_override({}, settings), settings.limit);
   return out;
 }
@@ -92,11 +97,26 @@ RetryOverride read_rule_settings(Json body, BodyReader& reader) {
   if (body.contains(kRetryDelaysKey) && body[kRetryDelaysKey].is_null())
     body.erase(kRetryDelaysKey);
   for (const char* key : kOtherRuleKeys) body.erase(key);
+  for (const FlowKey& key : flow_keys()) body.erase(key.name);
   auto settings = retry_override_from_json(body);
   if (settings) return *settings;
   const bool is_unknown = settings.error().starts_with("unknown key");
   reader.fail(settings.error() +
-              (is_unknown ? "; a rule also takes pattern, priority and dry_run" : ""));
+              (is_unknown
+                   ? "; a rule also takes pattern, priority and dry_run, and the flow settings " +
+                         flow_key_names()
+                   : ""));
+  return {};
+}
+
+FlowValues read_rule_flow(BodyReader& reader) {
+  Json given = Json::object();
+  for (const FlowKey& key : flow_keys()) {
+    if (reader.has(key.name)) given[key.name] = reader.body()[key.name];
+  }
+  auto values = flow_values_from_json(given);
+  if (values) return std::move(*values);
+  reader.fail(values.error());
   return {};
 }
 
@@ -135,10 +155,12 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
     return responder.send(std::move(*refusal));
   BodyReader reader(*request);
-  const RetryRuleInfo rule{request->capture(0), request->capture(1),
+  const RetryRuleInfo rule{request->capture(0),
+                           request->capture(1),
                            reader.required_text("pattern"),
                            reader.integer("priority", 0, INT32_MIN, INT32_MAX),
-                           read_rule_settings(reader.body(), reader)};
+                           read_rule_settings(reader.body(), reader),
+                           read_rule_flow(reader)};
   const bool in_body = reader.flag("dry_run", false);
   const bool in_query = query_asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));

@@ -150,7 +150,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("internal", queue.internal);
   if (queue.internal) out.put("owner", queue.owner);
   out.lazy("arguments", [&] { return to_json(queue.arguments); });
-  out.put("state", "running");
+  out.put("state", queue.numbers[Figure::paused] != 0 ? "paused" : "running");
   out.put("node", context.node);
   if (queue.type == QueueType::quorum) {
     out.put("leader", context.node);

@@ -16,12 +16,21 @@ class OldQueues : public BrokerTest {
       entry.durable = true;
       entry.handle = vhost().find_queue("stand-in");
       entry.arguments = stored_arguments;
+      entry.ignores_flow_arguments = true;
       DefinitionBatch batch;
       batch.erases.push_back(definition::queue_key("/", "stand-in"));
       batch.puts.emplace_back(definition::queue_key("/", name), definition::queue_value(entry));
       store_->definitions().write_and_wait(std::move(batch));
     }
     restart();
+  }
+
+  /// Returns true if the stored queue has the field that makes older releases refuse it.
+  bool is_marked_for_flow(const std::string& name) {
+    return std::ranges::any_of(store_->definitions().read_all(), [&](const auto& stored) {
+      return stored.first == definition::queue_key("/", name) &&
+             definition::open_value(stored.second)->find("flow_arguments");
+    });
   }
 };
 
@@ -53,6 +62,31 @@ TEST_F(OldQueues, F31_AStoredListOfDelaysThatIsInvalidOpensWithoutEffect) {
   restart_with("q", arguments({{"x-delayed-retry-min", FieldValue::int32(500)},
                                {"x-delayed-retry-delays", FieldValue::int32(3)}}));
   EXPECT_EQ(management().queues->find("/", "q").value().delivery_limit, 20u);
+}
+
+TEST_F(OldQueues, F1_InvalidFlowArgumentsOpenWithoutEffectAndMayBeRedeclared) {
+  const FieldTable stored = arguments({{"x-group-by", FieldValue::text("tenant")},
+                                       {"x-rate-limit", FieldValue::int32(5)},
+                                       {"x-group-name", FieldValue::text("a")}});
+  restart_with("q", stored);
+  EXPECT_TRUE(declare(queue("q", stored)));
+  EXPECT_TRUE(declare(queue("q")));
+  EXPECT_FALSE(declare(queue("q", arguments({{"x-rate-limit", FieldValue::int32(6)}}))));
+  EXPECT_FALSE(is_marked_for_flow("q"));
+}
+
+TEST_F(OldQueues, F44_ValidFlowArgumentsTakeEffectOnceTheFormatAllowsIt) {
+  const FieldTable stored = arguments({{"x-group-by", FieldValue::text("queue")}});
+  options_.cluster_format = [] { return 5u; };
+  restart_with("q", stored);
+  EXPECT_FALSE(is_marked_for_flow("q"));
+  EXPECT_TRUE(declare(queue("q", stored)));
+  options_.cluster_format = [] { return 6u; };
+  restart();
+  EXPECT_TRUE(declare(queue("another")));  // Its answer waits for all earlier writes.
+  EXPECT_TRUE(is_marked_for_flow("q"));
+  EXPECT_TRUE(declare(queue("q", stored)));
+  EXPECT_FALSE(declare(queue("q")));
 }
 
 TEST_F(OldQueues, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {

@@ -31,7 +31,7 @@ struct RetryRuleState {
   uint64_t queues = 0;  // that take their settings from the rule
   uint64_t without_dead_letter_exchange = 0;
   uint64_t with_unroutable_dead_letters = 0;  // They have an exchange, but it leads to no queue.
-  std::vector<QueueNote> skipped{};           // cannot have retries; the text is the reason
+  std::vector<QueueNote> skipped{};           // The text says why a setting has no effect.
   NamedQueues asking_for_no_limit{};          // They get a limit all the same.
   NamedQueues dead_lettering_to_themselves{};
 };

@@ -1,0 +1,23 @@
+#pragma once
+
+// Flow settings, pauses, exceptions and lists of delays came with storage format 6 (flow-spec 44).
+// An older release refuses their fields in a definition, but it stores any queue argument and
+// ignores it.
+
+#include <string_view>
+
+#include "broker/core.h"
+
+namespace tarry {
+
+/// Returns 406 in a cluster that may still have a node of an older release.
+Result<void, PeerError> check_flow_format(const Core& core);
+
+/// Returns true for the queue arguments that came with this format.
+bool needs_flow_format(std::string_view argument);
+bool needs_flow_format(const FieldTable& arguments);
+FieldTable without_flow_arguments(FieldTable arguments);
+/// Returns the queue's arguments without those that it ignores.
+FieldTable heeded_arguments(const QueueEntry& entry);
+
+}  // namespace tarry

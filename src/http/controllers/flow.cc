@@ -1,0 +1,253 @@
+// A queue's flow settings, pause, breakers and groups (flow-spec, section 10).
+#include "http/api/common.h"
+#include "http/json/retry_json.h"
+#include "tarrymq/broker/management/flows.h"
+#include "tarrymq/broker/management/node.h"
+#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/utf8.h"
+
+namespace tarry::http {
+namespace {
+
+/// In the order of GroupState.
+constexpr std::string_view kGroupStates[] = {"paused", "halted", "breaker", "retrying",
+                                             "busy",   "rate",   "ready",   "idle"};
+
+QueueRequest queue_request(const Request& request) {
+  return {login_of(request), request.capture(0), request.capture(1)};
+}
+
+std::string time_in_words(uint64_t ms) {
+  return utc_text(static_cast<int64_t>(ms)).substr(0, 19).replace(10, 1, " ") + " UTC";
+}
+
+/// Returns one sentence that says why the queue does not deliver, or null.
+Json held_json(const FlowInfo& info, TimeOfDay day) {
+  if (const auto& pause = info.pause) {
+    return "The queue is paused" +
+           (pause->until_ms ? " until " + time_in_words(*pause->until_ms) : "") +
+           (pause->note.empty() ? "." : ", with the note \"" + printable(pause->note) + "\".");
+  }
+  if (info.look.breaker.open) {
+    return "The breaker has been open since " +
+           time_in_words(day.from_broker_ms(info.look.breaker.opened_ms)) +
+           ", so only probes are delivered until one succeeds.";
+  }
+  if (const FieldValue* rate = info.effective.find("rate"); rate && info.look.rate_reached)
+    return "The queue has reached its rate of " + *rate->text() + ".";
+  const auto groups = [&](Figure figure) {
+    return std::to_string(info.numbers[figure]) +
+           (info.numbers[figure] == 1 ? " group is" : " groups are");
+  };
+  if (info.numbers[Figure::groups_halted] > 0)
+    return groups(Figure::groups_halted) +
+           " halted until an operator redelivers or removes the message that failed.";
+  if (info.numbers[Figure::groups_breaker_open] > 0)
+    return groups(Figure::groups_breaker_open) + " held by an open breaker until a probe succeeds.";
+  return {};
+}
+
+Json breaker_json(const BreakerLook& breaker, TimeOfDay day) {
+  const auto instant = [&](uint64_t ms) {
+    return breaker.open && ms != 0 ? Json(day.from_broker_ms(ms)) : Json();
+  };
+  return {{"state", breaker.open ? "open" : "closed"},
+          {"opened_at", instant(breaker.opened_ms)},
+          {"next_probe_at", instant(breaker.next_probe_ms)},
+          {"last_error", breaker.last_error.empty() ? Json() : Json(breaker.last_error)},
+          {"spares", breaker.spares}};
+}
+
+Json flow_json(const FlowInfo& info, TimeOfDay day) {
+  const FlowSettings defaults;
+  Json out{{"declared", to_json(info.declared)},
+           {"override", to_json(info.changes)},
+           {"rule", info.rule.empty() ? Json() : to_json(info.rule_values)},
+           {"effective",
+            {{"group_order", "none"},
+             {"breaker_probe_max", defaults.breaker_probe_max_ms},
+             {"breaker_hold_max", defaults.breaker_hold_max_ms},
+             {"isolate_suspects", false}}},
+           {"skipped", Json::array()},
+           {"paused", info.pause.has_value()},
+           {"pause", nullptr},
+           {"groups", info.numbers[Figure::groups]},
+           {"groups_halted", info.numbers[Figure::groups_halted]},
+           {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
+           {"unsorted", info.numbers[Figure::unsorted]},
+           {"suspects", info.numbers[Figure::suspects]},
+           {"exceptions", info.exceptions},
+           {"rate_reached", info.look.rate_reached},
+           {"breaker", breaker_json(info.look.breaker, day)},
+           {"held", held_json(info, day)}};
+  if (!info.rule.empty()) out["rule"]["name"] = info.rule;
+  out["effective"].update(to_json(info.effective));
+  for (const FlowKey& key : flow_keys()) {
+    // As for retries, these two have every key, and a setting without a value has no source.
+    out["declared"].emplace(key.name, nullptr);
+    if (out["effective"][key.name].is_null()) continue;
+    const char* below = info.declared.find(key.name) ? "declared" : "rule";
+    const char* source = info.changes.find(key.name) ? "override" : below;
+    out["sources"][key.name] = info.effective.find(key.name) ? source : "default";
+  }
+  for (const auto& [key, reason] : info.skipped)
+    out["skipped"].push_back({{"setting", key->name}, {"reason", key->name + (" " + reason)}});
+  if (const auto& pause = info.pause) {
+    out["pause"] = {{"note", pause->note.empty() ? Json() : Json(pause->note)},
+                    {"since", pause->since_ms},
+                    {"until", pause->until_ms ? Json(*pause->until_ms) : Json()}};
+  }
+  return out;
+}
+
+Json group_json(const GroupLook& group) {
+  Json out{{"key", group.key},
+           {"ready", group.ready},
+           {"unacked", group.unacked},
+           {"delayed", group.delayed},
+           {"state", kGroupStates[static_cast<size_t>(group.state)]},
+           {"exception", group.exception ? to_json(*group.exception) : Json()}};
+  if (!is_utf8(group.key)) out["key_base64"] = base64_encode(group.key);
+  return out;
+}
+
+void get_flow(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const TimeOfDay day = context.broker.node->time_of_day();
+  context.broker.flows->show(queue_request(*request),
+                             answer_by(std::move(responder), [day](const FlowInfo& info) {
+                               return Response::json(flow_json(info, day));
+                             }));
+}
+
+/// Returns the body of a change, which is {} for a DELETE. A parameter such as dry_run is refused,
+/// because it would make the caller believe that nothing changes.
+template <class T>
+Result<T, Response> read_change(const Request& request,
+                                Result<T, std::string> (*convert)(const Json&)) {
+  if (!request.query.empty())
+    return Response::bad_request("this route takes no parameters and has no dry run");
+  if (request.method == Method::del) return T();
+  const auto body = body_object(request);
+  if (!body) return body.error();
+  auto change = convert(*body);
+  if (!change) return Response::bad_request(change.error());
+  return std::move(*change);
+}
+
+void change_flow(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  auto changes = read_change(*request, flow_values_from_json);
+  if (!changes) return responder.send(changes.error());
+  context.broker.flows->put_override(queue_request(*request), std::move(*changes),
+                                     no_content(std::move(responder)));
+}
+
+void change_exception(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto exception = read_change(*request, exception_from_json);
+  if (!exception) return responder.send(exception.error());
+  context.broker.flows->put_exception(queue_request(*request), request->capture(2), *exception,
+                                      no_content(std::move(responder)));
+}
+
+void pause_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  constexpr size_t kNoteBytesMax = 1024;
+  NodeOperations& node = *context.broker.node;
+  BodyReader reader(*request);
+  only_known(reader.body(), {"note", "duration", "until"}, "the body", reader);
+  Pause pause{reader.text("note"), node.time_of_day().from_broker_ms(node.now().ceil_ms())};
+  if (pause.note.size() > kNoteBytesMax) reader.fail("'note' must have at most 1024 bytes");
+  if (reader.has("duration")) {
+    const Json& given = reader.body()["duration"];
+    const auto number = integer_from_json(given);
+    const auto ms = parse_duration_ms(number ? std::to_string(*number) + "ms"
+                                             : text_from_json(given).value_or(""));
+    if (!ms) reader.fail("'duration' must be milliseconds, or " + std::string(kDurationForm));
+    if (reader.has("until")) reader.fail("give either 'duration' or 'until'");
+    pause.until_ms = pause.since_ms + ms.value_or(0);
+  } else if (reader.has("until")) {
+    pause.until_ms = static_cast<uint64_t>(reader.integer("until", 0, 0, INT64_MAX));
+    if (*pause.until_ms < pause.since_ms || *pause.until_ms > pause.since_ms + kDurationMsMax)
+      reader.fail("'until' must be an instant in the next 49 days, in milliseconds since 1970");
+  }
+  if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  context.broker.flows->put_pause(queue_request(*request), std::move(pause),
+                                  no_content(std::move(responder)));
+}
+
+void resume_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.flows->put_pause(queue_request(*request), std::nullopt,
+                                  no_content(std::move(responder)));
+}
+
+void close_breakers(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.flows->close_breakers(queue_request(*request), no_content(std::move(responder)));
+}
+
+void list_groups(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  GroupQuery query;
+  if (const std::string* count = request->query_value("count"); count && !count->empty()) {
+    query.count = whole_number<size_t>(*count).value_or(0);
+    if (query.count < 1 || query.count > kGroupsListedMax)
+      return responder.send(Response::bad_request("'count' must be an integer from 1 to 1000"));
+  }
+  if (const std::string* state = request->query_value("state"); state && !state->empty()) {
+    const auto* known = std::ranges::find(kGroupStates, *state);
+    if (known == std::end(kGroupStates)) {
+      return responder.send(Response::bad_request(
+          "'state' must be paused, halted, breaker, retrying, busy, rate, ready or idle"));
+    }
+    query.state = static_cast<GroupState>(known - kGroupStates);
+  }
+  context.broker.flows->list_groups(queue_request(*request), query,
+                                    [responder](Result<GroupAnswer, PeerError> found) {
+                                      if (!found)
+                                        return responder.send(error_response(found.error()));
+                                      responder.send_later([groups = std::move(found->groups)] {
+                                        Json out = Json::array();
+                                        for (const GroupLook& group : groups)
+                                          out.push_back(group_json(group));
+                                        return Response::json(out);
+                                      });
+                                    });
+}
+
+void get_group(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const std::string& key = request->capture(2);
+  context.broker.flows->list_groups(
+      queue_request(*request), {.key = key},
+      answer_by(std::move(responder), [key](const GroupAnswer& found) {
+        return Response::json(group_json(found.groups.empty() ? GroupLook{key} : found.groups[0]));
+      }));
+}
+
+void purge_group(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  context.broker.flows->purge_group(queue_request(*request), request->capture(2),
+                                    answer_by(std::move(responder), [](const GroupAnswer& done) {
+                                      return Response::json({{"message_count", done.purged}});
+                                    }));
+}
+
+}  // namespace
+
+void add_flow_routes(Router& router, Context& context) {
+  const auto add = [&](Method method, const char* path,
+                       void (*handler)(Context&, std::shared_ptr<Request>, Responder),
+                       Work work = Work::quick) {
+    router.add(method, std::string("/api/queues/{vhost}/{queue}/") + path, Access::management, work,
+               bound(context, handler));
+  };
+  add(Method::get, "flow", get_flow);
+  add(Method::put, "pause", pause_queue);
+  add(Method::put, "resume", resume_queue);
+  add(Method::del, "breaker", close_breakers);
+  add(Method::get, "groups", list_groups, Work::listing);
+  add(Method::get, "groups/{key}", get_group);
+  add(Method::del, "groups/{key}/contents", purge_group);
+  for (const Method method : {Method::put, Method::del}) {
+    add(method, "flow", change_flow);
+    add(method, "groups/{key}", change_exception);
+  }
+}
+
+}  // namespace tarry::http
