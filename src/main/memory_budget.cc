@@ -21,6 +21,7 @@ MemorySizes sizes_for(const MemoryBudget& budget) {
   lower(sizes.spare_chunk_bytes, 16 * budget.workers);
   lower(sizes.open_chunk_bytes, 16 * budget.workers);
   lower(sizes.due_retry_bytes, 8 * budget.workers);
+  lower(sizes.scratch_bytes, 8 * budget.workers);
   lower(sizes.due_memtable_bytes, 32);
   lower(sizes.due_cache_bytes, 32);
   lower(sizes.definition_memtable_bytes, 64);

@@ -1,5 +1,6 @@
 #include "queue/intake.h"
 
+#include "queue/flow/flow.h"
 #include "queue/ready/length_limits.h"
 #include "tarrymq/amqp/properties.h"
 
@@ -100,7 +101,8 @@ void Intake::publish(const PublishRequest& request) {
 Intake::Room Intake::check_room(const PublishRequest& request) {
   if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
   // The messages that a consumer takes at the end of this turn do not count.
-  const Consumer* consumer = consumers_.next();
+  const bool may_hold_back = queue_.flow && !queue_.flow->lets_all_pass();
+  const Consumer* consumer = may_hold_back ? nullptr : consumers_.next();
   if (consumer && consumer->capacity() > lanes_.unpaced()) return Room::enough;
   bool stored = false;
   // A redriven message needs no dead letter, because its source keeps it (retry-spec 38).

@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "queue/jobs/group_jobs.h"
 #include "queue/jobs/redriving.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/jobs/waiting_listing.h"
@@ -27,7 +28,8 @@ Answer gone_answer(const QueueContext& queue) {
 /// and deliveries, so their change needs no turn, which may have to read from the disk.
 auto settings_at_rest(const QueueSettings& s) {
   return std::tie(s.message_ttl_ms, s.expires_ms, s.max_length, s.max_length_bytes, s.overflow,
-                  s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once);
+                  s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once,
+                  s.flow);
 }
 
 Redriving* find_redrive(const RunningJobs& jobs, uint64_t id) {
@@ -45,6 +47,7 @@ QueueActor::QueueActor(QueueShard& home, QueueId id, std::shared_ptr<QueueProfil
                        QueueSettings settings)
     : queue_(home, *this, id, std::move(profile), std::move(settings)),
       home_open_(home.impl().open) {
+  make_flow();
   std::lock_guard lock(home.impl().actors_mutex);
   home.impl().actors.insert(this);
 }
@@ -113,6 +116,7 @@ void QueueActor::purge(Requester from, uint64_t token) {
   waiting_.purge();
   expiry_.purge();
   retries_.purge();
+  if (flow_) flow_->purge();
   answers_.reply_when_durable({from, token, purged});
   queue_.schedule();
 }
@@ -135,7 +139,14 @@ void QueueActor::apply(QueueSettings settings) {
   const bool counted_before = queue_.counts_deliveries();
   const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
+  const bool grouped_before = queue_.has_groups();
   queue_.set_settings(std::move(settings));
+  make_flow();
+  if (flow_) {
+    queue_.refresh_time();
+    flow_->configure();
+  }
+  if (queue_.has_groups() && !grouped_before) dead_letters_.log_all_deaths();
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
   if (!needs_turn) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) waiting_.note_all_admitted();
@@ -147,8 +158,17 @@ void QueueActor::apply(QueueSettings settings) {
   queue_.schedule();
 }
 
+void QueueActor::make_flow() {
+  if (!queue_.settings().flow) return flow_.reset();
+  if (!flow_) flow_ = std::make_unique<Flow>(queue_, lanes_, work_, consumers_);
+}
+
 QueueLook QueueActor::look() {
   QueueLook look{.consumers = consumers_.infos()};
+  if (flow_) {
+    queue_.refresh_time();
+    look.flow = flow_->look();
+  }
   Lane* lane = lanes_.highest_ready();
   Head head;
   if (!lane || lanes_.head_of(*lane, head) != Fetch::ok) return look;
@@ -173,15 +193,21 @@ void QueueActor::park_given(std::span<const GivenMessage> messages,
   park_given_messages(parts(), messages, std::move(done));
 }
 
-void QueueActor::list_groups(GroupQuery, std::function<void(GroupAnswer)> done) {
-  done({.error = PeerError::precondition_failed(queue_.label(" has no groups"))});
+void QueueActor::list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) {
+  if (queue_.gone()) return done(gone_answer<GroupAnswer>(queue_));
+  start_group_listing(parts(), std::move(query), std::move(done));
 }
 
-void QueueActor::purge_group(std::string, std::function<void(GroupAnswer)> done) {
-  list_groups({}, std::move(done));
+void QueueActor::purge_group(std::string key, std::function<void(GroupAnswer)> done) {
+  if (queue_.gone()) return done(gone_answer<GroupAnswer>(queue_));
+  queue_.refresh_time();
+  start_group_purge(parts(), std::move(key), std::move(done));
 }
 
-void QueueActor::close_breakers() {}
+void QueueActor::close_breakers() {
+  if (flow_) flow_->close_breakers();
+  queue_.schedule();
+}
 
 void QueueActor::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                          RedriveEvents events) {

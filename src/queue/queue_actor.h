@@ -99,6 +99,8 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   }
   uint64_t message_count() const { return lanes_.ready() + retries_.waiting_count(); }
 
+  void make_flow();
+
   // The turn (queue_turn.cc)
   void deliver_and_trim();
   void run_late_commands();
@@ -132,6 +134,7 @@ class QueueActor final : public TurnHook, public std::enable_shared_from_this<Qu
   Gets gets_{queue_, lanes_, answers_, expiry_, settlement_};
   Intake intake_{queue_, lanes_, work_, answers_, dead_letters_, expiry_, consumers_};
   FigurePublisher figures_;
+  std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
 
   Fifo<LateCommand> late_commands_;
   const std::shared_ptr<std::atomic<bool>> home_open_;

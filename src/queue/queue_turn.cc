@@ -46,6 +46,8 @@ void QueueActor::on_turn_end() {
   answers_.send_confirms();
   work_.end_turn();
   waiting_.end_turn();
+  if (flow_) [[unlikely]]
+    flow_->end_turn(message_count() + settlement_.unacked());
   expiry_.set_timer();
   if (message_count() + settlement_.unacked() + dead_letters_.count() + jobs_.move_count() == 0)
     lanes_.note_empty();
@@ -56,7 +58,7 @@ void QueueActor::on_turn_end() {
 /// of 0 nor counts against a length limit.
 void QueueActor::deliver_and_trim() {
   deliveries_.deliver();
-  const bool consumer_can_take = consumers_.next() != nullptr;
+  const bool consumer_can_take = deliveries_.consumer_can_take();
   expiry_.expire(consumer_can_take);
   if (expiry_.take_postponed_expiry()) retime_waiting(parts());
   if (!consumer_can_take && !refuses_when_full(queue_.settings()))
@@ -161,6 +163,7 @@ void QueueActor::end() {
 }
 
 void QueueActor::close_parts() {
+  flow_.reset();
   deliveries_.close();
   auto_deletion_.close();
   waiting_.close();

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/storage/message_log.h"
 
 namespace tarry {
 namespace {
@@ -70,7 +71,12 @@ void Companion::park_cold(ColdEntries entries, uint64_t body_bytes) {
 
 void Companion::put(const DueEntry& entry) {
   index_->add(entry);
-  histogram_.add(entry.due_ms);
+  count_cold(entry.due_ms);
+}
+
+void Companion::count_cold(uint64_t due_ms) {
+  histogram_.add(due_ms);
+  if (due_ms < kHaltedMs) latest_retry_ms_ = std::max(latest_retry_ms_, due_ms);
 }
 
 void Companion::erase(std::span<DueFound> found) {
@@ -106,15 +112,17 @@ void Companion::resume() {
 uint64_t Companion::gated_next_ms() const { return std::min(asked_due_min_, unasked_due_min_); }
 
 std::optional<uint64_t> Companion::next_due_ms() const {
-  auto next = index_->next_due_ms();
-  if (gated_.empty()) return next;
-  return next ? std::min(*next, gated_next_ms()) : gated_next_ms();
+  const uint64_t next_ms = std::min(index_->next_due_ms().value_or(UINT64_MAX),
+                                    gated_.empty() ? UINT64_MAX : gated_next_ms());
+  return next_ms < kHaltedMs ? std::optional(next_ms) : std::nullopt;
 }
 
 std::optional<uint64_t> Companion::last_due_ms() const {
   auto last = index_->last_due_ms();
-  if (gated_.empty()) return last;
-  return last ? std::max(*last, gated_due_max_) : gated_due_max_;
+  if (!gated_.empty()) last = std::max(last.value_or(0), gated_due_max_);
+  if (last < kHaltedMs) return last;
+  const auto next = next_due_ms();
+  return next ? std::max(*next, latest_retry_ms_) : next;
 }
 
 void Companion::clear() {
@@ -122,7 +130,7 @@ void Companion::clear() {
   histogram_.clear();
   gated_.clear();
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;
-  body_bytes_ = 0;
+  body_bytes_ = latest_retry_ms_ = 0;
   waits_for_page_ = false;
   timer_.cancel();
   armed_ms_ = UINT64_MAX;

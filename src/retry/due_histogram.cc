@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/storage/message_log.h"
 
 namespace tarry {
 
@@ -69,12 +70,14 @@ DueHistogram::Below DueHistogram::below(uint64_t due_ms) const {
 
 std::vector<DueHistogram::Row> DueHistogram::rows(size_t most) const {
   std::vector<Row> out;
-  if (count_ == 0 || most == 0) return out;
-  const uint64_t first = buckets_.begin()->first, last = buckets_.rbegin()->first;
+  const auto halted = buckets_.lower_bound(kHaltedMs >> shift_);
+  if (halted == buckets_.begin() || most == 0) return out;
+  const uint64_t first = buckets_.begin()->first, last = std::prev(halted)->first;
   uint32_t wider = 0;
   while (wider < 63 && (last >> wider) - (first >> wider) >= most) ++wider;
   const uint32_t shift = shift_ + wider;
   for (const auto& [bucket, count] : buckets_) {
+    if (bucket > last) break;
     const uint64_t from_ms = (bucket >> wider) << shift;
     if (out.empty() || out.back().from_ms != from_ms)
       out.push_back({from_ms, from_ms + (uint64_t{1} << shift), 0});

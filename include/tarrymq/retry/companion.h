@@ -56,7 +56,7 @@ class Companion {
   /// The same for many, that are read when they come due. The due time of each is told to
   /// count_cold(), before or after.
   void park_cold(ColdEntries entries, uint64_t body_bytes);
-  void count_cold(uint64_t due_ms) { histogram_.add(due_ms); }
+  void count_cold(uint64_t due_ms);
 
   /// What waits long may leave memory this way.
   void set_cold_keeper(ColdKeeper keeper) { index_->set_cold_keeper(std::move(keeper)); }
@@ -72,7 +72,7 @@ class Companion {
   /// Waiting messages, and the sum of their bodies. Stale entries count until they are drained.
   uint64_t count() const { return index_->size() + gated_.size(); }
   uint64_t body_bytes() const { return body_bytes_; }
-  /// Broker time in ms; none if nothing waits.
+  /// Broker time in ms; none if nothing waits. Halted messages do not count.
   std::optional<uint64_t> next_due_ms() const;
   std::optional<uint64_t> last_due_ms() const;
 
@@ -130,6 +130,7 @@ class Companion {
   uint64_t unasked_due_min_ = UINT64_MAX;
   uint64_t gated_due_max_ = 0;  // at or above
   uint64_t body_bytes_ = 0;
+  uint64_t latest_retry_ms_ = 0;  // at or above the due time of all that are not halted
   bool waits_for_page_ = false;  // the index reads from disk and will wake us
   bool paused_ = false;
   bool waking_ = false;             // within on_due_

@@ -13,6 +13,7 @@ struct MemorySizes {
   uint64_t spare_chunk_bytes = 32 << 20;   // of each shard
   uint64_t open_chunk_bytes = UINT64_MAX;  // the chunks that the logs of a shard are filling
   uint64_t due_retry_bytes = 64 << 20;     // of each shard: retries that wait for a consumer
+  uint64_t scratch_bytes = 64 << 20;       // of each shard: the indexes of groups
   uint64_t due_memtable_bytes = 16 << 20, due_cache_bytes = 32 << 20;
   uint64_t definition_memtable_bytes = 2 << 20, definition_cache_bytes = 8 << 20;
   uint64_t http_bodies_bytes = 256 << 20;        // all request bodies together

@@ -36,6 +36,19 @@ enum class Fetch : uint8_t {
   pending,  // being read from disk; the log's waker is called when it is worth asking again
 };
 
+/// The states of MessageLog's table, as far as the log tells them apart.
+enum class RecordState : uint8_t {
+  fresh,
+  out,
+  held,    // waiting or parked
+  halted,  // parked, and never due
+  ended,   // gone or dying
+};
+
+/// A record that is parked with this due time or a later one is halted. What exceeds it is the time
+/// of the rejection.
+inline constexpr uint64_t kHaltedMs = uint64_t{1} << 50;
+
 /// What a rejection leaves behind (retry-spec 19, FORMAT.md "park").
 struct ParkEvent {
   uint64_t due_ms = 0;  // broker time
@@ -203,6 +216,22 @@ class MessageLog {
   /// Undoes take_fresh(). Returns false and does nothing if the cursor has passed the record.
   bool restore_fresh(const Position& position, uint32_t body_bytes);
 
+  // -- For an owner that takes records in an order of its own
+
+  RecordState state_of(const Position& position) const;
+  /// Finds the first record at or after `from` that has not ended, or that is out, and moves `from`
+  /// behind it.
+  Fetch next_live(Position& from, bool only_out, Fetched& out);
+  /// Works like read(), but reads little more than the record unless it is near the previous one.
+  Fetch read_scattered(const Position& position, uint32_t body_bytes, Fetched& out);
+  std::optional<Position> last_fresh() const;
+  bool cursor_is_at(const Position& position) const;
+  /// Moves the cursor past the records that take_fresh() has taken, which frees their memory.
+  void advance_cursor();
+  /// Unless `changes` is null, the log adds to it the records that end, or are requeued, parked or
+  /// fresh again. It does not report a purge.
+  void report_changes_to(std::vector<Run>* changes);
+
   // -- Urgent records, which the owner may take ahead of the others with take_fresh()
 
   /// Marks the record that has just been appended to a durable log. The ticket that makes the
@@ -227,6 +256,8 @@ class MessageLog {
   }
   /// The records were taken out with `counter`, but no client receives them.
   void note_no_delivery(const Run& run, uint32_t counter);
+  /// The record has come back with the counter that it was delivered with.
+  void note_free_return(const Position& position, uint32_t counter);
   /// Returns whether the record was delivered since its counter was last raised.
   bool counter_was_shown(const Position& position) const;
   /// The queue has let the parked record in. That holds until it is parked or requeued again.

@@ -71,6 +71,7 @@ class Consumers {
   Consumers& operator=(const Consumers&) = delete;
 
   size_t count() const { return all_.size(); }
+  const std::list<Consumer>& all() const { return all_; }
   bool exclusive() const { return all_.size() == 1 && all_.front().request.exclusive; }
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);

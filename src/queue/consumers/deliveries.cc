@@ -98,7 +98,7 @@ void Deliveries::note_arrived(ConsumerId id, uint64_t bytes) {
   consumer->travelling_bytes -= bytes;
   consumer->update_charge();
   consumers_.refresh(*consumer);
-  if (consumers_.next() != next_before || lanes_.highest_ready()) queue_.schedule();
+  if (consumers_.next() != next_before || has_deliverable()) queue_.schedule();
 }
 
 void Deliveries::end() {
@@ -117,6 +117,8 @@ void Deliveries::end() {
 // -- A pass
 
 void Deliveries::deliver() {
+  if (queue_.flow) [[unlikely]]
+    queue_.flow->prepare();
   if (in_line_ && !expiry_.has_ttl_zero()) return;
   run_pass();
   if (consumers_.channel_limited_count() > 0) tend_credit();
@@ -126,15 +128,16 @@ void Deliveries::run_pass() {
   pass_bytes_ = connection_memory.output.tight() ? kTightPassBytes : kPassBytes;
   const uint64_t allowed = connection_memory.output.left() / kShareOfFreeMemory;
   uint64_t dealt = 0;
+  refused_ = 0;
   blocked_ = dead_letters_.is_overloaded();
   while (!blocked_) {
     Consumer* consumer = consumers_.next();
-    if (!consumer || !lanes_.highest_ready() || dealt >= allowed) break;
+    if (!consumer || !has_deliverable() || dealt >= allowed) break;
     if (pass_bytes_ == kTightPassBytes && consumer->travelling_bytes >= kTightPassBytes) {
       consumers_.set_aside(*consumer);  // note_arrived() brings it back.
       continue;
     }
-    if (served_.size() >= kConsumersPerPass && !expiry_.has_ttl_zero()) [[unlikely]] {
+    if (served_.size() >= kConsumersPerPass + refused_ && !expiry_.has_ttl_zero()) [[unlikely]] {
       wait_in_line();
       break;
     }
@@ -145,7 +148,8 @@ void Deliveries::run_pass() {
     dealt += consumer->batch_bytes - before;
   }
   send_batches();
-  if (blocked_ || in_line_ || !consumers_.next() || !lanes_.highest_ready()) return;
+  if (blocked_ || in_line_ || !consumers_.next() || !has_deliverable()) return;
+  if (refused_ > 0 && dealt == 0) return;  // A settlement asks for the next turn.
   if (allowed > 0) return queue_.schedule();
   if (memory_timer_.scheduled()) return;
   queue_.shard.timers().schedule(memory_timer_.get([this] { queue_.schedule(); }),
@@ -176,11 +180,17 @@ bool Deliveries::rejections_outrun_disk() {
 void Deliveries::serve(Consumer& consumer) {
   uint32_t most = consumer.capacity();
   if (!consumers_.alone(consumer))
-    most = std::min(most, lanes_.ready() > kLargeBacklog ? kBurst : 1);
+    most = std::min(most, lanes_.ready() > kLargeBacklog && !queue_.flow ? kBurst : 1);
   if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());
 
   uint32_t count = 0;
+  bool refused = false;
   while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
+    if (queue_.flow) [[unlikely]] {
+      count += take_chosen(consumer, refused);
+      if (refused) break;
+      continue;
+    }
     Lane* lane = lanes_.highest_ready();
     if (!lane) break;
     if (lane->returns.empty() && lane->requeued.empty() && !lane->paced_deliverable() &&
@@ -193,7 +203,8 @@ void Deliveries::serve(Consumer& consumer) {
   consumer.outstanding += std::min(count, UINT32_MAX - consumer.outstanding);
   if (consumer.request.channel_limited) consumer.credit -= count;
   consumers_.refresh(consumer);
-  if (consumer.batch_bytes >= pass_bytes_) {
+  refused_ += refused;
+  if (consumer.batch_bytes >= pass_bytes_ || refused) {
     consumers_.set_aside(consumer);
   } else if (consumers_.next() == &consumer) {
     consumers_.rotate(consumer);
@@ -249,6 +260,22 @@ bool Deliveries::take_one(Lane& lane, Consumer& consumer) {
     blocked_ = true;
     return false;
   }
+  return take_head(lane, head, consumer);
+}
+
+/// `refused` is set if others may get a message, but this consumer's connection may not.
+bool Deliveries::take_chosen(Consumer& consumer, bool& refused) {
+  const ConnectionId connection = consumer.request.from.connection;
+  Pick pick;
+  const Fetch fetch = queue_.flow->next(connection, pick);
+  refused = fetch == Fetch::none && queue_.flow->may_deliver();
+  blocked_ = fetch != Fetch::ok && !refused;
+  if (fetch != Fetch::ok || !take_head(*pick.lane, pick.head, consumer)) return false;
+  queue_.flow->note_handed_out(pick, connection, consumer.id());
+  return true;
+}
+
+bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
   const RecordView& record = head.fetched.record;
   if (expiry_.has_expired(record, head.redelivered)) {
     kill_expired(lane, head);
@@ -328,7 +355,7 @@ void Deliveries::send_batches() {
 }
 
 void Deliveries::tend_credit() {
-  const bool has_ready = lanes_.highest_ready() != nullptr;
+  const bool has_ready = has_deliverable();
   // A sink may grant, pause or even leave while it is told, so each consumer is looked up anew.
   uint64_t left = kCreditNotesMax;
   while (Consumer* consumer = consumers_.next_with_spare_credit(has_ready)) {

@@ -8,11 +8,12 @@
 #include "queue/consumers/consumers.h"
 #include "queue/consumers/settlement.h"
 #include "queue/core/fifo.h"
+#include "queue/flow/flow.h"
 
 namespace tarry {
 
-/// Delivers ready messages to a queue's consumers. Consumers decides who is next, and Lanes which
-/// message. A pass fills one batch for each consumer and then sends all batches.
+/// Delivers ready messages to a queue's consumers. Consumers decides who is next, and Lanes or
+/// Flow which message. A pass fills one batch for each consumer and then sends all batches.
 class Deliveries {
  public:
   Deliveries(QueueContext& queue, Lanes& lanes, Answers& answers, DeadLetterStage& dead_letters,
@@ -43,17 +44,26 @@ class Deliveries {
 
   /// Runs one pass. Then it asks channels for credit that is needed, and returns what is not.
   void deliver();
+  /// Returns true if ready messages are about to go to a consumer.
+  bool consumer_can_take() const {
+    return consumers_.next() != nullptr && (!queue_.flow || (refused_ == 0 && has_deliverable()));
+  }
   /// The queue has ended. Cancels all consumers, in slices if there are many.
   void end();
   void close() { memory_timer_.cancel(); }
 
  private:
+  bool has_deliverable() const {
+    return queue_.flow ? queue_.flow->may_deliver() : lanes_.highest_ready() != nullptr;
+  }
   void run_pass();
   void wait_in_line();
   bool rejections_outrun_disk();
   void serve(Consumer& consumer);
   uint32_t take_fresh(Lane& lane, Consumer& consumer, uint32_t most);
   bool take_one(Lane& lane, Consumer& consumer);
+  bool take_chosen(Consumer& consumer, bool& refused);
+  bool take_head(Lane& lane, Head& head, Consumer& consumer);
   void kill_expired(Lane& lane, Head& head);
   void count_delivered(const Consumer& consumer, uint32_t count, uint64_t bytes,
                        uint64_t redelivered);
@@ -77,6 +87,7 @@ class Deliveries {
   std::vector<ConsumerId> served_;  // have something in their batch
   Fifo<std::string> error_texts_;   // the batches point at these
   uint64_t pass_bytes_ = 0;         // what one consumer may get
+  size_t refused_ = 0;              // consumers whose connections may get nothing at present
   bool blocked_ = false;            // the next message has to wait; a turn follows when it can go
 };
 

@@ -1,5 +1,7 @@
 #include "queue/consumers/gets.h"
 
+#include "queue/flow/flow.h"
+
 namespace tarry {
 
 void Gets::run() {
@@ -14,19 +16,31 @@ void Gets::refuse_all(const QueueReply& reply) {
   }
 }
 
+Fetch Gets::find(Request& request, Pick& pick) {
+  if (Flow* flow = request.peek ? nullptr : queue_.flow) {
+    const Fetch fetch = flow->next(request.from.connection, pick);
+    return fetch == Fetch::none && flow->get_should_wait(request.awaited) ? Fetch::pending : fetch;
+  }
+  pick.lane = lanes_.highest_ready();
+  return pick.lane ? lanes_.head_of(*pick.lane, pick.head) : Fetch::none;
+}
+
 /// Returns false if the request has to wait.
-bool Gets::answer(const Request& request) {
-  while (Lane* lane = lanes_.highest_ready()) {
-    Head head;
-    const Fetch fetch = lanes_.head_of(*lane, head);
+bool Gets::answer(Request& request) {
+  for (;;) {
+    Pick pick;
+    const Fetch fetch = find(request, pick);
     if (fetch == Fetch::none) break;
-    if (fetch == Fetch::pending)
-      return !lane->log->read_failure().empty() && refuse_if_disk_fails(request);
-    if (!expiry_.has_expired(head.fetched.record, head.redelivered)) {
-      hand_out(request, *lane, head);
+    if (fetch == Fetch::pending) {
+      const bool fails =
+          !(pick.lane ? pick.lane->log->read_failure() : lanes_.read_failure()).empty();
+      return fails && refuse_if_disk_fails(request);
+    }
+    if (!expiry_.has_expired(pick.head.fetched.record, pick.head.redelivered)) {
+      hand_out(request, pick);
       return true;
     }
-    const Expiry::Attempt attempt = expiry_.kill_head(*lane, head);
+    const Expiry::Attempt attempt = expiry_.kill_head(*pick.lane, pick.head);
     if (attempt == Expiry::Attempt::no_room) return refuse_if_disk_fails(request);
     if (attempt == Expiry::Attempt::no_budget) return false;
   }
@@ -35,9 +49,12 @@ bool Gets::answer(const Request& request) {
   return true;
 }
 
-void Gets::hand_out(const Request& request, Lane& lane, Head& head) {
+void Gets::hand_out(const Request& request, Pick& pick) {
+  Lane& lane = *pick.lane;
+  Head& head = pick.head;
   const Fetched& fetched = head.fetched;
   lanes_.hand_out(lane, head, request.peek);
+  if (queue_.flow && !request.peek) queue_.flow->note_handed_out(pick, request.from.connection, {});
   settlement_.note_delivered(1, fetched.record.body.size());
   if (request.no_ack) {
     queue_.counts.add(Figure::got_no_ack);

@@ -4,6 +4,7 @@
 
 #include "queue/consumers/settlement.h"
 #include "queue/core/fifo.h"
+#include "queue/flow/terms.h"
 
 namespace tarry {
 
@@ -15,7 +16,8 @@ class Gets {
     Requester from;
     uint64_t token = 0;
     bool no_ack = false;
-    bool peek = false;  ///< It does not count as a delivery.
+    bool peek = false;   ///< It does not count as a delivery, and Flow does not apply.
+    Ticket awaited = 0;  ///< Flow::get_should_wait() uses it.
   };
 
   Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry, Settlement& settlement)
@@ -29,8 +31,9 @@ class Gets {
   void refuse_all(const QueueReply& reply);
 
  private:
-  bool answer(const Request& request);
-  void hand_out(const Request& request, Lane& lane, Head& head);
+  bool answer(Request& request);
+  Fetch find(Request& request, Pick& pick);
+  void hand_out(const Request& request, Pick& pick);
   bool refuse_if_disk_fails(const Request& request);
 
   QueueContext& queue_;

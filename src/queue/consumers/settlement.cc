@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/flow/flow.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -41,7 +42,11 @@ void forget_former_places(Lane& lane, const SettleRun& settled) {
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
-  for (const SettleRun& run : runs) settle_run(outcome, run);
+  if (queue_.flow) [[unlikely]] {
+    for (const SettleRun& run : runs) settle_with_flow(outcome, run);
+  } else {
+    for (const SettleRun& run : runs) settle_run(outcome, run);
+  }
   if (unacked_ == 0) uncounted_out_ = false;
   queue_.schedule();
 }
@@ -71,11 +76,38 @@ Lane& Settlement::count_settled(const SettleRun& settled) {
   return *lane;
 }
 
-void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
+/// Splits the run where its returns begin or cease to be free.
+void Settlement::settle_with_flow(Outcome outcome, const SettleRun& settled) {
+  const bool undone = outcome == Outcome::not_delivered || outcome == Outcome::put_back;
+  const bool lost = outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
+  const Ending ending{.success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
+                      .comes_back = gives_back(outcome) && !undone,
+                      .failure = retries_.delays(outcome),
+                      .lost = lost,
+                      .by_consumer = !lost && !undone};
+  SettleRun rest = settled;
+  bool free = false;
+  for (uint32_t i = 0, same = 0; i < settled.run.count; ++i, ++same) {
+    const Position position = nth_of(settled.run, i);
+    const bool was_free = std::exchange(
+        free, queue_.flow->note_settled(settled.lane, position, settled.consumer, ending));
+    if (same == 0 || free == was_free) continue;
+    SettleRun part = rest;
+    part.run.count = std::exchange(same, 0);
+    part.body_bytes = rest.body_bytes / rest.run.count * part.run.count;
+    rest.run = {position, rest.run.count - part.run.count};
+    rest.body_bytes -= part.body_bytes;
+    settle_run(outcome, part, was_free);
+  }
+  settle_run(outcome, rest, free);
+}
+
+void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free) {
   Lane& lane = count_settled(settled);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
-  if (gives_back(outcome) && !queue_.counts_deliveries()) store_requeued_retries(lane, settled);
+  if (gives_back(outcome) && !free && !queue_.counts_deliveries())
+    store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);
   switch (outcome) {
     case Outcome::ack:
@@ -86,6 +118,7 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
       return lane.log->settle(settled.run);
     case Outcome::drop:
       queue_.counts.add(Figure::rejected, settled.run.count);
+      if (may_halt()) return give_back(lane, outcome, settled, false);
       return dead_letters_.kill(lane, settled.run, DeathReason::rejected, shown_count(settled));
     case Outcome::reject_requeue:
     case Outcome::nack_requeue:
@@ -94,16 +127,25 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled) {
     case Outcome::channel_closed:
     case Outcome::recovered:
     case Outcome::timed_out:
-      if (cannot_count()) [[unlikely]]
-        return paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
-      if (retries_.delays(outcome)) return retries_.reject(lane, settled);
-      if (has_reached_limit(settled))
-        return dead_letters_.kill(lane, settled.run, DeathReason::delivery_limit, settled.counter);
-      return requeue(lane, settled);
+      return give_back(lane, outcome, settled, free);
     case Outcome::not_delivered:
     case Outcome::put_back:
       return;
   }
+}
+
+bool Settlement::may_halt() const { return queue_.flow && queue_.flow->halts(); }
+
+void Settlement::give_back(Lane& lane, Outcome outcome, const SettleRun& settled, bool free) {
+  using Kind = Retries::Kind;
+  if (cannot_count()) [[unlikely]]
+    return paced_.requeue(lane, settled.run, settled.counter, settled.body_bytes);
+  if (outcome == Outcome::drop) return retries_.reject(lane, settled, Kind::dropped);
+  if (retries_.delays(outcome))
+    return retries_.reject(lane, settled, free ? Kind::free : Kind::counted);
+  if (free || !has_reached_limit(settled)) return requeue(lane, settled, free);
+  if (may_halt()) return retries_.reject(lane, settled);
+  dead_letters_.kill(lane, settled.run, DeathReason::delivery_limit, settled.counter);
 }
 
 void Settlement::settle(OwnWord word) {
@@ -113,11 +155,16 @@ void Settlement::settle(OwnWord word) {
   const SettleRun& settled = word.delivery;
   const Position& position = settled.run.first;
   Lane& lane = count_settled(settled);
-  if (!word.permanent && !word.delay_ms && !queue_.counts_deliveries())
+  const Ending ending{.comes_back = !word.permanent,
+                      .failure = !word.permanent && queue_.settings().retry_enabled,
+                      .by_consumer = true};
+  const bool free = queue_.flow && queue_.flow->note_settled(settled.lane, position,
+                                                             settled.consumer, ending, word.error);
+  if (!word.permanent && !word.delay_ms && !free && !queue_.counts_deliveries())
     store_requeued_retries(lane, settled);
   forget_former_places(lane, settled);
   queue_.counts.add(Figure::rejected);
-  if (word.permanent) {
+  if (word.permanent && !may_halt()) {
     dead_letters_.kill_and_log(lane, position, DeathReason::rejected, shown_count(settled),
                                word.error);
   } else if (cannot_count()) [[unlikely]] {
@@ -127,13 +174,15 @@ void Settlement::settle(OwnWord word) {
   } else if (queue_.settings().retry_enabled || word.delay_ms) {
     // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply. A delay
     // that the session has accepted holds even if retries have been turned off since.
-    return retries_.reject(lane, std::move(word));
-  } else if (has_reached_limit(settled)) {
+    using Kind = Retries::Kind;
+    const Kind kind = word.permanent ? Kind::dropped : free ? Kind::free : Kind::counted;
+    return retries_.reject(lane, std::move(word), kind);
+  } else if (!free && has_reached_limit(settled)) {
     dead_letters_.kill_and_log(lane, position, DeathReason::delivery_limit, settled.counter,
                                word.error);
   } else {
     lane.log->note_error(position, word.error);
-    requeue(lane, settled);
+    requeue(lane, settled, free);
   }
   answers_.confirm_settlement(word);
 }
@@ -145,13 +194,15 @@ bool Settlement::has_reached_limit(const SettleRun& settled) const {
 
 /// A queue that does not count deliveries keeps the counter only in memory. It is needed for the
 /// redelivered flag, and for a limit or retries that an operator sets later.
-void Settlement::requeue(Lane& lane, const SettleRun& settled) {
-  const uint32_t counter = raised(settled.counter);
+void Settlement::requeue(Lane& lane, const SettleRun& settled, bool free) {
+  const uint32_t counter = free ? settled.counter : raised(settled.counter);
   Ticket ticket = 0;
-  if (queue_.counts_deliveries())
+  if (queue_.counts_deliveries() && !free)
     ticket = store_counter(lane, settled.run, counter);
   else
     lane.log->requeue(settled.run, counter, false);
+  for (uint32_t i = 0; free && i < settled.run.count; ++i)
+    lane.log->note_free_return(nth_of(settled.run, i), counter);
   add_requeued(lane, {settled.run, counter, true, settled.body_bytes, ticket});
 }
 

@@ -48,13 +48,16 @@ class Settlement {
 
  private:
   Lane& count_settled(const SettleRun& settled);
-  void settle_run(Outcome outcome, const SettleRun& settled);
+  void settle_run(Outcome outcome, const SettleRun& settled, bool free = false);
+  void settle_with_flow(Outcome outcome, const SettleRun& settled);
+  void give_back(Lane& lane, Outcome outcome, const SettleRun& settled, bool free);
+  bool may_halt() const;
   bool cannot_count() const { return queue_.counts_deliveries() && queue_.disk_refuses(); }
   bool has_reached_limit(const SettleRun& settled) const;
   uint32_t shown_count(const SettleRun& settled) const {
     return queue_.counts_deliveries() ? settled.counter : 0;
   }
-  void requeue(Lane& lane, const SettleRun& settled);
+  void requeue(Lane& lane, const SettleRun& settled, bool free);
   Ticket store_counter(Lane& lane, const Run& run, uint32_t counter);
   void put_back(Lane& lane, const SettleRun& settled);
   void put_back_requeued(Lane& lane, const Run& run, uint32_t counter, uint64_t body_bytes);

@@ -4,6 +4,7 @@
 #include <cstdint>
 
 #include "tarrymq/storage/due_index.h"
+#include "tarrymq/storage/message_log.h"
 
 namespace tarry {
 
@@ -26,8 +27,11 @@ inline DueEntry make_due_entry(DueKind kind, uint64_t due_ms, uint8_t lane,
   return {.due_ms = due_ms, .position = position, .lane = lane, .kind = static_cast<uint8_t>(kind)};
 }
 
+inline bool is_halted(const DueEntry& entry) { return entry.retry_due_ms >= kHaltedMs; }
+
 /// Returns when the current delay of a waiting message began.
 inline uint64_t delay_start_ms(const DueEntry& entry) {
+  if (is_halted(entry)) return entry.retry_due_ms - kHaltedMs;
   return entry.retry_due_ms - std::min<uint64_t>(entry.retry_due_ms, entry.delay_ms);
 }
 

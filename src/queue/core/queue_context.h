@@ -15,6 +15,7 @@
 
 namespace tarry {
 
+class Flow;
 class QueueActor;
 
 /// A queue that waits for the disk looks at it this often.
@@ -40,6 +41,7 @@ class QueueContext {
   StoreShard& store;
   const QueueId id;
   const QueueIdentity& identity;
+  Flow* flow = nullptr;  // It exists while the settings have a `flow`.
   QueueCounters counts;
   QueueFigures& figures() const { return profile_->figures; }
 
@@ -64,6 +66,7 @@ class QueueContext {
   uint64_t ttl_ms() const { return ttl_ms_; }
   /// Returns true for the queue in which an x-delayed-message exchange keeps its messages.
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
+  bool has_groups() const { return settings_.flow && settings_.flow->group_by; }
   bool has_dead_letter_exchange() const {
     return settings_.dead_letter_exchange && letter_sink() != nullptr;
   }

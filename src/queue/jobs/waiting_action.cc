@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/flow/group_key.h"
 #include "queue/jobs/header_filter.h"
 #include "queue/jobs/waiting_listing.h"
 #include "tarrymq/amqp/route.h"
@@ -188,8 +189,9 @@ bool WaitingAction::wanted(const DueFound& found) const {
   if (!order_.ids.empty()) return ids_.contains(waiting_id_of(entry));
   if (!order_.filter) return true;
   const WaitingFilter& filter = *order_.filter;
-  return (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
-         (!filter.due_after_ms || entry.due_ms > *filter.due_after_ms) &&
+  return (!filter.halted || is_halted(entry) == *filter.halted) &&
+         (!filter.due_before_ms || entry.due_ms < *filter.due_before_ms) &&
+         (!filter.due_after_ms || (entry.due_ms > *filter.due_after_ms && !is_halted(entry))) &&
          (!filter.count_min || entry.counter >= *filter.count_min) &&
          (!filter.count_max || entry.counter <= *filter.count_max);
 }
@@ -206,6 +208,11 @@ bool WaitingAction::matches(const DueFound& found, const Read& read) const {
   if (filter.routing_key && names.routing_key != *filter.routing_key) return false;
   if (!filter.header.empty() && !header_matches(read.record.header, filter.header, filter.value))
     return false;
+  if (filter.group) {
+    if (!queue_.has_groups() || filter.group->empty()) return false;
+    if (GroupKey(*queue_.settings().flow->group_by, read.record).text() != *filter.group)
+      return false;
+  }
   return !filter.error || read.error.find(*filter.error) != std::string::npos;
 }
 

@@ -177,6 +177,7 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
   message.id = waiting_id_of(entry).text();
   message.due_ms = entry.due_ms;
   message.expires = kind_of(entry) == DueKind::expire_waiting;
+  message.halted = is_halted(entry);
   message.rejected_ms = delay_start_ms(entry);
   message.delivery_count = entry.counter;
   const RouteParts names = split_route(record.route);

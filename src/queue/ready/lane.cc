@@ -1,6 +1,7 @@
 #include "queue/ready/lane.h"
 
 #include <algorithm>
+#include <iterator>
 
 #include "tarrymq/runtime/invariant.h"
 
@@ -36,22 +37,35 @@ uint64_t RequeuedRuns::take_front(std::optional<uint64_t> body_bytes) {
   return bytes;
 }
 
-std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) {
-  auto taken = take(position, false);
-  return taken ? taken : take(position, true);
+const RequeuedRuns::Entry* RequeuedRuns::find(const Position& position) const {
+  for (const bool urgent : {false, true}) {
+    const auto behind = by_position_.upper_bound({!urgent, position_key(position)});
+    if (behind == by_position_.begin()) continue;
+    const Entry& entry = std::prev(behind)->second;
+    if (entry.run.first.segment == position.segment &&
+        position.ordinal - entry.run.first.ordinal < entry.run.count)
+      return &entry;
+  }
+  return nullptr;
 }
 
-std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position, bool urgent) {
-  auto it = by_position_.upper_bound({!urgent, position_key(position)});
-  if (it == by_position_.begin()) return std::nullopt;
-  --it;
-  const Entry whole = it->second;
-  if (whole.urgent != urgent || whole.run.first.segment != position.segment) return std::nullopt;
+const RequeuedRuns::Entry* RequeuedRuns::first_that(
+    const std::function<bool(const Entry&)>& wanted) const {
+  int left = 128;
+  for (auto it = by_position_.begin(); it != by_position_.end() && left-- > 0; ++it) {
+    if (wanted(it->second)) return &it->second;
+  }
+  return nullptr;
+}
+
+std::optional<RequeuedRuns::Entry> RequeuedRuns::take(const Position& position) {
+  const Entry* found = find(position);
+  if (!found) return std::nullopt;
+  const Entry whole = *found;
   const uint32_t index = position.ordinal - whole.run.first.ordinal;
-  if (index >= whole.run.count) return std::nullopt;
   count_ -= whole.run.count;
   body_bytes_ -= whole.body_bytes;
-  by_position_.erase(it);
+  by_position_.erase(key_of(whole));
 
   const uint64_t each = whole.body_bytes / whole.run.count;
   Entry one = whole;
@@ -165,29 +179,84 @@ std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position)
   return taken || !paced ? taken : paced->runs().take(position);
 }
 
+const RequeuedRuns::Entry* Lane::find_requeued(const Position& position) const {
+  const RequeuedRuns::Entry* found = requeued.find(position);
+  return found || !paced ? found : paced->runs().find(position);
+}
+
+bool Lane::drop_ready(const Position& position, uint32_t body_bytes) {
+  const bool taken = log->take_fresh(position, body_bytes) ||
+                     returns.take(DueReturns::kByPosition, position) || take_requeued(position);
+  if (taken) log->settle({position, 1});
+  return taken;
+}
+
+void DueReturns::set_by_position(bool on) {
+  all_by_position_ = on;
+  if (!on || by_due_.empty()) return;
+  for (const auto& [key, entry] : std::exchange(by_due_, {})) {
+    --count_;
+    body_bytes_ -= entry.body_bytes;
+    add(kByPosition, entry);
+  }
+}
+
 void DueReturns::add(uint64_t due_ms, const Entry& entry) {
-  // Retries mostly come due in order, so the hint saves the search.
-  by_due_.insert_or_assign(by_due_.end(), {due_ms, position_key(entry.position)}, entry);
+  const uint64_t key = position_key(entry.position);
+  if (all_by_position_ || due_ms == kByPosition) [[unlikely]] {
+    if (!by_position_) by_position_ = std::make_unique<SparseMap<Brief>>();
+    by_position_->add(key, {entry.counter, entry.body_bytes});
+  } else {
+    // Retries mostly come due in order, so the hint saves the search.
+    by_due_.insert_or_assign(by_due_.end(), {due_ms, key}, entry);
+  }
+  count_ = by_due_.size() + (by_position_ ? by_position_->size() : 0);
   body_bytes_ += entry.body_bytes;
 }
 
+std::optional<DueReturns::Key> DueReturns::first_by_due() const {
+  return by_due_.empty() ? std::nullopt : std::optional(by_due_.begin()->first);
+}
+
 void DueReturns::take_front() {
-  body_bytes_ -= front().body_bytes;
+  if (by_position_) [[unlikely]]
+    return void(take(kByPosition, position_of(by_position_->first_key())));
+  --count_;
+  body_bytes_ -= by_due_.begin()->second.body_bytes;
   by_due_.erase(by_due_.begin());
 }
 
+std::optional<DueReturns::Entry> DueReturns::find(uint64_t due_ms, const Position& position) const {
+  if (const Brief* brief = by_position_ ? by_position_->find(position_key(position)) : nullptr)
+    return Entry{position, brief->counter, brief->body_bytes};
+  const auto it = by_due_.find({due_ms, position_key(position)});
+  return it == by_due_.end() ? std::nullopt : std::optional(it->second);
+}
+
 std::optional<DueReturns::Entry> DueReturns::take(uint64_t due_ms, const Position& position) {
-  auto it = by_due_.find({due_ms, position_key(position)});
-  if (it == by_due_.end()) return std::nullopt;
-  Entry entry = it->second;
-  body_bytes_ -= entry.body_bytes;
-  by_due_.erase(it);
+  const auto entry = find(due_ms, position);
+  if (!entry) return entry;
+  --count_;
+  body_bytes_ -= entry->body_bytes;
+  if (by_due_.erase({due_ms, position_key(position)}) > 0) return entry;
+  by_position_->erase(position_key(position));
+  if (by_position_->empty()) by_position_.reset();
   return entry;
+}
+
+void DueReturns::for_each(const std::function<void(uint64_t, const Entry&)>& see) const {
+  if (by_position_) {
+    by_position_->for_each([&](uint64_t key, const Brief& brief) {
+      see(kByPosition, {position_of(key), brief.counter, brief.body_bytes});
+    });
+  }
+  for (const auto& [key, entry] : by_due_) see(key.due_ms, entry);
 }
 
 void DueReturns::clear() {
   by_due_.clear();
-  body_bytes_ = 0;
+  by_position_.reset();
+  count_ = body_bytes_ = 0;
 }
 
 }  // namespace tarry

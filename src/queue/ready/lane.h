@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "queue/core/sparse_map.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/store_shard.h"
@@ -78,6 +79,10 @@ class RequeuedRuns {
   /// Takes the first record of front(). `body_bytes` is that record's size, if it is known.
   /// Returns the bytes by which body_bytes() fell.
   uint64_t take_front(std::optional<uint64_t> body_bytes);
+  /// Returns the run that has this record, or null.
+  const Entry* find(const Position& position) const;
+  /// Returns the first run for which `wanted` is true, or null. It gives up after a few.
+  const Entry* first_that(const std::function<bool(const Entry&)>& wanted) const;
   /// Takes one record out of any run. Returns nothing if it is not here.
   std::optional<Entry> take(const Position& position);
   /// Removes and returns the runs for which `wanted` is true.
@@ -93,7 +98,6 @@ class RequeuedRuns {
  private:
   using Key = std::pair<bool, uint64_t>;  // whether it is normal, and its position_key
   static Key key_of(const Entry& entry) { return {!entry.urgent, position_key(entry.run.first)}; }
-  std::optional<Entry> take(const Position& position, bool urgent);
 
   std::map<Key, Entry> by_position_;  // Runs do not overlap.
   uint64_t count_ = 0;
@@ -131,9 +135,13 @@ class PacedRuns {
   bool pacing_ = true;
 };
 
-/// Keeps the retries whose delay is over, in the order of their due times (retry-spec 24).
+/// Keeps the retries whose delay is over, in the order of their due times (retry-spec 24). Those
+/// that Flow chooses are kept by position instead, in a fraction of the memory, and come first.
 class DueReturns {
  public:
+  /// Stands for the due time of a retry that is kept by position.
+  static constexpr uint64_t kByPosition = 1;
+  static constexpr size_t kEntryBytes = 128;
   struct Key {
     uint64_t due_ms = 0;
     uint64_t position = 0;
@@ -145,29 +153,47 @@ class DueReturns {
     uint32_t body_bytes = 0;
   };
 
-  size_t count() const { return by_due_.size(); }
+  size_t count() const { return count_; }
   uint64_t body_bytes() const { return body_bytes_; }
-  bool empty() const { return by_due_.empty(); }
-  void add(uint64_t due_ms, const Entry& entry);
-  const Entry& front() const { return by_due_.begin()->second; }
-  uint64_t front_due_ms() const { return by_due_.begin()->first.due_ms; }
-  void take_front();
-  std::optional<Entry> take(uint64_t due_ms, const Position& position);
-  template <class F>
-  void for_each(F&& see) const {
-    for (const auto& [key, entry] : by_due_) see(key.due_ms, entry);
+  bool empty() const { return count_ == 0; }
+  /// Returns its memory, in units of kEntryBytes.
+  size_t weight() const {
+    return by_due_.size() + (by_position_ ? by_position_->memory_bytes() / kEntryBytes : 0);
   }
+  /// While this is on, all retries are kept by position.
+  void set_by_position(bool on);
+  void add(uint64_t due_ms, const Entry& entry);
+  Entry front() const {
+    return by_position_ ? *find(kByPosition, position_of(by_position_->first_key()))
+                        : by_due_.begin()->second;
+  }
+  uint64_t front_due_ms() const {
+    return by_position_ ? kByPosition : by_due_.begin()->first.due_ms;
+  }
+  std::optional<Key> first_by_due() const;
+  void take_front();
+  std::optional<Entry> find(uint64_t due_ms, const Position& position) const;
+  std::optional<Entry> take(uint64_t due_ms, const Position& position);
+  void for_each(const std::function<void(uint64_t due_ms, const Entry&)>& see) const;
   void clear();
 
  private:
+  struct Brief {
+    uint32_t counter, body_bytes;
+  };
+
   std::map<Key, Entry> by_due_;
+  std::unique_ptr<SparseMap<Brief>> by_position_;  // null while it would be empty
+  size_t count_ = 0;
   uint64_t body_bytes_ = 0;
+  bool all_by_position_ = false;
 };
 
 /// Holds the messages of one priority: the log, and the ready messages before the log's cursor.
 struct Lane {
   uint8_t number = 0;
   uint8_t urgent_turns = 0;  // that were taken since the oldest fresh message had its turn
+  std::unique_ptr<std::vector<Run>> changes;  // that Flow has yet to follow; null if it does not
   std::unique_ptr<MessageLog> log;
   RequeuedRuns requeued;
   std::unique_ptr<PacedRuns> paced;  // null until the disk refuses a return
@@ -208,7 +234,11 @@ struct Lane {
   bool requeued_comes_first() const;
   bool paced_deliverable() const { return paced && paced->deliverable(); }
 
-  /// These two cover both `requeued` and `paced`.
+  /// Removes a ready message for good. Returns false if it is not ready.
+  bool drop_ready(const Position& position, uint32_t body_bytes);
+
+  /// These three cover both `requeued` and `paced`.
+  const RequeuedRuns::Entry* find_requeued(const Position& position) const;
   std::optional<RequeuedRuns::Entry> take_requeued(const Position& position);
   template <class F>
   void for_each_requeued(const F& see) const {

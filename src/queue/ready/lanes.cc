@@ -84,9 +84,9 @@ Lane* Lanes::find_live(uint8_t number, const Position& position) const {
   return lane && lane->log->live(position) ? lane : nullptr;
 }
 
-size_t Lanes::returns_count() const {
+size_t Lanes::returns_weight() const {
   size_t count = 0;
-  for (const Lane* lane : existing_) count += lane->returns.count();
+  for (const Lane* lane : existing_) count += lane->returns.weight();
   return count;
 }
 
@@ -104,7 +104,7 @@ void Lanes::publish_sizes() {
 
 Fetch Lanes::head_of(Lane& lane, Head& out) {
   while (!lane.returns.empty()) {
-    const DueReturns::Entry& entry = lane.returns.front();
+    const DueReturns::Entry entry = lane.returns.front();
     const Fetch fetch = lane.log->read(entry.position, out.fetched);
     if (fetch == Fetch::none) {  // The record is damaged, and the log has reported it.
       lane.returns.take_front();
@@ -117,11 +117,7 @@ Fetch Lanes::head_of(Lane& lane, Head& out) {
   }
   while (lane.requeued_comes_first()) {
     const RequeuedRuns::Entry& entry = lane.requeued.front();
-    if (entry.ticket != 0 && !queue_.store.passed(entry.ticket)) {
-      queue_.schedule_after_barrier();
-      queue_.watch_disk();
-      return Fetch::pending;
-    }
+    if (waits_for_counter(entry)) return Fetch::pending;
     const Fetch fetch = lane.log->read(entry.run.first, out.fetched);
     if (fetch == Fetch::none) {
       (void)lane.requeued.take_front(std::nullopt);
@@ -145,6 +141,39 @@ Fetch Lanes::head_of(Lane& lane, Head& out) {
     return fetch;
   }
   return fresh_head_of(lane, out);
+}
+
+bool Lanes::waits_for_counter(const RequeuedRuns::Entry& entry) {
+  if (entry.ticket == 0 || queue_.store.passed(entry.ticket)) return false;
+  queue_.schedule_after_barrier();
+  queue_.watch_disk();
+  return true;
+}
+
+Fetch Lanes::head_at(Lane& lane, const Position& position, Head& out, uint32_t body_bytes,
+                     uint64_t due_ms) {
+  MessageLog& log = *lane.log;
+  if (log.is_fresh(position)) {
+    const bool next = log.cursor_is_at(position);
+    const Fetch fetch =
+        next ? log.peek(out.fetched) : log.read_scattered(position, body_bytes, out.fetched);
+    out.from = next ? Head::From::fresh : Head::From::ahead_of_cursor;
+    out.counter = out.fetched.counter;
+    out.redelivered = out.fetched.redelivered;
+    return fetch == Fetch::ok && out.fetched.position != position ? Fetch::none : fetch;
+  }
+  const auto returned = lane.returns.find(due_ms, position);
+  const RequeuedRuns::Entry* requeued = returned ? nullptr : lane.find_requeued(position);
+  if (!returned && !requeued) return Fetch::none;
+  if (requeued && waits_for_counter(*requeued)) return Fetch::pending;
+  const Fetch fetch = log.read_scattered(position, body_bytes, out.fetched);
+  out.from = returned ? Head::From::among_returned : Head::From::among_requeued;
+  out.counter = returned ? returned->counter : requeued->counter;
+  out.redelivered = returned || requeued->redelivered || out.fetched.redelivered;
+  out.due_ms = due_ms;
+  // The record is damaged, and the log has reported it.
+  if (fetch == Fetch::none && !lane.returns.take(due_ms, position)) lane.take_requeued(position);
+  return fetch;
 }
 
 /// As in RabbitMQ 4.0, two of three turns go to the first urgent message and the third to the
@@ -178,6 +207,16 @@ void Lanes::take_head(Lane& lane, Head& head) {
       (void)lane.requeued.take_front(head.fetched.record.body.size());
       lane.log->take_back(head.fetched.position);
       return;
+    case Head::From::among_returned:
+      lane.returns_out[position_key(head.fetched.position)] = head.due_ms;
+      lane.uncounted_returns_out |= head.counter == 0;
+      (void)lane.returns.take(head.due_ms, head.fetched.position);
+      lane.log->take_back(head.fetched.position);
+      return;
+    case Head::From::among_requeued:
+      (void)lane.take_requeued(head.fetched.position);
+      lane.log->take_back(head.fetched.position);
+      return;
     case Head::From::paced:
       lane.paced->take_next();
       lane.log->take_back(head.fetched.position);
@@ -208,7 +247,8 @@ void Lanes::hand_out(Lane& lane, Head& head, bool peek) {
 void Lanes::remove_head(Lane& lane, Head& head) {
   take_head(lane, head);
   const Position& position = head.fetched.position;
-  if (head.from == Head::From::returned) lane.returns_out.erase(position_key(position));
+  if (head.from == Head::From::returned || head.from == Head::From::among_returned)
+    lane.returns_out.erase(position_key(position));
   if (head.from == Head::From::paced) lane.paced->forget({position, 1});
 }
 

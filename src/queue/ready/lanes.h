@@ -15,11 +15,21 @@ namespace tarry {
 
 /// The message that a lane serves next.
 struct Head {
-  enum class From : uint8_t { returned, requeued, paced, fresh, ahead_of_cursor } from;
+  enum class From : uint8_t {
+    returned,
+    requeued,
+    paced,
+    fresh,
+    // These are not the first in their place.
+    ahead_of_cursor,
+    among_returned,
+    among_requeued,
+  } from;
   Fetched fetched;
   uint32_t counter;
   bool redelivered;
   bool urgent_turn = false;
+  uint64_t due_ms = 0;  // of one that is among_returned
 };
 
 /// Owns the lanes of a queue, one for each priority, and decides which ready message is the next
@@ -69,7 +79,8 @@ class Lanes {
   uint64_t ready_bytes() const { return sum<&Lane::ready_bytes>(); }
   uint64_t unpaced() const { return sum<&Lane::unpaced>(); }
   uint64_t unpaced_bytes() const { return sum<&Lane::unpaced_bytes>(); }
-  size_t returns_count() const;
+  /// Returns the memory of the due retries, in units of DueReturns::kEntryBytes.
+  size_t returns_weight() const;
   /// Updates the figures for disk and memory use. This visits every segment.
   void publish_sizes();
 
@@ -84,6 +95,11 @@ class Lanes {
   }
   /// Finds the next message of a lane and leaves it there. After Fetch::pending, a turn follows.
   Fetch head_of(Lane& lane, Head& out);
+  static Fetch fresh_head_of(Lane& lane, Head& out);
+  /// Makes any ready message the head. The result is Fetch::none if it is not ready. `body_bytes`
+  /// may be a guess, and `due_ms` is needed for a retry that is not kept by position.
+  Fetch head_at(Lane& lane, const Position& position, Head& out, uint32_t body_bytes = 0,
+                uint64_t due_ms = DueReturns::kByPosition);
   /// Takes the head for a client. A peek does not count as a delivery.
   void hand_out(Lane& lane, Head& head, bool peek);
   /// Takes a head that is not going to come back.
@@ -133,7 +149,7 @@ class Lanes {
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
   void note_high_priority(Lane& lane) const;
-  static Fetch fresh_head_of(Lane& lane, Head& out);
+  bool waits_for_counter(const RequeuedRuns::Entry& entry);
   static void take_head(Lane& lane, Head& head);
 
   QueueContext& queue_;

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/flow/flow.h"
+#include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/retry/policy.h"
 
@@ -37,30 +39,35 @@ bool Retries::delays(Outcome outcome) const {
   return false;
 }
 
-void Retries::reject(Lane& lane, const SettleRun& settled) {
+void Retries::reject(Lane& lane, const SettleRun& settled, Kind kind) {
   const auto each = static_cast<uint32_t>(settled.body_bytes / settled.run.count);
   for (uint32_t i = 0; i < settled.run.count; ++i)
-    decide(lane, {lane.number, nth_of(settled.run, i), settled.counter, each,
+    decide(lane, {lane.number, kind, nth_of(settled.run, i), settled.counter, each,
                   delay_ms_of(settled.counter, std::nullopt), queue_.now_ceil_ms()});
 }
 
-void Retries::reject(Lane& lane, OwnWord word) {
+void Retries::reject(Lane& lane, OwnWord word, Kind kind) {
   const SettleRun settled = word.delivery;
   const uint32_t delay_ms = delay_ms_of(settled.counter, word.delay_ms);
-  decide(lane, {lane.number, settled.run.first, settled.counter,
+  decide(lane, {lane.number, kind, settled.run.first, settled.counter,
                 static_cast<uint32_t>(settled.body_bytes), delay_ms, queue_.now_ceil_ms(),
                 std::make_unique<OwnWord>(std::move(word))});
 }
 
 void Retries::decide(Lane& lane, Rejection rejection) {
   const QueueSettings& settings = queue_.settings();
-  if (settings.delivery_limit && rejection.counter >= *settings.delivery_limit)
-    return kill(lane, rejection, DeathReason::delivery_limit);
+  std::optional<DeathReason> death;
+  if (rejection.kind == Kind::dropped) death = DeathReason::rejected;
+  if (rejection.kind == Kind::counted && settings.delivery_limit &&
+      rejection.counter >= *settings.delivery_limit)
+    death = DeathReason::delivery_limit;
+  const bool strict = queue_.flow && queue_.flow->halts();
+  if (death && !strict) return kill(lane, rejection, *death);
   const auto max_age_ms = settings.retry.max_age_ms;
-  if (!expiry_.applies_to(lane) && !max_age_ms) return park(lane, rejection, nullptr);
+  if (!death && !expiry_.applies_to(lane) && !max_age_ms) return park(lane, rejection, nullptr);
   // If the log cannot be read, the message is parked now, so that no commit or confirm is held up.
   // Its expiry is then checked when it is due.
-  if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr);
+  if (!lane.log->read_failure().empty()) return park(lane, rejection, nullptr, death.has_value());
   Fetched fetched;
   switch (lane.log->read(rejection.position, fetched)) {
     case Fetch::pending:
@@ -73,10 +80,16 @@ void Retries::decide(Lane& lane, Rejection rejection) {
   }
   const uint64_t now_ms = queue_.now_ms();
   const uint64_t age_ms = now_ms - std::min(now_ms, fetched.record.published_ms);
-  if (max_age_ms && age_ms > *max_age_ms) return kill(lane, rejection, DeathReason::max_age);
+  if (!death && max_age_ms && age_ms > *max_age_ms) death = DeathReason::max_age;
+  if (death && !strict) return kill(lane, rejection, *death);
+  if (death) {
+    const GroupKey key(*settings.flow->group_by, fetched.record);
+    if (key.text().empty()) return kill(lane, rejection, *death);
+    if (now_ms < fetched.record.expires_ms(queue_.ttl_ms())) queue_.flow->note_halt(key.text());
+  }
   if (now_ms >= fetched.record.expires_ms(queue_.ttl_ms()))
     return kill(lane, rejection, DeathReason::expired);
-  park(lane, rejection, &fetched.record);
+  park(lane, rejection, &fetched.record, death.has_value());
 }
 
 void Retries::kill(Lane& lane, const Rejection& rejection, DeathReason reason) {
@@ -100,16 +113,18 @@ uint32_t Retries::delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms
 
 /// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that
 /// wakes the queue. `record` is given if the message may expire and could be read.
-void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record) {
-  const uint32_t counter = raised(rejection.counter);
-  const uint32_t delay_ms = rejection.delay_ms;
-  const uint64_t due_ms = due_after(rejection.rejected_ms, delay_ms);
+void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt) {
+  const bool free = rejection.kind == Kind::free && !halt;
+  const uint32_t counter = free ? rejection.counter : raised(rejection.counter);
+  const uint32_t delay_ms = halt ? 0 : rejection.delay_ms;
+  const uint64_t due_ms = due_after(rejection.rejected_ms, halt ? kHaltedMs : delay_ms);
   ParkEvent event{due_ms, rejection.rejected_ms, counter, delay_ms,
                   rejection.word ? std::string_view(rejection.word->error) : std::string_view()};
   event.no_ttl = !lane.own_ttl_seen;
   event.entry_body_bytes = rejection.body_bytes;
   if (record) describe_record(event, *record);
   lane.log->park(rejection.position, event);
+  if (free) lane.log->note_free_return(rejection.position, counter);
 
   DueEntry entry{.position = rejection.position,
                  .counter = counter,
@@ -124,7 +139,7 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
   if (record || expiry_.applies_to(lane))
     waiting_.note_expiry(record ? record->expires_ms(queue_.ttl_ms()) : 0);
   waiting_.park(entry);
-  queue_.counts.add(Figure::retries_scheduled);
+  queue_.counts.add(Figure::retries_scheduled, !halt);
   if (rejection.word) answers_.confirm_settlement(*rejection.word);
 }
 

@@ -16,7 +16,7 @@ namespace tarry {
 
 /// Decides what happens to a message that comes back to a queue with retries (retry-spec 17). It
 /// dies if it is over the delivery limit, too old or expired. Otherwise it gets its delay and waits
-/// in WaitingMessages.
+/// in WaitingMessages. In a strict group it waits for an operator instead of dying.
 ///
 /// Age and expiry are in the message's record. If that has to be read from the disk first, the
 /// rejection is *undecided* and is taken up again in a later turn.
@@ -35,9 +35,14 @@ class Retries {
     return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;
   }
 
-  void reject(Lane& lane, const SettleRun& settled);
+  enum class Kind : uint8_t {
+    counted,
+    free,     ///< The counter stays, and the delivery limit is not checked (flow-spec 21).
+    dropped,  ///< It was rejected for good, but may have to halt (flow-spec 13).
+  };
+  void reject(Lane& lane, const SettleRun& settled, Kind kind = Kind::counted);
   /// Rejects one message with the delay and the error text that its consumer has given.
-  void reject(Lane& lane, OwnWord word);
+  void reject(Lane& lane, OwnWord word, Kind kind = Kind::counted);
   /// Sends the reply when all settlements so far have been decided and are durable.
   void reply_when_durable(PendingReply reply);
 
@@ -51,6 +56,7 @@ class Retries {
  private:
   struct Rejection {
     uint8_t lane;
+    Kind kind;
     Position position;
     uint32_t counter;  // the x-delivery-count of the rejected delivery
     uint32_t body_bytes;
@@ -63,7 +69,7 @@ class Retries {
   void decide_again();
   void kill(Lane& lane, const Rejection& rejection, DeathReason reason);
   uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
-  void park(Lane& lane, const Rejection& rejection, const RecordView* record);
+  void park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt = false);
   void forget_undecided(Answers::Verdict verdict);
   void release_replies();
 

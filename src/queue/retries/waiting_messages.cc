@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "queue/flow/flow.h"
 #include "queue/ready/length_limits.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/retry/policy.h"
@@ -16,7 +17,6 @@ namespace {
 constexpr size_t kFreeDrainCount = 16;
 // Due retries beyond these limits stay in the companion, which bounds their memory.
 constexpr size_t kReturnsMax = size_t{64} << 10, kReturnsMin = 128;
-constexpr uint64_t kReturnBytes = 128;
 constexpr uint64_t kReadAgainMs = 10;
 constexpr uint64_t kPostponedPerSecondMax = 32 << 10;
 
@@ -100,7 +100,7 @@ void WaitingMessages::drain() {
   if (first_expiry_ms_ != UINT64_MAX) end_lap();
   std::array<DueEntry, 128> due;
   for (size_t wanted = kFreeDrainCount;; wanted = due.size()) {
-    if (const bool full = lanes_.returns_count() >= returns_max();
+    if (const bool full = lanes_.returns_weight() >= returns_max();
         full || !dead_letters_.has_room() || jobs_.companion_is_being_emptied()) {
       companion_->pause();
       waits_for_room_ = true;
@@ -123,18 +123,18 @@ void WaitingMessages::drain() {
     }
     if (count < wanted) break;
   }
-  report_returns(lanes_.returns_count());
+  report_returns(lanes_.returns_weight());
   queue_.schedule();
 }
 
 void WaitingMessages::resume() {
-  report_returns(lanes_.returns_count());
+  report_returns(lanes_.returns_weight());
   if (work_.is_served() && std::exchange(waits_for_budget_, false)) {
     companion_->resume();
     drain();
   }
   if (resting_ && !may_rest()) drain();
-  if (!waits_for_room_ || lanes_.returns_count() >= returns_max() / 2) return;
+  if (!waits_for_room_ || lanes_.returns_weight() >= returns_max() / 2) return;
   if (!dead_letters_.has_room() || jobs_.companion_is_being_emptied()) return;
   waits_for_room_ = false;
   // The time in which consumers left no room does not count as the broker's lag (retry-spec 40).
@@ -144,9 +144,11 @@ void WaitingMessages::resume() {
 
 /// The queues of a shard share one limit, but each may always hold a few returns.
 size_t WaitingMessages::returns_max() const {
-  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / kReturnBytes;
+  const uint64_t shard_max = process_memory.sizes.due_retry_bytes / DueReturns::kEntryBytes;
   const uint64_t others = queue_.home.impl().returns_count - returns_reported_;
-  return std::clamp<size_t>(shard_max - std::min(shard_max, others), kReturnsMin, kReturnsMax);
+  // A group that is held back must not fill the places of the others.
+  const size_t most = std::max<size_t>(kReturnsMax, queue_.has_groups() ? shard_max / 2 : 0);
+  return std::clamp<size_t>(shard_max - std::min(shard_max, others), kReturnsMin, most);
 }
 
 void WaitingMessages::report_returns(size_t count) {
@@ -165,13 +167,19 @@ void WaitingMessages::end_wait(DueEntry entry) {
   if (retiming_ && !retime_due_entry(*lane, entry)) [[unlikely]]
     return;
   if (kind_of(entry) == DueKind::expire_waiting) return expire(*lane, entry);
-  const bool refuses = refuses_when_full(queue_.settings());
+  // A queue that is full of a retry's successors would stand still for ever (flow-spec 39).
+  const bool refuses = refuses_when_full(queue_.settings()) && !queue_.has_groups();
   if (refuses && !admit(*lane, entry)) return postpone(*lane, entry);
   // The due time is the retry's place in the queue, which a restart has to keep.
   if (entry.postponed && !queue_.disk_refuses()) log_due_time(*lane, entry);
   if (refuses) lane->log->note_admitted(entry.position);
-  lane->returns.add(entry.retry_due_ms, {entry.position, entry.counter, entry.body_bytes});
-  expiry_.watch_returned(*lane, entry.position, entry.retry_due_ms);
+  uint64_t place = entry.retry_due_ms;
+  if (queue_.flow && queue_.flow->chooses_by_position(*lane, entry.position)) [[unlikely]] {
+    place = DueReturns::kByPosition;
+    if (lane->changes) lane->changes->push_back({entry.position, 1});
+  }
+  lane->returns.add(place, {entry.position, entry.counter, entry.body_bytes});
+  expiry_.watch_returned(*lane, entry.position, place);
   const uint64_t owed_ms = std::min(queue_.now_ms(), std::max(entry.retry_due_ms, room_since_ms_));
   queue_.counts.add(Figure::retries_redelivered);
   queue_.counts.observe(Figure::retry_lag, queue_.now_ms() - owed_ms);
@@ -197,7 +205,8 @@ bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
 /// the index on the disk. They stay due instead, until there is room or one of them may expire
 /// (retry-spec 25). If this returns true, a turn follows when it may no longer be.
 bool WaitingMessages::may_rest() {
-  if (admitted_.count > 0 || !is_full_for(postponed_bytes_, {})) return false;
+  if (admitted_.count > 0 || queue_.has_groups() || !is_full_for(postponed_bytes_, {}))
+    return false;
   if (expiry_.unchecked_count() >= kPostponedPerSecondMax) return true;
   const uint64_t until_ms =
       std::max(count() > kPostponedPerSecondMax ? first_expiry_ms_ : 0,

@@ -14,6 +14,7 @@
 #include "queue/shard/remote_batch.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/storage/scratch_pages.h"
 #include "tarrymq/storage/store_shard.h"
 
 namespace tarry {
@@ -23,6 +24,7 @@ struct QueueShard::Impl {
       : shard(s),
         store(st),
         store_shard(st, s),
+        scratch(st, s),
         batches(s, self),
         gate(s, self, store_shard),
         background(s, st, gate),
@@ -31,6 +33,7 @@ struct QueueShard::Impl {
   Shard& shard;
   Store& store;
   StoreShard store_shard;
+  ScratchPages scratch;
   RemoteBatches batches;
   PublishGate gate;
   BackgroundWork background;

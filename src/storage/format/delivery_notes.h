@@ -11,7 +11,7 @@ namespace tarry {
 struct DeliveryNotes {
   /// These records were never delivered, even if they are below the delivered mark.
   Bitmap undelivered;
-  /// These records were delivered with their present counter. With the counter 0, only an urgent
+  /// These records were delivered with their present counter. With the counter 0, only a
   /// record that was ahead of the cursor is listed.
   Bitmap shown;
   /// These records are parked on disk, but their delay is over and their queue has let them in.

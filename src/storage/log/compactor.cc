@@ -36,13 +36,14 @@ Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
 
 bool Compactor::worth_compacting(const Segment& segment, bool pressing) const {
   // Below three quarters gone it costs more than it gives; after a first time, when half of the
-  // rest went too. At rest and during a disk alarm the space matters more than the cost.
+  // rest went too. At rest and during a disk alarm the space matters more than the cost. An owner
+  // that follows the changes takes records in its own order, and may hold the cursor up for long.
   const uint32_t rest = segment.count - segment.compacted_gone;
   const uint32_t usual = segment.compacted_gone ? rest / 2 : rest / 4 * 3;
   return (log_.options.durable || pressing) && segment.has_files &&
          segment.end >= Compaction::kWorthBytes &&
          segment.gone_count > segment.compacted_gone + (pressing ? rest / 8 : usual) &&
-         (pressing || reader_.delivered_in(segment) >= segment.count) &&
+         (pressing || reader_.delivered_in(segment) >= segment.count || log_.changes) &&
          segment.files->records().single_part();
 }
 

@@ -62,6 +62,7 @@ void LogContext::touch(Segment& segment, bool owes) {
 
 void LogContext::gone(Segment& segment, OrdinalRun run) {
   segment.mark_gone(run);
+  note_change(segment, run);
   if (bodies) [[unlikely]]
     bodies->take_gone(segment, run);
   if (!segment.held.empty()) {

@@ -40,6 +40,10 @@ class LogContext {
   void settle(const Run& run);
   /// Returns false if nothing has to be written. Nobody waits for a note to become durable.
   bool put_note(Segment& segment, uint32_t ordinal, DeliveryNote note);
+  void note_change(const Segment& segment, OrdinalRun run) {
+    if (changes) [[unlikely]]
+      changes->push_back({{segment.number, run.first, 0}, run.count});
+  }
   void report_damage(const Segment& segment, uint32_t offset, uint32_t records);
 
   const MessageLog::Options options;
@@ -51,6 +55,7 @@ class LogContext {
   std::map<Origin, Position> open_moves;
   LogReadings readings{*this};
   std::unique_ptr<LogBodies> bodies;  // null until the first large message
+  std::vector<Run>* changes = nullptr;  // the owner's list, if it has asked for them
   LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy;
   bool urgent = false;  // what is unhanded goes at this turn's end
   bool active = false;  // a record was taken or settled since the last tick

@@ -17,7 +17,7 @@ void MessageLog::note_delivery(const Position& position, uint32_t counter, bool 
   if (!segment) return;
   const DeliveryNote note = counter == 0 ? DeliveryNote::delivered : DeliveryNote::shown;
   if (state_->put_note(*segment, position.ordinal, note) && promptly) write_at_turn_end(*state_);
-  if (counter == 0 && segment->notes.urgent.test(position.ordinal) && !cursor_has_passed(position))
+  if (counter == 0 && !cursor_has_passed(position))
     state_->put_note(*segment, position.ordinal, DeliveryNote::shown);
 }
 
@@ -30,6 +30,19 @@ void MessageLog::note_no_delivery(const Run& run, uint32_t counter) {
     const DeliveryNote note = counter == 0 ? DeliveryNote::undelivered : DeliveryNote::not_shown;
     const bool corrects_disk = counter > 0 || i < segment->marked;
     if (state_->put_note(*segment, i, note) && corrects_disk) write_at_turn_end(*state_);
+  }
+}
+
+/// Such a record is like one that was delivered before a restart, whose notes a peek must not undo.
+void MessageLog::note_free_return(const Position& position, uint32_t counter) {
+  Segment* segment = state_->find(position.segment);
+  if (!segment) return;
+  note_delivery(position, counter, false);  // A park event has cancelled the note.
+  if (counter > 0) {
+    segment->found_shown.set(position.ordinal);
+  } else {
+    segment->mark_found_delivered(position.ordinal);
+    last_noted_segment_ = std::max(last_noted_segment_, position.segment);
   }
 }
 

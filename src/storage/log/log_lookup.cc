@@ -26,6 +26,7 @@ Fetch LogReader::read(const Position& position, Fetched& out) {
   if (result != Fetch::pending && doubt != doubted_.end()) doubted_.erase(doubt);
   if (result == Fetch::none) {
     log_.report_damage(*segment, offset, 1);
+    take_fresh(position, 0);
     log_.gone(*segment, {position.ordinal, 1});
     if (segment->all_gone()) log_.list_sweep();
   }
@@ -33,7 +34,10 @@ Fetch LogReader::read(const Position& position, Fetched& out) {
   fill(*segment, position.ordinal, offset, at, out);
   if (out.record.body.in_file()) [[unlikely]] {
     result = log_.bodies->check(out.position);
-    if (result == Fetch::none) log_.settle({out.position, 1});
+    if (result == Fetch::none) {
+      take_fresh(position, static_cast<uint32_t>(out.record.body.size()));
+      log_.settle({out.position, 1});
+    }
     if (result != Fetch::ok) return result;
   }
   return out.has_error ? errors_.load(*segment, position.ordinal) : Fetch::ok;
@@ -162,6 +166,7 @@ bool LogReader::restore_fresh(const Position& position, uint32_t body_bytes) {
   ++log_.fresh_count;
   log_.fresh_bytes += body_bytes;
   urgent_from_ = std::min(urgent_from_, position);
+  log_.note_change(*segment, {ordinal, 1});
   // The cursor has not passed it, so the delivered mark is right again.
   if (!segment->found_undelivered.test(ordinal))
     log_.put_note(*segment, ordinal, DeliveryNote::delivered);
@@ -215,7 +220,6 @@ Fetch LogReader::peek_urgent(Fetched& out) {
       urgent_from_ = {segment.number, i, 0};
       if (!is_fresh(urgent_from_)) continue;
       if (const Fetch fetch = read(urgent_from_, out); fetch != Fetch::none) return fetch;
-      hide_from_cursor(segment, i, 0);  // It is damaged, and read() has reported it.
     }
   }
   urgent_from_ = log_.end_position();

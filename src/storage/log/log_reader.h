@@ -42,6 +42,16 @@ class LogReader {
   Fetch peek_urgent(Fetched& out);
   std::string park_error(const Position& position) { return errors_.text_of(position); }
 
+  // -- For an owner with an order of its own (log_selection.cc)
+
+  RecordState state_in(const Segment& segment, uint32_t ordinal) const;
+  Fetch next_live(Position& from, bool only_out, Fetched& out);
+  Fetch read_scattered(const Position& position, uint32_t body_bytes, Fetched& out);
+  bool cursor_is_at(const Position& position) const {
+    return cursor_.segment && Position{cursor_.segment->number, cursor_.ordinal} == position;
+  }
+  void advance_cursor();
+
   // -- What it has read
 
   void forget(Segment& segment) { windows_.forget(segment); }
@@ -79,6 +89,7 @@ class LogReader {
   LogCursor cursor_;
   uint32_t peeked_bytes_ = 0, peeked_body_ = 0;
   Position urgent_from_;  // No urgent record before it is fresh.
+  Position last_scattered_;
   ReadWindows windows_;
   ErrorTexts errors_;
   std::vector<Position> doubted_;  // not found at the first look

@@ -188,6 +188,7 @@ void LogRecovery::add_dying(Opening& opening, const Position& position, uint32_t
   if (const auto& see = log_.options.see_dying)
     see({position, dying.reason, dying.delivery_count, dying.died_ms, body_bytes});
   opening.segment->not_fresh.set(position.ordinal);
+  opening.segment->dying.set(position.ordinal);
 }
 
 void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ordinal,
@@ -204,6 +205,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   // It was out, so it may be in an interrupted move, which gets its counter from the log.
   if (segment.notes.shown.test(ordinal)) segment.counters.set({ordinal, 1}, out.counter);
   segment.held.set(ordinal);
+  if (out.due_ms >= kHaltedMs) segment.halted.set(ordinal);
   out.admitted = segment.notes.admitted.test(ordinal);
   if (!opening.in_batch) {
     log_.recovered_parked.push_back(out);

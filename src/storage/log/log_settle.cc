@@ -58,6 +58,7 @@ void MessageLog::requeue(const Run& run, uint32_t counter, bool counter_raised) 
   for (uint32_t i = 0; i < run.count; ++i) {
     if (!segment->is_gone(run.first.ordinal + i)) segment->held.set(run.first.ordinal + i);
   }
+  state_->note_change(*segment, {run.first.ordinal, run.count});
   if (!counter_raised) return;
   segment->counter_raised({run.first.ordinal, run.count});
   segment->counters.set({run.first.ordinal, run.count}, counter);
@@ -71,6 +72,9 @@ void MessageLog::park(const Position& position, const ParkEvent& event) {
   if (!segment || segment->is_gone(position.ordinal)) return;
   const bool was_out = segment->held.set(position.ordinal);
   if (was_out) segment->counter_raised({position.ordinal, 1});
+  event.due_ms >= kHaltedMs ? segment->halted.set(position.ordinal)
+                            : segment->halted.reset(position.ordinal);
+  state_->note_change(*segment, {position.ordinal, 1});
   // From now on the companion's entry carries the counter, or a million parked records would cost
   // memory here.
   if (!segment->counters.empty()) segment->counters.erase({position.ordinal, 1});
@@ -127,6 +131,8 @@ void MessageLog::note_error(const Position& position, std::string_view error) {
 void MessageLog::mark_dying(const Position& position, const DyingEvent& event) {
   Segment* segment = state_->find(position.segment);
   if (!segment || segment->is_gone(position.ordinal)) return;
+  segment->dying.set(position.ordinal);
+  state_->note_change(*segment, {position.ordinal, 1});
   std::string_view error = event.error.substr(0, kErrorTextBytesMax);
   if (state_->writes_events()) {
     put_dying(segment->next_event(), position.ordinal,

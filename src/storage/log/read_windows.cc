@@ -162,6 +162,25 @@ Fetch ReadWindows::locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t o
   return Fetch::none;
 }
 
+bool ReadWindows::locate_alone(Segment& segment, const Position& position, uint32_t bytes,
+                               LocatedRecord& out) {
+  const uint32_t offset = position.offset;
+  LogStream& stream = segment.files->records();
+  if (offset >= segment.published_offset || bytes >= kOtherWindowBytes || !stream.is_open(offset) ||
+      process_memory.read_windows.left() == 0 || segment.find_chunk(offset))
+    return false;
+  const uint64_t end = std::min<uint64_t>(segment.published_offset, stream.part_end(offset));
+  bytes = static_cast<uint32_t>(std::min<uint64_t>(bytes, end - offset));
+  auto data = std::make_unique_for_overwrite<std::byte[]>(bytes);
+  const auto read = stream.read_nowait({data.get(), bytes}, offset);
+  const auto head = read ? check_record({data.get(), *read}, segment.files->seed()) : std::nullopt;
+  if (!head || head->kind != RecordKind::record || head->ordinal != position.ordinal) return false;
+  out = {data.get(), *head};
+  lent_.push_back({std::move(data), segment.number, offset, bytes});
+  log_.list_sweep();
+  return true;
+}
+
 bool ReadWindows::is_being_read(const Segment& segment, uint32_t offset) const {
   return std::ranges::any_of(log_.readings.pending(), [&](const auto& one) {
     return one->reads_records() && one->segment == segment.number && !one->outdated &&

@@ -75,6 +75,8 @@ class ReadWindows {
   Fetch locate(Segment& segment, uint32_t ordinal, uint32_t offset, Use use, LocatedRecord& out);
   Fetch locate_on_disk(Segment& segment, uint32_t ordinal, uint32_t offset, Use use,
                        LocatedRecord& out);
+  /// Reads only these bytes, if the kernel has them in memory. They are lent for this turn.
+  bool locate_alone(Segment& segment, const Position& position, uint32_t bytes, LocatedRecord& out);
   /// What was read of the segment is no longer to be relied on.
   void forget(Segment& segment);
   void sweep();

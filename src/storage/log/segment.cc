@@ -142,19 +142,23 @@ Chunk* Segment::find_chunk(uint32_t offset) const {
 void Segment::keep_found_notes() {
   found_undelivered = notes.undelivered;
   found_shown = notes.shown;
-  // An urgent record may have been delivered beyond the mark, ahead of others that were not.
+  // A record may have been delivered beyond the mark, ahead of others that were not.
   for (uint32_t i = redelivered_below; (i = notes.shown.find(i, count, true)) < count; ++i) {
-    if (!notes.urgent.test(i)) continue;
-    while (redelivered_below < i) found_undelivered.set(redelivered_below++);
-    redelivered_below = i + 1;
+    if (!notes.undelivered.test(i)) mark_found_delivered(i);
   }
+}
+
+void Segment::mark_found_delivered(uint32_t ordinal) {
+  while (redelivered_below < ordinal) found_undelivered.set(redelivered_below++);
+  redelivered_below = std::max(redelivered_below, ordinal + 1);
+  found_undelivered.reset(ordinal);
 }
 
 size_t Segment::memory_bytes() const {
   size_t bytes = sizeof *this + gone.memory_bytes() + held.memory_bytes() +
                  not_fresh.memory_bytes() + counters.memory_bytes() + events.capacity() +
                  errors.memory_bytes() + notes.memory_bytes() + found_undelivered.memory_bytes() +
-                 found_shown.memory_bytes();
+                 found_shown.memory_bytes() + halted.memory_bytes() + dying.memory_bytes();
   if (parked) bytes += sizeof *parked + parked->ordinals.memory_bytes();
   for (const Chunk* chunk : chunks) bytes += sizeof *chunk + (chunk->data ? chunk->capacity : 0);
   return bytes;

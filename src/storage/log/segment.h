@@ -107,6 +107,7 @@ struct Segment {
   uint32_t gone_prefix = 0, gone_count = 0;
   Bitmap gone;
   Bitmap held;                         // waiting or parked
+  Bitmap halted, dying;                // A bit stays when its record is gone.
   std::unique_ptr<ParkedKept> parked;  // what recovery found so and did not list
   Bitmap not_fresh;     // at recovery: gone or parked, so that the cursor passes them over
   uint32_t marked = 0;  // the delivered-up-to mark on disk
@@ -143,6 +144,7 @@ struct Segment {
   bool found_delivered(uint32_t ordinal) const {
     return ordinal < redelivered_below && !found_undelivered.test(ordinal);
   }
+  void mark_found_delivered(uint32_t ordinal);
   void counter_raised(OrdinalRun run) {
     notes.counter_raised(run);
     for (uint32_t i = 0; i < run.count && !found_shown.empty(); ++i)

@@ -1,0 +1,56 @@
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+#include "tarrymq/queue/flow.h"
+
+namespace tarry {
+
+/// The times of a breaker (flow-spec 21 to 25). Its owner counts the streak that opens it. Zeros
+/// are a closed breaker.
+class Breaker {
+ public:
+  bool is_open() const { return opened_ms_ != 0; }
+  uint64_t opened_ms() const { return opened_ms_; }
+  void open(uint64_t now_ms) { opened_ms_ = since_ms_ = now_ms; }
+  /// Returns true while the returns under it are free.
+  bool spares(const FlowSettings& settings, uint64_t now_ms) const {
+    return is_open() && now_ms < opened_ms_ + settings.breaker_hold_max_ms;
+  }
+
+  uint64_t next_probe_ms(const FlowSettings& settings) const {
+    constexpr uint64_t kFirstPauseMs = 100;
+    const uint64_t pause_ms = probe_out_ ? UINT64_MAX : kFirstPauseMs << std::min(probes_, 40u);
+    return since_ms_ + std::min(pause_ms, settings.breaker_probe_max_ms);
+  }
+  /// Returns 0 if it lets a delivery go now, and otherwise the time at which it does.
+  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms) const {
+    return is_open() && next_probe_ms(settings) > now_ms ? next_probe_ms(settings) : 0;
+  }
+  bool probes_newest() const { return probes_ % 2 == 0; }
+
+  void note_delivery(uint64_t message, uint64_t now_ms) {
+    if (!is_open()) return;
+    probe_ = message;
+    probe_out_ = true;
+    since_ms_ = now_ms;
+    ++probes_;
+  }
+  /// Returns true if the message was the first probe.
+  bool note_settled(uint64_t message, uint64_t now_ms) {
+    if (!probe_out_ || message != probe_) return false;
+    probe_out_ = false;
+    since_ms_ = now_ms;
+    return probes_ == 1;
+  }
+
+ private:
+  uint64_t opened_ms_ = 0;
+  uint64_t since_ms_ = 0;  // when it opened, or when the latest probe was sent or settled
+  uint64_t probe_ = 0;     // the message_id() of that probe
+  uint32_t probes_ = 0;
+  bool probe_out_ = false;
+};
+
+}  // namespace tarry

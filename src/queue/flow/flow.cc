@@ -1,0 +1,282 @@
+#include "queue/flow/flow.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "queue/flow/ungrouped.h"
+#include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/printable.h"
+
+namespace tarry {
+namespace {
+
+// Reading a scratch page may wait for the disk, so a pass ends after this many.
+constexpr uint64_t kScratchLoadsPerPass = 256;
+constexpr size_t kChangesKept = 4096;
+
+void configure_lane(Lane& lane, const FlowSettings& settings) {
+  lane.returns.set_by_position(settings.group_by.has_value());
+  const bool follows = settings.group_by || settings.isolate_suspects;
+  if (follows == (lane.changes != nullptr)) return;
+  lane.changes = follows ? std::make_unique<std::vector<Run>>() : nullptr;
+  lane.log->report_changes_to(lane.changes.get());
+}
+
+struct FlowFigures {
+  GroupTurns::Counts counts{};
+  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0;
+};
+
+void publish(QueueFigures& figures, const FlowFigures& flow) {
+  figures.set(Figure::groups, flow.counts.groups);
+  figures.set(Figure::groups_halted, flow.counts.halted);
+  figures.set(Figure::groups_breaker_open, flow.counts.breakers_open);
+  figures.set(Figure::breaker_open, flow.breaker_open);
+  figures.set(Figure::paused, flow.paused);
+  figures.set(Figure::unsorted, flow.unsorted);
+  figures.set(Figure::suspects, flow.suspects);
+}
+
+}  // namespace
+
+Flow::Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& consumers)
+    : queue_(queue),
+      lanes_(lanes),
+      work_(work),
+      pages_(queue.home.impl().scratch),
+      suspects_(consumers) {
+  queue_.flow = this;
+}
+
+Flow::~Flow() {
+  queue_.flow = nullptr;
+  for (Lane* lane : lanes_.all()) configure_lane(*lane, {});
+  publish(queue_.figures(), {});
+  if (groups_) {
+    groups_.reset();
+    pages_.trim();
+  }
+}
+
+void Flow::configure() {
+  const auto previous = std::exchange(configured_, queue_.settings().flow);
+  const FlowSettings before = previous ? *previous : FlowSettings{};
+  const FlowSettings& now = settings();
+  if (now.breaker_failures == 0) close_breaker();
+  if (now.isolate_suspects != before.isolate_suspects) suspects_.reset(now.isolate_suspects);
+  const auto ordered = [](const FlowSettings& one) { return one.group_order != GroupOrder::none; };
+  if (now.group_by != before.group_by || ordered(now) != ordered(before)) {
+    start_index();
+  } else if (now != before) {
+    with_groups([](Groups& groups) { groups.turns().configure(); });
+  }
+  configure_lanes();
+  queue_.figures().set(Figure::paused, paused());
+}
+
+void Flow::configure_lanes() {
+  for (Lane* lane : lanes_.all()) configure_lane(*lane, settings());
+}
+
+void Flow::start_index() {
+  groups_.reset();
+  if (has_groups()) groups_ = std::make_unique<Groups>(queue_, lanes_, work_, suspects_);
+  ++index_number_;
+  pages_.trim();
+  queue_.schedule();
+}
+
+void Flow::lose_index(const std::string& why) {
+  warn("cannot read its index of groups, and sorts its messages again: " + why);
+  start_index();
+}
+
+void Flow::purge() {
+  suspects_.forget_purged(lanes_);
+  if (groups_) start_index();
+}
+
+void Flow::warn(const std::string& text) {
+  if (queue_.now_ms() < next_warning_ms_) return;
+  next_warning_ms_ = queue_.now_ms() + 1000;
+  queue_.home.impl().log->warn("{} {}", queue_.label(), text);
+}
+
+// -- The turn
+
+bool Flow::follow_changes() {
+  bool changed = false;
+  for (Lane* lane : lanes_.all()) {
+    if (!lane->changes || lane->changes->empty()) continue;
+    changed = true;
+    for (const Run& run : *lane->changes) {
+      for (uint32_t i = 0; i < run.count; ++i) {
+        suspects_.follow(*lane, nth_of(run, i));
+        with_groups([&](Groups& groups) { groups.follow(*lane, nth_of(run, i)); });
+      }
+    }
+    lane->changes->clear();
+    if (lane->changes->capacity() > kChangesKept) lane->changes->shrink_to_fit();
+  }
+  return changed;
+}
+
+void Flow::prepare() {
+  configured_ ? configure_lanes() : configure();  // A lane may be new.
+  follow_changes();
+  with_groups([](Groups& groups) {
+    groups.turns().wake();
+    groups.sort();
+  });
+  suspects_.choose_again();
+  loads_before_pass_ = pages_.loads();
+}
+
+/// Returns 0 if the queue as a whole may deliver, and otherwise the time at which it may.
+uint64_t Flow::held_until_ms() const {
+  return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(),
+                   breaker_.wait_until_ms(settings(), queue_.now_ms())});
+}
+
+bool Flow::lets_all_pass() const {
+  return !has_groups() && !paused() && !settings().rate && !breaker_.is_open() &&
+         suspects_.count() == 0;
+}
+
+bool Flow::may_deliver() const {
+  if (held_until_ms() != 0) return false;
+  return groups_ ? groups_->may_deliver() : lanes_.highest_ready() || !suspects_.ready().empty();
+}
+
+/// While the breaker is open, a suspect goes only if there is no other probe (flow-spec 28).
+bool Flow::suspect_waits() const {
+  if (groups_) {
+    const GroupTurns& turns = groups_->turns();
+    return turns.has_suspect() && !(breaker_.is_open() && turns.has_turn_besides_suspects());
+  }
+  const size_t ready = suspects_.ready().size();
+  return ready > 0 && !(breaker_.is_open() && lanes_.unpaced() > ready);
+}
+
+Fetch Flow::next(ConnectionId connection, Pick& pick) {
+  follow_changes();
+  if (held_until_ms() != 0) return Fetch::none;
+  if (groups_ && pages_.loads() > loads_before_pass_ + kScratchLoadsPerPass) {
+    queue_.schedule();
+    return Fetch::pending;
+  }
+  using Access = Suspects::Access;
+  const bool suspect = suspect_waits();
+  const Access access =
+      settings().isolate_suspects ? suspects_.access_of(connection, suspect) : Access::all;
+  if (access == Access::none) return Fetch::none;
+  if (suspect && access == Access::all) {
+    if (const Fetch fetch = find(Want::suspect, pick); fetch != Fetch::none) return fetch;
+  }
+  if (!breaker_.is_open()) return find(streak_.empty() ? Want::usual : Want::new_first, pick);
+  return find(breaker_.probes_newest() ? Want::newest_new : Want::oldest_new, pick);
+}
+
+Fetch Flow::find(Want want, Pick& pick) {
+  if (!groups_) return next_ungrouped(lanes_, suspects_, want, pick);
+  Fetch fetch = Fetch::pending;
+  with_groups([&](Groups& groups) { fetch = groups.next(want, pick); });
+  return fetch;
+}
+
+void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer) {
+  const uint64_t message = message_id(pick.lane->number, pick.head.fetched.position);
+  if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
+  breaker_.note_delivery(message, queue_.now_ceil_ms());
+  if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
+  with_groups([&](Groups& groups) { groups.note_handed_out(pick); });
+}
+
+/// Otherwise a program that gets messages until none is left would stop too early.
+bool Flow::get_should_wait(Ticket& ticket) const {
+  if (!groups_ || held_until_ms() != 0 || groups_->may_deliver()) return false;
+  if (!groups_->all_sorted() && !groups_->stalled()) return true;
+  const Ticket awaited = groups_->turns().awaited_ticket();
+  if (ticket == 0) ticket = awaited;
+  return awaited != 0 && !queue_.store.passed(ticket);
+}
+
+void Flow::end_turn(uint64_t messages) {
+  if (follow_changes() && may_deliver()) queue_.schedule();
+  if (messages == 0 && breaker_.is_open()) close_breaker();
+  for (Lane* lane : lanes_.all()) lane->log->advance_cursor();
+  uint64_t next_ms = paused() ? settings().paused_until_ms : UINT64_MAX;
+  if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)
+    next_ms = std::min(next_ms, held_ms);
+  if (groups_) next_ms = std::min(next_ms, groups_->turns().end_turn());
+  next_ms == UINT64_MAX ? timer_.cancel() : queue_.schedule_at(timer_, next_ms);
+
+  const uint64_t sorted = !groups_ || groups_->all_sorted() ? messages : groups_->member_count();
+  publish(queue_.figures(),
+          {groups_ ? groups_->turns().counts() : GroupTurns::Counts{}, breaker_.is_open(), paused(),
+           messages - std::min(messages, sorted), suspects_.count()});
+}
+
+// -- Settlements and the queue's breaker
+
+bool Flow::note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
+                        const Ending& ending, std::string_view error) {
+  const uint64_t message = message_id(lane, position);
+  const bool first_loss =
+      settings().isolate_suspects && suspects_.note_settled(message, consumer, ending);
+  const bool spared = settings().breaker_failures > 0 && weigh(message, ending, error);
+  const bool free = first_loss || (spared && ending.comes_back);
+  queue_.counts.add(Figure::free_returns, free);
+  return free;
+}
+
+/// Returns true if an open breaker spares the message.
+bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error) {
+  GroupTurns::Standing group{message};
+  with_groups([&](Groups& groups) {
+    group = groups.turns().note_settled(message, ending, breaker_.is_open());
+  });
+  if (ending.success) close_breaker();
+  if (ending.failure && !error.empty()) last_error_ = error;
+  const bool first_probe = breaker_.note_settled(message, queue_.now_ceil_ms());
+  if ((first_probe && ending.failure) || group.failed_first_probe) {
+    const std::string whose =
+        first_probe ? "its breaker" : "the breaker of group '" + *group.failed_first_probe + "'";
+    warn(printable("holds messages back, because " + whose + " is open and the first probe failed" +
+                       std::string(error.empty() ? "" : ": ").append(error),
+                   1024));
+  }
+  const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
+  if (!ending.failure || group.under_breaker || breaker_.is_open()) return spared;
+  if (std::ranges::count(streak_, group.identity) == 0) streak_.push_back(group.identity);
+  if (streak_.size() >= settings().breaker_failures) breaker_.open(queue_.now_ceil_ms());
+  return false;
+}
+
+void Flow::close_breaker() {
+  breaker_ = {};
+  streak_.clear();
+  last_error_.clear();
+}
+
+void Flow::close_breakers() {
+  close_breaker();
+  if (groups_) groups_->turns().close_breakers();
+  queue_.figures().set(Figure::breaker_open, 0);
+  queue_.figures().set(Figure::groups_breaker_open, 0);
+}
+
+void Flow::note_halt(std::string_view key) {
+  warn("has halted group '" + printable(key) +
+       "' until an operator redelivers, dead-letters or drops its oldest message");
+}
+
+FlowLook Flow::look() const {
+  FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
+  if (!breaker_.is_open()) return look;
+  look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings()),
+                  breaker_.spares(settings(), queue_.now_ms()), last_error_};
+  return look;
+}
+
+}  // namespace tarry

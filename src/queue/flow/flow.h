@@ -1,0 +1,118 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "queue/core/lazy_timer.h"
+#include "queue/flow/groups.h"
+
+namespace tarry {
+
+/// Decides whether a queue with flow settings delivers, and which message
+/// (docs/internals/flow-specification.md). It owns the pause, the rate and the breaker of the
+/// queue, its suspects and its groups. It moves no message and stores nothing.
+///
+/// It exists while QueueSettings::flow is set. Other parts reach it through QueueContext::flow.
+class Flow {
+ public:
+  /// This may run on any thread. The first turn or configure() does the rest.
+  Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& consumers);
+  ~Flow();
+  Flow(const Flow&) = delete;
+  Flow& operator=(const Flow&) = delete;
+
+  const FlowSettings& settings() const { return *queue_.settings().flow; }
+  bool has_groups() const { return settings().group_by.has_value(); }
+  /// Returns true if a message with a key halts when its consumer sends it to its death.
+  bool halts() const { return settings().group_order == GroupOrder::strict; }
+  /// Returns true if a consumer with room takes whatever is published now.
+  bool lets_all_pass() const;
+  /// Returns true if this due retry must be found by its position.
+  bool chooses_by_position(const Lane& lane, const Position& position) const {
+    return has_groups() || suspects_.contains(message_id(lane.number, position));
+  }
+
+  /// Call this when the queue's settings have changed.
+  void configure();
+  void close_breakers();
+  /// Call this after the lanes have been purged.
+  void purge();
+
+  // -- The turn
+
+  /// Brings the groups up to date. Call it before each pass of deliveries.
+  void prepare();
+  /// Returns true if some connection could get a message now.
+  bool may_deliver() const;
+  /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
+  Fetch next(ConnectionId connection, Pick& pick);
+  /// A get has the consumer 0.
+  void note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer);
+  /// Returns true if a get that has found nothing should wait for sorting or for a sync. `ticket`
+  /// is 0 at first and belongs to the get.
+  bool get_should_wait(Ticket& ticket) const;
+  /// Returns true if the delivery's return is free (flow-spec 21).
+  bool note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
+                    const Ending& ending, std::string_view error = {});
+  void note_halt(std::string_view key);
+  /// Sets the timer and the figures. `messages` are ready, unacknowledged or waiting.
+  void end_turn(uint64_t messages);
+
+  // -- For operators
+
+  FlowLook look() const;
+  /// Passes the groups to `use`. Returns false if there are none, or if their index had to start
+  /// over, which index_number() then shows.
+  template <class Use>
+  bool with_groups(const Use& use) {
+    if (!groups_) return false;
+    try {
+      use(*groups_);
+      pages_.trim();
+      return true;
+    } catch (const ScratchPages::Lost& lost) {
+      lose_index(lost.why);
+      return false;
+    }
+  }
+  uint64_t index_number() const { return index_number_; }
+  /// Brings the index and the suspects in step with the logs. Returns false if they were.
+  bool follow_changes();
+
+ private:
+  bool paused() const { return queue_.now_ms() < settings().paused_until_ms; }
+  uint64_t rate_wait_ms() const {
+    return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
+  }
+  uint64_t held_until_ms() const;
+  bool suspect_waits() const;
+  Fetch find(Want want, Pick& pick);
+  bool weigh(uint64_t message, const Ending& ending, std::string_view error);
+  void close_breaker();
+  void configure_lanes();
+  void start_index();
+  void lose_index(const std::string& why);
+  void warn(const std::string& text);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  ScratchPages& pages_;
+
+  std::shared_ptr<const FlowSettings> configured_;
+  RateBucket bucket_;
+  Breaker breaker_;
+  std::vector<uint64_t> streak_;  // the groups and keyless messages that have failed in it
+  std::string last_error_;
+  Suspects suspects_;
+  std::unique_ptr<Groups> groups_;
+  uint64_t index_number_ = 0;
+  uint64_t loads_before_pass_ = 0;
+  uint64_t next_warning_ms_ = 0;
+  LazyTimer timer_;
+};
+
+}  // namespace tarry

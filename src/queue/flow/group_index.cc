@@ -1,0 +1,188 @@
+#include "queue/flow/group_index.h"
+
+#include <algorithm>
+#include <cstring>
+#include <utility>
+
+#include "tarrymq/runtime/random.h"
+
+namespace tarry {
+
+/// The hash has a secret, so that a publisher cannot choose keys that collide.
+GroupIndex::GroupIndex(ScratchPages& pages)
+    : pages_(pages), secret_{random_seed(), random_seed()} {}
+
+void GroupIndex::clear() {
+  for (const auto& [first, page] : std::exchange(member_pages_, {})) pages_.remove(page);
+  for (Cells* cells : {&group_cells_, &key_cells_}) {
+    for (const ScratchPages::Id page : std::exchange(*cells, {}).pages) pages_.remove(page);
+  }
+  keys_.clear();
+}
+
+Ref GroupIndex::allocate(Cells& cells, uint32_t bytes) {
+  if (const Ref ref = cells.free) {
+    cells.free = read<Ref>(ref);
+    return ref;
+  }
+  const uint32_t size = bytes / kCellBytes;
+  if (cells.pages.empty() || cells.taken + size > kCells) {
+    cells.pages.push_back(pages_.add());
+    cells.taken = 0;
+  }
+  return cells.pages.back() * kCells + std::exchange(cells.taken, cells.taken + size);
+}
+
+void GroupIndex::release(Cells& cells, Ref ref) {
+  const Ref next = std::exchange(cells.free, ref);
+  std::memcpy(&edit<std::byte>(ref), &next, sizeof next);
+}
+
+// -- Members
+
+Ref GroupIndex::find_member(uint64_t message) {
+  const auto page = member_pages_.find(message + 1 - cell_of(message));
+  if (page == member_pages_.end()) return 0;
+  const Ref ref = page->second * kCells + cell_of(message);
+  return read<Member>(ref).state == Member::absent ? 0 : ref;
+}
+
+Ref GroupIndex::add_member(uint64_t message) {
+  const uint64_t first = message + 1 - cell_of(message);
+  ScratchPages::Id& page = member_pages_[first];
+  if (page == 0) page = pages_.add();
+  PageHead& head = edit<PageHead>(page * kCells);
+  head = {first, head.count + 1};
+  return page * kCells + cell_of(message);
+}
+
+void GroupIndex::remove_member(Ref ref) {
+  unlink(ref);
+  member(ref) = {};
+  PageHead& head = edit<PageHead>(page_start(ref));
+  if (--head.count > 0) return;
+  member_pages_.erase(head.first);
+  pages_.remove(ref / kCells);
+}
+
+/// Returns the pointer to the list of the member's rank, or to the list before which it belongs.
+Ref& GroupIndex::list_of(const Member& one) {
+  Ref* list = &group(one.group).first;
+  while (*list != 0 && member(*list).rank < one.rank) list = &member(*list).next_list;
+  return *list;
+}
+
+void GroupIndex::link(Ref ref, uint16_t rank, bool at_end) {
+  constexpr int kSearchedMax = 256;  // A member that belongs further back goes ahead of some.
+  Member& one = member(ref);
+  one.rank = rank;
+  Ref& list = list_of(one);
+  if (list == 0 || member(list).rank != rank) {
+    one.next = one.previous = ref;
+    one.next_list = std::exchange(list, ref);
+    return;
+  }
+  Ref before = list;
+  if (!at_end && message_of(ref) < message_of(member(list).previous)) {
+    for (int n = 0; n < kSearchedMax && message_of(before) < message_of(ref); ++n)
+      before = member(before).next;
+    if (before == list) one.next_list = member(std::exchange(list, ref)).next_list;
+  }
+  one.next = before;
+  one.previous = std::exchange(member(before).previous, ref);
+  member(one.previous).next = ref;
+}
+
+void GroupIndex::unlink(Ref ref) {
+  Member& one = member(ref);
+  if (one.next == 0) return;
+  if (Ref& list = list_of(one); list == ref) {
+    list = one.next == ref ? one.next_list : one.next;
+    if (one.next != ref) member(list).next_list = one.next_list;
+  }
+  member(one.previous).next = one.next;
+  member(one.next).previous = one.previous;
+  one.next = one.previous = 0;
+}
+
+// -- Groups
+
+uint64_t GroupIndex::hash_of(std::string_view key) const {
+  const auto fold = [](uint64_t a, uint64_t b) {
+    const auto product = static_cast<__uint128_t>(a) * b;
+    return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
+  };
+  uint64_t hash = secret_[0];
+  for (size_t at = 0; at < key.size(); at += 8) {
+    uint64_t word = 0;
+    std::memcpy(&word, key.data() + at, std::min<size_t>(8, key.size() - at));
+    hash = fold(hash ^ word, secret_[1] | 1);
+  }
+  return fold(hash + key.size(), 0x9E3779B97F4A7C15);
+}
+
+Ref GroupIndex::find_group(std::string_view key, uint64_t hash) {
+  return keys_.find(static_cast<uint32_t>(hash), [&](Ref ref) {
+    const Group& found = see_group(ref);
+    if (found.key_rest != 0) return key_of(found) == key;
+    return std::string_view(found.key.data(), found.key_bytes) == key;
+  });
+}
+
+Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
+  const Ref ref = allocate(group_cells_, sizeof(Group));
+  Group& added = group(ref) = {};
+  added.hash = hash;
+  added.in_use = true;
+  added.key_bytes = static_cast<uint8_t>(key.size());
+  key.remove_prefix(key.copy(added.key.data(), added.key.size()));
+  for (Ref* rest = &added.key_rest; !key.empty();) {
+    *rest = allocate(key_cells_, sizeof(KeyPart));
+    KeyPart& part = edit<KeyPart>(*rest) = {};
+    key.remove_prefix(key.copy(part.text.data(), part.text.size()));
+    rest = &part.next;
+  }
+  keys_.add(static_cast<uint32_t>(hash), ref);
+  ++group_count_;
+  return ref;
+}
+
+void GroupIndex::remove_group(Ref ref) {
+  if (--group_count_ == 0) return clear();
+  Group& removed = group(ref);
+  keys_.erase(static_cast<uint32_t>(removed.hash), ref);
+  for (Ref rest = removed.key_rest; rest != 0;)
+    release(key_cells_, std::exchange(rest, read<KeyPart>(rest).next));
+  removed.in_use = false;
+  release(group_cells_, ref);
+}
+
+std::string GroupIndex::key_of(const Group& of) {
+  std::string key(of.key.data(), of.key.size());
+  for (Ref rest = of.key_rest; rest != 0; rest = read<KeyPart>(rest).next)
+    key.append(read<KeyPart>(rest).text.data(), sizeof(KeyPart::text));
+  key.resize(of.key_bytes);
+  return key;
+}
+
+// -- Lines, which are rings too
+
+void GroupIndex::move(Ref ref, size_t which, Line line) {
+  Group::Links& links = group(ref).links[which];
+  if (links.line == line) return;
+  if (links.line != Line::none) {
+    Ref& first = firsts_[static_cast<size_t>(links.line)];
+    if (first == ref) first = links.next == ref ? 0 : links.next;
+    group(links.previous).links[which].next = links.next;
+    group(links.next).links[which].previous = links.previous;
+  }
+  links = {ref, ref, line};
+  if (line == Line::none) return;
+  Ref& first = firsts_[static_cast<size_t>(line)];
+  if (first == 0) first = ref;
+  links.next = first;
+  links.previous = std::exchange(group(first).links[which].previous, ref);
+  group(links.previous).links[which].next = ref;
+}
+
+}  // namespace tarry

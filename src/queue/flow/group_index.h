@@ -1,0 +1,163 @@
+#pragma once
+
+#include <array>
+#include <boost/unordered/unordered_flat_map.hpp>
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "queue/flow/breaker.h"
+#include "queue/flow/key_table.h"
+#include "queue/flow/rate_bucket.h"
+#include "queue/flow/terms.h"
+
+namespace tarry {
+
+/// The address of a record in the scratch pages: its page and its cell of 32 bytes. 0 is none.
+using Ref = uint32_t;
+
+/// A message in the index. Its address follows from its position.
+struct Member {
+  enum State : uint8_t { absent, ready, unacked, waiting, halted };
+
+  Ref group;
+  uint32_t offset, body_bytes;  // of its record
+  Ref next, previous;           // Each list is a ring. These are 0 while it is in none.
+  Ref next_list;                // Only the first member of a list has this.
+  uint32_t streak;              // the latest streak of its group in which it has failed
+  uint16_t rank;                // of its list; a group's lists are in ascending order
+  State state;
+  bool persistent : 1, is_new : 1, suspect : 1;
+  bool paced : 1;  // It came back while the disk refused writes.
+  bool away : 1;   // A peek or a redrive has it, and may put it back.
+};
+
+/// The lines in which groups stand. A group may be in `suspects` and in one other.
+enum class Line : uint8_t { none, fresh, again, paced, gated, suspects };
+
+struct Group {
+  struct Links {
+    Ref next, previous;
+    Line line;
+  };
+
+  uint64_t hash;
+  uint64_t wake_ms;  // of the earliest wake-up that it has asked for; 0 if none
+  RateBucket bucket;
+  Breaker breaker;
+  std::array<uint32_t, 4> counts;  // of its members, by state
+  Ref first;                       // the first member of its first list
+  std::array<Links, 2> links;      // The second is for Line::suspects.
+  uint32_t streak;                 // names the present streak; 0 if there is none
+  uint8_t failures;                // in that streak
+  uint8_t gate_rounds;             // how many syncs it has waited for in a row
+  bool gate_again, in_use;
+  uint8_t key_bytes;  // 0 for the messages without a key
+  std::array<char, 39> key;
+  Ref key_rest;
+
+  uint32_t& count(Member::State state) { return counts[state - 1]; }
+  uint32_t count(Member::State state) const { return counts[state - 1]; }
+  uint32_t delayed() const { return count(Member::waiting) + count(Member::halted); }
+  uint32_t messages() const { return count(Member::ready) + count(Member::unacked) + delayed(); }
+  Line line() const { return links[0].line; }
+};
+
+/// Stores the groups of one queue, their members and their lines in scratch pages, so that only
+/// about two bits for each message have to be in memory. It knows no rules. Each step touches a few
+/// pages and may throw ScratchPages::Lost. References stay valid until ScratchPages::trim().
+class GroupIndex {
+ public:
+  explicit GroupIndex(ScratchPages& pages);
+  ~GroupIndex() { clear(); }
+  GroupIndex(const GroupIndex&) = delete;
+  GroupIndex& operator=(const GroupIndex&) = delete;
+
+  Member& member(Ref ref) { return edit<Member>(ref); }
+  Group& group(Ref ref) { return edit<Group>(ref); }
+  /// This saves writing the page again.
+  const Group& see_group(Ref ref) { return read<Group>(ref); }
+
+  // -- Members
+
+  /// Returns 0 if the message is not in the index.
+  Ref find_member(uint64_t message);
+  /// The caller must give the member a state.
+  Ref add_member(uint64_t message);
+  void remove_member(Ref ref);
+  uint64_t message_of(Ref ref) { return read<PageHead>(page_start(ref)).first + ref % kCells - 1; }
+  /// Adds a member to its group's list of this rank, at the end or else in the order of the log.
+  void link(Ref ref, uint16_t rank, bool at_end);
+  void unlink(Ref ref);
+
+  // -- Groups
+
+  uint64_t hash_of(std::string_view key) const;
+  Ref find_group(std::string_view key, uint64_t hash);
+  Ref add_group(std::string_view key, uint64_t hash);
+  /// The group must have no members and stand in no line. The last one frees all pages.
+  void remove_group(Ref ref);
+  std::string key_of(const Group& group);
+  /// A walk over all groups visits these slots, some of which are not in use.
+  size_t slot_count() const { return group_cells_.pages.size() * kGroupsPerPage; }
+  Ref slot(size_t n) const {
+    return group_cells_.pages[n / kGroupsPerPage] * kCells +
+           static_cast<Ref>(n % kGroupsPerPage * (sizeof(Group) / kCellBytes));
+  }
+
+  // -- Lines
+
+  Ref first_in(Line line) const { return firsts_[static_cast<size_t>(line)]; }
+  Ref last_in(Line line) { return first_in(line) ? group(first_in(line)).links[0].previous : 0; }
+  /// A group that is in this line keeps its place. Any other leaves its line and joins at the back.
+  void stand_in(Ref ref, Line line) { move(ref, 0, line); }
+  void stand_with_suspects(Ref ref, bool yes) { move(ref, 1, yes ? Line::suspects : Line::none); }
+
+ private:
+  static constexpr uint32_t kCellBytes = 32, kCells = ScratchPages::kPageBytes / kCellBytes;
+  static constexpr uint32_t kGroupsPerPage = ScratchPages::kPageBytes / sizeof(Group);
+  static_assert(sizeof(Member) == kCellBytes && sizeof(Group) % kCellBytes == 0);
+  /// The first cell of a page of members. The others are for consecutive messages.
+  struct PageHead {
+    uint64_t first;
+    uint32_t count;
+  };
+  struct KeyPart {
+    Ref next;
+    std::array<char, kCellBytes - sizeof(Ref)> text;
+  };
+  /// Hands out records of one size. A free one begins with the address of the next.
+  struct Cells {
+    std::vector<ScratchPages::Id> pages;
+    Ref free = 0;
+    uint32_t taken = 0;  // from the last page
+  };
+
+  template <class T>
+  T& edit(Ref ref) {
+    return *reinterpret_cast<T*>(pages_.edit(ref / kCells) + size_t{ref % kCells} * kCellBytes);
+  }
+  template <class T>
+  const T& read(Ref ref) {
+    return *reinterpret_cast<const T*>(pages_.read(ref / kCells) +
+                                       size_t{ref % kCells} * kCellBytes);
+  }
+  static Ref page_start(Ref ref) { return ref - ref % kCells; }
+  static uint32_t cell_of(uint64_t message) { return (message & 0xffffff) % (kCells - 1) + 1; }
+  Ref allocate(Cells& cells, uint32_t bytes);
+  void release(Cells& cells, Ref ref);
+  Ref& list_of(const Member& member);
+  void move(Ref ref, size_t which, Line line);
+  void clear();
+
+  ScratchPages& pages_;
+  boost::unordered_flat_map<uint64_t, ScratchPages::Id> member_pages_;  // by PageHead::first
+  Cells group_cells_, key_cells_;
+  KeyTable keys_{pages_};
+  uint64_t group_count_ = 0;
+  std::array<Ref, 6> firsts_{};  // by Line
+  const std::array<uint64_t, 2> secret_;
+};
+
+}  // namespace tarry

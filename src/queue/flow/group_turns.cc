@@ -1,0 +1,327 @@
+#include "queue/flow/group_turns.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "tarrymq/storage/store.h"
+
+namespace tarry {
+namespace {
+
+constexpr Rate kPaceOnFullDisk{100, 1000, 1};
+// A TTL or a length limit may remove messages of a group during every sync, and must not stop it.
+constexpr uint8_t kGateRoundsMax = 4;
+
+}  // namespace
+
+void GroupTurns::configure() {
+  if (settings().breaker_failures == 0) close_breakers();
+  reviewed_ = 0;
+  if (exceptions_ == settings().exceptions) return;
+  exceptions_ = settings().exceptions;
+  exceptions_by_hash_.clear();
+  if (!exceptions_) return;
+  for (const auto& [key, exception] : *exceptions_)
+    exceptions_by_hash_[index_.hash_of(key)] = &exception;
+}
+
+const GroupException* GroupTurns::exception_of(const Group& group) const {
+  if (exceptions_by_hash_.empty() || group.key_bytes == 0) return nullptr;
+  const auto found = exceptions_by_hash_.find(group.hash);
+  return found == exceptions_by_hash_.end() ? nullptr : found->second;
+}
+
+const std::optional<Rate>& GroupTurns::rate_of(const Group& group) const {
+  static constexpr std::optional<Rate> kNoRate;
+  const GroupException* exception = exception_of(group);
+  if (exception && exception->rate) return exception->rate;
+  return group.key_bytes > 0 ? settings().group_rate : kNoRate;
+}
+
+Ref GroupTurns::group_for(std::string_view key, Ticket ticket) {
+  const uint64_t hash = index_.hash_of(key);
+  if (const Ref found = index_.find_group(key, hash)) return found;
+  const Ref added = index_.add_group(key, hash);
+  if (is_ordered(index_.group(added)) && !queue_.store.passed(ticket)) wait_for_sync(added);
+  return added;
+}
+
+void GroupTurns::set_state(Member& member, Member::State state) {
+  Group& group = index_.group(member.group);
+  const auto tally = [&](uint64_t sign) {
+    counts_.groups += sign * (group.key_bytes > 0 && group.messages() > 0);
+    counts_.halted += sign * (group.key_bytes > 0 && group.count(Member::halted) > 0);
+  };
+  tally(UINT64_MAX);
+  if (member.state != Member::absent) --group.count(member.state);
+  member.state = state;
+  if (state != Member::absent) ++group.count(state);
+  tally(1);
+}
+
+// -- Where a group stands
+
+GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
+  const GroupException* exception = exception_of(group);
+  if (exception && exception->paused) return {GroupState::paused};
+  const uint32_t unacked = group.count(Member::unacked);
+  if (is_ordered(group)) {
+    if (group.first && index_.member(group.first).state >= Member::waiting)
+      return {GroupState::retrying};
+    if (unacked > 0) return {GroupState::busy};
+  } else if (group.key_bytes > 0) {
+    const auto& limit = exception && exception->limit ? exception->limit : settings().group_limit;
+    if (limit && unacked >= *limit) return {GroupState::busy};
+  }
+  if (group.first == 0 || purging_.contains(group.hash)) return {GroupState::idle};
+  const auto& rate = rate_of(group);
+  const uint64_t until_ms = std::max(
+      rate ? group.bucket.wait_until_ms(*rate, queue_.time()) : 0,
+      breaker_is_open(group) ? group.breaker.wait_until_ms(settings(), queue_.now_ms()) : 0);
+  return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms};
+}
+
+/// Returns the member that a group gives for `want`, or 0. Nothing may hold the group back.
+Ref GroupTurns::next_of(const Group& group, Want want) {
+  Ref next = group.first;
+  if (want == Want::suspect) return index_.member(next).suspect ? next : 0;
+  if (index_.member(next).suspect) next = index_.member(next).next_list;
+  if (next == 0 || is_ordered(group)) return next;
+  if (breaker_is_open(group)) {
+    want = group.breaker.probes_newest() ? Want::newest_new : Want::oldest_new;
+  } else if (group.key_bytes > 0 && (want != Want::usual || group.streak != 0)) {
+    want = Want::new_first;
+  }
+  if (want == Want::usual) return next;
+  const int priority = index_.member(next).rank / 4;
+  for (Ref list = next; list != 0; list = index_.member(list).next_list) {
+    const Member& first = index_.member(list);
+    if (want == Want::new_first && first.rank / 4 != priority) break;
+    if (first.rank % 4 == kNewKind) return want == Want::newest_new ? first.previous : list;
+  }
+  return next;
+}
+
+void GroupTurns::review(Ref ref) {
+  Group& group = index_.group(ref);
+  if (group.streak != 0 && (group.streak < closed_below_ || group.messages() == 0))
+    close_breaker(group);
+  if (group.line() == Line::gated) {
+    if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();
+    return;
+  }
+  Hold hold = hold_of(group);
+  Line line = Line::none;
+  bool with_suspects = false;
+  if (hold.state == GroupState::ready) {
+    const Ref next = next_of(group, Want::usual), suspect = next_of(group, Want::suspect);
+    if (const Member* one = next ? &index_.member(next) : nullptr; one && !one->away)
+      line = one->paced ? Line::paced : one->is_new ? Line::fresh : Line::again;
+    with_suspects = suspect && !index_.member(suspect).away && !(next && breaker_is_open(group));
+  }
+  index_.stand_in(ref, line);
+  index_.stand_with_suspects(ref, with_suspects);
+  if (group.messages() == 0) {
+    const auto& rate = rate_of(group);
+    hold.until_ms = rate ? group.bucket.needed_until_ms(*rate, queue_.time()) : 0;
+    if (hold.until_ms == 0) index_.remove_group(ref);
+    if (wake_ups_ && index_.slot_count() == 0) wake_ups_->clear();
+  }
+  if (hold.until_ms != 0) wake_at(ref, hold.until_ms);
+}
+
+// -- Waiting for a time or for a sync
+
+/// A wake-up that comes too early does no harm, so a group seldom has more than one.
+void GroupTurns::wake_at(Ref ref, uint64_t time_ms) {
+  Group& group = index_.group(ref);
+  if (group.wake_ms != 0 && group.wake_ms <= time_ms) return;
+  group.wake_ms = time_ms;
+  if (!wake_ups_) {
+    wake_ups_ = DueIndex::create(queue_.store.store().due(), queue_.shard);
+    wake_ups_->set_waker([this] { queue_.schedule(); });
+  }
+  wake_ups_->add({.due_ms = time_ms, .position = {}, .counter = ref});
+}
+
+bool GroupTurns::wait_for_sync(Ref ref) {
+  const Ticket ticket = queue_.store.ticket();
+  if (!queue_.identity.durable || queue_.store.passed(ticket) || queue_.disk_refuses())
+    return false;
+  Group& group = index_.group(ref);
+  if (group.line() == Line::gated) return group.gate_again = true;
+  index_.stand_in(ref, Line::gated);
+  index_.stand_with_suspects(ref, false);
+  if (gates_.empty() || gates_.back().ticket != ticket) gates_.push_back({ticket, 0});
+  ++gates_.back().groups;
+  return true;
+}
+
+void GroupTurns::open_gates() {
+  while (!gates_.empty() && (queue_.store.passed(gates_.front().ticket) || queue_.disk_refuses())) {
+    const Ref ref = index_.first_in(Line::gated);
+    if (--gates_.front().groups == 0) gates_.pop_front();
+    index_.stand_in(ref, Line::none);
+    Group& group = index_.group(ref);
+    const bool again =
+        std::exchange(group.gate_again, false) && ++group.gate_rounds < kGateRoundsMax;
+    if (!again || !wait_for_sync(ref)) group.gate_rounds = 0;
+    review(ref);
+    pages_.trim();
+  }
+}
+
+void GroupTurns::wake() {
+  open_gates();
+  const auto visit = [this](Ref ref) {
+    const uint64_t loads = pages_.loads();
+    if (index_.slot_count() > 0 && index_.see_group(ref).in_use) {
+      if (Group& group = index_.group(ref); group.wake_ms <= queue_.now_ms()) group.wake_ms = 0;
+      review(ref);
+    }
+    work_.count_steps(1 + (pages_.loads() - loads) * kStepsPerScratchLoad);
+    pages_.trim();
+  };
+  // The first few need no budget, so that a rate is kept on a busy shard.
+  for (bool first = true; wake_ups_ && wake_ups_->next_due_ms() <= queue_.now_ms(); first = false) {
+    if (wake_ups_->size() == 0 || (!first && !work_.may_step())) break;
+    std::array<DueEntry, 32> due;
+    const size_t count = wake_ups_->take_due(queue_.now_ms(), due);
+    for (const DueEntry& entry : std::span(due).first(count)) visit(entry.counter);
+    if (count == 0) break;  // The index is reading from the disk, and will ask for a turn.
+  }
+  while (reviewed_ < index_.slot_count() && work_.may_step()) visit(index_.slot(reviewed_++));
+  if (reviewed_ >= index_.slot_count()) reviewed_ = SIZE_MAX;
+}
+
+uint64_t GroupTurns::end_turn() {
+  if (!gates_.empty()) queue_.watch_disk();
+  if (awaited_ticket() != 0) queue_.schedule_after_barrier();
+  uint64_t next_ms = wake_ups_ ? wake_ups_->next_due_ms().value_or(UINT64_MAX) : UINT64_MAX;
+  // wake() could not take that entry, and whatever it waits for asks for a turn.
+  if (next_ms <= queue_.now_ms()) next_ms = queue_.now_ms() + kDiskCheckMs;
+  const uint64_t pace_ms = pace_.wait_until_ms(kPaceOnFullDisk, queue_.time());
+  return pace_ms != 0 && index_.first_in(Line::paced) ? std::min(next_ms, pace_ms) : next_ms;
+}
+
+// -- Turns
+
+bool GroupTurns::has_turn_besides_suspects() const {
+  return index_.first_in(Line::fresh) || index_.first_in(Line::again) ||
+         (index_.first_in(Line::paced) && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0);
+}
+
+Ref GroupTurns::next_in_line(Want want) {
+  if (want == Want::suspect) return index_.first_in(Line::suspects);
+  if (!has_turn_besides_suspects()) return 0;
+  // These would starve if they came last, and their pace leaves most turns to the others.
+  const Ref paced = index_.first_in(Line::paced);
+  if (paced && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0 && !queue_.disk_refuses())
+    return paced;
+  const Ref again = index_.first_in(Line::again);
+  const Ref fresh =
+      want == Want::newest_new ? index_.last_in(Line::fresh) : index_.first_in(Line::fresh);
+  if (again && (!fresh || (want == Want::usual && again_is_next_))) return again;
+  return fresh ? fresh : paced;
+}
+
+Ref GroupTurns::next(Want want) {
+  while (const Ref ref = next_in_line(want)) {
+    if (reviewed_ != SIZE_MAX) {  // The settings may have changed since the group joined its line.
+      review(ref);
+      if (ref != next_in_line(want)) continue;
+    }
+    const Group& group = index_.group(ref);
+    const Ref next = next_of(group, want);
+    return index_.member(next).away ? next_of(group, Want::usual) : next;
+  }
+  return 0;
+}
+
+void GroupTurns::note_delivery(const Member& member, uint64_t message) {
+  Group& group = index_.group(member.group);
+  if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
+  if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
+  group.breaker.note_delivery(message, queue_.now_ceil_ms());
+  again_is_next_ = member.is_new;
+  index_.stand_in(member.group, Line::none);
+  index_.stand_with_suspects(member.group, false);
+  review(member.group);
+}
+
+// -- Breakers
+
+GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& ending,
+                                              bool under_queue_breaker) {
+  const Ref ref = index_.find_member(message);
+  if (ref == 0) return {message};
+  Member& member = index_.member(ref);
+  Group& group = index_.group(member.group);
+  if (group.key_bytes == 0) return {message};
+  if (ending.success || group.streak < closed_below_) close_breaker(group);
+  Standing standing{group.hash, group.breaker.is_open(),
+                    group.breaker.spares(settings(), queue_.now_ms())};
+  if (group.breaker.note_settled(message, queue_.now_ceil_ms()) && ending.failure)
+    standing.failed_first_probe = index_.key_of(group);
+  if (!ending.failure || standing.under_breaker || under_queue_breaker) return standing;
+  if (group.streak == 0) group.streak = next_streak_++;
+  if (next_streak_ == 0) {  // The numbers have wrapped, and every old streak was reviewed long ago.
+    next_streak_ = 1;
+    closed_below_ = 0;
+  }
+  if (std::exchange(member.streak, group.streak) != group.streak) ++group.failures;
+  if (group.failures >= settings().breaker_failures) {
+    group.breaker.open(queue_.now_ceil_ms());
+    ++counts_.breakers_open;
+  }
+  review(member.group);
+  return standing;
+}
+
+void GroupTurns::close_breaker(Group& group) {
+  counts_.breakers_open -= breaker_is_open(group);
+  group.breaker = {};
+  group.streak = 0;
+  group.failures = 0;
+}
+
+void GroupTurns::close_breakers() {
+  closed_below_ = next_streak_;
+  counts_.breakers_open = 0;
+  reviewed_ = 0;
+}
+
+// -- For operators
+
+void GroupTurns::set_purging(std::string_view key, bool purging) {
+  const uint64_t hash = index_.hash_of(key);
+  purging_.erase(hash);
+  if (purging) purging_.insert(hash);
+  if (const Ref ref = index_.find_group(key, hash)) review(ref);
+}
+
+GroupLook GroupTurns::look_at(const Group& group, std::string key) {
+  GroupLook look{std::move(key), group.count(Member::ready), group.count(Member::unacked),
+                 group.delayed(), hold_of(group).state};
+  if (const GroupException* exception = exception_of(group)) look.exception = *exception;
+  if (breaker_is_open(group)) look.state = std::min(look.state, GroupState::breaker);
+  if (group.count(Member::halted) > 0) look.state = std::min(look.state, GroupState::halted);
+  return look;
+}
+
+GroupLook GroupTurns::look_at(std::string_view key) {
+  Group unknown{};
+  unknown.hash = index_.hash_of(key);
+  unknown.key_bytes = static_cast<uint8_t>(key.size());
+  const Ref ref = key.empty() ? 0 : index_.find_group(key, unknown.hash);
+  return look_at(ref ? index_.see_group(ref) : unknown, std::string(key));
+}
+
+std::optional<GroupLook> GroupTurns::look_at_slot(size_t slot, uint64_t messages_min) {
+  const Group& group = index_.see_group(index_.slot(slot));
+  if (!group.in_use || group.key_bytes == 0 || group.messages() < messages_min) return std::nullopt;
+  return look_at(group, index_.key_of(group));
+}
+
+}  // namespace tarry

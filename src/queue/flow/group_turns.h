@@ -1,0 +1,138 @@
+#pragma once
+
+#include <boost/container/deque.hpp>
+#include <boost/unordered/unordered_flat_map.hpp>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "queue/core/work_share.h"
+#include "queue/flow/group_index.h"
+#include "tarrymq/storage/due_index.h"
+
+namespace tarry {
+
+/// Reading a scratch page counts as this much background work.
+inline constexpr uint64_t kStepsPerScratchLoad = 4;
+
+// The lists of a group without order, first to last (flow-spec 8): suspects, then for each priority
+// due retries, requeued messages and new ones, and paced ones. An ordered group has one list.
+inline constexpr uint16_t kSuspectRank = 1, kPacedRank = UINT16_MAX, kNewKind = 2;
+constexpr uint16_t rank_for(uint8_t priority, bool due, bool is_new) {
+  return static_cast<uint16_t>((256 - priority) * 4 + (due ? 0 : is_new ? kNewKind : 1));
+}
+
+/// Decides which group delivers next, and which of its messages (flow-spec 6 to 25). A group that
+/// may deliver stands in a line. One that waits for a time has a wake-up, and one that waits for an
+/// event is nowhere until review() is called for it.
+class GroupTurns {
+ public:
+  /// What a delivery's end has met in its group.
+  struct Standing {
+    uint64_t identity = 0;  // counts once in the queue's streak
+    bool under_breaker = false, spared = false;
+    std::optional<std::string> failed_first_probe{};  // the group's key
+  };
+  struct Counts {
+    uint64_t groups = 0, halted = 0, breakers_open = 0;
+  };
+
+  GroupTurns(QueueContext& queue, WorkShare& work, ScratchPages& pages, GroupIndex& index)
+      : queue_(queue), work_(work), pages_(pages), index_(index) {
+    configure();
+  }
+
+  const Counts& counts() const { return counts_; }
+  bool is_ordered(const Group& group) const {
+    return group.key_bytes > 0 && settings().group_order != GroupOrder::none;
+  }
+  /// Call this when the settings have changed. Restrictions apply at once, and the groups that may
+  /// go on are found in the background.
+  void configure();
+  void close_breakers();
+
+  // -- For Groups
+
+  /// Finds or adds a group. A new one with order waits until `ticket` has passed.
+  Ref group_for(std::string_view key, Ticket ticket);
+  void set_state(Member& member, Member::State state);
+  /// Puts a group where it belongs after any change. It may forget an empty one.
+  void review(Ref ref);
+  /// Holds a group until all that is logged is durable (flow-spec 14). Returns false if there is
+  /// nothing to wait for. A review() must follow.
+  bool wait_for_sync(Ref ref);
+  /// Returns the member that is next, or 0.
+  Ref next(Want want);
+  void note_delivery(const Member& member, uint64_t message);
+
+  // -- For Flow
+
+  bool has_turn() const { return has_turn_besides_suspects() || has_suspect(); }
+  bool has_turn_besides_suspects() const;
+  bool has_suspect() const { return index_.first_in(Line::suspects) != 0; }
+  /// Returns the ticket that a group with ready messages waits for, or 0.
+  Ticket awaited_ticket() const {
+    return gates_.empty() || gates_.front().ticket > awaited_ ? 0 : awaited_;
+  }
+  /// Failures add to no streak while `under_queue_breaker` is set.
+  Standing note_settled(uint64_t message, const Ending& ending, bool under_queue_breaker);
+  /// Lets the groups go on whose wait is over.
+  void wake();
+  /// Returns when wake() has to be called next, and asks for the syncs that groups wait for.
+  uint64_t end_turn();
+
+  // -- For operators
+
+  GroupLook look_at(std::string_view key);
+  /// Returns nothing for a slot without a key or without messages.
+  std::optional<GroupLook> look_at_slot(size_t slot, uint64_t messages_min);
+  size_t slot_count() const { return index_.slot_count(); }
+  /// A group delivers nothing while it is purged.
+  void set_purging(std::string_view key, bool purging);
+
+ private:
+  /// What holds a group back at present.
+  struct Hold {
+    GroupState state = GroupState::ready;
+    uint64_t until_ms = 0;  // 0 if it waits for an event
+  };
+  struct Gate {
+    Ticket ticket;
+    uint64_t groups;  // at the front of Line::gated
+  };
+
+  const FlowSettings& settings() const { return *queue_.settings().flow; }
+  const GroupException* exception_of(const Group& group) const;
+  const std::optional<Rate>& rate_of(const Group& group) const;
+  bool breaker_is_open(const Group& group) const {
+    return group.breaker.is_open() && group.streak >= closed_below_;
+  }
+  void close_breaker(Group& group);
+  Hold hold_of(const Group& group);
+  Ref next_of(const Group& group, Want want);
+  Ref next_in_line(Want want);
+  void wake_at(Ref ref, uint64_t time_ms);
+  void open_gates();
+  GroupLook look_at(const Group& group, std::string key);
+
+  QueueContext& queue_;
+  WorkShare& work_;
+  ScratchPages& pages_;
+  GroupIndex& index_;
+
+  Counts counts_;
+  std::shared_ptr<const GroupExceptions> exceptions_;
+  boost::unordered_flat_map<uint64_t, const GroupException*> exceptions_by_hash_;
+  std::unique_ptr<DueIndex> wake_ups_;  // An entry's `counter` is the group.
+  boost::container::deque<Gate> gates_;
+  Ticket awaited_ = 0;
+  size_t reviewed_ = SIZE_MAX;  // The slots from this one on have yet to learn of new settings.
+  std::set<uint64_t> purging_;  // hashes
+  uint32_t next_streak_ = 1, closed_below_ = 0;
+  RateBucket pace_;  // of the messages that came back while the disk refused writes
+  bool again_is_next_ = true;
+};
+
+}  // namespace tarry

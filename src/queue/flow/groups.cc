@@ -1,0 +1,182 @@
+#include "queue/flow/groups.h"
+
+#include <utility>
+
+#include "queue/flow/group_key.h"
+#include "queue/shard/queue_shard_impl.h"
+
+namespace tarry {
+
+Groups::Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Suspects& suspects)
+    : queue_(queue),
+      lanes_(lanes),
+      work_(work),
+      suspects_(suspects),
+      pages_(queue.home.impl().scratch),
+      unsorted_ends_(queue.store.ticket()) {}
+
+// -- Sorting
+
+/// A first round visits only the records that are out, and the second one all.
+void Groups::sort() {
+  all_sorted_ = false;
+  for (size_t i = lanes_.all().size(); i-- > 0;) {
+    if (!sort_lane(*lanes_.all()[i])) return;
+  }
+  all_sorted_ = std::exchange(deliveries_counted_, true);
+  if (all_sorted_) return;
+  sorted_.clear();
+  sort();
+}
+
+bool Groups::sort_lane(Lane& lane) {
+  if (sorted_.size() <= lane.number) sorted_.resize(size_t{lane.number} + 1);
+  Position& from = sorted_[lane.number];
+  stalled_ = false;
+  for (const Position end = lane.log->end_position(); from < end;) {
+    // Deliveries that are not counted yet would stop all others, and their number is bounded.
+    stalled_ = !pages_.trim() && deliveries_counted_;
+    if (stalled_) queue_.watch_disk();
+    if (stalled_ || !work_.may_step()) return false;
+    Fetched fetched;
+    const Fetch fetch = lane.log->next_live(from, !deliveries_counted_, fetched);
+    if (fetch != Fetch::ok) return fetch == Fetch::none;
+    const uint64_t loads = pages_.loads();
+    add(lane, fetched);
+    work_.count_steps(1 + (pages_.loads() - loads) * kStepsPerScratchLoad,
+                      fetched.record.header.size() + fetched.record.body.bytes().size());
+  }
+  return true;
+}
+
+void Groups::add(Lane& lane, const Fetched& fetched) {
+  const uint64_t message = message_id(lane.number, fetched.position);
+  Ref ref = index_.find_member(message);
+  if (ref == 0) {
+    const GroupKey key(*queue_.settings().flow->group_by, fetched.record);
+    const Ref group = turns_.group_for(key.text(), unsorted_ends_);
+    ref = index_.add_member(message);
+    ++member_count_;
+    Member& added = index_.member(ref);
+    added.group = group;
+    added.offset = fetched.position.offset;
+    added.body_bytes = static_cast<uint32_t>(fetched.record.body.size());
+    added.persistent = fetched.record.persistent;
+    added.is_new = !fetched.redelivered;
+  }
+  const bool ordered = turns_.is_ordered(index_.see_group(index_.member(ref).group));
+  if (ordered && deliveries_counted_) index_.link(ref, 0, true);
+  update(lane, fetched.position, ref);
+}
+
+// -- Following the lanes
+
+void Groups::follow(Lane& lane, const Position& position) {
+  const Ref ref = index_.find_member(message_id(lane.number, position));
+  if (ref != 0) return update(lane, position, ref);
+  const bool unsorted = lane.number >= sorted_.size() || position >= sorted_[lane.number];
+  if ((unsorted || !deliveries_counted_) && lane.log->state_of(position) == RecordState::ended)
+    unsorted_ends_ = queue_.store.ticket();
+}
+
+void Groups::update(Lane& lane, const Position& position, Ref ref) {
+  const RecordState found = lane.log->state_of(position);
+  if (found == RecordState::ended) return remove(ref);
+  Member& member = index_.member(ref);
+  const bool held = found == RecordState::held;
+  const bool returned = held && lane.returns.find(DueReturns::kByPosition, position);
+  const RequeuedRuns::Entry* requeued = held && !returned ? lane.find_requeued(position) : nullptr;
+  Member::State state = found == RecordState::halted ? Member::halted : Member::waiting;
+  if (found == RecordState::fresh || returned || requeued) state = Member::ready;
+  if (found == RecordState::out) {
+    if (member.state != Member::absent) return;  // It is reported again when it comes back or ends.
+    state = Member::unacked;
+  }
+  if (found != RecordState::fresh && (!requeued || requeued->redelivered)) member.is_new = false;
+  member.suspect = suspects_.contains(message_id(lane.number, position));
+  member.paced = requeued && lane.paced && lane.paced->runs().find(position);
+  member.away = false;
+  turns_.set_state(member, state);
+  if (!turns_.is_ordered(index_.see_group(member.group))) {
+    const uint16_t rank = state == Member::ready ? rank_of(lane, position, member, returned) : 0;
+    if (rank != member.rank) index_.unlink(ref);
+    // Due retries stay in the order in which they came due, as in any queue (retry-spec 24).
+    if (state == Member::ready && member.next == 0) index_.link(ref, rank, returned);
+  }
+  turns_.review(member.group);
+}
+
+uint16_t Groups::rank_of(const Lane& lane, const Position& position, const Member& member,
+                         bool returned) const {
+  if (member.suspect) return kSuspectRank;
+  if (member.paced) return kPacedRank;
+  const bool urgent = queue_.identity.type == QueueType::quorum && lane.log->is_urgent(position) &&
+                      queue_.settings().flow->group_order == GroupOrder::none;
+  return rank_for(urgent ? 1 : lane.number, returned, member.is_new);
+}
+
+void Groups::remove(Ref ref) {
+  Member& member = index_.member(ref);
+  const Ref group = member.group;
+  const bool must_be_durable = member.persistent && turns_.is_ordered(index_.see_group(group));
+  turns_.set_state(member, Member::absent);
+  index_.remove_member(ref);
+  --member_count_;
+  if (must_be_durable) turns_.wait_for_sync(group);
+  turns_.review(group);
+}
+
+// -- Delivering
+
+Position Groups::position_of_member(Ref ref) {
+  Position position = position_of_message(index_.message_of(ref));
+  position.offset = index_.member(ref).offset;
+  return position;
+}
+
+Fetch Groups::next(Want want, Pick& pick) {
+  while (deliveries_counted_ && (pick.member = turns_.next(want)) != 0) {
+    Lane& lane = *(pick.lane = &lanes_.at(lane_of_message(index_.message_of(pick.member))));
+    const Position position = position_of_member(pick.member);
+    Member& member = index_.member(pick.member);
+    // Only this group has to wait until the message's raised counter is durable.
+    const auto* requeued = member.is_new ? nullptr : lane.requeued.find(position);
+    if (requeued && !queue_.store.passed(requeued->ticket) && turns_.wait_for_sync(member.group)) {
+      turns_.review(member.group);
+      continue;
+    }
+    const Fetch fetch = lanes_.head_at(lane, position, pick.head, member.body_bytes);
+    if (fetch != Fetch::none) return fetch;
+    member.away = true;  // If it is damaged instead, its log reports that as a change.
+    turns_.review(member.group);
+  }
+  return Fetch::none;
+}
+
+void Groups::note_handed_out(const Pick& pick) {
+  Member& member = index_.member(pick.member);
+  turns_.set_state(member, Member::unacked);
+  if (!turns_.is_ordered(index_.see_group(member.group))) index_.unlink(pick.member);
+  turns_.note_delivery(member, index_.message_of(pick.member));
+}
+
+uint64_t Groups::drop_ready(std::string_view key, uint64_t most) {
+  const Ref group = index_.find_group(key, index_.hash_of(key));
+  uint64_t dropped = 0;
+  // The index follows later, so its lists do not change during this walk.
+  for (Ref list = group ? index_.group(group).first : 0; list;
+       list = index_.member(list).next_list) {
+    Ref ref = list;
+    do {
+      Lane& lane = lanes_.at(lane_of_message(index_.message_of(ref)));
+      const Member& member = index_.member(ref);
+      if (member.state == Member::ready)
+        dropped += lane.drop_ready(position_of_member(ref), member.body_bytes);
+      ref = member.next;
+    } while (ref != list && dropped < most);
+    if (dropped == most) break;
+  }
+  return dropped;
+}
+
+}  // namespace tarry

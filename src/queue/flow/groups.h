@@ -1,0 +1,63 @@
+#pragma once
+
+#include <cstdint>
+#include <string_view>
+#include <vector>
+
+#include "queue/core/work_share.h"
+#include "queue/flow/group_index.h"
+#include "queue/flow/group_turns.h"
+#include "queue/flow/suspects.h"
+
+namespace tarry {
+
+/// Keeps the GroupIndex in step with the lanes, which stay the only truth about each message. It
+/// sorts new records into their groups (flow-spec 42), follows the changes that the logs report,
+/// and finds the message that GroupTurns names. Flow catches the ScratchPages::Lost of any call.
+class Groups {
+ public:
+  Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Suspects& suspects);
+
+  GroupTurns& turns() { return turns_; }
+  const GroupTurns& turns() const { return turns_; }
+  uint64_t member_count() const { return member_count_; }
+  /// Returns true if the latest sort() has reached the end of every log.
+  bool all_sorted() const { return all_sorted_; }
+  /// Returns true while the disk keeps the index from growing.
+  bool stalled() const { return stalled_; }
+  /// Limits and order hold only when the deliveries from before the index have been counted.
+  bool may_deliver() const { return deliveries_counted_ && turns_.has_turn(); }
+
+  /// Each of these does a bounded part, and asks for a turn if there is more.
+  void sort();
+  Fetch next(Want want, Pick& pick);
+  void note_handed_out(const Pick& pick);
+  /// Call this for each record that its log reports as changed.
+  void follow(Lane& lane, const Position& position);
+  /// Removes up to `most` ready messages of a group, and returns how many it has found.
+  uint64_t drop_ready(std::string_view key, uint64_t most);
+
+ private:
+  bool sort_lane(Lane& lane);
+  void add(Lane& lane, const Fetched& fetched);
+  void update(Lane& lane, const Position& position, Ref ref);
+  uint16_t rank_of(const Lane& lane, const Position& position, const Member& member,
+                   bool returned) const;
+  void remove(Ref ref);
+  Position position_of_member(Ref ref);
+
+  QueueContext& queue_;
+  Lanes& lanes_;
+  WorkShare& work_;
+  const Suspects& suspects_;
+  ScratchPages& pages_;
+
+  GroupIndex index_{pages_};
+  GroupTurns turns_{queue_, work_, pages_, index_};
+  std::vector<Position> sorted_;  // by lane: where sorting goes on
+  uint64_t member_count_ = 0;
+  Ticket unsorted_ends_;  // covers the ends of messages whose groups are not known
+  bool deliveries_counted_ = false, all_sorted_ = false, stalled_ = false;
+};
+
+}  // namespace tarry

@@ -1,0 +1,42 @@
+#pragma once
+
+#include <cstdint>
+
+#include "queue/ready/lanes.h"
+
+// The values that the parts of a queue's flow exchange.
+namespace tarry {
+
+/// Names a message of any lane in one word. A segment has fewer than 2^24 records.
+constexpr uint64_t message_id(uint8_t lane, const Position& position) {
+  return position_key(position) | uint64_t{lane} << 24;
+}
+constexpr uint8_t lane_of_message(uint64_t id) { return static_cast<uint8_t>(id >> 24); }
+constexpr Position position_of_message(uint64_t id) { return position_of(id & ~0xff000000ULL); }
+
+/// The kind of message that a delivery is looking for.
+enum class Want : uint8_t {
+  usual,
+  new_first,  // during a streak (flow-spec 20)
+  oldest_new,
+  newest_new,  // These two are probes (flow-spec 23).
+  suspect,
+};
+
+/// The message that may go next. It is still in its place.
+struct Pick {
+  Lane* lane = nullptr;
+  Head head;
+  uint32_t member = 0;  // its entry in the GroupIndex, if the queue has groups
+};
+
+/// What the end of a delivery means for breakers and suspects.
+struct Ending {
+  bool success = false;      // It was acknowledged.
+  bool comes_back = false;   // It is a return that would usually raise the counter.
+  bool failure = false;      // It is a return of a kind that the queue delays.
+  bool lost = false;         // Its channel has ended, or its consumer's time has run out.
+  bool by_consumer = false;  // The consumer has settled it in some way.
+};
+
+}  // namespace tarry

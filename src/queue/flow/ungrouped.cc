@@ -1,0 +1,59 @@
+#include "queue/flow/ungrouped.h"
+
+namespace tarry {
+namespace {
+
+Fetch next_suspect(Lanes& lanes, Suspects& suspects, Pick& pick) {
+  while (!suspects.ready().empty()) {
+    const uint64_t message = suspects.ready().first_key();
+    pick.lane = &lanes.at(lane_of_message(message));
+    const Fetch fetch = lanes.head_at(*pick.lane, position_of_message(message), pick.head);
+    if (fetch != Fetch::none) return fetch;
+    suspects.follow(*pick.lane, position_of_message(message));  // A peek or a redrive has it.
+  }
+  return Fetch::none;
+}
+
+/// A message that was put back without having been delivered is still new.
+Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
+  const bool has_fresh = lane.log->fresh_count() > 0;
+  if (const auto last = newest && has_fresh ? lane.log->last_fresh() : std::nullopt)
+    return lanes.head_at(lane, *last, head);
+  if (!lane.requeued.empty()) {
+    const RequeuedRuns::Entry* entry =
+        lane.requeued.first_that([](const RequeuedRuns::Entry& one) { return !one.redelivered; });
+    const Fetch fetch = entry ? lanes.head_at(lane, entry->run.first, head) : Fetch::none;
+    if (fetch == Fetch::pending || (fetch == Fetch::ok && !head.redelivered)) return fetch;
+  }
+  return has_fresh ? Lanes::fresh_head_of(lane, head) : Fetch::none;
+}
+
+/// Keeps the usual order, but passes over suspects. Due ones are among the returns by position.
+Fetch next_besides_suspects(Lanes& lanes, Lane& lane, const Suspects& suspects, Head& head) {
+  if (const auto due = lane.returns.first_by_due())
+    return lanes.head_at(lane, position_of(due->position), head, 0, due->due_ms);
+  const RequeuedRuns::Entry* entry = lane.requeued.first_that([&](const RequeuedRuns::Entry& one) {
+    return !suspects.contains(message_id(lane.number, one.run.first));
+  });
+  return entry ? lanes.head_at(lane, entry->run.first, head) : Lanes::fresh_head_of(lane, head);
+}
+
+}  // namespace
+
+Fetch next_ungrouped(Lanes& lanes, Suspects& suspects, Want want, Pick& pick) {
+  if (want == Want::suspect) return next_suspect(lanes, suspects, pick);
+  const bool probe = want == Want::oldest_new || want == Want::newest_new;
+  for (size_t i = lanes.all().size(); i-- > 0;) {
+    Lane& lane = *(pick.lane = lanes.all()[i]);
+    Fetch fetch = Fetch::none;
+    if (want != Want::usual) fetch = next_new(lanes, lane, want == Want::newest_new, pick.head);
+    if (fetch == Fetch::none && !probe) {
+      fetch = suspects.ready().empty() ? lanes.head_of(lane, pick.head)
+                                       : next_besides_suspects(lanes, lane, suspects, pick.head);
+    }
+    if (fetch != Fetch::none) return fetch;
+  }
+  return probe ? next_ungrouped(lanes, suspects, Want::usual, pick) : Fetch::none;
+}
+
+}  // namespace tarry

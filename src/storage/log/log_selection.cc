@@ -1,0 +1,96 @@
+// What an owner needs that takes records in an order of its own, and keeps an index of them.
+#include <algorithm>
+
+#include "storage/log/log_state.h"
+
+namespace tarry {
+
+RecordState LogReader::state_in(const Segment& segment, uint32_t ordinal) const {
+  if (ordinal >= segment.count || segment.is_gone(ordinal) || segment.dying.test(ordinal))
+    return RecordState::ended;
+  if (segment.held.test(ordinal))
+    return segment.halted.test(ordinal) ? RecordState::halted : RecordState::held;
+  const bool taken = ordinal < delivered_in(segment) || segment.not_fresh.test(ordinal);
+  return taken ? RecordState::out : RecordState::fresh;
+}
+
+Fetch LogReader::next_live(Position& from, bool only_out, Fetched& out) {
+  auto it = std::ranges::lower_bound(log_.segments, from.segment, {}, &Segment::number);
+  for (; it != log_.segments.end(); ++it) {
+    Segment& segment = **it;
+    if (segment.number > from.segment) from = {segment.number, 0, 0};
+    const bool any_ahead = !only_out || !segment.not_fresh.empty();
+    const uint32_t end = segment.all_gone() ? 0 : any_ahead ? segment.count : delivered_in(segment);
+    for (; from.ordinal < end; from = {segment.number, from.ordinal + 1, 0}) {
+      const RecordState state = state_in(segment, from.ordinal);
+      if (only_out ? state != RecordState::out : state == RecordState::ended) continue;
+      uint32_t offset = 0;
+      LocatedRecord at;
+      Fetch fetch = find_record(segment, from, offset, at);
+      const uint32_t behind = fetch == Fetch::ok ? offset + at.head.length : 0;
+      if (fetch == Fetch::ok) fill(segment, from.ordinal, offset, at, out);
+      // This has it repaired, or gives it up.
+      if (fetch == Fetch::none) fetch = read({segment.number, from.ordinal, 0}, out);
+      if (fetch == Fetch::ok) from = {segment.number, from.ordinal + 1, behind};
+      if (fetch != Fetch::none) return fetch;
+    }
+  }
+  from = std::max(from, log_.end_position());
+  return Fetch::none;
+}
+
+Fetch LogReader::read_scattered(const Position& position, uint32_t body_bytes, Fetched& out) {
+  constexpr uint32_t kNearRecords = 16, kUsualHeadBytes = 1024;
+  const Position last = std::exchange(last_scattered_, position);
+  const bool near =
+      last.segment == position.segment && position.ordinal - last.ordinal <= kNearRecords;
+  Segment* segment = near || position.offset == 0 ? nullptr : log_.find(position.segment);
+  LocatedRecord at;
+  if (!segment || segment->is_gone(position.ordinal) || segment->errors.has(position.ordinal) ||
+      !windows_.locate_alone(*segment, position, body_bytes + kUsualHeadBytes, at) ||
+      at.head.has_body_file())
+    return read(position, out);
+  fill(*segment, position.ordinal, position.offset, at, out);
+  return Fetch::ok;
+}
+
+void LogReader::advance_cursor() {
+  if (log_.segments.empty()) return;
+  const Position at =
+      cursor_.segment ? Position{cursor_.segment->number, cursor_.ordinal} : Position{};
+  if (at == log_.end_position() || (cursor_.segment && is_fresh(at))) return;
+  Fetched unused;
+  log_.fresh_count == 0 ? skip_all() : void(peek(unused));
+  log_.list_sweep();
+  log_.list_lazy();
+}
+
+RecordState MessageLog::state_of(const Position& position) const {
+  const Segment* segment = state_->find(position.segment);
+  return segment ? state_->reader.state_in(*segment, position.ordinal) : RecordState::ended;
+}
+Fetch MessageLog::next_live(Position& from, bool only_out, Fetched& out) {
+  return state_->reader.next_live(from, only_out, out);
+}
+Fetch MessageLog::read_scattered(const Position& position, uint32_t body_bytes, Fetched& out) {
+  return state_->reader.read_scattered(position, body_bytes, out);
+}
+bool MessageLog::cursor_is_at(const Position& position) const {
+  return state_->reader.cursor_is_at(position);
+}
+void MessageLog::advance_cursor() { state_->reader.advance_cursor(); }
+
+std::optional<Position> MessageLog::last_fresh() const {
+  for (size_t n = state_->segments.size(); n-- > 0;) {
+    const Segment& segment = *state_->segments[n];
+    for (uint32_t i = segment.count; i-- > state_->reader.delivered_in(segment);) {
+      if (state_->reader.state_in(segment, i) == RecordState::fresh)
+        return Position{segment.number, i, 0};
+    }
+  }
+  return std::nullopt;
+}
+
+void MessageLog::report_changes_to(std::vector<Run>* changes) { state_->changes = changes; }
+
+}  // namespace tarry
