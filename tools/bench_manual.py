@@ -127,7 +127,8 @@ class Manual:
     def print_sections(self, names: list[str]) -> int:
         sections = {"machine": ("Machine and method", self.machine),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
-                    "retries": ("Retries and backlogs", self.retries), "queues": ("Very many queues", self.queues),
+                    "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
+                    "queues": ("Very many queues", self.queues),
                     "small": ("Small machines", self.small), "tls": ("TLS", self.tls),
                     "cluster": ("Cluster", self.cluster)}
         if unknown := set(names) - set(sections):
@@ -192,6 +193,26 @@ class Manual:
                               restart)
         yield from self.alone("B1r", (f"Publishing {backlog} messages without a consumer", cell("fill_per_s")), memory,
                               restart, ("Consuming them", cell("drain_per_s")))
+
+    def groups(self) -> Lines:
+        def speed(name: str, key: str = "received_per_s") -> str:
+            found = attempt(self.run, name, ["tarrymq"], self.options.rounds)
+            return rate(found["tarrymq"][key]) if found else FAILED
+
+        def confined(keys: int, order: str) -> Figures:
+            with sizing.small_broker(128) as broker:
+                return sizing.grouped_backlog(broker, count, keys, order)
+
+        yield head("Workload", "With groups", "Plain queue")
+        yield row("1,000 groups, one publisher and one consumer", speed("G1"), speed("G1 plain"))
+        yield row("Consuming a backlog of 1,000 groups", speed("G2", "drain_per_s"), speed("G2 plain", "drain_per_s"))
+        yield row("10,000 groups with order, four consumers", speed("G3"), "")
+        count = int(10_000_000 * self.options.scale)
+        cells = cell("fill_per_s"), cell("sorted_per_s"), cell("drain_per_s"), cell("peak_bytes", size)
+        yield head(f"{count:,} messages in 128 MiB", "Publishing", "Sorting after a start", "Consuming", "Peak memory")
+        for title, keys, order in ("One group", 1, "none"), (f"{count // 10:,} groups with order", count // 10, "keep"):
+            found = attempt(confined, keys, order)
+            yield row(title, *(form(found) if found else FAILED for form in cells))
 
     def queues(self) -> Lines:
         names = [f"many-queues.orders.{n}" for n in range(self.queue_count)]

@@ -7,9 +7,10 @@ import json
 import os
 import statistics
 import subprocess
+import time
 from typing import Any, Iterator
 
-from harness import PERF, Broker, check
+from harness import PERF, Broker, check, holds_within
 from harness.client import connect, receive
 from harness.small_machine import MIB, SmallMachine
 from harness.wire import Gone, Wire, short, table
@@ -28,12 +29,12 @@ def small_broker(memory_mib: int) -> Iterator[Broker]:
         broker.end()
 
 
-def perf(broker: Broker, *args: str) -> Any:
+def perf(broker: Broker, *args: str, timeout: int = 120) -> Any:
     """Runs tarrymqperf on the cores that the broker does not use, if there are any."""
     cores = os.sched_getaffinity(0) - os.sched_getaffinity(broker.pid) or os.sched_getaffinity(0)
     return json.loads(subprocess.check_output(
         ["taskset", "-c", ",".join(map(str, cores)), PERF, "--confirm-window", "1000",
-         "--uri", f"amqp://guest:guest@127.0.0.1:{broker.amqp}/", "--json-only", *args], timeout=120))
+         "--uri", f"amqp://guest:guest@127.0.0.1:{broker.amqp}/", "--json-only", *args], timeout=timeout))
 
 
 def rate(broker: Broker, rounds: int, seconds: float, *args: str) -> float:
@@ -97,3 +98,28 @@ def largest_message(broker: Broker) -> str:
                 return f"{size // MIB} MiB"
         size //= 2
     raise AssertionError("not even a message of 1 MiB gets through")
+
+
+def grouped_backlog(broker: Broker, count: int, keys: int, order: str) -> dict[str, float]:
+    """Fills a queue with groups, kills the broker, lets it sort again, and takes every message in its key's order."""
+    arguments = ["backlog", "--count", str(count), "--size", "100", "--keys", str(keys), "--prefetch", "1000",
+                 "--ack-batch", "100", *PERSISTENT, "--queue-args", "x-group-by=header:key", f"x-group-order={order}"]
+
+    def seconds_until_sorted(since: float) -> float:
+        def is_sorted() -> bool:
+            flow = broker.api("queues/%2F/tarrymqperf.0/flow")
+            return bool(flow["groups"] > 0 and flow["unsorted"] == 0)
+
+        check(holds_within(is_sorted, 1800), "the queue was not sorted")
+        return time.monotonic() - since
+
+    found = perf(broker, *arguments, "--fill-only", timeout=1800)
+    seconds_until_sorted(0)
+    groups = broker.api("queues/%2F/tarrymqperf.0/flow")["groups"]
+    check(0.9 * keys < groups <= keys, f"{groups} groups for {keys} keys")
+    check(not broker.kill(), "the broker ended by itself")
+    began = time.monotonic()
+    broker.start()
+    sorted_per_s = count / seconds_until_sorted(began)
+    found |= perf(broker, *arguments, "--drain-only", timeout=3600)
+    return {**found, "sorted_per_s": sorted_per_s, "peak_bytes": broker.peak_mib() * MIB}

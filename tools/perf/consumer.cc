@@ -17,7 +17,8 @@ Consumer::Consumer(const Options& options, uint32_t index, uint32_t publishers, 
       findings_(findings),
       ledger_(findings.ledgers[index % options.queues % findings.ledgers.size()]),
       size_bytes_(options.size_bytes),
-      last_(publishers, -1) {
+      keys_(std::max(options.keys, 1u)),
+      last_(size_t{publishers} * keys_, -1) {
   // A batch that the prefetch does not allow to fill would wait for ever.
   ack_batch_ = options.ack_batch;
   if (options.prefetch > 0) ack_batch_ = std::min(ack_batch_, options.prefetch);
@@ -75,10 +76,11 @@ void Consumer::note(uint64_t number) {
     return;
   }
   auto sequence = static_cast<int64_t>(MessageNumber::sequence(number));
-  uint32_t publisher = MessageNumber::publisher(number);
-  if (publisher >= last_.size()) return;  // counted by the ledger
-  if (sequence <= last_[publisher]) ++findings_.out_of_order;
-  last_[publisher] = sequence;
+  size_t stream = size_t{MessageNumber::publisher(number)} * keys_;
+  if (keys_ > 1) stream += MessageNumber::key(number, keys_);
+  if (stream >= last_.size()) return;  // counted by the ledger
+  if (sequence <= last_[stream]) ++findings_.out_of_order;
+  last_[stream] = sequence;
 }
 
 void Consumer::on_message() {

@@ -50,7 +50,8 @@ class Consumer {
   uint64_t delivery_tag_ = 0, whole_tag_ = 0;  // of the last delivery that began, that came whole
   uint64_t body_bytes_ = 0, body_left_ = 0, received_ = 0;
   bool redelivered_ = false;
-  std::vector<int64_t> last_;  // by publisher
+  const uint32_t keys_;
+  std::vector<int64_t> last_;  // the latest sequence of each publisher and key
 };
 
 }  // namespace tarry::perf

@@ -186,6 +186,9 @@ int main(int argc, char** argv) {
       ->check(CLI::Range(0, 65535));
   app.add_option("--rate", options.rate,
                  "Messages per second for each publisher; 0 means as fast as possible");
+  app.add_option("--keys", options.keys,
+                 "Give each message a header named key, with one of this many values at random; "
+                 "order is then checked for each key");
   app.add_option("--queue-args", queue_arguments, "Arguments for the queues, each as key=value");
   app.add_option("--queue-prefix", options.queue_prefix,
                  "Name the queues PREFIX.0, PREFIX.1 and so on (default tarrymqperf)");

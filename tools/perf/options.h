@@ -20,6 +20,7 @@ struct Options {
   bool persistent = false, durable = false;
   uint32_t confirm_window = 0, ack_batch = 0, prefetch = 0;
   uint64_t rate = 0;
+  uint32_t keys = 0;
   std::vector<std::pair<std::string, std::string>> queue_arguments;
   std::string queue_prefix = "tarrymqperf";
   double drain_seconds = 30;

@@ -20,6 +20,7 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
       counters_(counters),
       index_(index),
       window_(options.confirm_window),
+      keys_(options.keys),
       count_(count),
       rate_(options.rate),
       numbered_(options.size_bytes >= kNumberBytes),
@@ -27,11 +28,12 @@ Publisher::Publisher(const Options& options, uint32_t index, uint64_t count, Cou
   if (window_ > 0) link_.call(85, 10, std::string(1, '\0'), 11);
   auto encode = [&](uint32_t queue) {
     return encode_publish(exchange_name(options), routing_key(options, queue), options.persistent,
-                          std::string(options.size_bytes, 'x'), link_.frame_max());
+                          std::string(options.size_bytes, 'x'), link_.frame_max(), keys_ > 0);
   };
   auto message = encode(index % options.queues);
   stride_ = message.bytes.size();
   body_offset_ = message.body_offset;
+  key_offset_ = message.key_offset;
   batch_messages_ = std::max<uint64_t>(1, kBatchBytes / stride_);
   for (uint64_t i = 0; i < batch_messages_; ++i) {
     // A topic's keys are all of one length.
@@ -59,6 +61,10 @@ bool Publisher::begin_batch(int64_t now) {
       store64(at, MessageNumber::make(index_, sequence_ + i));
       if (stamped_) store64(at + kNumberBytes, static_cast<uint64_t>(now));
     }
+  }
+  for (uint64_t i = 0; keys_ > 0 && i < n; ++i) {
+    store64(batch_.data() + i * stride_ + key_offset_,
+            MessageNumber::key(MessageNumber::make(index_, sequence_ + i), keys_));
   }
   sequence_ += n;
   if (window_ > 0) unconfirmed_.push_back({sequence_, now_ns()});

@@ -53,10 +53,10 @@ class Publisher {
 
   Link link_;
   Counters& counters_;
-  const uint32_t index_, window_;
+  const uint32_t index_, window_, keys_;
   const uint64_t count_, rate_;
   std::string batch_;  // of kept messages, each `stride_` long
-  size_t stride_ = 0, body_offset_ = 0;
+  size_t stride_ = 0, body_offset_ = 0, key_offset_ = 0;
   bool numbered_ = false, stamped_ = false;
   uint64_t batch_messages_ = 1;
   size_t batch_at_ = 0, batch_end_ = 0;

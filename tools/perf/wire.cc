@@ -34,14 +34,18 @@ std::string method_frame(uint16_t channel, uint16_t class_id, uint16_t method_id
 }
 
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
-                              bool persistent, std::string_view body, uint32_t frame_max) {
-  constexpr uint16_t kChannel = 1, kDeliveryModeFlag = 1 << 12;
+                              bool persistent, std::string_view body, uint32_t frame_max,
+                              bool keyed) {
+  constexpr uint16_t kChannel = 1, kHeadersFlag = 1 << 13, kDeliveryModeFlag = 1 << 12;
   EncodedPublish out;
   Encoder publish;
   publish.u16(0).short_string(exchange).short_string(routing_key).u8(0);
   out.bytes = method_frame(kChannel, 60, 40, publish.bytes);
   Encoder header;
-  header.u16(60).u16(0).u64(body.size()).u16(kDeliveryModeFlag).u8(persistent ? 2 : 1);
+  header.u16(60).u16(0).u64(body.size()).u16(kDeliveryModeFlag | (keyed ? kHeadersFlag : 0));
+  if (keyed) header.u32(13).short_string("key").u8('l').u64(0);
+  out.key_offset = out.bytes.size() + kFrameHead + header.bytes.size() - 8;
+  header.u8(persistent ? 2 : 1);
   out.bytes += frame(kHeaderFrame, kChannel, header.bytes);
   out.body_offset = out.bytes.size() + kFrameHead;
   size_t part_max = frame_max - kFrameOverhead;

@@ -80,8 +80,10 @@ inline constexpr uint32_t kConnectionClose = method_key(10, 50), kChannelClose =
 struct EncodedPublish {
   std::string bytes;
   size_t body_offset = 0;
+  size_t key_offset = 0;  // of the 8 bytes of the header `key`, if it has one
 };
 EncodedPublish encode_publish(std::string_view exchange, std::string_view routing_key,
-                              bool persistent, std::string_view body, uint32_t frame_max);
+                              bool persistent, std::string_view body, uint32_t frame_max,
+                              bool keyed = false);
 
 }  // namespace tarry::perf
