@@ -18,6 +18,13 @@ export const QUEUE_ARGUMENTS = {
   'x-single-active-consumer': 'if true, only one consumer receives messages at a time',
   'x-delivery-limit': 'maximum number of redeliveries before a message is dead-lettered',
   'x-queue-type': 'classic or quorum; a quorum queue stores every message, whatever its delivery mode',
+  'x-group-by': 'key of the groups that take turns: header:NAME, routing-key, correlation-id, user-id or queue',
+  'x-group-order': 'order within each group: none, keep or strict',
+  'x-group-limit': 'maximum number of unacknowledged deliveries of one group',
+  'x-group-rate': 'rate of each group, such as 10/s',
+  'x-rate-limit': 'rate of the queue, such as 10/s or 1000/h burst 50',
+  'x-breaker-failures': 'number of different messages that must fail in a row to open the breaker',
+  'x-isolate-suspects': 'if true, messages that were lost with a worker go out alone',
 };
 const ARGUMENT_OF = { min: 'x-delayed-retry-min', multiplier: 'x-delayed-retry-multiplier', max: 'x-delayed-retry-max',
   delays: 'x-delayed-retry-delays', limit: 'x-delivery-limit', jitter: 'x-delayed-retry-jitter', max_age: 'x-delayed-retry-max-age' };

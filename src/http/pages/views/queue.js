@@ -14,6 +14,8 @@ import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { Publish } from './publish.js';
 import { QueueDead } from './queue_dead.js';
+import { Held, QueueFlow, pause } from './queue_flow.js';
+import { QueueGroups } from './queue_groups.js';
 import { QueueMessages } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueueWaiting } from './queue_waiting.js';
@@ -33,7 +35,7 @@ function Now({ q, live, range, vhost, name }) {
       <${Figure} label="Ready" value=${count(q.messages_ready)} note=${bytes(q.message_bytes_ready)} />
       <${Figure} label="Unacked" title="Delivered but not yet acknowledged" value=${count(q.messages_unacknowledged)} note=${bytes(q.message_bytes_unacknowledged)} />
       ${can_have_waiting(q) && html`<${Figure} label="Waiting" value=${count(q.messages_delayed)} kind="wait"
-          note=${q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` : 'none waiting'} to=${link(['queues', vhost, name], { tab: 'waiting' })} />`}
+          note=${q.next_due_at ? html`next <${Countdown} at=${q.next_due_at} />` : q.groups_halted ? 'halted' : 'none waiting'} to=${link(['queues', vhost, name], { tab: 'waiting' })} />`}
       <${Figure} label="Consumers" value=${count(q.consumers)} kind=${!q.consumers && q.messages_ready ? 'bad' : ''} />
       <${Figure} label="In" value=${per_second('publish')} note=${count(stats.publish)} />
       <${Figure} label="Out" value=${per_second('deliver_get')} note=${count(stats.deliver_get)} />
@@ -86,6 +88,8 @@ export function Queue({ of: [vhost, name] }) {
   const bindings = useBindings(search.tab === 'bindings' ? `${here}/bindings` : null);
   const q = live.data;
   const own = q && !q.internal;
+  const flow = useLive(own ? `${here}/flow` : null);
+  const changed = () => { live.again(); flow.again(); };
 
   const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
   const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} move />`)
@@ -108,18 +112,24 @@ export function Queue({ of: [vhost, name] }) {
   };
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button><button onClick=${move}>Move …</button>`}
+    ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
     <button onClick=${purge}>Purge …</button><button class="danger" onClick=${remove}>Delete …</button>`;
   const tabs = own ? [['', 'Status'], ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_delayed]] : []),
-    ['retry', 'Retry schedule'], ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
-  const tab = tabs.some(([key]) => key === search.tab) ? search.tab : '';
+    ['retry', 'Retry schedule'], ['flow', 'Flow'], ...(flow.data?.effective.group_by ? [['groups', 'Groups', flow.data.groups]] : []),
+    ['messages', 'Messages'], ['dead', 'Dead letters'], ['consumers', 'Consumers', q.consumers], ['bindings', 'Bindings']] : [];
+  const other_tab = search.tab === 'groups' ? 'flow' : '';   // It says why there are no groups to show.
+  const tab = tabs.some(([key]) => key === search.tab) ? search.tab : other_tab;
   return html`
     <${Title} note=${`queue in vhost ${vhost}`} tools=${tools}><span class="name">${name}</span><//>
     <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a>`}>${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />` : html`
+      <${Held} q=${q} flow=${flow} changed=${changed} />
       <div class="tab-row"><${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
         ${tab === '' && html`<${RangeChoice} range=${range} keys=${QUEUE_RANGES} />`}</div>
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} />`}
-      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${live.again} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${flow.data?.effective.group_by} halted=${q.groups_halted} changed=${changed} />`}
+      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
+      ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
+      ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} changed=${changed} />`}
       ${tab === 'messages' && html`<${QueueMessages} vhost=${vhost} name=${name} q=${q} done=${live.again} />`}
       ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0

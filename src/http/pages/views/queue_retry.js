@@ -11,7 +11,7 @@ import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule, has_first_
 
 export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
 
-const has_values = (settings) => Object.values(settings ?? {}).some((value) => value !== null);
+export const has_values = (settings) => Object.values(settings ?? {}).some((value) => value !== null);
 const has_override = (data) => has_values(data.override);
 
 /** Returns the settings that apply where the override has none. */
@@ -43,25 +43,26 @@ function Override({ close, here, data, policy_limit }) {
     <//>`;
 }
 
-const Value = ({ of, name }) => {
+const Value = ({ of, name, show }) => {
   const value = of?.[name] ?? null;
   if (value === null) return html`<span class="quiet">–</span>`;
-  const text = setting_text(name, value);
+  const text = show(name, value);
   return html`<span title=${['min', 'max', 'max_age'].includes(name) ? `${count(value)} ms` : undefined}>${text}</span>`;
 };
 
-function Settings({ data }) {
+/** A table of where each of `keys` comes from. `show(key, value)` writes a value. */
+export function Settings({ label: title, data, keys, show }) {
   const layers = [['Rule', data.rule], ['Declared', data.declared], ['Override', data.override]].filter(([, values]) => has_values(values));
   return html`
-    <div class="table-frame" tabindex="0" role="region" aria-label="Retry settings">
+    <div class="table-frame" tabindex="0" role="region" aria-label=${title}>
       <table class="rows">
         <thead><tr><th scope="col">Setting</th><th scope="col" class="num">Effective</th><th scope="col">Source</th>
           ${layers.map(([label]) => html`<th key=${label} scope="col" class="num">${label}</th>`)}</tr></thead>
-        <tbody>${[...RETRY_KEYS, ['type', 'Type']].map(([key, label]) => html`
+        <tbody>${keys.map(([key, label]) => html`
           <tr key=${key}><th scope="row">${label}</th>
-            <td class="num strong"><${Value} of=${data.effective} name=${key} /></td>
+            <td class="num strong"><${Value} of=${data.effective} name=${key} show=${show} /></td>
             <td>${data.sources[key] ?? (key === 'type' && data.effective.type ? 'declared' : '')}</td>
-            ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} /></td>`)}
+            ${layers.map(([layer, values]) => html`<td key=${layer} class="num"><${Value} of=${values} name=${key} show=${show} /></td>`)}
           </tr>`)}</tbody>
       </table>
     </div>`;
@@ -111,7 +112,7 @@ export function QueueRetry({ vhost, name, q, changed }) {
               <${RetriesOff} data=${data} waiting=${q.messages_delayed} /><//>`}
           ${[data.effective, data.declared, data.override].some(has_values) && html`<${Panel} title="Settings" tools=${tools}>
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
-            <${Settings} data=${data} />
+            <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, ['type', 'Type']]} show=${setting_text} />
             <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
               restarts, and clients keep declaring the queue with its original arguments.</p>
           <//>`}

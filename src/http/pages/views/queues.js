@@ -12,8 +12,15 @@ import { DeclareQueue } from './declare_queue.js';
 
 const moved = (key) => (q) => html`<${Rate} of=${q.message_stats?.[key + '_details']?.rate ?? 0} />`;
 
+/** Why a queue delivers nothing, or not to every group. */
+const Holds = ({ q }) => html`
+  ${q.state === 'paused' && html` <${Badge} kind="warn">paused<//>`}
+  ${q.breaker_open > 0 && html` <${Badge} kind="bad">breaker open<//>`}
+  ${q.groups_breaker_open > 0 && html` <${Badge} kind="bad">${many(q.groups_breaker_open, 'group breaker')} open<//>`}
+  ${q.groups_halted > 0 && html` <${Badge} kind="bad">${many(q.groups_halted, 'group')} halted<//>`}`;
+
 const COLUMNS = [
-  { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${q.internal && html` <${Badge} kind="wait" title=${`Waiting messages of ${q.owner}`}>waiting<//>`}` },
+  { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />${q.internal && html` <${Badge} kind="wait" title=${`Waiting messages of ${q.owner}`}>waiting<//>`}<${Holds} q=${q} />` },
   { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (q) => html`<span class="name">${q.vhost}</span>` },
   { key: 'features', label: 'Features', wide: true, cell: (q) => html`<${QueueFeatures} queue=${q} />${q.policy && html` <${Badge} kind="given" title="Policy">${q.policy}<//>`}` },
   { key: 'ready', label: 'Ready', sort: 'messages_ready', num: true, always: true, cell: (q) => html`<${Count} of=${q.messages_ready} />` },
@@ -29,7 +36,7 @@ const COLUMNS = [
   { key: 'disk', label: 'Disk', sort: 'disk_bytes', num: true, wide: true, cell: (q) => html`<${Bytes} of=${q.disk_bytes ?? 0} />` },
 ];
 const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'operator_policy',
-  'retry_enabled', 'retry_rule',
+  'retry_enabled', 'retry_rule', 'state', 'breaker_open', 'groups_breaker_open', 'groups_halted',
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'next_due_at', 'consumers', 'disk_bytes', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details'].join();
 

@@ -1,16 +1,19 @@
 // Retry rules: the list, and the form that shows a dry run before it saves a rule.
 import { del, get, may, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { Choice, Text, useForm } from '../js/form.js';
+import { Check, Choice, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useVhosts } from './exchanges.js';
+import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
 import { Coverage, Skipped } from './rule_coverage.js';
 import { Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, retry_texts, retry_values, setting_text } from './schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
+
+const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 
 /** Returns what the rule would cover, without changing anything. */
 const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dry_run: true });
@@ -27,8 +30,10 @@ function Edit({ close, vhost, rule }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0) });
   const [texts, change_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
+  const [flow, change_flow] = useForm(flow_texts(rule));
+  const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
   const review = async () => {
-    const wanted = { ...v, priority: Number(v.priority), ...retry_values(texts) };
+    const wanted = { ...v, priority: Number(v.priority), ...(has.retries && retry_values(texts)), ...(has.flow && flow_values(flow)) };
     const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}?columns=name,queues`)]);
     const replaced = rules.find((other) => other.name === v.name);
     const saved = await ask(`Dry run of retry rule ${v.name}`, (back) => html`<${Review} close=${back} rule=${wanted} coverage=${coverage} replaced=${replaced} />`);
@@ -45,10 +50,13 @@ function Edit({ close, vhost, rule }) {
           hint="a regular expression such as ^orders; an empty one matches every queue" />
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
       </div>
-      <fieldset class="inset"><legend>Retries</legend>
+      <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
+      <${Check} label="flow settings" hint="order, turns, rates, a breaker and suspects" value=${has.flow} onChange=${(on) => change_has({ flow: on })} />
+      ${has.flow && html`<fieldset class="inset"><legend>Flow</legend><${FlowFields} values=${flow} change=${change_flow} /></fieldset>`}
+      ${has.retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${texts} change=${change_texts} needs_min />
         <${Preview} texts=${texts} />
-      </fieldset>
+      </fieldset>`}
       <p class="quiet">A queue's own arguments and its override take precedence over the rule.</p>
     <//>`;
 }
@@ -70,8 +78,9 @@ const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, 
 const QueueCount = ({ of, label, show }) => (of > 0 && show
   ? html`<button class="plain name" aria-label="${count(of)} ${label}" onClick=${show}>${count(of)}</button>` : html`<${Count} of=${of} />`);
 
-const Settings = ({ of }) => html`<ul class="pairs rule-settings">${RETRY_KEYS.filter(([key]) => of[key] !== undefined).map(([key, label]) => html`
-  <li key=${key}><span class="key">${label}</span> ${setting_text(key, of[key])}</li>`)}</ul>`;
+const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
+  <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
+const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, RETRY_KEYS, setting_text)}${settings_of(of, FLOW_KEYS, flow_text)}</ul>`;
 
 /** `list.again` is set to a function that reloads the list. */
 export function RetryRules({ vhost, list }) {
@@ -79,8 +88,10 @@ export function RetryRules({ vhost, list }) {
   const edit = async (rule) => { if (await edit_rule(rule.vhost, rule)) list.again?.(); };
   const remove = async (rule) => {
     const sure = await confirm({ title: `Remove retry rule ${rule.name}?`, action: 'Remove',
-      text: `The rule covers ${many(rule.queues, 'queue')}. Unless another rule, an argument or an override gives them retries, they will `
-        + 'requeue rejected messages at once. Messages that are already waiting still come back at their due time.' });
+      text: html`The rule covers ${many(rule.queues, 'queue')}.
+        ${has_any(rule, FLOW_KEYS) && ' They lose its flow settings at once, also for their backlog.'}
+        ${has_any(rule, RETRY_KEYS) && ' Unless another rule, an argument or an override gives them retries, they will requeue rejected '
+          + 'messages at once. Messages that are already waiting still come back at their due time.'}` });
     if (sure && await attempt(() => del(rule_path(rule)), `Retry rule ${rule.name} was removed.`)) list.again?.();
   };
   const covered = (rule) => writes && (() => show_covered(rule));
@@ -94,7 +105,7 @@ export function RetryRules({ vhost, list }) {
       cell: (r) => html`<${QueueCount} of=${r.queues} label="covered by ${r.name}" show=${covered(r)} />` },
     { key: 'dropping', label: 'No DLX', sort: 'without_dead_letter_exchange', num: true, title: 'Covered queues without a dead-letter exchange, which drop messages at the limit',
       cell: (r) => html`<${QueueCount} of=${r.without_dead_letter_exchange} label="without a dead-letter exchange in ${r.name}" show=${covered(r)} />` },
-    { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues to which the rule cannot give retries',
+    { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues on which the rule, or one of its settings, has no effect',
       cell: (r) => html`<${QueueCount} of=${r.skipped.length} label="skipped by ${r.name}" show=${() => show_skipped(r)} />` },
     { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => edit(r)}>Change …</button>
         <button class="small" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
@@ -102,6 +113,6 @@ export function RetryRules({ vhost, list }) {
   return html`
     <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
       row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
-      empty="There are no retry rules. A rule gives retries to all queues whose names match a pattern, without changes to the programs that declare them." />
+      empty="There are no retry rules. A rule gives retries or flow settings to all queues whose names match a pattern, without changes to the programs that declare them." />
     ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}`;
 }

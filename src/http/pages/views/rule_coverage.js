@@ -43,7 +43,7 @@ export const Coverage = ({ of }) => html`
   <${QueueNames} title="Their own dead-letter target" warns entries=${of.queue_names_dead_lettering_to_themselves ?? []} total=${of.dead_lettering_to_themselves}
     note="A message that exceeds the limit comes back to these queues and starts over. Keep dead-letter queues out of the pattern." />
   <${QueueNames} title="No longer covered" warns entries=${of.queue_names_no_longer_covered}
-    note="These queues lose their retries, unless another rule, an argument or an override provides them." />
+    note="These queues lose the rule's retries or flow settings, unless another rule, an argument or an override provides them." />
   <${Skipped} of=${of} />
   <${QueueNames} title="Matching, but another rule wins" entries=${of.overruled} detail=${(entry) => `it follows rule "${entry.rule}"`} />
   <${QueueNames} title="Covered queues" entries=${of.queue_names} />`;

@@ -52,7 +52,7 @@ export function setting_text(key, value) {
 }
 
 /** Writes milliseconds in the largest unit that keeps them exact. */
-function exact_duration(ms) {
+export function exact_duration(ms) {
   const unit = Object.entries({ h: 36e5, m: 6e4, s: 1e3 }).find(([, size]) => ms % size === 0);
   return unit ? `${ms / unit[1]}${unit[0]}` : String(ms);
 }
@@ -70,16 +70,21 @@ const is_replaced = (texts, key) => ['min', 'multiplier'].includes(key) && Boole
 /** Lays one source of texts over another. The upper one decides between a first delay and a list. */
 export const laid_over = (lower, upper) => ({ ...lower, ...(upper.min === undefined ? {} : { delays: undefined }), ...upper });
 
+/** Turns the text of a field into what the API takes, or undefined if it is empty. Throws an Error that names the field. */
+export function field_number(label, typed, is_time = false) {
+  const text = (typed ?? '').trim();
+  if (text === '') return undefined;
+  const value = is_time ? parse_duration(text) : Number(text);
+  if (!Number.isInteger(value)) throw new Error(`${label}: "${text}" is not a ${is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
+  return value;
+}
+
 /** Texts of a form to what the API takes. Throws an Error that names the field. */
 export function retry_values(texts) {
   const out = {};
   for (const [key, label, , is_time] of RETRY_KEYS) {
     const text = is_replaced(texts, key) ? '' : (texts[key] ?? '').trim();
-    if (text === '') continue;
-    if (key === 'delays') { out.delays = text; continue; }
-    const value = is_time ? parse_duration(text) : Number(text);
-    if (!Number.isInteger(value)) throw new Error(`${label}: "${text}" is not a ${is_time ? 'duration (500, 30s, 5m, 2h)' : 'whole number'}.`);
-    out[key] = value;
+    if (text !== '') out[key] = key === 'delays' ? text : field_number(label, text, is_time);
   }
   return out;
 }

@@ -1,0 +1,215 @@
+// Pauses, breakers, groups and flow settings on the pages.
+'use strict';
+const amqp = require('amqplib');
+const { log_in, open, visit } = require('./browser.js');
+const { shoot, too_wide, violations } = require('./looks.js');
+const { LONG, until } = require('./seed.js');
+const { equal, expect, none } = require('./walks.js');
+
+const checks = [];
+const button = (within, name) => within.getByRole('button', { name });
+const dialog = (page) => page.locator('dialog').last();
+const held = (page, text) => page.locator('.held', { hasText: text });
+const MARKUP = '<img src=x onerror="owned=1">/?#%';
+const HERE = 'queues/%2F/flowing';
+const RETRIES = { 'x-delayed-retry-min': 3600000 };
+const STRICT = { ...RETRIES, 'x-group-by': 'header:key', 'x-group-order': 'strict' };
+
+/** A check that gets a page, and the queue "flowing" with these arguments and one message for each key. */
+const check = (name, args, keys, run) => checks.push({ name, async run(world) {
+  const connection = await amqp.connect(world.broker.url);
+  const channel = await connection.createConfirmChannel();
+  await channel.assertQueue('flowing', { arguments: args });
+  try {
+    for (const key of keys) channel.sendToQueue('flowing', Buffer.from('m'), { headers: { key } });
+    await channel.waitForConfirms();
+    /** Fails the next message with an error text. */
+    const fail = async (headers = {}) => {
+      const message = await until('a message', () => channel.get('flowing'));
+      channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers: { 'x-retry-error': MARKUP, ...headers } });
+      await channel.waitForConfirms();
+    };
+    const { page, troubles } = await open(world.browser, world.base, { expect_status: (answer) => answer.status() === 400 });
+    await log_in(page, world.base);
+    await run({ ...world, page, channel, fail, show: (address) => visit(page, world.base, address), flow: () => world.api.call('GET', `${HERE}/flow`) });
+    equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'a text ran as script');
+    none(troubles);
+  } finally {
+    await channel.deleteQueue('flowing');
+    await connection.close();
+  }
+} });
+
+/** Checks what the page shows now on a desktop and on a phone, as looks.js does. */
+async function looks_right(page, name) {
+  for (const [size, width, colorScheme] of [['narrow', 390, 'dark'], ['wide', 1280, 'light']]) {
+    await page.setViewportSize({ width, height: 800 });
+    await page.emulateMedia({ colorScheme });
+    await page.getByRole('button', { name: 'Menu', includeHidden: true }).waitFor({ state: size === 'narrow' ? 'attached' : 'detached' });
+    await page.waitForFunction(() => !document.querySelector('[aria-busy="true"]'));
+    await shoot(page, `${name}-${size}-${colorScheme}`);
+    none([...await too_wide(page), ...await violations(page)]);
+  }
+}
+
+check('a queue is paused with a note and an end, says so, and is resumed', {}, [], async ({ page, show, flow }) => {
+  await show(`${HERE}?tab=flow`);
+  await page.getByText('No flow settings').waitFor();
+  equal(await page.locator('.held, .facts, .tabs >> text=Groups').count(), 0, 'parts that a plain queue does not need');
+  await looks_right(page, 'flow-plain');
+  await button(page, 'Pause …').click();
+  await dialog(page).getByLabel('Note').fill(MARKUP);
+  await dialog(page).getByLabel('Duration').fill('soon');
+  await button(dialog(page), 'Pause').click();
+  await dialog(page).getByText('"soon" is not a duration').waitFor();
+  await dialog(page).getByLabel('Duration').fill('30m');
+  await looks_right(page, 'flow-dialog-pause');
+  await button(dialog(page), 'Pause').click();
+  await held(page, 'onerror').waitFor();
+  const { pause, held: sentence } = await flow();
+  equal([pause.note, pause.until - pause.since], [MARKUP, 1800000], 'the pause');
+  equal(await page.locator('.held p').textContent(), sentence, 'the sentence');
+  await show('queues?name=flowing');
+  await page.locator('.badge', { hasText: 'paused' }).waitFor();
+  await show(HERE);
+  await held(page, 'paused').waitFor();
+  await looks_right(page, 'flow-paused');
+  await button(page, 'Resume').click();
+  await held(page).waitFor({ state: 'detached' });
+  equal((await flow()).paused, false, 'paused');
+});
+
+check('an open breaker is shown with its error, and is closed', { ...RETRIES, 'x-breaker-failures': 2 }, ['a', 'b', 'c'], async ({ page, show, fail, flow }) => {
+  await fail();
+  await fail();
+  await show('queues?name=flowing');
+  await page.getByText('breaker open').waitFor();
+  await looks_right(page, 'flow-queues');
+  await show(`${HERE}?tab=flow`);
+  await page.locator('.facts').getByText(MARKUP).waitFor();
+  await looks_right(page, 'flow-breaker');
+  await button(held(page, 'breaker has been open'), 'Close the breaker').click();
+  await button(dialog(page), 'Close them').click();
+  await held(page).waitFor({ state: 'detached' });
+  equal((await flow()).breaker.state, 'closed', 'the breaker');
+});
+
+check('flow settings are overridden, and a rate that is reached is named', { 'x-rate-limit': '5/s' }, ['a', 'b'], async ({ page, show, channel, flow }) => {
+  await show(`${HERE}?tab=flow`);
+  await page.getByRole('row', { name: 'Queue rate 5/s declared' }).waitFor();
+  await button(page, 'Override').click();
+  await dialog(page).getByLabel('Queue rate').fill('1/h');
+  await dialog(page).getByLabel('Group rate').fill('7');
+  await dialog(page).getByLabel('Isolate suspects').selectOption('false');
+  await button(dialog(page), 'Apply').click();
+  await dialog(page).locator('.problem', { hasText: 'group_by' }).waitFor();
+  await dialog(page).getByLabel('Group by').fill('header:key');
+  await looks_right(page, 'flow-dialog-override');
+  await button(dialog(page), 'Apply').click();
+  await page.getByRole('row', { name: 'Queue rate 1/h override 5/s 1/h' }).waitFor();
+  const wanted = { group_by: 'header:key', group_rate: '7/s', isolate_suspects: false, rate: '1/h' };
+  equal((await flow()).override, wanted, 'the override');
+  await until('a message', () => channel.get('flowing', { noAck: true }));
+  await held(page, 'rate of 1/h').getByRole('link').waitFor();
+  await button(page, 'Change the override').click();
+  await button(dialog(page), 'Apply').click();
+  await button(page, 'Remove the override').click();
+  equal((await flow()).override, wanted, 'the override after the form was sent as it was');
+  await button(dialog(page), 'Remove').click();
+  await page.locator('.tabs').getByText('Groups').waitFor({ state: 'detached' });
+  equal((await flow()).override, {}, 'the removed override');
+});
+
+check('halted messages are found behind other waiting ones, and redelivered', STRICT, Array.from({ length: 61 }, (_, i) => `k${i}`), async ({ page, show, fail, api }) => {
+  await fail({ 'x-retry-permanent': true });
+  for (let i = 0; i < 60; ++i) await fail();
+  await show('queues?name=flowing');
+  await page.getByText('1 group halted').waitFor();
+  await show(HERE);
+  await held(page, '1 group is halted').getByRole('link', { name: 'Show halted messages' }).click();
+  await page.getByRole('row', { name: /halted.*group k0/ }).waitFor();
+  await looks_right(page, 'flow-halted');
+  await button(page, 'Redeliver now: halted messages').click();
+  await button(dialog(page), 'Redeliver now').click();
+  await held(page).waitFor({ state: 'detached' });
+  const q = await api.call('GET', HERE);
+  equal([q.messages_ready, q.messages_delayed], [1, 60], 'ready and waiting messages');
+});
+
+const BYTES = Buffer.from([0x61, 0xff]);
+check('groups are listed, looked up, limited and purged, whatever their keys', STRICT,
+  [LONG, ...Array(5).fill(MARKUP), ...Array(4).fill(BYTES), '..', '..', '..', LONG], async ({ page, show, fail, api }) => {
+    const keys = () => page.locator('td.heading .name').allTextContents();
+    const shows = (wanted) => until(`the keys ${wanted}`, async () => JSON.stringify(await keys()) === JSON.stringify(wanted));
+    await fail({ 'x-retry-permanent': true });
+    await show(`${HERE}?tab=groups`);
+    await shows([MARKUP, 'a\ufffd', '..', LONG]);
+    equal(await button(page, 'Purge ..').count(), 0, 'buttons for a key that a browser cannot send');
+    await button(page, `Pause or limit ${MARKUP}`).click();
+    await dialog(page).getByLabel('paused').check();
+    await dialog(page).getByLabel('Rate', { exact: true }).fill('3');
+    await looks_right(page, 'flow-dialog-exception');
+    await button(dialog(page), 'Apply').click();
+    await page.getByText('paused, rate 3/s').waitFor();
+    await looks_right(page, 'flow-groups');
+    await button(page, 'Purge a\ufffd').click();
+    await button(dialog(page), 'Purge').click();
+    await page.getByText('4 messages purged').waitFor();
+    await page.getByLabel('Filter by state').selectOption('halted');
+    await shows([LONG]);
+    await page.getByLabel('Look up a key').fill('..');
+    await page.getByText('A browser cannot ask for this key').waitFor();
+    await page.getByLabel('Look up a key').fill('unknown');
+    await page.getByRole('row', { name: 'unknown idle' }).waitFor();
+    await page.getByLabel('Look up a key').fill(MARKUP);
+    await button(page, `Pause or limit ${MARKUP}`).click();
+    await dialog(page).getByLabel('paused').uncheck();
+    await dialog(page).getByLabel('Rate', { exact: true }).fill('');
+    await button(dialog(page), 'Apply').click();
+    await until('the exception is gone', async () => (await api.call('GET', `${HERE}/flow`)).exceptions === 0);
+  });
+
+check('a retry rule has only flow settings, and names what it skips', {}, [], async ({ page, show, api }) => {
+  await show('retries');
+  await button(page, 'Add a retry rule').click();
+  await dialog(page).getByLabel('Name', { exact: true }).fill('paced');
+  await dialog(page).getByLabel('Pattern').fill('^flowing$');
+  await dialog(page).getByRole('checkbox', { name: 'retries' }).uncheck();
+  await dialog(page).getByRole('checkbox', { name: 'flow settings' }).check();
+  await dialog(page).getByLabel('Queue rate').fill('10/s');
+  await dialog(page).getByLabel('Breaker failures').fill('5');
+  await looks_right(page, 'flow-dialog-rule');
+  await button(dialog(page), 'Review').click();
+  await page.getByRole('region', { name: 'Skipped queues' }).getByText('breaker_failures').waitFor();
+  await button(page, 'Save the rule').click();
+  await button(page, 'Change paced').click();
+  await dialog(page).getByLabel('Max probe pause').fill('1m');
+  await button(dialog(page), 'Review').click();
+  await button(page, 'Save the rule').click();
+  await page.locator('tr', { hasText: 'paced' }).getByText('Max probe pause 1 min').waitFor();
+  const { min, rate, breaker_failures } = await api.call('GET', 'retry-rules/%2F/paced');
+  equal([min, rate, breaker_failures], [undefined, '10/s', 5], 'the rule');
+  await show(`${HERE}?tab=flow`);
+  await page.getByText('Skipped: breaker_failures').waitFor();
+  await page.getByRole('row', { name: 'Queue rate 10/s rule' }).waitFor();
+  await looks_right(page, 'flow-by-rule');
+  await api.call('DELETE', 'retry-rules/%2F/paced');
+});
+
+check('a user who may only read sees the pause, and is told that resuming is refused', STRICT, ['a'], async ({ browser, base, api, flow }) => {
+  await api.call('PUT', 'users/reader', { password: 'secret', tags: 'management' });
+  await api.call('PUT', 'permissions/%2F/reader', { configure: '', write: '', read: '.*' });
+  await api.call('PUT', `${HERE}/pause`, {});
+  const { context, page, troubles } = await open(browser, base, { expect_status: (answer) => answer.url().endsWith('/resume') });
+  await log_in(page, base, 'reader', 'secret');
+  await visit(page, base, `${HERE}?tab=groups`);
+  await page.getByRole('region', { name: 'Groups' }).waitFor();
+  await button(held(page, 'paused'), 'Resume').click();
+  expect(/refused/i.test(await page.locator('.message.failed').textContent()), 'the refusal is not named');
+  equal((await flow()).paused, true, 'paused');
+  await context.close();
+  await api.call('DELETE', 'users/reader');
+  none(troubles);
+});
+
+module.exports = { checks };

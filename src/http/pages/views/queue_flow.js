@@ -1,0 +1,122 @@
+// Why a queue holds messages back: its pause, its breaker and its flow settings. `flow` is the live answer of GET .../flow.
+import { del, path, put } from '../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { Text, useForm } from '../js/form.js';
+import { count } from '../js/format.js';
+import { html } from '../js/lib.js';
+import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
+import { link } from '../js/route.js';
+import { FLOW_KEYS, FlowFields, flow_text, flow_texts, flow_values } from './flow_fields.js';
+import { RuleLink, Settings, has_values } from './queue_retry.js';
+import { halted_page } from './queue_waiting.js';
+import { field_number } from './schedule.js';
+
+const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
+const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
+
+function Pause({ close, q }) {
+  const [v, change] = useForm({ note: '', length: '' });
+  const send = () => put(`${queue_path(q)}/pause`, { note: v.note.trim(), duration: field_number('Duration', v.length, true) });
+  return html`
+    <${Form} close=${close} action="Pause" send=${send}>
+      <p>The queue stops delivering, also after a restart. Publishes, acknowledgements, delays and TTLs go on.</p>
+      <${Text} label="Note" hint="optional; tells others why" value=${v.note} onChange=${(note) => change({ note })} />
+      <${Text} label="Duration" hint="such as 30m or 2h; empty: until somebody resumes it" value=${v.length} onChange=${(length) => change({ length })}
+        pattern=".*[a-z].*" title="A number with a unit, such as 30m" />
+    <//>`;
+}
+
+/** Asks for a note and an end, and pauses the queue. */
+export async function pause(q, changed) {
+  if (!await ask(`Pause ${q.name}`, (close) => html`<${Pause} close=${close} q=${q} />`)) return;
+  done(`${q.name} was paused.`);
+  changed();
+}
+
+function remedy(q, data, changed) {
+  const resume = async () => { if (await attempt(() => put(`${queue_path(q)}/resume`), `${q.name} was resumed.`)) changed(); };
+  const close_breakers = async () => {
+    const sure = await confirm({ title: `Close the breakers of ${q.name}?`, action: 'Close them', danger: false,
+      text: 'The queue and all its groups deliver at full speed again. If the outage goes on, failures count until a breaker opens again.' });
+    if (sure && await attempt(() => del(`${queue_path(q)}/breaker`), 'The breakers were closed.')) changed();
+  };
+  // The causes are in the order in which the broker chooses its sentence.
+  if (data.paused) return html`<button class="primary" onClick=${resume}>Resume</button>`;
+  if (data.breaker.state === 'open') return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
+  if (data.rate_reached) return html`<a href=${tab_link(q, { tab: 'flow' })}>Show the flow settings</a>`;
+  if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', page: halted_page(q) })}>Show halted messages</a>`;
+  return html`<a href=${tab_link(q, { tab: 'groups', state: 'breaker' })}>Show these groups</a>
+    <button onClick=${close_breakers}>Close the breakers …</button>`;
+}
+
+/** The broker's sentence on why the queue does not deliver, and what helps. */
+export const Held = ({ q, flow, changed }) => html`
+  <div role="status">${flow.data?.held && html`
+    <div class="held caution"><p>${flow.data.held}</p><div class="tools">${remedy(q, flow.data, changed)}</div></div>`}
+  </div>`;
+
+function Override({ close, q, data }) {
+  const [texts, change] = useForm(flow_texts(data.override));
+  return html`
+    <${Form} close=${close} action="Apply" send=${() => put(`${queue_path(q)}/flow`, flow_values(texts))}>
+      <p>These values apply at once, also to the backlog. An empty field keeps the value of the queue's arguments or its retry rule.</p>
+      <${FlowFields} values=${texts} change=${change} inherited=${{ ...flow_texts(data.rule), ...flow_texts(data.declared) }} />
+    <//>`;
+}
+
+function State({ q, data }) {
+  const { breaker, effective } = data;
+  const groups = (n, state) => n > 0 && html`<a href=${tab_link(q, { tab: 'groups', state })}>${count(n)}</a>`;
+  const is_open = breaker.state === 'open';
+  return html`<${Facts} of=${[
+    ['Pause', data.pause ? html`since <${Time} at=${data.pause.since} />, ${data.pause.until ? html`ends <${Countdown} at=${data.pause.until} />` : 'without an end'}` : 'none'],
+    ['Note', data.pause?.note],
+    ['Queue rate', effective.rate && (data.rate_reached ? 'reached' : 'not reached')],
+    ['Breaker', effective.breaker_failures && (is_open ? html`<${Badge} kind="bad">open<//> since <${Time} at=${breaker.opened_at} />` : 'closed')],
+    ['Probe due', breaker.next_probe_at && html`<${Countdown} at=${breaker.next_probe_at} />`],
+    ['Failures', is_open && (breaker.spares ? 'do not count against the delivery limit' : 'count again, because the breaker has been open too long')],
+    ['Last error', breaker.last_error && html`<span class="error-text">${breaker.last_error}</span>`],
+    ['Groups with messages', effective.group_by && (groups(data.groups) || 0)],
+    ['Halted groups', groups(data.groups_halted, 'halted')],
+    ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],
+    ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
+    ['Unsorted messages', effective.group_by && count(data.unsorted)],
+    ['Suspects', effective.isolate_suspects && count(data.suspects)],
+  ]} />`;
+}
+
+export function QueueFlow({ q, flow, changed }) {
+  const change = async () => {
+    if (!await ask(`Flow settings of ${q.name}`, (close) => html`<${Override} close=${close} q=${q} data=${flow.data} />`)) return;
+    done('Override applied.');
+    changed();
+  };
+  const remove = async () => {
+    const sure = await confirm({ title: 'Remove the override?', action: 'Remove', danger: false,
+      text: "Only the flow settings of the queue's arguments and its retry rule will apply, also to the backlog." });
+    if (sure && await attempt(() => del(`${queue_path(q)}/flow`), 'Override removed.')) changed();
+  };
+  return html`<${Loaded} live=${flow}>${(data) => {
+    const is_set = (key) => [data.rule, data.declared, data.override].some((values) => (values?.[key] ?? null) !== null);
+    const keys = FLOW_KEYS.filter(([key]) => is_set(key) || (key.startsWith('breaker') && data.effective.breaker_failures));
+    const tools = has_values(data.override)
+      ? html`<button onClick=${change}>Change the override …</button><button onClick=${remove}>Remove the override …</button>`
+      : html`<button onClick=${change}>Override …</button>`;
+    return html`
+      <div class="columns">
+        ${(keys.length > 0 || data.paused) && html`<${Panel} title="State"><${State} q=${q} data=${data} /><//>`}
+        ${keys.length === 0 ? html`
+          <${Panel} title="No flow settings" tools=${html`<button class="primary" onClick=${change}>Add flow settings …</button>`}>
+            <p>Flow settings keep the order for each key, let tenants take turns, limit the rate, spare retries during an outage, and
+              isolate messages that crash a worker.</p>
+            <p>Set them here, or for many queues with a <a href=${link(['retries'], { tab: 'rules' })}>retry rule</a>.
+              Programs that use the queue need no change.</p><//>` : html`
+          <${Panel} title="Settings" tools=${tools}>
+            ${data.skipped.map(({ setting, reason }) => html`<p key=${setting} class="caution">Skipped: ${reason}.</p>`)}
+            ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
+            <${Settings} label="Flow settings" data=${data} keys=${keys} show=${flow_text} />
+            <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule.</p>
+          <//>`}
+      </div>`;
+  }}<//>`;
+}

@@ -1,0 +1,100 @@
+// The groups of a queue: the largest or one by its key, their exceptions, and purging one.
+import { del, path, put, query } from '../js/api.js';
+import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { Check, Text, useForm } from '../js/form.js';
+import { count, many } from '../js/format.js';
+import { html } from '../js/lib.js';
+import { useLive } from '../js/live.js';
+import { Badge, Count, Empty, Loaded } from '../js/parts.js';
+import { route, search_for } from '../js/route.js';
+import { Rows } from '../js/table.js';
+import { useSettled, useStore } from '../js/use.js';
+import { text_or_rate } from './flow_fields.js';
+import { field_number } from './schedule.js';
+
+const LISTED = 100;
+
+/** Each state with the kind of its badge and its meaning. */
+const STATES = {
+  paused: ['warn', 'An operator has paused this key'],
+  halted: ['bad', 'Its oldest message has failed for good, and waits for an operator'],
+  breaker: ['bad', 'Its breaker is open, so it delivers only probes'],
+  retrying: ['wait', 'Its oldest message waits for a retry'],
+  busy: ['', 'It has as many unacknowledged deliveries as it may'],
+  rate: ['wait', 'It has reached its rate'],
+  ready: ['good', 'It delivers when it has its turn'],
+  idle: ['', 'It has no ready messages'],
+};
+
+/** A browser resolves these two in a path, however they are encoded, so a purge of ".." would reach the whole queue. */
+const has_address = (key) => key !== '.' && key !== '..';
+
+/** Returns a key as a segment of a path. One that is not UTF-8 comes in base64. */
+const segment_of = (group) => (group.key_base64
+  ? Array.from(atob(group.key_base64), (c) => '%' + c.charCodeAt(0).toString(16).padStart(2, '0')).join('') : encodeURIComponent(group.key));
+
+const exception_text = (e) => [e?.paused && 'paused', e?.limit && `limit ${count(e.limit)}`, e?.rate && `rate ${e.rate}`].filter(Boolean).join(', ');
+
+function Exception({ close, at, exception, effective }) {
+  const [v, change] = useForm({ paused: exception?.paused ?? false, limit: String(exception?.limit ?? ''), rate: exception?.rate ?? '' });
+  const send = () => {
+    const wanted = { paused: v.paused, limit: field_number('Limit', v.limit), rate: text_or_rate(v.rate) };
+    return wanted.paused || wanted.limit !== undefined || wanted.rate !== undefined ? put(at, wanted) : del(at);
+  };
+  return html`
+    <${Form} close=${close} action="Apply" send=${send}>
+      <p>An exception holds for this key even while it has no messages. An empty field keeps the value of the other groups.</p>
+      <${Check} label="paused" hint="the group delivers nothing" value=${v.paused} onChange=${(paused) => change({ paused })} />
+      <div class="row">
+        <${Text} label="Limit" hint="the most unacknowledged deliveries" value=${v.limit} onChange=${(limit) => change({ limit })} placeholder=${effective.group_limit ?? ''} />
+        <${Text} label="Rate" hint="such as 10/s or 1000/h burst 50" value=${v.rate} onChange=${(rate) => change({ rate })} placeholder=${effective.group_rate ?? ''} />
+      </div>
+    <//>`;
+}
+
+/** `flow` is the answer of GET .../flow. */
+export function QueueGroups({ vhost, name, flow, changed }) {
+  const { search } = useStore(route);
+  const here = path`queues/${vhost}/${name}/groups`;
+  const key = useSettled(search.key ?? '', 250);
+  const state = search.state ?? '';
+  const one = has_address(key) ? `${here}/${segment_of({ key })}` : null;
+  const live = useLive(key ? one : query(here, { count: LISTED, state }));
+  const reload = () => { live.again(); changed(); };
+
+  const change = async (group) => {
+    const form = (close) => html`<${Exception} close=${close} at=${`${here}/${segment_of(group)}`} exception=${group.exception} effective=${flow.effective} />`;
+    if (await ask(`Exception for ${group.key}`, form)) { done('The exception was saved.'); reload(); }
+  };
+  const purge = async (group) => {
+    const sure = await confirm({ title: `Purge group ${group.key}?`, action: 'Purge',
+      text: `${many(group.ready + group.delayed, 'message')}, ready, waiting or halted, will be lost. Unacknowledged messages are kept.` });
+    if (sure && await attempt(() => del(`${here}/${segment_of(group)}/contents`), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
+  };
+  const columns = [
+    { key: 'key', label: 'Key', cell: (g) => html`<span class="name mono">${g.key}</span>${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
+    { key: 'state', label: 'State', cell: (g) => html`<${Badge} kind=${STATES[g.state][0]} title=${STATES[g.state][1]}>${g.state}<//>` },
+    { key: 'ready', label: 'Ready', num: true, always: true, cell: (g) => html`<${Count} of=${g.ready} />` },
+    { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
+    { key: 'waiting', label: 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
+    { key: 'exception', label: 'Exception', cell: (g) => exception_text(g.exception) },
+    { key: 'act', label: '', num: true, cell: (g) => (!has_address(g.key) ? html`<span class="quiet">use tarrymqctl</span>` : html`<span class="acts">
+        <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>
+        <button class="small" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>`) },
+  ];
+  return html`
+    <div class="toolbar">
+      <div class="filter"><input type="search" data-filter aria-label="Look up a key" placeholder="Look up a whole key  ( / )" value=${search.key ?? ''}
+        onInput=${(e) => search_for({ key: e.target.value }, true)} spellcheck=${false} autocomplete="off" /></div>
+      <select aria-label="Filter by state" disabled=${key !== ''} onChange=${(e) => search_for({ state: e.target.value }, true)}>
+        ${['', ...Object.keys(STATES)].map((s) => html`<option key=${s} value=${s} selected=${s === state}>${s || 'every state'}</option>`)}
+      </select>
+      <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by}</span></span>
+    </div>
+    ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}
+    ${!one ? html`<${Empty}>A browser cannot ask for this key. Use <span class="mono">tarrymqctl group</span>.<//>` : html`
+    <${Loaded} live=${live}>${(data) => (data.length === 0
+      ? html`<${Empty}>${state ? 'No group with messages is in this state.' : 'No message has a key.'} Look up a key to see or change its exception.<//>` : html`
+      <${Rows} label="Groups" columns=${columns} rows=${[data].flat()} row_key=${segment_of} />
+      ${data.length === LISTED && html`<p class="quiet">These are the ${LISTED} largest. Look up any other group by its key.</p>`}`)}<//>`}`;
+}
