@@ -33,7 +33,10 @@ migrate_waiting chosen --wait-queue empty --from SOURCE; set_policy p ^b {"max-l
 set_operator_policy p ^b {"max-length":2}; clear_operator_policy p; set_vhost_limits {"max-queues":70}
 clear_vhost_limits; set_topic_permissions kim amq.topic b b; clear_topic_permissions kim; set_permissions kim b b b
 clear_permissions kim; set_parameter shovel move SHOVEL; list_parameters; import_definitions -
-retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections"""
+retry_rule p; retry_rule_set p ^b --min 2; retry_rule_clear p; close_connection CONNECTION; close_all_connections
+flow_set chosen --group-by queue; flow chosen; list_groups chosen; group chosen *; group_set chosen * --paused
+group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue chosen; resume_queue chosen
+flow_clear chosen"""
 # The broker keeps no parameter of a vhost, so there is none to clear.
 FAILING = "clear_parameter shovel absent"
 SHOVEL = """{"src-uri": "amqp://", "src-queue": "empty", "dest-uri": "amqp://", "dest-queue": "chosen",

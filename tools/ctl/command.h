@@ -98,6 +98,7 @@ void add_queue_commands(CLI::App& app, Session& session);
 void add_connection_commands(CLI::App& app, Session& session);
 void add_retry_commands(CLI::App& app, Session& session);
 void add_retry_rule_commands(CLI::App& app, Session& session);
+void add_flow_commands(CLI::App& app, Session& session);
 void add_redrive_commands(CLI::App& app, Session& session);
 void add_migrate_commands(CLI::App& app, Session& session);
 void add_process_commands(CLI::App& app, Session& session);

@@ -4,6 +4,7 @@
 
 #include "ctl/columns.h"
 #include "ctl/command.h"
+#include "ctl/retry_settings.h"
 #include "tarrymq/queue/figure_table.h"
 
 namespace ctl {
@@ -114,8 +115,8 @@ const List kLists[] = {
      "Lists retry rules and how many queues each covers",
      "retry-rules",
      ListScope::one_vhost,
-     {"name", "pattern", "priority", "min", "multiplier", "delays", "max", "limit", "jitter",
-      "max_age", "queues", "without_dead_letter_exchange"},
+     {"name", "pattern", "priority", "min", "multiplier", "max", "limit", "jitter", "max_age",
+      "queues", "without_dead_letter_exchange", "delays", "flow"},
      "asking_for_no_limit dead_lettering_to_themselves skipped vhost"},
     {"list_parameters",
      "Lists runtime parameters",
@@ -179,6 +180,15 @@ void remark_on_unknown(Session& session, const List& what, const std::string& at
   }
 }
 
+/// Gathers the flow settings of a retry rule in one column, because nine would be too wide.
+void add_flow_column(Json& rule, Format format) {
+  Json flow = Json::object();
+  for (const std::string& key : flow_keys()) {
+    if (rule.contains(key)) flow[key] = rule[key];
+  }
+  rule["flow"] = format == Format::json ? flow : Json(flow.empty() ? "" : settings_text(flow));
+}
+
 /// Prints the rows at the path `at` that `vhosts` selects.
 void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
           const VhostFilter& vhosts) {
@@ -188,6 +198,10 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   std::string wanted;
   for (const std::string& column : columns) wanted += (wanted.empty() ? "" : ",") + column;
   if (vhosts.name) wanted += std::string(",") + what.vhost_field;
+  const bool of_rules = std::string_view(what.base) == "retry-rules";
+  if (of_rules) {
+    for (const std::string& key : flow_keys()) wanted += "," + key;
+  }
   Query query;
   if (!options.sort.empty()) {
     query.emplace_back("sort", options.sort);
@@ -200,6 +214,9 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   if (!options.filter.empty()) query.emplace_back("name", options.filter);
   if (options.regex) query.emplace_back("use_regex", "true");
   Json rows = vhosts.select(session.client().get(at, query), what.vhost_field);
+  if (of_rules) {
+    for (Json& rule : rows) add_flow_column(rule, session.format());
+  }
   remark_on_unknown(session, what, at, rows, typed);
   session.print_list(std::move(rows), columns);
 }

@@ -162,7 +162,10 @@ struct DelayedOptions {
   std::string queue, action, filter;
   std::vector<std::string> ids;
   bool all = false;
+  Json more_filter = Json::object();  // from --group and --halted
   uint32_t count = 100;
+
+  bool has_filter() const { return !filter.empty() || !more_filter.empty(); }
 };
 
 void list_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
@@ -170,11 +173,17 @@ void list_delayed(Session& session, const std::string& vhost, const DelayedOptio
       path("queues", vhost, o.queue) + "/delayed",
       {{"page", "1"}, {"page_size", std::to_string(o.count)}, {"payload_bytes", "60"}});
   Json rows = page.value("items", Json::array());
+  std::vector<std::string> columns{"id",         "due_at",      "attempt",
+                                   "last_error", "routing_key", "payload"};
   if (session.format() == Format::table) {
-    for (Json& row : rows) spell_out_times(row);
+    for (Json& row : rows) {
+      spell_out_times(row);
+      if (row.value("halted", false)) row["due_at"] = "halted";
+    }
+  } else {
+    columns.emplace_back("halted");
   }
-  session.print_list(std::move(rows),
-                     {"id", "due_at", "attempt", "last_error", "routing_key", "payload"});
+  session.print_list(std::move(rows), columns);
 }
 
 void show_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
@@ -194,7 +203,7 @@ std::string delayed_plan(Session& session, const std::string& vhost, const Delay
     if (known && count == 0) return "";
     messages = known ? counted(count, "waiting message") : "the waiting messages";
   }
-  return o.action + (o.filter.empty() ? " " : " the matches among ") + messages + " of queue '" +
+  return o.action + (o.has_filter() ? " the matches among " : " ") + messages + " of queue '" +
          o.queue + "' in vhost '" + vhost + "'";
 }
 
@@ -206,9 +215,11 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
     for (const std::string& id : o.ids) body["ids"].push_back(json_or_text(id));
   }
   if (!o.filter.empty()) body["filter"] = json_object("--filter", o.filter);
+  if (!o.more_filter.empty()) body["filter"].update(o.more_filter);
   if (body.size() != 1)
     throw Failure{kExitUsage,
-                  "select the messages with exactly one of: a list of ids, --filter, --all"};
+                  "select the messages with exactly one of: a list of ids, --all, or a filter from "
+                  "--filter, --group and --halted"};
   session.confirm([&] { return delayed_plan(session, vhost, o); });
   const Json answer =
       session.client().send("POST", path("queues", vhost, o.queue) + "/delayed/" + o.action, body);
@@ -251,6 +262,12 @@ void add_delayed(CLI::App& app, Session& session) {
         "Select the messages that match every key of this JSON object. The keys are exchange, "
         "routing_key, error (a substring), header with value, delivery_count_min, "
         "delivery_count_max, due_before and due_after (both in ms since 1970)");
+    act->add_option_function<std::string>(
+           "--group", [o](const std::string& key) { o->more_filter["group"] = key; },
+           "Select only the messages of the group with this key")
+        ->check(not_empty());
+    add_switch_option(*act, "--halted", o->more_filter, "halted",
+                      "Select only halted messages, or with =false the others");
     act->add_flag("--all", o->all, "Select all waiting messages");
     add_example(*act, std::string("  tarrymqctl list_delayed orders\n  tarrymqctl ") + name +
                           " orders --filter '{\"header\": \"tenant\", \"value\": \"t1\"}'");

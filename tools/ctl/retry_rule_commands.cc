@@ -13,6 +13,7 @@ struct RuleOptions {
   std::string name, pattern;
   int64_t priority = 0;
   RetryOptions settings;
+  Json flow = Json::object();
   bool dry_run = false;
 };
 
@@ -49,13 +50,15 @@ void print_notable_queues(const Json& rule) {
                        "covered queues that are their own dead-letter target");
 }
 
+bool gives_retries(const Json& rule) { return rule.contains("min") || rule.contains("delays"); }
+
 /// Prints the totals. They come last, so that long lists of names do not push them off the screen.
 void print_rule_totals(const Json& rule, bool dry_run) {
   const uint64_t covered = number_at(rule, "queues");
   const uint64_t dropping = number_at(rule, "without_dead_letter_exchange");
   std::cout << "the rule " << (dry_run ? "would cover " : "covers ") << counted(covered, "queue")
             << (dry_run ? " and skip " : " and skips ") << at_path(rule, "skipped").size() << "\n";
-  if (covered == 0) return;
+  if (covered == 0 || !gives_retries(rule)) return;
   std::cout << "covered queues without a dead-letter exchange: " << dropping;
   if (dropping > 0)
     std::cout << "; their messages " << (dry_run ? "would be" : "are") << " dropped at the limit";
@@ -65,8 +68,8 @@ void print_rule_totals(const Json& rule, bool dry_run) {
 }
 
 void print_rule_dry_run(const Json& rule) {
-  print_schedule(rule);
-  std::cout << "a queue's own arguments and its override take precedence over this schedule\n";
+  if (gives_retries(rule)) print_schedule(rule);
+  std::cout << "a queue's own arguments and its override take precedence over this rule\n";
   print_queue_section(rule, "queue_names", "covered queues");
   print_queue_section(rule, "overruled", "matching queues for which another rule wins", "rule");
   print_notable_queues(rule);
@@ -82,6 +85,9 @@ void print_rule_dry_run(const Json& rule) {
 
 void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
   Json body = o.settings.given();
+  body.update(o.flow);
+  if (body.empty())
+    throw Failure{kExitUsage, "retry_rule_set needs --min, --delays or a flow setting"};
   body["pattern"] = o.pattern;
   body["priority"] = o.priority;
   if (o.dry_run) body["dry_run"] = true;
@@ -119,7 +125,7 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   show->alias("retry_rule_show");
   CLI::App* set = add_command_in_vhost(
       app, session, kRetryGroup, "retry_rule_set",
-      "Gives retries to all present and future queues whose names match a pattern",
+      "Gives retries or flow settings to all present and future queues whose names match a pattern",
       [=, &session](const std::string& vhost) { set_retry_rule(session, vhost, *o); });
   set->alias("set_retry_rule");
   CLI::App* clear = add_command_in_vhost(
@@ -135,14 +141,18 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   set->add_option("pattern", o->pattern, "Regular expression that queue names must match")
       ->required();
   o->settings.add_to(*set);
+  add_flow_options(*set, o->flow);
   set->add_option("--priority", o->priority,
                   "If several rules match, the one with the highest priority applies")
       ->capture_default_str();
   set->add_flag("--dry-run", o->dry_run,
                 "Name the queues that the rule would cover or skip, without setting it");
-  add_example(*set,
-              "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2 --dry-run\n"
-              "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2");
+  add_example(
+      *set,
+      "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2 --dry-run\n"
+      "  tarrymqctl retry_rule_set shop '^orders' --min 500 --multiplier 2\n"
+      "  tarrymqctl retry_rule_set shop '^orders' --delays 1s,1m,1h --group-by header:order "
+      "--group-order keep");
 }
 
 }  // namespace ctl

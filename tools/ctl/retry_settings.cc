@@ -1,10 +1,28 @@
 #include "ctl/retry_settings.h"
 
+#include <algorithm>
 #include <cstdio>
 #include <iostream>
 
+#include "tarrymq/runtime/duration.h"
+
 namespace ctl {
 namespace {
+
+constexpr std::pair<const char*, const char*> kFlowOptions[] = {
+    {"group_by",
+     "Where the key of a group comes from: header:NAME, routing-key, correlation-id, user-id, or "
+     "queue for a single group"},
+    {"group_order",
+     "none, keep (one message of a group at a time, in order) or strict (a group also halts "
+     "instead of dead-lettering)"},
+    {"group_limit", "Maximum of unacknowledged deliveries of one group"},
+    {"group_rate", "Rate of each group, such as 10/s, 300/15m or '1000/h burst 50'"},
+    {"rate", "Rate of the whole queue, in the same form"},
+    {"breaker_failures", "Open the breaker when this many different messages fail in a row"},
+    {"breaker_probe_max", "Longest pause between probes, in ms or such as 10s"},
+    {"breaker_hold_max", "How long an open breaker spares the messages, in ms or such as 1d"},
+    {"isolate_suspects", "Deliver a message alone after it was lost with its consumer"}};
 
 std::string in_seconds(int64_t ms) {
   char text[48];
@@ -47,12 +65,47 @@ Json RetryOptions::given() const {
   return settings;
 }
 
+void add_value_option(CLI::App& command, const std::string& name, Json& body, const char* key,
+                      const char* help) {
+  const auto store = [&body, key](const std::string& text) {
+    // The API takes the longest times only in milliseconds.
+    const auto ms =
+        std::string_view(key).ends_with("_max") ? tarry::parse_duration_ms(text) : std::nullopt;
+    const Json value = ms ? Json(*ms) : json_or_text(text);
+    body[key] = value.is_number() ? value : Json(text);
+  };
+  command.add_option_function<std::string>(name, store, help)->check(not_empty());
+}
+
+void add_switch_option(CLI::App& command, const std::string& name, Json& body, const char* key,
+                       const char* help) {
+  command.add_flag_function(
+      name, [&body, key](int64_t count) { body[key] = count > 0; }, help);
+}
+
+void add_flow_options(CLI::App& command, Json& body) {
+  for (const auto& [key, help] : kFlowOptions) {
+    std::string name = std::string("--") + key;
+    std::ranges::replace(name, '_', '-');
+    (name == "--isolate-suspects" ? add_switch_option : add_value_option)(command, name, body, key,
+                                                                          help);
+  }
+}
+
+std::vector<std::string> flow_keys() {
+  std::vector<std::string> keys;
+  for (const auto& option : kFlowOptions) keys.emplace_back(option.first);
+  return keys;
+}
+
 std::string settings_text(const Json& settings) {
+  std::vector<std::string> keys = flow_keys();
+  keys.insert(keys.begin(),
+              {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier", "type"});
   std::string text;
-  for (const char* key :
-       {"delays", "jitter", "limit", "max", "max_age", "min", "multiplier", "type"}) {
+  for (const std::string& key : keys) {
     const Json value = at_path(settings, key);
-    if (!value.is_null()) text += (text.empty() ? "" : " ") + std::string(key) + "=" + cell(value);
+    if (!value.is_null()) text += (text.empty() ? "" : " ") + key + "=" + cell(value);
   }
   return text.empty() ? "none" : text;
 }

@@ -1,8 +1,9 @@
-// What the commands for a queue's retries and those for retry rules have in common.
+// What the commands for a queue's retries, its flow settings and retry rules have in common.
 #pragma once
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "ctl/command.h"
 
@@ -20,7 +21,21 @@ struct RetryOptions {
   Json given() const;
 };
 
-/// Returns the settings in an object as text such as "limit=5 min=500", or "none".
+// These options put their values into `body`, which must outlive the command. The broker checks
+// them.
+
+/// Adds an option whose value is a number if it looks like one, and otherwise a text.
+void add_value_option(CLI::App& command, const std::string& name, Json& body, const char* key,
+                      const char* help);
+/// Adds a flag that can also be given as --name=false.
+void add_switch_option(CLI::App& command, const std::string& name, Json& body, const char* key,
+                       const char* help);
+/// Adds an option for each flow setting.
+void add_flow_options(CLI::App& command, Json& body);
+/// Returns the keys of the flow settings in the HTTP API.
+std::vector<std::string> flow_keys();
+
+/// Returns the retry and flow settings in an object as text such as "limit=5 min=500", or "none".
 std::string settings_text(const Json& settings);
 /// Prints the delays in an answer that has the fields schedule, total_ms and deliveries_max.
 void print_schedule(const Json& answer);

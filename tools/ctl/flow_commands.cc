@@ -1,0 +1,143 @@
+// Flow settings, pauses, breakers and groups (flow-spec, section 10).
+#include <iostream>
+
+#include "ctl/command.h"
+#include "ctl/display_text.h"
+#include "ctl/retry_settings.h"
+
+namespace ctl {
+namespace {
+
+constexpr const char* kFlowGroup = "Order, rates and pauses";
+
+/// The arguments of the command that runs.
+struct FlowCall {
+  std::string vhost, queue, key, state;
+  uint32_t count = 100;
+  Json body = Json::object();
+
+  std::string at(const char* route) const { return path("queues", vhost, queue) + route; }
+  std::string group_at() const { return at("/groups/") + encode(key); }
+};
+
+void say_skipped_settings(const Session& session, const Json& flow) {
+  for (const Json& skipped : at_path(flow, "skipped")) {
+    session.say("tarrymqctl: warning: " + cell(at_path(skipped, "setting")) +
+                " has no effect: " + cell(at_path(skipped, "reason")));
+  }
+}
+
+void show_flow(Session& session, const FlowCall& call) {
+  Json flow = session.client().get(call.at("/flow"));
+  if (session.format() == Format::json) return print_object(flow, Format::json);
+  if (!flow["held"].is_null()) std::cout << cell(flow["held"]) << "\n";
+  const Json rule = at_path(flow, "rule.name");
+  std::cout << "rule: " << (rule.is_null() ? "" : "'" + cell(rule) + "' with ")
+            << settings_text(flow["rule"]) << "\n";
+  for (const char* key : {"declared", "override", "effective", "sources"})
+    std::cout << key << ": " << settings_text(flow[key]) << "\n";
+  for (const char* key : {"paused", "groups", "groups_halted", "groups_breaker_open", "exceptions",
+                          "unsorted", "suspects"})
+    std::cout << key << ": " << cell(flow[key]) << "\n";
+  Json& breaker = flow["breaker"];
+  spell_out_times(breaker);
+  print_object({{"breaker", breaker["state"] == "open" ? breaker : breaker["state"]}},
+               Format::table);
+  say_skipped_settings(session, flow);
+}
+
+void set_flow(Session& session, const FlowCall& call) {
+  if (call.body.empty())
+    throw Failure{kExitUsage, "flow_set needs at least one setting; flow_clear removes them all"};
+  session.client().send("PUT", call.at("/flow"), call.body);
+  say_skipped_settings(session, session.client().try_get(call.at("/flow")));
+}
+
+void list_groups(Session& session, const FlowCall& call) {
+  Query query{{"count", std::to_string(call.count)}};
+  if (!call.state.empty()) query.emplace_back("state", call.state);
+  session.print_list(session.client().get(call.at("/groups"), query),
+                     {"key", "state", "ready", "unacked", "delayed", "exception"});
+}
+
+void set_group(Session& session, const FlowCall& call) {
+  if (call.body.empty())
+    throw Failure{kExitUsage, "group_set needs at least one of --limit, --rate, --paused"};
+  session.client().send("PUT", call.group_at(), call.body);
+}
+
+void purge_group(Session& session, const FlowCall& call) {
+  const std::string group = "group '" + call.key + "' of queue '" + call.queue + "'";
+  session.confirm([&] {
+    return "remove all ready and waiting messages from " + group + " in vhost '" + call.vhost + "'";
+  });
+  const Json answer = session.client().call("DELETE", call.group_at() + "/contents").json();
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  std::cout << "purged " << counted(number_at(answer, "message_count"), "message") << " from "
+            << printable(group) << "\n";
+}
+
+}  // namespace
+
+void add_flow_commands(CLI::App& app, Session& session) {
+  auto o = std::make_shared<FlowCall>();
+  using Run = void (*)(Session&, const FlowCall&);
+  const auto add = [&](const char* name, const char* help, Run run) {
+    CLI::App* command = add_command_in_vhost(app, session, kFlowGroup, name, help,
+                                             [o, run, &session](const std::string& vhost) {
+                                               o->vhost = vhost;
+                                               run(session, *o);
+                                             });
+    command->add_option("queue", o->queue)->required()->check(not_empty());
+    return command;
+  };
+  const auto add_for_group = [&](const char* name, const char* help, Run run) {
+    CLI::App* command = add(name, help, run);
+    command->add_option("key", o->key, "Key of the group")->required()->check(not_empty());
+    return command;
+  };
+
+  add("flow", "Shows the flow settings of a queue with their sources, and why it holds messages",
+      show_flow);
+  CLI::App* set = add("flow_set", "Replaces the flow override of a queue", set_flow);
+  add_flow_options(*set, o->body);
+  add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
+  add("flow_clear", "Removes the flow override, so that the arguments and the retry rule apply",
+      [](Session& s, const FlowCall& call) { s.client().remove(call.at("/flow")); });
+
+  CLI::App* pause =
+      add("pause_queue", "Stops the deliveries of a queue, which still takes messages",
+          [](Session& s, const FlowCall& call) {
+            s.client().send("PUT", call.at("/pause"), call.body);
+          });
+  pause->add_option_function<std::string>(
+      "--note", [o](const std::string& note) { o->body["note"] = note; },
+      "Tell other operators why the queue is paused");
+  add_value_option(*pause, "--for", o->body, "duration",
+                   "End the pause after this time, such as 30m");
+  add("resume_queue", "Ends the pause of a queue",
+      [](Session& s, const FlowCall& call) { s.client().call("PUT", call.at("/resume")); });
+  add("breaker_close", "Closes the breakers of a queue and of all its groups",
+      [](Session& s, const FlowCall& call) { s.client().remove(call.at("/breaker")); });
+
+  CLI::App* list =
+      add("list_groups", "Lists the groups of a queue that have the most messages", list_groups);
+  list->add_option("-n,--count", o->count, "Maximum number of groups")
+      ->capture_default_str()
+      ->check(CLI::Range(1, 1000));
+  list->add_option("--state", o->state, "List only the groups in this state")
+      ->check(one_of({"paused", "halted", "breaker", "retrying", "busy", "rate", "ready", "idle"}));
+  add_for_group("group", "Shows one group of a queue", [](Session& s, const FlowCall& call) {
+    print_object(s.client().get(call.group_at()), s.format());
+  });
+  CLI::App* group = add_for_group(
+      "group_set", "Replaces the exception of one group: its own limit, rate or pause", set_group);
+  add_value_option(*group, "--limit", o->body, "limit", "Maximum of unacknowledged deliveries");
+  add_value_option(*group, "--rate", o->body, "rate", "Rate of deliveries, such as 10/s");
+  add_switch_option(*group, "--paused", o->body, "paused", "Deliver nothing from this group");
+  add_for_group("group_clear", "Removes the exception of one group, which also ends its pause",
+                [](Session& s, const FlowCall& call) { s.client().remove(call.group_at()); });
+  add_for_group("purge_group", "Removes the ready and waiting messages of one group", purge_group);
+}
+
+}  // namespace ctl
