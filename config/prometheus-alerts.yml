@@ -132,6 +132,34 @@ groups:
         annotations:
           summary: "Retries of {{ or $labels.queue $labels.instance }} return more than 5 seconds after their due time."
 
+      - alert: TarryMQBreakerOpen
+        expr: tarrymq_queue_breaker_open > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only probes leave {{ or $labels.queue $labels.instance }}, because its breaker has been open for 15 minutes."
+
+      - alert: TarryMQGroupBreakersOpen
+        expr: tarrymq_queue_groups_breaker_open > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The breakers of {{ $value }} groups of {{ or $labels.queue $labels.instance }} are open."
+
+      - alert: TarryMQGroupsHalted
+        expr: tarrymq_queue_groups_halted > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} groups of {{ or $labels.queue $labels.instance }} are halted and wait for an operator."
+
+      - alert: TarryMQQueuePaused
+        expr: tarrymq_queue_paused > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Deliveries of {{ or $labels.queue $labels.instance }} have been paused for an hour."
+
       # Dead-letter queues often have no consumers by design, so the rule covers only queues that recently had one.
       - alert: TarryMQConsumersGone
         expr: |

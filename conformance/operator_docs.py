@@ -310,6 +310,7 @@ def metrics_exist(site: Site) -> None:
     # A queue's series of dropped messages appears with its first drop.
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")
     until(lambda: "\ntarrymq_dropped_total{" in site.get("/metrics/per-object")[1], "the drop is counted")
+    site.shell("tarrymqctl pause_queue drops")  # Only such a queue has the series of groups, breakers and pauses.
     for path in ("/metrics", "/metrics/per-object"):
         samples = set(re.findall(r"^\w+", site.get(path)[1], re.M))
         require_known("metrics that " + path + " lacks", named, samples | {s.removesuffix("_bucket") for s in samples})

@@ -203,6 +203,47 @@ tests:
         expr: sum without (job, instance, severity) (ALERTS)
         exp_samples: [{labels: '{alertname="TarryMQRetriesLate", alertstate="firing", queue="orders"}', value: 1}]
 
+  # In the next four cases, the condition ends once, and the wait begins again.
+  - name: TarryMQBreakerOpen
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_breaker_open{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 40m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQBreakerOpen", alertstate="firing", queue="orders"}', value: 1}]
+
+  - name: TarryMQGroupBreakersOpen
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_groups_breaker_open{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
+    promql_expr_test:
+      - {eval_time: 75m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 85m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQGroupBreakersOpen", alertstate="firing", queue="orders"}', value: 1}]
+
+  - name: TarryMQGroupsHalted
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_groups_halted{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
+    promql_expr_test:
+      - {eval_time: 15m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 25m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQGroupsHalted", alertstate="firing", queue="orders"}', value: 1}]
+
+  - name: TarryMQQueuePaused
+    interval: 1m
+    input_series:
+      - {series: 'tarrymq_queue_paused{job="tarrymq", instance="mq", queue="orders"}', values: 1x9 0x9 1x70}
+    promql_expr_test:
+      - {eval_time: 75m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - eval_time: 85m
+        expr: sum without (job, instance, severity) (ALERTS)
+        exp_samples: [{labels: '{alertname="TarryMQQueuePaused", alertstate="firing", queue="orders"}', value: 1}]
+
   # A queue that never had a consumer is ignored.
   - name: TarryMQConsumersGone
     interval: 1m
