@@ -116,7 +116,8 @@ def mistakes_are_named(rig: Rig) -> None:
             (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
             (USAGE, "group_set plain k", "--paused"), (USAGE, "purge_group plain ''", "empty"),
-            (USAGE, "delayed_drop plain --all --halted", "exactly one"), (USAGE, "delayed_drop plain --group=", "empty")):
+            (USAGE, "delayed_drop plain --all --halted", "exactly one"),
+            (USAGE, "delayed_drop plain --group=", "empty")):
         contains(rig.run(*shlex.split(line), status=status)[1], word)
 
 
