@@ -36,7 +36,7 @@ def f4_one_command_sets_a_rule_with_retry_and_flow_settings(rig: Rig) -> None:
     contains(rig.run("list_retry_rules")[0], "1s,10s,1m,1h", flow)
     check(rig.json("list_retry_rules")[0]["flow"]["breaker_failures"] == 5, "the list in JSON")
     contains(rig.run("flow", "shop.orders")[0], "rule: 'shop' with ", flow, "group_by=rule")
-    contains(rig.run("flow", "shop.urgent")[1], "warning: group_order has no effect", "x-max-priority")
+    contains(rig.run("flow", "shop.urgent")[1], "is skipped: group_order ", "x-max-priority")
     out, _ = rig.run("retry_rule_set", "slow", "orders", "--rate", "5", "--priority", "1", "--dry-run")
     check("covered queues (1)" in out and "maximum deliveries" not in out and "dropped" not in out, out)
 

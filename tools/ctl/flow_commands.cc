@@ -21,10 +21,8 @@ struct FlowCall {
 };
 
 void say_skipped_settings(const Session& session, const Json& flow) {
-  for (const Json& skipped : at_path(flow, "skipped")) {
-    session.say("tarrymqctl: warning: " + cell(at_path(skipped, "setting")) +
-                " has no effect: " + cell(at_path(skipped, "reason")));
-  }
+  for (const Json& skipped : at_path(flow, "skipped"))
+    session.say("tarrymqctl: warning: a setting is skipped: " + cell(at_path(skipped, "reason")));
 }
 
 void show_flow(Session& session, const FlowCall& call) {
