@@ -45,7 +45,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
     (r"/api/(consumers|health)/.*", LEVELS),
     (r"/api/(vhost-limits|shovels|federation-links)/{vhost}", ("monitoring", "administrator")),
-    (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/delayed)", ()),
+    (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/(delayed|flow|groups.*))", ()),
     (r".*", ("administrator",)))]
 # In which lists a tag sees a vhost without permissions there.
 LISTED_TO_OUTSIDERS = {

@@ -46,7 +46,7 @@ PAGES_WITH_EXAMPLES = ("settings", "security", "command-line", "monitoring", "op
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
 OTHER_NAMES = {
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
-    "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id",
+    "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms",
 }
@@ -274,11 +274,15 @@ def flags_exist(site: Site) -> None:
 def settings_and_fields_exist(site: Site) -> None:
     """A word with an underscore is a setting, command, field or value, and some output of the programs must have it."""
     site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
+    site.broker.api("queues/%2F/grouped", {}, "PUT")
+    site.broker.api("queues/%2F/grouped/flow", {"group_by": "routing-key"}, "PUT")
+    site.broker.api("queues/%2F/grouped/groups/a", {"limit": 1}, "PUT")
     output = site.shell("tarrymq --print-config; tarrymqctl --help; tarrymqctl list_channels --help")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
     until(lambda: "idle_since" in site.get("/api/queues")[1], "a queue is idle")
     for path in ("/api/openapi.json", "/api/overview", "/api/queues?page=1", "/api/queues/%2F/orders/retry",
-                 "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics"):
+                 "/api/queues/%2F/orders/delayed", "/api/redrives", "/api/bindings", "/api/definitions", "/metrics",
+                 "/api/queues/%2F/grouped/flow"):
         output += site.get(path)[1]
     words = {word for piece in CODE for word in re.findall(r"^[a-z]+(?:_[a-z0-9]+)+(?=$|[ .=])", piece)}
     metrics = {word for word in words if word.startswith("tarrymq_")}

@@ -67,6 +67,30 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
             first.start()
 
 
+def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(cluster: Cluster) -> None:
+    cluster.form()
+    cluster.kill_nodes()
+    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": 5})
+    cluster.start()
+    leader = cluster.wait_until_in_sync()
+    check(leader.try_api("PUT", "queues/%2F/q", {"durable": True})[0] == 201, "a plain queue was refused")
+    changes = {"queues/%2F/ordered": {"durable": True, "arguments": {"x-group-by": "queue", "x-group-order": "keep"}},
+               "retry-rules/%2F/r": {"pattern": "q", "rate": 5}, "queues/%2F/q/flow": {"group_by": "routing-key"},
+               "queues/%2F/q/pause": {"note": "kept", "duration": "1d"}, "queues/%2F/q/retry": {"delays": "1s"}}
+    for path, body in changes.items():
+        status, answer = leader.try_api("PUT", path, body)
+        check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
+    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+    cluster.wait_for_status(lambda status: status["format"] > 5, "the format has risen")
+    for path, body in (changes | {"queues/%2F/q/groups/a": {"limit": 1}}).items():
+        check(leader.try_api("PUT", path, body)[0] in (201, 204), f"{path} was refused")
+    paths = ["queues/%2F/ordered/flow", "queues/%2F/q/flow", "queues/%2F/q/retry"]
+    before = [leader.get(path) for path in paths]
+    leader.kill()
+    successor = cluster.wait_for_election(without=leader)
+    check([successor.get(path) for path in paths] == before, "the new leader has other settings")
+
+
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:
     file = cluster.dir / "definitions.json"
     file.write_text(json.dumps({
