@@ -257,6 +257,23 @@ def rule(shop: Ledger) -> None:
     change("DELETE", "retry-rules/shop/gone")
 
 
+def flow(shop: Ledger) -> Object:
+    """Stores a halted message, a flow override, an exception and a pause. Returns what the API must show of them."""
+    shop.publish("ordered", "halts", expect=False, headers={"order": S("1")})
+    shop.reject_with(shop.take("ordered"), permanent=True)
+    override, retries = {"group_limit": 3, "rate": "10/s"}, {"delays": "1m,1h"}
+    exception = {"limit": 1, "rate": "1/d burst 2", "paused": True}
+    for path, body in ("flow", override), ("retry", retries), ("groups/gr%C3%BCn", exception), ("pause", {"note": "ü"}):
+        shop.broker.api("queues/shop/paused/" + path, body, "PUT")
+    return {
+        "/api/queues/shop/ordered/delayed": {"items": [{"payload": "halts", "halted": True, "due_at": None}]},
+        "/api/queues/shop/ordered/flow": {"effective": {"group_order": "strict", "breaker_failures": 5}},
+        "/api/queues/shop/paused/flow": {"override": override, "pause": {"note": "ü", "until": None}},
+        "/api/queues/shop/paused/retry": {"override": retries},
+        "/api/queues/shop/paused/groups/gr%C3%BCn": {"exception": exception},
+    }
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -353,6 +370,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         mix(shop)
         retry(shop)
         rule(shop)
+        flows = flow(shop)
         over = die(shop)
         assert broker.stop(STOP_S) == 0
     # A second run appends to the ack logs and adds segments after sealed ones.
@@ -368,6 +386,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         assert broker.stop(STOP_S) == 0
     answers.update(
         {
+            **flows,
             f"/api/redrives/{over}": {"state": "completed", "moved": 1, "target": "classic", "limit": 1},
             "/api/queues/shop/retry-override/retry": {
                 "override": {"min": 2_000_000_000, "limit": 30, "max": 2_100_000_000, "jitter": 0}

@@ -99,6 +99,19 @@ QUEUES: Object = {
     "ruled": {},
     "ruled-once": {},
     "ruled-by-override": {},
+    "ordered": {
+        "x-group-by": S("header:order"),
+        "x-group-order": S("strict"),
+        "x-group-limit": ["I", 2],
+        "x-group-rate": S("300/15m burst 5"),
+        "x-rate-limit": ["I", 1000],
+        "x-breaker-failures": ["b", 5],
+        "x-breaker-probe-max": L(2000),
+        "x-breaker-hold-max": L(60000),
+        "x-isolate-suspects": T(True),
+        "x-delayed-retry-delays": S("1s,10s,1d"),
+    },
+    "paused": {},
     "parked": {"x-delayed-retry-min": ["I", 1000]},
     "dying": {"x-dead-letter-exchange": S("graves"), "x-dead-letter-routing-key": S("dead")},
     "dying-short": {
@@ -259,6 +272,7 @@ RETRY_RULES: list[Object] = [
     {"vhost": "shop", "name": "règle", "pattern": "^ruled$", "priority": 2, "min": 2_000_000_000, "multiplier": 2,
      "max": 3_000_000_000, "limit": 8, "jitter": 0, "max_age": 50 * YEAR},
     {"vhost": "shop", "name": "low", "pattern": "^(ruled|dedup)$", "priority": -1, "min": 1},
+    {"vhost": "shop", "name": "turns", "pattern": "^paused$", "priority": 0, "group_by": "routing-key"},
 ]
 
 
