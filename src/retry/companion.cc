@@ -43,9 +43,11 @@ void Companion::park(const DueEntry& entry, Ticket ticket) {
     return;
   }
   TARRY_INVARIANT(gated_.empty() || gated_.back().ticket <= ticket);
-  gated_due_max_ = gated_.empty() ? entry.due_ms : std::max(gated_due_max_, entry.due_ms);
+  if (gated_.empty()) gated_due_max_ = 0;
+  if (!is_halted(entry)) gated_due_max_ = std::max(gated_due_max_, entry.due_ms);
   unasked_due_min_ = std::min(unasked_due_min_, entry.due_ms);
   body_bytes_ += entry.body_bytes;
+  halted_ += is_halted(entry);
   gated_.push_back({entry, ticket});
   // What has become durable meanwhile belongs into the index, which bounds its memory; with a long
   // delay nobody else would look for as long as that.
@@ -58,6 +60,7 @@ void Companion::park(const DueEntry& entry, Ticket ticket) {
 
 void Companion::park_at_once(const DueEntry& entry) {
   body_bytes_ += entry.body_bytes;
+  halted_ += is_halted(entry);
   put(entry);
   if (!paused_ && !waits_for_page_) arm_at(entry.due_ms);
 }
@@ -71,12 +74,12 @@ void Companion::park_cold(ColdEntries entries, uint64_t body_bytes) {
 
 void Companion::put(const DueEntry& entry) {
   index_->add(entry);
-  count_cold(entry.due_ms);
+  histogram_.add(entry.due_ms);
 }
 
-void Companion::count_cold(uint64_t due_ms) {
+void Companion::count_cold(uint64_t due_ms, bool halted) {
   histogram_.add(due_ms);
-  if (due_ms < kHaltedMs) latest_retry_ms_ = std::max(latest_retry_ms_, due_ms);
+  halted_ += halted;
 }
 
 void Companion::erase(std::span<DueFound> found) {
@@ -84,6 +87,7 @@ void Companion::erase(std::span<DueFound> found) {
   for (const DueFound& one : found) {
     if (one.gone) continue;
     body_bytes_ -= one.entry.body_bytes;
+    halted_ -= is_halted(one.entry);
     histogram_.remove(one.entry.due_ms);
   }
 }
@@ -94,6 +98,7 @@ size_t Companion::drain(uint64_t now_ms, std::span<DueEntry> out) {
   const size_t count = index_->take_due(now_ms, out.first(wanted));
   for (size_t i = 0; i < count; ++i) {
     body_bytes_ -= out[i].body_bytes;
+    halted_ -= is_halted(out[i]);
     histogram_.remove(out[i].due_ms);
   }
   const auto next = index_->next_due_ms();
@@ -114,15 +119,14 @@ uint64_t Companion::gated_next_ms() const { return std::min(asked_due_min_, unas
 std::optional<uint64_t> Companion::next_due_ms() const {
   const uint64_t next_ms = std::min(index_->next_due_ms().value_or(UINT64_MAX),
                                     gated_.empty() ? UINT64_MAX : gated_next_ms());
-  return next_ms < kHaltedMs ? std::optional(next_ms) : std::nullopt;
+  return next_ms < kHaltedMs && halted_ != count() ? std::optional(next_ms) : std::nullopt;
 }
 
 std::optional<uint64_t> Companion::last_due_ms() const {
-  auto last = index_->last_due_ms();
-  if (!gated_.empty()) last = std::max(last.value_or(0), gated_due_max_);
-  if (last < kHaltedMs) return last;
-  const auto next = next_due_ms();
-  return next ? std::max(*next, latest_retry_ms_) : next;
+  if (!next_due_ms()) return std::nullopt;
+  uint64_t last_ms = index_->last_due_ms().value_or(0);
+  if (last_ms >= kHaltedMs) last_ms = histogram_.last_retry_ms();
+  return gated_.empty() ? last_ms : std::max(last_ms, gated_due_max_);
 }
 
 void Companion::clear() {
@@ -130,7 +134,7 @@ void Companion::clear() {
   histogram_.clear();
   gated_.clear();
   asked_due_min_ = unasked_due_min_ = UINT64_MAX;
-  body_bytes_ = latest_retry_ms_ = 0;
+  body_bytes_ = halted_ = 0;
   waits_for_page_ = false;
   timer_.cancel();
   armed_ms_ = UINT64_MAX;

@@ -46,6 +46,11 @@ void DueHistogram::widen() {
   ++shift_;
 }
 
+uint64_t DueHistogram::last_retry_ms() const {
+  const auto halted = buckets_.lower_bound(kHaltedMs >> shift_);
+  return halted == buckets_.begin() ? 0 : ((std::prev(halted)->first + 1) << shift_) - 1;
+}
+
 DueHistogram::Place DueHistogram::find(uint64_t rank) const {
   TARRY_INVARIANT(rank < count_);
   for (const auto& [bucket, count] : buckets_) {

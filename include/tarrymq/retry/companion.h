@@ -13,6 +13,7 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/due_index.h"
+#include "tarrymq/storage/message_log.h"
 #include "tarrymq/storage/store_shard.h"
 
 namespace tarry {
@@ -28,6 +29,8 @@ CompanionGate gate_of(StoreShard& store);
 /// How many entries one drain may ask for, so that a million coming due at once do not stall the
 /// shard.
 inline constexpr size_t kDrainCountMax = 4096;
+
+inline bool is_halted(const DueEntry& entry) { return entry.retry_due_ms >= kHaltedMs; }
 
 /// The waiting messages of one queue, `amq.retry-<queue>`, ordered by due time, with the one timer
 /// that wakes their owner (retry-spec 19, 23, 26, 29). It holds places and instants only: records
@@ -56,7 +59,7 @@ class Companion {
   /// The same for many, that are read when they come due. The due time of each is told to
   /// count_cold(), before or after.
   void park_cold(ColdEntries entries, uint64_t body_bytes);
-  void count_cold(uint64_t due_ms);
+  void count_cold(uint64_t due_ms, bool halted = false);
 
   /// What waits long may leave memory this way.
   void set_cold_keeper(ColdKeeper keeper) { index_->set_cold_keeper(std::move(keeper)); }
@@ -72,7 +75,8 @@ class Companion {
   /// Waiting messages, and the sum of their bodies. Stale entries count until they are drained.
   uint64_t count() const { return index_->size() + gated_.size(); }
   uint64_t body_bytes() const { return body_bytes_; }
-  /// Broker time in ms; none if nothing waits. Halted messages do not count.
+  /// Broker time in ms; none if nothing waits. Halted messages do not count, except that their
+  /// expiry may show while a retry waits beside them.
   std::optional<uint64_t> next_due_ms() const;
   std::optional<uint64_t> last_due_ms() const;
 
@@ -130,7 +134,7 @@ class Companion {
   uint64_t unasked_due_min_ = UINT64_MAX;
   uint64_t gated_due_max_ = 0;  // at or above
   uint64_t body_bytes_ = 0;
-  uint64_t latest_retry_ms_ = 0;  // at or above the due time of all that are not halted
+  uint64_t halted_ = 0;
   bool waits_for_page_ = false;  // the index reads from disk and will wake us
   bool paused_ = false;
   bool waking_ = false;             // within on_due_

@@ -23,6 +23,8 @@ class DueHistogram {
 
   uint64_t count() const { return count_; }
   uint64_t width_ms() const { return uint64_t{1} << shift_; }
+  /// Returns the end of the last bucket that is not for halted messages, or 0.
+  uint64_t last_retry_ms() const;
 
   /// Where to look for the entry before which `rank` others are due: it is the one behind `skip`
   /// others of those due at or after `due_ms`. Requires: rank < count().

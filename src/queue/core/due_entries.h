@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "tarrymq/retry/companion.h"
 #include "tarrymq/storage/due_index.h"
 #include "tarrymq/storage/message_log.h"
 
@@ -26,8 +27,6 @@ inline DueEntry make_due_entry(DueKind kind, uint64_t due_ms, uint8_t lane,
                                const Position& position) {
   return {.due_ms = due_ms, .position = position, .lane = lane, .kind = static_cast<uint8_t>(kind)};
 }
-
-inline bool is_halted(const DueEntry& entry) { return entry.retry_due_ms >= kHaltedMs; }
 
 /// Returns when the current delay of a waiting message began.
 inline uint64_t delay_start_ms(const DueEntry& entry) {

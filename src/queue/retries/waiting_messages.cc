@@ -335,7 +335,7 @@ void WaitingMessages::recover(uint8_t lane, const RecoveredPark& park) {
 
 void WaitingMessages::count_in_batch(const RecoveredPark& park) {
   note_recovered(park);
-  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()));
+  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()), park.due_ms >= kHaltedMs);
 }
 
 void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {
