@@ -82,6 +82,7 @@ void Flow::start_index() {
   groups_.reset();
   if (has_groups()) groups_ = std::make_unique<Groups>(queue_, lanes_, work_, suspects_);
   ++index_number_;
+  streak_.clear();  // The new index has other hashes, so a group would count twice.
   pages_.trim();
   queue_.schedule();
 }

@@ -19,10 +19,10 @@ Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
   const bool has_fresh = lane.log->fresh_count() > 0;
   if (const auto last = newest && has_fresh ? lane.log->last_fresh() : std::nullopt)
     return lanes.head_at(lane, *last, head);
-  if (!lane.requeued.empty()) {
-    const RequeuedRuns::Entry* entry =
-        lane.requeued.first_that([](const RequeuedRuns::Entry& one) { return !one.redelivered; });
-    const Fetch fetch = entry ? lanes.head_at(lane, entry->run.first, head) : Fetch::none;
+  const auto is_new = [](const RequeuedRuns::Entry& one) { return !one.redelivered; };
+  if (const RequeuedRuns::Entry* entry = lane.requeued.first_that(is_new, newest)) {
+    const Position position = nth_of(entry->run, newest ? entry->run.count - 1 : 0);
+    const Fetch fetch = lanes.head_at(lane, position, head);
     if (fetch == Fetch::pending || (fetch == Fetch::ok && !head.redelivered)) return fetch;
   }
   return has_fresh ? Lanes::fresh_head_of(lane, head) : Fetch::none;

@@ -49,11 +49,12 @@ const RequeuedRuns::Entry* RequeuedRuns::find(const Position& position) const {
   return nullptr;
 }
 
-const RequeuedRuns::Entry* RequeuedRuns::first_that(
-    const std::function<bool(const Entry&)>& wanted) const {
-  int left = 128;
-  for (auto it = by_position_.begin(); it != by_position_.end() && left-- > 0; ++it) {
-    if (wanted(it->second)) return &it->second;
+const RequeuedRuns::Entry* RequeuedRuns::first_that(const std::function<bool(const Entry&)>& wanted,
+                                                    bool backwards) const {
+  auto it = backwards ? by_position_.end() : by_position_.begin();
+  for (size_t left = std::min<size_t>(by_position_.size(), 128); left > 0; --left) {
+    const Entry& entry = (backwards ? --it : it++)->second;
+    if (wanted(entry)) return &entry;
   }
   return nullptr;
 }

@@ -82,7 +82,8 @@ class RequeuedRuns {
   /// Returns the run that has this record, or null.
   const Entry* find(const Position& position) const;
   /// Returns the first run for which `wanted` is true, or null. It gives up after a few.
-  const Entry* first_that(const std::function<bool(const Entry&)>& wanted) const;
+  const Entry* first_that(const std::function<bool(const Entry&)>& wanted,
+                          bool backwards = false) const;
   /// Takes one record out of any run. Returns nothing if it is not here.
   std::optional<Entry> take(const Position& position);
   /// Removes and returns the runs for which `wanted` is true.
