@@ -325,6 +325,7 @@ class QueueWorld : public ::testing::Test {
     std::string exchange = "ex", key = "key";
     uint8_t hops = 0;
     std::optional<uint64_t> timestamp_s{};
+    std::optional<std::string> correlation_id{}, user_id{};
   };
   /// To be called on the shard.
   void publish_here(const Message& m) {
@@ -332,6 +333,8 @@ class QueueWorld : public ::testing::Test {
     if (!m.headers.empty()) builder.headers = m.headers;
     builder.expiration = m.expiration;
     builder.timestamp = m.timestamp_s;
+    builder.correlation_id = m.correlation_id;
+    builder.user_id = m.user_id;
     if (m.persistent) builder.delivery_mode = 2;
     const std::string header = builder.build(m.body.size());
     const std::string route = make_route(m.exchange, m.key);

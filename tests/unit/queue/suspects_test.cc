@@ -1,0 +1,286 @@
+// Messages that were lost with a consumer go out alone (flow-spec 26 to 29).
+#include <gtest/gtest.h>
+
+#include "support/flow_world.h"
+
+namespace tarry::test {
+namespace {
+
+/// Each case runs without groups and with them.
+class Suspected : public FlowWorld, public ::testing::WithParamInterface<bool> {
+ protected:
+  Suspected() {
+    retry_queue(1000, 1, 2);
+    flow_.isolate_suspects = true;
+    if (GetParam()) use_groups();
+  }
+  void make_suspects(Names names) {
+    apply();
+    send(names);
+    end(Outcome::channel_closed, gets());
+  }
+  uint64_t suspects() { return figure(Figure::suspects); }
+};
+INSTANTIATE_TEST_SUITE_P(WithAndWithoutGroups, Suspected, ::testing::Bool());
+
+TEST_P(Suspected, F26_AKillerDiesAfterTheLimitPlusTwoAndTheOthersKeepTheirCounters) {
+  apply();
+  send("a1 a2 a3");
+  work(1);
+  EXPECT_EQ(seen(), "a1 a2 a3");
+  lose(1);
+  EXPECT_EQ(suspects(), 3u);
+  EXPECT_EQ(figure(Figure::free_returns), 3u);
+  work(2);
+  EXPECT_EQ(seen(), "a1/0");
+  EXPECT_EQ(ack("a1"), "a2/0");
+  for (uint64_t id = 3; id <= 5; ++id) {
+    lose(id - 1);
+    work(id);
+    EXPECT_EQ(seen(), id < 5 ? "a2/" + std::to_string(id - 2) : "a3/0");
+  }
+  EXPECT_EQ(dead(), "a2:delivery_limit");
+  EXPECT_EQ(suspects(), 1u);
+}
+
+TEST_P(Suspected, F26_ATimeoutIsALossEvenAtTheLimitButARecoverIsNone) {
+  settings_.delivery_limit = 1;
+  apply();
+  send("a1");
+  recover(gets());
+  EXPECT_EQ(suspects(), 0u);
+  end(Outcome::timed_out, gets());
+  EXPECT_EQ(suspects(), 1u);
+  EXPECT_EQ(gets(), "a1/1");
+}
+
+TEST_P(Suspected, F26_ALossThatTheQueueDelaysWaitsAndThenGoesAlone) {
+  settings_.retry.type = RetryType::all;
+  make_suspects("a1 a2");
+  EXPECT_EQ(delayed(), 2u);
+  work(1);
+  send("a3");
+  EXPECT_EQ(after(1000), "a3");
+  send("a4");
+  EXPECT_EQ(seen(), "");
+  EXPECT_EQ(ack("a3"), "a1/0");
+  EXPECT_EQ(ack("a1"), "a2/0");
+  EXPECT_EQ(ack("a2"), "a4");
+}
+
+TEST_P(Suspected, F26_ItNeedsNoRetries) {
+  settings_ = {};
+  make_suspects("a1 a2");
+  EXPECT_EQ(gets(), "a1/0");
+}
+
+TEST_P(Suspected, F27_ASuspectIsAloneOnAllChannelsOfItsConnection) {
+  make_suspects("a1");
+  send("a2 a3");
+  work(1);
+  ConsumeRequest second = worker(2);
+  second.from = from(1);
+  second.channel = 2;
+  consume(second);
+  EXPECT_EQ(seen(), "a1/0");
+  EXPECT_EQ(gets(1, 1), "");
+  EXPECT_TRUE(rests());
+  EXPECT_EQ(gets(1, 3), "a2");
+  cancel(1);
+  EXPECT_EQ(seen(), "");
+  EXPECT_EQ(ack("a1"), "a3");
+}
+
+TEST_P(Suspected, F27_AGetOrACancelledConsumerKeepsItsConnectionBusy) {
+  apply();
+  send("a1 a2 a3");
+  gets(1, 1);
+  work(2, 1);
+  cancel(2);
+  seen();
+  end(Outcome::channel_closed, gets(1, 3));
+  EXPECT_EQ(gets(1, 1) + gets(1, 2), "");
+  ack("a2");
+  EXPECT_EQ(gets(1, 2), "a3/0");
+}
+
+TEST_P(Suspected, F27_DeliveriesFromBeforeTheSettingCount) {
+  flow_.isolate_suspects = false;
+  apply();
+  send("a1 a2");
+  work(1, 1);
+  work(2, 1);
+  seen();
+  flow_.isolate_suspects = true;
+  apply();
+  lose(2);
+  EXPECT_EQ(gets(1, 1), "");
+  EXPECT_EQ(ack("a1"), "a2/0");
+}
+
+TEST_P(Suspected, F27_ASuspectStaysOneAfterAPeekOrAFailedSend) {
+  make_suspects("a1 a2");
+  send("a3");
+  EXPECT_EQ(inspect(), "a1/0 a2/0 a3");
+  end(Outcome::not_delivered, gets());
+  EXPECT_EQ(suspects(), 2u);
+  EXPECT_EQ(gets(), "a1/0");
+}
+
+TEST_P(Suspected, F27_ASuspectGoesAloneOnAFullDisk) {
+  apply();
+  send("a1 a2");
+  gets();
+  fill_disk();
+  end(Outcome::channel_closed, "a1 a2");
+  work(1);
+  EXPECT_EQ(after(1001), "a1/0");
+  const std::string next = ack("a1");
+  EXPECT_EQ(next + after(1001), "a2/0");
+}
+
+TEST_P(Suspected, F28_AnIdleConnectionTakesASuspectBeforeRetriesAndPriorities) {
+  identity_.max_priority = 1;
+  apply();
+  send("a1 a2");
+  gets();
+  nack("a1");
+  end(Outcome::channel_closed, "a2");
+  send("a3", {.priority = 1});
+  advance(1000);
+  EXPECT_EQ(drain(), "a2/0 a3 a1/1");
+}
+
+TEST_P(Suspected, F28_TheConnectionWithTheFewestDeliveriesRunsEmptyWhileOthersGoOn) {
+  apply();
+  send(many("a", 10));
+  work(1, 3);
+  work(2, 2);
+  work(3, 1);
+  EXPECT_EQ(seen(), "a0 a1 a2 a3 a4 a5");
+  EXPECT_EQ(lose(3), "");
+  EXPECT_EQ(ack("a3"), "");
+  EXPECT_TRUE(rests());
+  EXPECT_EQ(ack("a0"), "a6");
+  EXPECT_EQ(ack("a4"), "a5/0");
+  EXPECT_EQ(holder("a5"), 2u);
+  EXPECT_EQ(ack("a1"), "a7");
+  EXPECT_EQ(ack("a5"), "a8 a9");
+}
+
+TEST_P(Suspected, F28_OthersGoOnWhileOneConnectionWorksThroughTheSuspects) {
+  apply();
+  send(many("a", 8));
+  work(1, 2);
+  work(2, 2);
+  seen();
+  lose(2);
+  work(3, 2);
+  EXPECT_EQ(seen(), "a2/0");
+  EXPECT_EQ(ack("a2"), "a3/0");
+  EXPECT_EQ(ack("a0"), "a4");
+}
+
+TEST_P(Suspected, F28_OnlyTheSingleActiveConsumerCounts) {
+  identity_.single_active_consumer = true;
+  apply();
+  send(many("a", 5));
+  gets(1);
+  work(1, 2);
+  work(2, 2);
+  EXPECT_EQ(end(Outcome::channel_closed, "a0"), "a1 a2");
+  EXPECT_EQ(ack("a1"), "");
+  EXPECT_EQ(ack("a2"), "a0/0");
+  EXPECT_EQ(holder("a0"), 1u);
+}
+
+TEST_P(Suspected, F28_ASuspectIsAProbeOnlyIfNothingElseIsThere) {
+  flow_.breaker_failures = 1;
+  apply();
+  send("a1 a2 a3");
+  gets(2);
+  end(Outcome::channel_closed, "a1");
+  nack("a2");
+  work(1);
+  EXPECT_EQ(after(100), "a3");
+  nack("a3");
+  EXPECT_EQ(after(200), "a1/0");
+}
+
+TEST_P(Suspected, F28_CreditOfAChannelIsNotPassedBackAndForth) {
+  make_suspects("a1");
+  send("a2");
+  ConsumeRequest request = worker(1);
+  request.channel_limited = true;
+  consume(request);
+  on_shard([&] { queue_->grant(ConsumerId(1), 5); });
+  EXPECT_EQ(seen(), "a1/0");
+  EXPECT_EQ(sink_.wanted.size(), 1u);
+  std::string next = ack("a1");
+  if (sink_.wanted.size() == 2) on_shard([&] { queue_->grant(ConsumerId(1), 5); });
+  EXPECT_EQ(next + seen(), "a2");
+}
+
+TEST_P(Suspected, F29_AnySettlementByTheConsumerEndsTheSuspicion) {
+  make_suspects("a1 a2 a3 a4 a5");
+  nack(gets());
+  tell(gets(), word(""));
+  drop(gets());
+  ack(gets());
+  recover(gets());
+  EXPECT_EQ(suspects(), 0u);
+  advance(1000);
+  EXPECT_EQ(gets(), "a1/1 a2/1 a5/1");
+  end(Outcome::channel_closed, "a1");
+  EXPECT_EQ(gets(1, 1), "a1/1");  // That was a first loss again.
+}
+
+TEST_P(Suspected, F29_AStartOrTheEndOfTheSettingClearsAll) {
+  make_suspects("a1 a2");
+  crash_after_a_second();
+  EXPECT_EQ(suspects(), 0u);
+  EXPECT_EQ(gets(), "a1/0 a2/0");
+  end(Outcome::channel_closed, "a1 a2");
+  work(1);
+  flow_.isolate_suspects = false;
+  apply();
+  EXPECT_EQ(seen(), "a1/0 a2/0");
+  EXPECT_EQ(suspects(), 0u);
+}
+
+TEST_P(Suspected, F29_ASuspectThatIsRemovedHoldsNothingUp) {
+  settings_.message_ttl_ms = 500;
+  make_suspects("a1");
+  advance(500);
+  EXPECT_EQ(suspects(), 0u);
+  make_suspects("a2");
+  purge();
+  EXPECT_EQ(suspects(), 0u);
+  make_suspects("a3");
+  EXPECT_EQ(redrive(), 1u);
+  EXPECT_EQ(suspects(), 0u);
+  send("a4 a5");
+  EXPECT_EQ(gets(), "a4 a5");
+}
+
+using SuspectedInGroups = FlowWorld;
+
+TEST_F(SuspectedInGroups, F28_ASuspectThatSomethingElseHoldsBackDrainsNobody) {
+  flow_.isolate_suspects = true;
+  use_groups(GroupOrder::keep);
+  apply();
+  send("a1 a2 b1");
+  gets(1);
+  work(1);
+  pause_group("a");
+  EXPECT_EQ(end(Outcome::channel_closed, "a1"), "b1");
+  send("c1");
+  EXPECT_EQ(seen(), "c1");
+  pause_group("a", false);
+  send("d1");
+  EXPECT_EQ(ack("b1"), "");
+  EXPECT_EQ(ack("c1"), "a1/0");
+}
+
+}  // namespace
+}  // namespace tarry::test
