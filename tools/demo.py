@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Publishes one message with pika, rejects it until it reaches the delivery limit, and shows the dead letter.
+"""Rejects one message until it is dead-lettered, and then shows how a breaker spares the retries during an outage.
 
 It starts a temporary broker for that. tools/run --demo calls it.
 
@@ -19,6 +19,7 @@ sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 from ports import free_ports  # noqa: E402
 
 LIMIT, MIN_MS, MULTIPLIER, MAX_MS = 5, 200, 2, 3000
+PAYMENTS, BREAKER_FAILURES, OUTAGE_S = 200, 5, 2
 DEADLINE_S, HANG_S, STOP_S = 40, 120, 20
 
 
@@ -90,6 +91,47 @@ def show_retries(port: int) -> int:
     return 0 if well else 1
 
 
+def show_outage(port: int) -> int:
+    connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port))
+    channel = connection.channel()
+    channel.queue_declare("payments", arguments={
+        "x-delayed-retry-delays": "100ms,200ms,200ms",
+        "x-breaker-failures": BREAKER_FAILURES,
+        "x-dead-letter-exchange": "",
+        "x-dead-letter-routing-key": "failed-messages"})
+    for number in range(PAYMENTS):
+        channel.basic_publish("", "payments", b"payment %d" % number)
+    print(f"\nQueue 'payments' has {PAYMENTS} messages and retries for only 0.5 s, but the bank is down for"
+          f" {OUTAGE_S} s.\nWith x-breaker-failures: {BREAKER_FAILURES}, the broker notices the outage:\n")
+
+    channel.basic_qos(prefetch_count=1)
+    failed = paid = 0
+    begin = time.monotonic()
+    for method, _, _ in channel.consume("payments", inactivity_timeout=DEADLINE_S):
+        if method is None:
+            break
+        seconds = time.monotonic() - begin
+        if seconds < OUTAGE_S or failed <= BREAKER_FAILURES:  # Even a slow machine shows a probe.
+            failed += 1
+            channel.basic_reject(method.delivery_tag, requeue=True)
+            if failed == BREAKER_FAILURES:
+                print(f"{seconds:5.1f} s  {failed} different messages have failed, so the breaker opens")
+            elif failed > BREAKER_FAILURES:
+                print(f"{seconds:5.1f} s  a probe fails, which costs no retry")
+            continue
+        paid += 1
+        channel.basic_ack(method.delivery_tag)
+        if paid == 1:
+            print(f"{seconds:5.1f} s  a probe succeeds, so the breaker closes")
+        if paid == PAYMENTS:
+            break
+    dead = channel.queue_declare("failed-messages", passive=True).method.message_count
+    connection.close()
+    well = paid == PAYMENTS and dead == 0
+    print(f"\n{'done' if well else 'WRONG'}: {paid} of {PAYMENTS} paid, {dead} dead letters, {failed} failed calls")
+    return 0 if well else 1
+
+
 def main() -> int:
     if len(sys.argv) < 2:
         print(__doc__, file=sys.stderr)
@@ -103,7 +145,8 @@ def main() -> int:
                                    "--amqp-port", str(amqp), "--http-port", str(http), *sys.argv[2:]],
                                   stdout=subprocess.PIPE, stderr=log, start_new_session=True)
         try:
-            status = show_retries(amqp) if broker.stdout and b" ready: " in broker.stdout.readline() else 1
+            ready = broker.stdout and b" ready: " in broker.stdout.readline()
+            status = (show_retries(amqp) or show_outage(amqp)) if ready else 1
         finally:
             broker.terminate()
             try:
