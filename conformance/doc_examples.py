@@ -1,4 +1,4 @@
-"""Runs the README's worker and the examples of the pages on retries, dead letters and migration, exactly as written.
+"""Runs the README's worker, the demo and the examples on retries, flow, dead letters and migration, as written.
 
 own_word.py and amqplib/own_word.js run the remaining examples. This script also checks the index of the pages and
 the installed links. Run it with `tools/test conformance/doc_examples.py`.
@@ -15,7 +15,7 @@ from typing import Any, Iterator
 import pika
 import pytest
 from examples import example, pages, redirected, shell
-from harness import BUILD, DEADLINE_S, ROOT, Broker, Process, cases, check, need, skip, until
+from harness import BUILD, DEADLINE_S, PROGRAM, ROOT, Broker, Process, cases, check, need, skip, until
 
 HOUR_MS = 3600000
 TO_FAILED: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed-messages"}
@@ -79,6 +79,37 @@ def the_worker_of_the_readme(s: Session) -> None:
         check(s.ready("failed-messages") == 0, "the message was dead-lettered")
     finally:
         worker.end()
+
+
+def the_five_situations(s: Session) -> None:
+    """The examples assert their results. They fork, so they get a process of their own."""
+    program = (example("flow-setup") + example("flow-order") + example("flow-turns") + example("flow-outage") +
+               example("flow-suspects") + example("flow-rate"))
+    done = subprocess.run([sys.executable, "-c", redirected(s.broker, program)], capture_output=True, text=True,
+                          timeout=5 * DEADLINE_S)
+    check(done.returncode == 0 and not done.stderr, done.stderr[-2000:])
+    for queue in ("events", "payments", "images", "calls"):
+        s.expect(queue, messages=0, messages_delayed=0)
+    check("large" in s.shell(example("flow-groups")), "the listing lacks the large tenant")
+    group = s.api("queues/%2F/exports/groups/large")
+    check((group["ready"], group["exception"]["limit"]) == (0, 2), f"the group is {group}")
+    check("The bank is being upgraded" in s.shell(example("flow-pause")), "the note is not shown")
+    check(not s.api("queues/%2F/payments/flow")["paused"], "the queue is still paused")
+
+
+def halted_groups_and_a_rule_with_flow_settings(s: Session) -> None:
+    s.channel.queue_declare("events", arguments={"x-delayed-retry-min": 1, "x-group-by": "header:key",
+                                                 "x-group-order": "strict"})
+    for key in ("order 17", "order 18"):
+        s.fail("events", key, {"x-retry-permanent": True}, {"key": key})
+    check("order 18" in s.shell(example("flow-halted")), "the listing lacks a halted group")
+    s.expect("events", messages_ready=1, groups_halted=1)
+
+    s.channel.queue_declare("shop.mails", durable=True)
+    s.shell(example("flow-rule"))
+    sources = s.api("queues/%2F/shop.mails/flow")["sources"]
+    check([sources[key] for key in ("group_order", "breaker_failures", "rate")] == ["rule", "rule", "override"],
+          f"the sources are {sources}")
 
 
 def override_commands(s: Session) -> None:
@@ -221,6 +252,15 @@ def test_every_example_is_tested() -> None:
 
 
 @pytest.mark.core
+def test_the_demo_ends_with_an_outage_that_burns_no_retries() -> None:
+    done = subprocess.run([sys.executable, os.path.join(ROOT, "tools", "demo.py"), PROGRAM], capture_output=True,
+                          text=True, timeout=5 * DEADLINE_S)
+    check(done.returncode == 0, done.stdout + done.stderr)
+    check("done: 6 deliveries, 0 early, reason delivery_limit" in done.stdout, done.stdout)
+    check(re.search(r"done: 200 of 200 paid, 0 dead letters, [1-3]?\d failed calls\n$", done.stdout), done.stdout)
+
+
+@pytest.mark.core
 def test_the_index_lists_every_page() -> None:
     check("(docs/README.md)" in pages(("README.md",)), "the README does not lead to the index")
     index = pages(("docs/README.md",))
@@ -252,7 +292,8 @@ def session(broker: Broker) -> Iterator[Session]:
 @pytest.mark.core
 @cases([
     the_worker_of_the_readme, override_commands, waiting_messages_by_command, finding_out_why_messages_fail,
-    the_table_of_crash_loops, dead_lettering_by_argument_and_policy,
+    the_table_of_crash_loops, dead_lettering_by_argument_and_policy, the_five_situations,
+    halted_groups_and_a_rule_with_flow_settings,
 ])
 def test(case, session):
     case(session)
