@@ -103,7 +103,8 @@ class Run:
         print(f"{'fault':32} count   seconds until the next confirm: median, maximum")
         for name, seconds in sorted(self.outages.items()):
             print(f"{name:32} {len(seconds):5} {statistics.median(seconds):7.2f} {max(seconds):7.2f}")
-        counts = {**self.load.book.counts, "unsynced writes undone": self.faults.lost_writes}
+        counts = {**self.load.book.counts, "unsynced writes undone": self.faults.lost_writes,
+                  "in order": len(self.load.book.order.done)}
         print(", ".join(f"{count} {what}" for what, count in sorted(counts.items())))
 
 

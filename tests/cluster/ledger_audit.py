@@ -4,6 +4,7 @@ from typing import Any
 
 from clients import Client, read_all, with_client
 from harness import check, until
+from harness.order_book import ORDERED, ORDERED_DEAD
 from ledger_book import ARCHIVE, DEAD, KEPT, MOVED, REDRIVEN, Book
 from ledger_load import CONSUMERS, LATER, PARKED, STAGE, WORK, Load, definition_path
 from servers import DEADLINE_S, Node
@@ -80,7 +81,7 @@ def audit(load: Load, node: Node, with_archive: bool = False) -> None:
 def final_audit(load: Load, node: Node) -> None:
     """Lets all retries and delays end, and checks everything."""
     def on_the_way(queue: Any) -> int:
-        is_source = queue["name"] in (WORK, STAGE, f"amq.delayed-{LATER}")
+        is_source = queue["name"] in (WORK, STAGE, ORDERED, ORDERED_DEAD, f"amq.delayed-{LATER}")
         return sum(queue.get(key, 0) for key in ("messages", "messages_delayed", "messages_dead_lettering")) * is_source
 
     def is_quiet() -> bool:
@@ -94,4 +95,5 @@ def final_audit(load: Load, node: Node) -> None:
     collect(load.book, node, PARKED, REDRIVEN)
     for place in MOVED, DEAD, REDRIVEN:
         load.book.check_all_found(place)
+    load.book.order.check_all_done(load.book.fault)
     raise_faults(load.book)

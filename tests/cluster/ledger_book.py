@@ -6,6 +6,7 @@ import threading
 import time
 from typing import Optional
 
+from harness.order_book import OrderBook
 from harness.wire import Delivery
 
 # Each message ends in one or two of these places, where an audit collects it.
@@ -47,6 +48,7 @@ class Book:
         # Whether a definition must exist. It is None while the last request about it has no answer.
         self.definitions: dict[tuple[str, str], Optional[bool]] = {}
         self.depths: dict[str, int] = {}       # of purged queues
+        self.order = OrderBook()
 
     def fault(self, text: str) -> None:
         with self.lock:

@@ -178,6 +178,20 @@ class Role:
                     if settlement:
                         self.book.confirm_retry(*settlement)
 
+    def publish_in_order(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            self.book.order.publish(client, self.stop, self.load.pace_s)
+
+    def work_in_order(self, node: Node) -> None:
+        with Client(node, self.stop) as client:
+            def doubt(text: str) -> None:
+                client.send(PROBE_QUEUE, b"")
+                client.wait_for_confirms()
+                self.book.fault(text)
+
+            client.confirm(1)
+            self.book.order.work(client, self.stop, doubt)
+
     def ask(self, node: Node, method: str, path: str, body: object = None) -> int:
         status, answer = node.try_api(method, path, body, timeout=3)
         if status in (NO_ANSWER, 503):
@@ -234,22 +248,25 @@ class Role:
         self.rest(40)
 
 
-CONSUMERS = [Role.work, Role.work, Role.move, Role.move]
+CONSUMERS = [Role.work, Role.work, Role.move, Role.move, Role.work_in_order, Role.work_in_order]
 ALL_ROLES = CONSUMERS + [Role.publish_with_confirms, Role.publish_with_confirms, Role.publish_in_transactions,
-                         Role.define, Role.purge_or_delete, Role.redrive]
+                         Role.publish_in_order, Role.define, Role.purge_or_delete, Role.redrive]
 
 
 class Load:
-    def __init__(self, nodes: list[Node], seed: int, pace_s: float) -> None:
-        """`pace_s` is the mean pause between a publisher's batches."""
+    def __init__(self, nodes: list[Node], seed: int, pace_s: float, with_order: bool = True) -> None:
+        """`pace_s` is the mean pause between a publisher's batches. A cluster of an older format refuses order."""
         self.nodes, self.chance, self.pace_s = nodes, random.Random(seed), pace_s
         self.book = Book()
-        with_client(next(node for node in nodes if node.is_up), declare_all)
+        self.left_out = [] if with_order else [Role.publish_in_order, Role.work_in_order]
+        for declare in [declare_all] + [self.book.order.declare] * with_order:
+            with_client(next(node for node in nodes if node.is_up), declare)
 
     @contextlib.contextmanager
     def running(self, roles: Sequence[Callable[[Role, Node], None]] = ALL_ROLES) -> Iterator[None]:
         stop = threading.Event()
-        threads = [threading.Thread(target=Role(self, stop).run, args=(work,), daemon=True) for work in roles]
+        threads = [threading.Thread(target=Role(self, stop).run, args=(work,), daemon=True)
+                   for work in roles if work not in self.left_out]
         for thread in threads:
             thread.start()
         try:

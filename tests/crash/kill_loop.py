@@ -9,7 +9,8 @@ Load: confirmed persistent publishes into a quorum queue and a priority queue, b
 goes to `dead`, on another shard), through a fanout exchange into two plain queues, into one whose messages expire to
 `expired`, and into `stage1`, from which workers move them to `stage2` in transactions; consumers that ack, reject with and
 without requeue, by what the message's number says. journal_load.py adds many queues with small batches, idle queues and a
-backlog of small writes. After the last kill everything is drained. It must hold that
+backlog of small writes, and harness/order_book.py a queue that keeps the order of several keys. After the last kill
+everything is drained. It must hold that
   - no confirmed message is lost: each was acked by a consumer, or is drained from its queue or from `dead`;
   - nothing is doubled by the broker: while it runs, no message is with two consumers or in two places; the drain sees
     each at most once;
@@ -17,12 +18,14 @@ backlog of small writes. After the last kill everything is drained. It must hold
     raised count;
   - no retry and no expiry is early;
   - what a committed transaction has taken does not come back;
+  - a key of the ordered queue may repeat its last delivery, but never an earlier one (flow-spec 14);
   - the daemon calls nothing damaged;
   - journal files were retired, and segments were copied forward and written back, in runs that ended with a kill. If the
     machine is too slow for that within the given kills, the loop goes on until it has happened.
 A failure keeps the data directory.
 """
 import collections
+import contextlib
 import random
 import threading
 import time
@@ -31,6 +34,7 @@ import pytest
 
 import journal_load
 from harness import check, parameter, until
+from harness.order_book import OrderBook
 from harness.wire import Closed, Confirm, Delivery, Gone, Wire
 
 pytestmark = pytest.mark.faults
@@ -306,22 +310,44 @@ def start_clients(broker, ledger, stop):
     return threads
 
 
+def start_order_clients(broker, ledger, order, stop, publishers=1):
+    def run(work, *more):
+        try:
+            w = Wire(broker.amqp)
+            w.open()
+            work(w, stop, *more)
+        except Gone:
+            pass
+        except Exception as error:
+            ledger.fault("a client of the ordered queue failed: %r" % error)
+
+    jobs = [(order.publish,)] * publishers + [(order.work, ledger.fault)] * 2
+    threads = [threading.Thread(target=run, args=job, daemon=True) for job in jobs]
+    for t in threads:
+        t.start()
+    return threads
+
+
 def kill_loop(broker, kills, *flags):
     kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
     broker.flags = [*flags, *parameter("broker_args", "").split()]
-    rnd, ledger = random.Random(seed), Ledger()
+    rnd, ledger, order = random.Random(seed), Ledger(), OrderBook()
     journal, cleaning = journal_load.JournalLoad(ledger.fault, seed), journal_load.Cleaning(broker)
     print("seed %d; a failure keeps the data in %s" % (seed, broker.dir))
     broker.owns_dir = False
     broker.start()
     declare_all(broker)
     journal.declare(broker.amqp)
+    with contextlib.closing(Wire(broker.amqp)) as w:
+        w.open()
+        order.declare(w)
     kill = 0
     while kill < kills + (EXTRA_KILLS_MAX if cleaning.missing() else 0):
         kill += 1
         stop = threading.Event()
         journal.begin_run()
         threads = [journal.start(broker.amqp, stop)] + start_clients(broker, ledger, stop)
+        threads += start_order_clients(broker, ledger, order, stop)
         time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
         stop.set()
@@ -338,7 +364,13 @@ def kill_loop(broker, kills, *flags):
                  len(ledger.faults)), flush=True)
         if ledger.faults:
             break
+    stop = threading.Event()
+    threads = start_order_clients(broker, ledger, order, stop, publishers=0)
     check_drained(ledger, drain(broker, ledger, journal))
+    stop.set()
+    for t in threads:
+        t.join(20)
+    order.check_all_done(ledger.fault)
     journal.check_drained()
     if cleaning.missing():
         ledger.fault("the kills did not meet the journal's cleaning: " + cleaning.summary())
@@ -346,8 +378,8 @@ def kill_loop(broker, kills, *flags):
     whole(broker, ledger)
     check(not ledger.faults, "%d faults:\n%s" % (len(ledger.faults), "\n".join(ledger.faults[:20])))
     broker.owns_dir = True
-    print("%d kills, %d confirmed, %d deliveries, 0 lost, 0 doubled; journal: %s"
-          % (kill, len(ledger.confirmed) + journal.confirmed, ledger.deliveries, cleaning.summary()))
+    print("%d kills, %d confirmed, %d deliveries, %d in order, 0 lost, 0 doubled; journal: %s"
+          % (kill, len(ledger.confirmed) + journal.confirmed, ledger.deliveries, len(order.done), cleaning.summary()))
 
 
 def test_many_kills(broker):
