@@ -1,4 +1,4 @@
-"""Tests where flow settings come from, how they are stored, and their routes (flow-spec 1 to 4, 10, 38 and 44).
+"""Tests where flow settings come from, how they are stored, and their routes (flow-spec 1 to 4, 10, 38, 40 and 44).
 
 Run it with `tools/test conformance/flow_settings.py`.
 """
@@ -334,6 +334,20 @@ def test_reading_and_purging_need_read_and_other_changes_configure(api: Api) -> 
         statuses = {(method, route): Http(api.broker.http, "u:p").request(method, "/api/queues/%2F/q/" + route).status
                     for method, route in ROUTES}
         assert statuses == {one: (200 if right == "read" else 204) if one in allowed else 403 for one in ROUTES}
+
+
+def test_f40_a_settlement_in_a_transaction_frees_its_group_at_the_commit(api: Api) -> None:
+    api.declare("q", {**BY, "x-group-order": "keep"})
+    with channel_of(api) as channel:
+        publish(channel, "q", "a", "a")
+        worker = channel.connection.channel()
+        worker.tx_select()
+        tag = worker.basic_get("q")[0].delivery_tag
+        for end in worker.tx_rollback, worker.tx_commit:
+            worker.basic_ack(tag)
+            assert channel.basic_get("q")[0] is None
+            end()
+        assert not channel.basic_get("q")[0].redelivered
 
 
 def test_f44_a_backup_has_all_of_it(api: Api) -> None:
