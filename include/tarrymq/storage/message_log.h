@@ -258,6 +258,8 @@ class MessageLog {
   void note_no_delivery(const Run& run, uint32_t counter);
   /// The record has come back with the counter that it was delivered with.
   void note_free_return(const Position& position, uint32_t counter);
+  /// Returns whether the record was delivered before a restart or before a free return.
+  bool was_delivered(const Position& position) const;
   /// Returns whether the record was delivered since its counter was last raised.
   bool counter_was_shown(const Position& position) const;
   /// The queue has let the parked record in. That holds until it is parked or requeued again.

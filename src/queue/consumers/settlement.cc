@@ -9,14 +9,15 @@
 namespace tarry {
 namespace {
 
-/// A retry stays parked on the disk while it is out. In a queue that does not count, no raised
-/// counter would replace that event at a requeue, and a restart would make it a due retry again.
-void store_requeued_retries(Lane& lane, const SettleRun& settled) {
+/// A retry stays parked on the disk while it is out. If its requeue is free or the queue does not
+/// count, no raised counter would replace that event, and a restart would make it a due retry
+/// again.
+void store_requeued_retries(Lane& lane, const SettleRun& settled, bool free = false) {
   if (!lane.may_be_return(settled.counter)) return;
   for (uint32_t i = 0; i < settled.run.count; ++i) {
     const Position position = nth_of(settled.run, i);
     if (lane.returns_out.contains(position_key(position)))
-      lane.log->requeue({position, 1}, raised(settled.counter), true);
+      lane.log->requeue({position, 1}, free ? settled.counter : raised(settled.counter), true);
   }
 }
 
@@ -106,8 +107,8 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, bool free
   Lane& lane = count_settled(settled);
   if (outcome == Outcome::not_delivered || outcome == Outcome::put_back)
     return put_back(lane, settled);
-  if (gives_back(outcome) && !free && !queue_.counts_deliveries())
-    store_requeued_retries(lane, settled);
+  if (gives_back(outcome) && (free ? !retries_.delays(outcome) : !queue_.counts_deliveries()))
+    store_requeued_retries(lane, settled, free);
   forget_former_places(lane, settled);
   switch (outcome) {
     case Outcome::ack:
@@ -197,7 +198,7 @@ bool Settlement::has_reached_limit(const SettleRun& settled) const {
 void Settlement::requeue(Lane& lane, const SettleRun& settled, bool free) {
   const uint32_t counter = free ? settled.counter : raised(settled.counter);
   Ticket ticket = 0;
-  if (queue_.counts_deliveries() && !free)
+  if (queue_.counts_deliveries() && (!free || (uncounted_out_ && counter > 0)))
     ticket = store_counter(lane, settled.run, counter);
   else
     lane.log->requeue(settled.run, counter, false);

@@ -19,11 +19,18 @@ Fetch next_new(Lanes& lanes, Lane& lane, bool newest, Head& head) {
   const bool has_fresh = lane.log->fresh_count() > 0;
   if (const auto last = newest && has_fresh ? lane.log->last_fresh() : std::nullopt)
     return lanes.head_at(lane, *last, head);
-  const auto is_new = [](const RequeuedRuns::Entry& one) { return !one.redelivered; };
-  if (const RequeuedRuns::Entry* entry = lane.requeued.first_that(is_new, newest)) {
-    const Position position = nth_of(entry->run, newest ? entry->run.count - 1 : 0);
-    const Fetch fetch = lanes.head_at(lane, position, head);
-    if (fetch == Fetch::pending || (fetch == Fetch::ok && !head.redelivered)) return fetch;
+  // A peek puts free returns back in one run with new messages. The search gives up after a few.
+  Position position;
+  uint32_t left = 1024;
+  const auto has_new = [&](const RequeuedRuns::Entry& one) {
+    for (uint32_t i = 0; !one.redelivered && i < one.run.count && left > 0; ++i, --left) {
+      position = nth_of(one.run, newest ? one.run.count - 1 - i : i);
+      if (!lane.log->was_delivered(position)) return true;
+    }
+    return false;
+  };
+  if (lane.requeued.first_that(has_new, newest)) {
+    if (const Fetch fetch = lanes.head_at(lane, position, head); fetch != Fetch::none) return fetch;
   }
   return has_fresh ? Lanes::fresh_head_of(lane, head) : Fetch::none;
 }

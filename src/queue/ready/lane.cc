@@ -164,7 +164,7 @@ void Lane::add_requeued(RequeuedRuns::Entry entry) {
 
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
 /// them and is then requeued takes its old place among them (retry-spec 24).
-bool Lane::requeued_comes_first() const {
+bool Lane::requeued_comes_first(bool by_age) const {
   if (requeued.empty()) return false;
   if (requeued.front().urgent) return true;
   const Position& first = requeued.front().run.first;
@@ -172,7 +172,7 @@ bool Lane::requeued_comes_first() const {
   Fetched next;
   const Fetch fetch = log->peek(next);
   if (fetch != Fetch::ok) return fetch == Fetch::none;
-  return !next.redelivered || position_key(first) < position_key(next.position);
+  return (!by_age && !next.redelivered) || position_key(first) < position_key(next.position);
 }
 
 std::optional<RequeuedRuns::Entry> Lane::take_requeued(const Position& position) {

@@ -231,8 +231,9 @@ struct Lane {
   }
   /// Adds a run to `requeued`, split into its urgent and normal parts.
   void add_requeued(RequeuedRuns::Entry entry);
-  /// Returns true if `requeued` has a message that goes before the one at the cursor.
-  bool requeued_comes_first() const;
+  /// Returns true if `requeued` has a message that goes before the one at the cursor. `by_age`
+  /// asks which of them is older, which differs if flow settings have let a message overtake.
+  bool requeued_comes_first(bool by_age = false) const;
   bool paced_deliverable() const { return paced && paced->deliverable(); }
 
   /// Removes a ready message for good. Returns false if it is not ready.

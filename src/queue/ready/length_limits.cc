@@ -17,7 +17,7 @@ bool exceeds_limits(const QueueSettings& settings, const Lanes& lanes, uint64_t 
 /// The victim is the oldest message of the lowest priority. Returned retries go last.
 bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
   for (Lane* lane : lanes.all()) {
-    if (lane->requeued_comes_first()) {
+    if (lane->requeued_comes_first(true)) {
       const RequeuedRuns::Entry entry = lane->requeued.front();
       (void)lane->requeued.take_front(std::nullopt);  // Sizes within a run are estimates.
       lane->log->take_back(entry.run.first);

@@ -46,6 +46,11 @@ void MessageLog::note_free_return(const Position& position, uint32_t counter) {
   }
 }
 
+bool MessageLog::was_delivered(const Position& position) const {
+  const Segment* segment = state_->find(position.segment);
+  return segment && segment->found_delivered(position.ordinal);
+}
+
 bool MessageLog::counter_was_shown(const Position& position) const {
   const Segment* segment = state_->find(position.segment);
   return segment && segment->notes.shown.test(position.ordinal);
