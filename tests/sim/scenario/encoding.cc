@@ -22,7 +22,16 @@ constexpr std::pair<Option, std::string_view> kIntegerArguments[] = {
     {Option::expires, "x-expires"},
     {Option::max_length, "x-max-length"},
     {Option::max_bytes, "x-max-length-bytes"},
-    {Option::priorities, "x-max-priority"}};
+    {Option::priorities, "x-max-priority"},
+    {Option::group_limit, "x-group-limit"},
+    {Option::breaker, "x-breaker-failures"},
+    {Option::probe_max, "x-breaker-probe-max"},
+    {Option::hold_max, "x-breaker-hold-max"}};
+constexpr std::pair<Option, std::string_view> kTextArguments[] = {
+    {Option::type, "x-delayed-retry-type"}, {Option::delays, "x-delayed-retry-delays"},
+    {Option::overflow, "x-overflow"},       {Option::group_by, "x-group-by"},
+    {Option::group_order, "x-group-order"}, {Option::group_rate, "x-group-rate"},
+    {Option::rate, "x-rate-limit"}};
 
 const FieldValue& required(const FieldTable& table, const std::string& name) {
   const FieldValue* value = table.find(name);
@@ -61,8 +70,7 @@ FieldTable queue_arguments(const Step& declare) {
   for (const auto& [option, name] : kIntegerArguments) {
     if (declare.has(option)) table.set(name, FieldValue::int32(declare[option]));
   }
-  for (const auto& [option, name] :
-       {std::pair(Option::type, "x-delayed-retry-type"), {Option::overflow, "x-overflow"}}) {
+  for (const auto& [option, name] : kTextArguments) {
     if (declare.has(option)) table.set(name, FieldValue::text(value_name(option, declare[option])));
   }
   if (const int to = declare[Option::dead_letter]; to != kUnset) {
@@ -73,6 +81,8 @@ FieldTable queue_arguments(const Step& declare) {
     table.set("x-dead-letter-strategy", FieldValue::text("at-least-once"));
   if (declare.has(Option::single_active))
     table.set("x-single-active-consumer", FieldValue::boolean(true));
+  if (declare.has(Option::isolate))
+    table.set("x-isolate-suspects", FieldValue::boolean(declare[Option::isolate] != 0));
   return table;
 }
 
@@ -95,6 +105,7 @@ Publish make_publish(const Step& step, int id) {
   message.ttl = step[Option::ttl];
   message.delay = step.get(Option::delay, 0);
   message.delivery_count = step.get(Option::own_count, 0);
+  message.key = step.get(Option::key, 0);
   return {message, destination};
 }
 
@@ -107,6 +118,7 @@ std::string header_of(const Message& message) {
   if (message.delay > 0) headers.set("x-delay", FieldValue::int32(message.delay));
   if (message.delivery_count > 0)
     headers.set("x-delivery-count", FieldValue::int32(message.delivery_count));
+  if (message.key > 0) headers.set("key", FieldValue::text(kKeyNames.at(message.key)));
   if (!headers.empty()) properties.headers = headers;
   return properties.build(message.bytes);
 }
@@ -144,6 +156,7 @@ Message decode_message(std::string route, std::string_view header, const std::st
   message.delay = number_in(headers, "x-delay");
   message.delivery_count = number_in(headers, "x-delivery-count");
   message.error = number_in(headers, "x-last-error");
+  if (headers.find("key")) message.key = std::stoi(text_in(headers, "key").substr(1)) + 1;
   if (!view->has_death) return message;
   for (const FieldValue& entry : std::get<FieldArray>(required(headers, "x-death").value))
     message.deaths.push_back(decode_death(std::get<FieldTable>(entry.value)));

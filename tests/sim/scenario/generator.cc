@@ -24,7 +24,9 @@ constexpr std::pair<Action, uint32_t> kActionWeights[] = {
     {Action::purge_companion, 2}, {Action::remove_companion, 1}, {Action::set_override, 3},
     {Action::remove_override, 1}, {Action::set_rule, 2}, {Action::remove_rule, 1},
     {Action::set_policy, 4}, {Action::redrive, 8}, {Action::cancel_redrive, 1}, {Action::stop, 3},
-    {Action::kill, 4}, {Action::power_cut, 3}};
+    {Action::kill, 4}, {Action::power_cut, 3},
+    {Action::set_flow, 6}, {Action::pause, 3}, {Action::resume, 2}, {Action::close_breakers, 1},
+    {Action::set_group, 5}, {Action::show_group, 4}, {Action::purge_group, 2}};
 // clang-format on
 static_assert(kRules == kQueues, "add_random() draws a rule's number as it draws a queue");
 constexpr size_t kBasicActions = 4;  // every scenario has the first ones
@@ -33,8 +35,11 @@ constexpr size_t kBasicActions = 4;  // every scenario has the first ones
 class Generator {
  public:
   explicit Generator(uint64_t seed) : random_(seed) {
-    for (const auto& [action, weight] : kActionWeights)
-      weights_.push_back(weight * (weights_.size() < kBasicActions ? 1 : one_of({0, 0, 1, 1, 3})));
+    for (const auto& [action, weight] : kActionWeights) {
+      const bool left_out = action >= Action::set_flow && action < Action::wait && !flows_;
+      const int factor = weights_.size() < kBasicActions ? 1 : one_of({0, 0, 1, 1, 3});
+      weights_.push_back(left_out ? 0 : weight * factor);
+    }
     for (int& factor : favor_) factor = one_of({0, 0, 1, 1, 2});
   }
 
@@ -42,9 +47,9 @@ class Generator {
     scenario_.shards = random_.between(1, 3);
     scenario_.small_segments = random_.one_in(2);
     scenario_.little_memory = random_.one_in(3);
-    switches_retries_ = random_.one_in(2);
+    switches_retries_ = random_.one_in(flows_ ? 5 : 2);
     for (int queue = 0; queue < kQueues; ++queue) declare(queue, true);
-    for (int n = between(0, 4); n > 0; --n) add_random(Action::publish);
+    for (int n = between(0, 4) + (flows_ ? 2 : 0); n > 0; --n) add_random(Action::publish);
     for (int n = between(20, switches_retries_ ? 50 : 70); n > 0; --n) {
       if (switches_retries_ && random_.one_in(7)) switch_retries();
       add_random(kActionWeights[random_.weighted(weights_)].first);
@@ -54,6 +59,10 @@ class Generator {
     add(Action::wait, 0, 0).set(ms, 12'000);
     for (int queue = 0; queue < kQueues; ++queue) {
       add(Action::list_waiting, kOperator, queue);
+      if (flows_) {
+        add(Action::get, kOperator, queue).set(verdict, static_cast<int>(Verdict::put_back));
+        last().set(count, 100);
+      }
       Step& get = add(Action::get, kOperator, queue);
       get.set(verdict, static_cast<int>(Verdict::ack));
       get.set(count, 100);
@@ -90,7 +99,9 @@ class Generator {
     if (!last().overlaps()) maybe(10, when_due);
   }
 
-  void add_random(Action action) { add_random(action, one_of({0, 0, 0, 1, 1, 2})); }
+  void add_random(Action action) {
+    add_random(action, flows_ && random_.one_in(2) ? 0 : one_of({0, 0, 0, 1, 1, 2}));
+  }
 
   void add_random(Action action, int queue) {
     if (action == Action::declare) return declare(queue, random_.one_in(4));
@@ -106,6 +117,11 @@ class Generator {
     if (action != Action::wait) maybe_overlap(action > Action::wait ? 45 : 18);
     if (last().has(paced) && random_.one_in(2))
       add(Action::cancel_redrive, kOperator, last().queue);
+    if (action == Action::pause && !last().has(ms)) {
+      for (int n = between(0, 4); n > 0; --n)
+        add_random(kActionWeights[random_.weighted(weights_)].first);
+      if (!random_.one_in(8)) add_random(Action::resume, queue);
+    }
     if (action == Action::remove && !random_.one_in(5)) declare(queue, random_.one_in(2));
     if (action > Action::wait) declare_lost_queues();
   }
@@ -145,7 +161,7 @@ class Generator {
     add(by_rule ? Action::set_rule : Action::set_override, kOperator,
         by_rule ? between(0, kRules - 1) : 0);
     add_options();
-    if (!last().has(min)) last().set(min, 2500);
+    if (!last().has_delay()) last().set(min, 2500);
     if (last().has(pattern)) last().set(pattern, last()[pattern] | 1);
     const std::pair undoing(by_rule ? Action::remove_rule : Action::remove_override, last().queue);
     std::erase(switched_on_, undoing);
@@ -202,10 +218,39 @@ class Generator {
     }
     maybe(25, priorities, between(1, kPriorities - 1));
     maybe(20, single_active);
+    if (flows_ && random_.percent(last().queue == 0 ? 85 : 35))
+      add_flow_options(last().has_delay() && last()[type] != kDisabled, last().has(priorities));
   }
 
+  /// Now and then a setting lacks its prerequisite, but not in a declaration, which would fail.
+  void add_flow_options(bool has_retries, bool has_priorities) {
+    const auto draw = [&](int percent, Option option, int value) {
+      if (random_.percent(percent)) last().set(option, value);
+    };
+    const bool careless = last().action == Action::set_flow && random_.one_in(6);
+    draw(70, group_by,
+         one_of({kByHeader, kByHeader, kByHeader, kByHeader, kByRoutingKey, kByQueue}));
+    if (last().has(group_by) || careless) {
+      if (!has_priorities || careless)
+        draw(60, group_order,
+             between(careless ? kNoOrder : kKeep, has_retries || careless ? kStrict : kKeep));
+      draw(35, group_limit, between(1, 2));
+      draw(20, group_rate, any_rate());
+    }
+    draw(20, rate, any_rate());
+    if (has_retries || careless) draw(50, breaker, one_of({1, 1, 2, 2, 3}));
+    if (last().has(breaker) || careless) {
+      draw(40, probe_max, one_of({50, 300, 1000}));
+      draw(30, hold_max, duration());
+    }
+    draw(35, isolate, last().action == Action::declare || !random_.one_in(4));
+  }
+  int any_rate() { return static_cast<int>(random_.below(kRates.size())); }
+
   void add_retry_options() {
-    maybe(40, multiplier, between(1, 3));
+    if (!maybe(40, multiplier, between(1, 3)) && last().has(min) &&
+        maybe(25, delays, between(1, 3)))
+      last().set(min, kUnset);
     maybe(25, max, one_of({300, 2000, 5000}));
     maybe(20, max_age, duration());
   }
@@ -215,6 +260,7 @@ class Generator {
     messages_ += last().get(count, 1);
     if (maybe(25, exchange, between(kFanout, kDelayedFanout)) && last()[exchange] == kDelayedFanout)
       last().set(delay, duration());
+    if (flows_ && !random_.one_in(5)) last().set(key, one_of({1, 1, 2, 2, 3}));
     maybe(15, transient);
     maybe(40, priority, between(1, kPriorities));
     maybe(25, ttl, random_.one_in(10) ? 0 : duration());
@@ -299,6 +345,21 @@ class Generator {
         maybe(30, max_length, between(0, 3));
         maybe(30, limit, between(0, 3));
         break;
+      case Action::set_flow:
+        if (random_.one_in(4)) break;  // this removes the override
+        return add_flow_options(declared_[last().queue].has_delay(),
+                                declared_[last().queue].has(priorities));
+      case Action::pause:
+        maybe(50, ms, duration());
+        break;
+      case Action::set_group:
+        maybe(30, group_limit, between(1, 3));
+        maybe(30, group_rate, any_rate());
+        maybe(35, paused);
+        [[fallthrough]];
+      case Action::show_group:
+      case Action::purge_group:
+        return last().set(key, one_of({1, 1, 2, 2, 3, kOnlyKey}));
       case Action::kill:
       case Action::power_cut:
         maybe(30, disk_calls, between(1, 10));
@@ -312,6 +373,7 @@ class Generator {
   }
 
   sim::Random random_;
+  const bool flows_ = random_.one_in(2);  // queues have flow settings, and messages have keys
   std::vector<uint32_t> weights_;
   std::array<int, kOptionCount> favor_{};
   std::array<Step, kQueues> declared_;

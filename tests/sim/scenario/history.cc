@@ -38,6 +38,7 @@ std::string describe(const Received& received) {
   std::ostringstream out;
   out << 'm' << message.id << " via " << message.route
       << (received.redelivered ? " redelivered" : "");
+  if (message.key != 0) out << " key=" << kKeyNames.at(message.key);
   show(out, "tag", received.tag);
   show(out, "x-delivery-count", message.delivery_count);
   show(out, "x-last-error", message.error);
@@ -78,6 +79,14 @@ std::string describe(const Gauges& gauges, const Counters& counters) {
   show(out, "retries", gauges.retries);
   show(out, "companion", gauges.companion, gauges.retries);
   show(out, "rule", gauges.rule, kUnset);
+  show(out, "groups", gauges.flow.groups);
+  show(out, "halted", gauges.flow.halted);
+  show(out, "group_breakers", gauges.flow.group_breakers);
+  show(out, "breaker", gauges.flow.breaker);
+  show(out, "paused", gauges.flow.paused);
+  show(out, "suspects", gauges.flow.suspects);
+  show(out, "unsorted", gauges.flow.unsorted);
+  show(out, "+free", counters.free_returns);
   show(out, "+scheduled", counters.scheduled);
   show(out, "+redelivered", counters.redelivered);
   show(out, "+postponed", counters.postponed);

@@ -3,6 +3,7 @@
 // A history holds all that clients and the operator sent and saw. The model gets nothing else.
 // Times are milliseconds since the scenario began.
 
+#include <climits>
 #include <compare>
 #include <deque>
 #include <map>
@@ -29,7 +30,7 @@ struct Message {
   bool persistent = true;
   std::string route;  // "exchange/key"
   int ttl = kUnset;
-  int delay = 0, delivery_count = 0, error = 0;  // 0 stands for a missing header
+  int delay = 0, delivery_count = 0, error = 0, key = 0;  // 0 stands for a missing header
   std::vector<Death> deaths;
   friend auto operator<=>(const Message&, const Message&) = default;
 };
@@ -54,6 +55,9 @@ struct Settlement {
   friend auto operator<=>(const Settlement&, const Settlement&) = default;
 };
 
+/// A halted message has this as its due time.
+constexpr int kHalted = INT_MAX - 1;
+
 struct Waiting {
   int until = 0, id = 0, counter = 0, error = 0;
   friend auto operator<=>(const Waiting&, const Waiting&) = default;
@@ -73,16 +77,23 @@ struct Request {
   std::vector<Waiting> listed;
 };
 
+struct FlowGauges {
+  int groups = 0, halted = 0, group_breakers = 0, breaker = 0, paused = 0, suspects = 0;
+  int unsorted = 0;
+  friend bool operator==(const FlowGauges&, const FlowGauges&) = default;
+};
+
 struct Gauges {
   int exists = 0, ready = 0, unacked = 0, delayed = 0, dead_lettering = 0, consumers = 0;
   int next_due = 0, redriving = 0;
   int retries = 0, companion = 0, rule = kUnset;
+  FlowGauges flow{};
   friend bool operator==(const Gauges&, const Gauges&) = default;
 };
 
 /// These count within one round.
 struct Counters {
-  int scheduled = 0, redelivered = 0, postponed = 0;
+  int scheduled = 0, redelivered = 0, postponed = 0, free_returns = 0;
   std::array<int, kReasons> dead_lettered{}, dropped{};
   friend bool operator==(const Counters&, const Counters&) = default;
 };

@@ -44,6 +44,7 @@ size_t Model::hash() const {
   add_to_hash(hash, stored_rules_);
   add_to_hash(hash, copies_);
   add_to_hash(hash, consumers_);
+  add_to_hash(hash, gates_);
   add_to_hash(hash, progress_);
   add_to_hash(hash, unwritten_);
   add_to_hash(hash, unwritten_definitions_);
@@ -125,11 +126,14 @@ Model::Events Model::events() const {
   calm = calm && stable;
   for (const Consumer& consumer : consumers_) calm = calm && !consumer.closed;
   const auto passive = [this](int queue) {
-    return consumer_count(queue) == 0 && setting(queue, Option::max_length) == kNever &&
+    const bool has_gates = grouped(queue) || flow_setting(queue, Option::breaker) != kUnset;
+    return consumer_count(queue) == 0 && !has_gates &&
+           setting(queue, Option::max_length) == kNever &&
            setting(queue, Option::max_bytes) == kNever;
   };
   for (const Event& event : events) {
-    if (stable && (event.run == &Model::route || event.run == &Model::end_move)) return {event};
+    if (stable && event.required && (event.run == &Model::route || event.run == &Model::end_move))
+      return {event};
     if (!calm || !event.required) continue;
     if (event.run == &Model::die && passive(copies_[event.first].queue) && !round().starts_broker)
       return {event};
@@ -151,6 +155,7 @@ bool Model::apply(const Event& event) {
     choose_active_consumer(queue);
     // Turning retries on creates the companion anew (retry-spec 44).
     if (!retries(queue)) queues_[queue].companion_removed = 0;
+    update_gates(queue);
   }
   if (before) note_unwritten(*before);
   store_counters();
@@ -167,8 +172,11 @@ bool Model::all_seen_is_explained() const {
 Gauges Model::gauges(int queue) const {
   if (!exists(queue)) return {};
   int next_due = kNever;
+  bool retry_waits = false;  // beside a retry, the expiry of a halted message counts too
   for (const Copy& copy : copies_) {
-    if (is_in(copy, queue, Place::waiting)) next_due = std::min({next_due, copy.due, expiry(copy)});
+    if (!is_in(copy, queue, Place::waiting)) continue;
+    next_due = std::min({next_due, copy.due, expiry(copy)});
+    retry_waits |= copy.due != kHalted;
   }
   return {1,
           count(queue, Place::ready),
@@ -176,11 +184,12 @@ Gauges Model::gauges(int queue) const {
           count(queue, Place::waiting),
           count(queue, Place::held),
           consumer_count(queue),
-          next_due == kNever ? 0 : next_due,
+          retry_waits ? next_due : 0,
           definition(queue).redrive.step != 0,
           retries(queue),
           has_companion(queue),
-          queues_[queue].rule == 0 ? kUnset : catalog_->steps[queues_[queue].rule].queue};
+          queues_[queue].rule == 0 ? kUnset : catalog_->steps[queues_[queue].rule].queue,
+          flow_gauges(queue)};
 }
 
 bool Model::figures_match() const {
@@ -206,7 +215,7 @@ bool Model::contents_match() const {
       const std::vector<int> next = looking.heads(queue);
       const bool found = std::any_of(next.begin(), next.end(), [&](int head) {
         const Copy untouched = looking.copies_[head];
-        if (looking.hand_out(looking.copies_[head], kOperator, &seen)) return true;
+        if (looking.hand_out(looking.copies_[head], kOperator, &seen, true)) return true;
         looking.copies_[head] = untouched;
         return false;
       });
@@ -286,6 +295,12 @@ bool Model::begin_next_round() {
     copy.try_by = some_target_takes(copy) ? std::min(copy.try_by, now() + kHeldRetryMsMax) : kNever;
   }
   const int deadline = round().ending ? kNever : next_deadline();
+  for (int queue = 0; queue < kQueues && !round().ending && round_ + 1 < rounds.size(); ++queue) {
+    update_gates(queue, true);
+    const int until = rounds[round_ + 1].now - 1;
+    if (Events events; until > now() && offer_deliveries(queue, until, events))
+      return contradicts([&] { return "a delivery by " + std::to_string(until); });
+  }
   if (++round_ == rounds.size()) return true;
   if (deadline < now()) {
     --round_;
@@ -301,6 +316,7 @@ bool Model::begin_next_round() {
     if (round().starts_broker) queue.last_use = queue.redrive_next = now();
   }
   for (Copy& copy : copies_) copy.request = kUnset;
+  for (int queue = 0; queue < kQueues; ++queue) update_gates(queue);
   at_risk_ = crash_is_near();
   if (!unwritten_.empty() || !unwritten_definitions_.empty()) return true;
   std::erase_if(copies_, [this](const Copy& copy) { return !alive(copy); });

@@ -7,7 +7,19 @@
 
 namespace tarry::scenario {
 
-/// Follows a history by the rules of the retry specification, without any of the broker's code.
+/// Returns the indexes of the wanted values that have the smallest key.
+template <class T, class Wanted, class Key>
+std::vector<int> smallest(const std::vector<T>& values, Wanted wanted, Key key) {
+  std::vector<int> best;
+  for (int i = 0; i < std::ssize(values); ++i) {
+    if (!wanted(values[i])) continue;
+    if (!best.empty() && key(values[i]) < key(values[best[0]])) best.clear();
+    if (best.empty() || key(values[i]) == key(values[best[0]])) best.push_back(i);
+  }
+  return best;
+}
+
+/// Follows a history by the retry and flow specifications, without any of the broker's code.
 /// Where the rules leave the order of events open, it offers each of them, and the checker searches
 /// for an order that explains what was seen. A model is a value that the checker copies freely.
 class Model {
@@ -29,6 +41,14 @@ class Model {
 
  private:
   using Events = std::vector<Event>;
+  using Position = std::array<int, 7>;  // the smallest is delivered first
+  struct Offer {
+    int copy = 0;
+    Leave leave = Leave::owed;
+  };
+  using Offers = std::vector<Offer>;
+  /// A group's line follows from the message that it would give without the queue's breaker.
+  enum class Asked { next, line, suspect };
 
   // model.cc: the order of events, and the end of a round
   Events events() const;
@@ -53,6 +73,7 @@ class Model {
   bool transfer(int number);
   bool start_publishes(int number);
   bool start_settlements(int number);
+  Offers offers_to_get(const Step& step) const;
   bool get(int number, int copy);
   bool close(int number);
   bool consume(int number);
@@ -63,14 +84,17 @@ class Model {
 
   // model_queue.cc: what happens within a queue
   void offer_queue(int queue, Events& events) const;
+  bool offer_deliveries(int queue, int at, Events& events) const;
+  Position position(const Copy& copy, bool requeued, bool preferred = false) const;
   std::vector<int> heads(int queue) const;
   std::vector<int> victims(int queue) const;
   std::vector<int> takers(int queue) const;
+  bool is_active(const Consumer& consumer) const;
   int capacity(const Consumer& consumer) const;
   bool exceeds_limit(int queue, const Copy* added = nullptr) const;
   bool deliverable(const Copy& copy) const;
   void fix_rank(Copy& copy);
-  bool hand_out(Copy& copy, int actor, const Received* seen);
+  bool hand_out(Copy& copy, int actor, const Received* seen, bool inspects = false);
   bool deliver(int copy, int consumer);
   bool apply_settlements(int request, int queue);
   void note_delivery(Copy& copy) const;
@@ -89,6 +113,7 @@ class Model {
   bool may_refuse(int queue, const Copy& copy) const;
   bool may_accept(int queue, const Copy& copy) const;
   bool some_target_takes(const Copy& copy) const;
+  bool has_lost_its_way(const Copy& copy) const;
   bool route(int copy, int);
   bool retry_held(int copy, int queue);
   Message rewritten(const Copy& copy) const;
@@ -115,6 +140,7 @@ class Model {
   bool retries(int queue) const;
   /// Merges the override, the declaration, the rule and the policy. Returns kNever if it is unset.
   int setting(int queue, Option option) const;
+  const Step& delay_source(int queue) const;
   bool has_companion(int queue) const;
   int winning_rule(int queue) const;
   bool adopt_rule(int queue, int);
@@ -122,6 +148,33 @@ class Model {
   bool change_override(int number);
   bool change_policy(int number);
   void store_counters();
+
+  // model_flow.cc: groups, order, rates, breakers, suspects and pauses
+  bool has_effect(Option option, const Step& flow, int queue, bool has_retries) const;
+  Step merged_flow(int queue, const Step& overriding) const;
+  /// Returns kUnset if the setting is not in effect. The exception of the key takes precedence.
+  int flow_setting(int queue, Option option, int key = 0) const;
+  bool breaks_prerequisites(const Step& step, bool has_retries) const;
+  bool operate_flow(int number);
+  int key_of(const Copy& copy) const;
+  bool is_member(const Copy& copy, int queue, int slot) const;
+  bool has_members(int queue, int slot) const;
+  bool is_new(const Copy& copy) const;
+  Leave gate_leave(int queue, int slot, int at) const;
+  Offers group_offers(int queue, int group, int at, Asked asked) const;
+  Offers offers_in_turn(int queue, int at) const;
+  Offers offers(int queue, int actor, int at) const;
+  void note_flow_delivery(Copy& copy, bool seen);
+  void stand_in(int queue, int group, int line);
+  void doubt_place(int queue, int group);
+  void note_sync(const Copy& copy, bool ends);
+  void update_gates(int queue, bool round_ends = false);
+  void forget_groups(int queue);
+  bool end_streak(int queue, int slot);
+  void offer_flow(int queue, Events& events) const;
+  bool note_flow_settlement(Copy& copy, Verdict verdict, bool failure);
+  void give_up(Copy& copy, int reason);
+  FlowGauges flow_gauges(int queue) const;
 
   // model_restart.cc: what a stop or a crash leaves
   bool crash_is_near() const;
@@ -156,6 +209,25 @@ class Model {
   static bool moving(const Copy& copy) {
     return copy.place == Place::leaving || copy.place == Place::routed;
   }
+  bool had_flow(int queue) const { return definition(queue).had_flow != 0; }
+  Gate& gate(int queue, int slot) { return gates_[queue * (kWhole + 1) + slot]; }
+  const Gate& gate(int queue, int slot) const { return gates_[queue * (kWhole + 1) + slot]; }
+  bool grouped(int queue) const { return had_flow(queue) && gate(queue, kWhole).source != kUnset; }
+  bool is_unordered_retry(const Copy& copy) const {
+    return copy.due != 0 && had_flow(copy.queue) && gate(copy.queue, kWhole).reorders;
+  }
+  bool ordered(int queue, int key) const {
+    return key != 0 && gate(queue, kWhole).order != kNoOrder;
+  }
+  static bool is_borrowed(const Copy& copy) {
+    return copy.place > Place::waiting && !copy.delivered;
+  }
+  static int breaker_bit(int slot) { return slot == kWhole ? 2 : 1; }
+  static Leave strongest(const Offers& offers) {
+    Leave leave = Leave::held;
+    for (const Offer& offer : offers) leave = std::max(leave, offer.leave);
+    return leave;
+  }
   int count(int queue, Place place) const;
   int consumer_count(int queue) const;
   int expiry(const Copy& copy) const;
@@ -168,6 +240,7 @@ class Model {
   std::array<int, kRules> rules_{}, stored_rules_{};
   std::vector<Copy> copies_;
   std::vector<Consumer> consumers_;
+  std::vector<Gate> gates_;         // stays empty until a queue has flow settings
   std::vector<Progress> progress_;  // of the round's requests
   int deliveries_left_ = 0;         // that the round has and the model has not made yet
   // These are kept only shortly before a crash.

@@ -12,6 +12,8 @@ void Model::offer_move(int index, Events& events) const {
     if ((targets_of(copy) >> queue & 1) != 0 && (may_accept(queue, copy) || passes_on(queue)))
       events.push_back({&Model::retry_held, index, queue, copy.try_by <= now()});
   }
+  if (copy.place == Place::held && has_lost_its_way(copy))
+    events.push_back({&Model::route, index, 0, copy.try_by <= now()});
   if (copy.place != Place::routed) return;
   if (copy.targets == 0) events.push_back({&Model::end_move, index});
   for (int queue = 0; queue <= kQueues; ++queue) {
@@ -29,6 +31,7 @@ void Model::offer_move(int index, Events& events) const {
 }
 
 void Model::kill(Copy& copy, int reason, Trip trip) {
+  note_sync(copy, true);
   copy.place = Place::leaving;
   copy.trip = trip;
   copy.reason = reason;
@@ -59,9 +62,11 @@ int Model::targets_of(const Copy& copy) const {
   return targets & ~forbidden_queues(copy) & ~copy.reached;
 }
 
-/// A full queue takes a message if the next consumer has room for it and for all before it.
+/// A full queue takes a message if the next consumer has room for it and for all before it, unless
+/// the queue holds messages back (flow-spec 39).
 bool Model::may_accept(int queue, const Copy& copy) const {
   if (!rejects_when_full(queue) || !exceeds_limit(queue, &copy)) return true;
+  if (grouped(queue) || now() < definition(queue).paused_until) return false;
   const std::vector<int> next = takers(queue);
   return std::any_of(next.begin(), next.end(),
                      [&](int i) { return capacity(consumers_[i]) > count(queue, Place::ready); });
@@ -70,9 +75,9 @@ bool Model::may_accept(int queue, const Copy& copy) const {
 bool Model::may_refuse(int queue, const Copy& copy) const {
   if (!rejects_when_full(queue) || !exceeds_limit(queue, &copy)) return false;
   const std::vector<int> next = takers(queue);
-  return next.empty() || std::any_of(next.begin(), next.end(), [&](int i) {
-           return capacity(consumers_[i]) <= count(queue, Place::ready);
-         });
+  return next.empty() || had_flow(queue) || now() < definition(queue).paused_until ||
+         std::any_of(next.begin(), next.end(),
+                     [&](int i) { return capacity(consumers_[i]) <= count(queue, Place::ready); });
 }
 
 bool Model::some_target_takes(const Copy& copy) const {
@@ -80,7 +85,12 @@ bool Model::some_target_takes(const Copy& copy) const {
   for (int queue = 0; queue < kQueues; ++queue) {
     if ((targets >> queue & 1) != 0 && (may_accept(queue, copy) || passes_on(queue))) return true;
   }
-  return false;
+  return has_lost_its_way(copy);
+}
+
+/// A delayed message that was held for a full queue is dropped once it is unroutable.
+bool Model::has_lost_its_way(const Copy& copy) const {
+  return copy.trip == Trip::release && targets_of(copy) == 0;
 }
 
 bool Model::route(int index, int) {

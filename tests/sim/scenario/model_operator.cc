@@ -9,6 +9,7 @@ bool Model::operate(int number) {
   const Step& step = request(number).step;
   Definition& changed = queues_[step.queue].definition;
   if (step.changes_rule()) return change_rule(number);
+  if (step.action >= Action::set_flow) return operate_flow(number);
   if (step.action == Action::set_policy) return change_policy(number);
   if (step.action == Action::set_override || step.action == Action::remove_override)
     return change_override(number);
@@ -85,7 +86,9 @@ bool Model::act_on(int index, int) {
   copy.request = kUnset;
   copy.due = now();
   copy.stored_due = 0;
-  if (action != Action::redeliver_waiting) copy.place = Place::gone;
+  if (action == Action::redeliver_waiting) return true;
+  note_sync(copy, true);
+  copy.place = Place::gone;
   return true;
 }
 
@@ -168,6 +171,7 @@ bool Model::redrive(int index, int) {
   if (order.has(Option::paced)) queue.redrive_next += kRedrivePaceMs;
   copy.place = Place::leaving;
   copy.trip = Trip::redrive;
+  copy.taken |= had_flow(copy.queue);
   copy.destination = redrive_target(copy, order);
   copy.kept_counter = order.has(Option::keep_budget) ? message(copy).delivery_count : 0;
   return true;

@@ -8,18 +8,6 @@
 namespace tarry::scenario {
 namespace {
 
-/// Returns the indexes of the wanted values that have the smallest key.
-template <class T, class Wanted, class Key>
-std::vector<int> smallest(const std::vector<T>& values, Wanted wanted, Key key) {
-  std::vector<int> best;
-  for (int i = 0; i < std::ssize(values); ++i) {
-    if (!wanted(values[i])) continue;
-    if (!best.empty() && key(values[i]) < key(values[best[0]])) best.clear();
-    if (best.empty() || key(values[i]) == key(values[best[0]])) best.push_back(i);
-  }
-  return best;
-}
-
 /// See retry-spec 35 and 39.
 bool is_delayed(Verdict verdict, int type) {
   switch (verdict) {
@@ -60,15 +48,14 @@ void Model::offer_queue(int queue, Events& events) const {
     else if ((copy.place == Place::ready || copy.place == Place::waiting) && expiry(copy) <= now())
       events.push_back({&Model::die, i, kExpired});
   }
-  const std::vector<int> consumers = takers(queue);
-  for (int consumer : consumers) {
-    for (int copy : heads(queue)) {
-      if (deliverable(copies_[copy])) events.push_back({&Model::deliver, copy, consumer});
-    }
-  }
-  if (consumers.empty() && !rejects_when_full(queue) && exceeds_limit(queue)) {
+  // A message that has to wait for the sorting or for a sync counts as ready (flow-spec 39).
+  const bool delivers =
+      offer_deliveries(queue, now(), events) &&
+      !(grouped(queue) && (gate(queue, kWhole).sorting || now() < gate(queue, kWhole).syncs_until));
+  if (!delivers && !rejects_when_full(queue) && exceeds_limit(queue)) {
     for (int copy : victims(queue)) events.push_back({&Model::die, copy, kMaxLength});
   }
+  offer_flow(queue, events);
   if (queues_[queue].rule != winning_rule(queue)) events.push_back({&Model::adopt_rule, queue});
   if (definition(queue).redrive.step != 0) offer_redrive(queue, events);
   const int left = queues_[queue].abandoned_by;
@@ -76,18 +63,52 @@ void Model::offer_queue(int queue, Events& events) const {
     events.push_back({&Model::remove_queue, queue});
 }
 
-/// See retry-spec 24.
+/// Returns true if the queue owes a consumer a delivery at that time.
+bool Model::offer_deliveries(int queue, int at, Events& events) const {
+  bool owes = false;
+  for (int priority = kPriorities - 1; priority >= 0 && !owes; --priority) {
+    for (int i = 0; i < std::ssize(consumers_); ++i) {
+      const Consumer& consumer = consumers_[i];
+      if (consumer.queue != queue || consumer.priority != priority || capacity(consumer) <= 0)
+        continue;
+      for (const auto& [copy, leave] : offers(queue, consumer.actor, at)) {
+        owes |= leave == Leave::owed;
+        if (deliverable(copies_[copy]))
+          events.push_back({&Model::deliver, copy, i, leave == Leave::owed});
+      }
+    }
+  }
+  return owes;
+}
+
+/// See retry-spec 24. Only flow settings let a message overtake older new ones.
+Model::Position Model::position(const Copy& copy, bool requeued, bool preferred) const {
+  if (is_unordered_retry(copy)) return {-copy.priority, !preferred};
+  return {-copy.priority, !preferred, copy.due == 0, copy.due, had_flow(copy.queue) && !requeued,
+          copy.order,     copy.rank};
+}
+
+/// A message that was requeued before a restart may count as requeued or as new.
 std::vector<int> Model::heads(int queue) const {
-  return smallest(
-      copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
-      [](const Copy& c) { return std::tuple(-c.priority, c.due == 0, c.due, c.order, c.rank); });
+  const auto ready = [&](const Copy& c) { return is_in(c, queue, Place::ready); };
+  std::vector<int> found =
+      smallest(copies_, ready, [&](const Copy& c) { return position(c, c.taken); });
+  if (!had_flow(queue)) return found;
+  for (int copy : smallest(copies_, ready,
+                           [&](const Copy& c) { return position(c, c.taken || c.redelivered); })) {
+    if (std::count(found.begin(), found.end(), copy) == 0) found.push_back(copy);
+  }
+  return found;
 }
 
 /// See retry-spec 25.
 std::vector<int> Model::victims(int queue) const {
   return smallest(
       copies_, [&](const Copy& c) { return is_in(c, queue, Place::ready); },
-      [](const Copy& c) { return std::tuple(c.due != 0, c.priority, c.due, c.order, c.rank); });
+      [&](const Copy& c) {
+        return is_unordered_retry(c) ? Position{1, c.priority}
+                                     : Position{c.due != 0, c.priority, c.due, c.order, c.rank};
+      });
 }
 
 /// Returns the consumers that may get the next message.
@@ -97,10 +118,13 @@ std::vector<int> Model::takers(int queue) const {
       [](const Consumer& c) { return -c.priority; });
 }
 
+bool Model::is_active(const Consumer& consumer) const {
+  return !declared(consumer.queue).has(Option::single_active) ||
+         queues_[consumer.queue].active_consumer == consumer.id;
+}
+
 int Model::capacity(const Consumer& consumer) const {
-  if (declared(consumer.queue).has(Option::single_active) &&
-      queues_[consumer.queue].active_consumer != consumer.id)
-    return 0;
+  if (!is_active(consumer)) return 0;
   int left = consumer.prefetch;
   for (const Copy& copy : copies_) left -= copy.consumer == consumer.id;
   return left;
@@ -134,11 +158,12 @@ bool Model::exceeds_limit(int queue, const Copy* added) const {
 
 /// A message with a TTL of 0 may be delivered once, at the instant of its arrival.
 bool Model::deliverable(const Copy& copy) const {
-  return expiry(copy) > now() || (copy.since == now() && copy.rank == kNever);
+  return expiry(copy) > now() || (copy.since == now() && !copy.taken);
 }
 
 void Model::fix_rank(Copy& copy) {
-  if (copy.rank != kNever) return;
+  // With flow settings, the order of deliveries says little about the order of arrival.
+  if (copy.rank != kNever || had_flow(copy.queue)) return;
   copy.rank = 0;
   for (const Copy& other : copies_) {
     if (&other != &copy && other.queue == copy.queue && other.order == copy.order &&
@@ -148,8 +173,11 @@ void Model::fix_rank(Copy& copy) {
 }
 
 /// `seen` is null if the delivery did not reach its client.
-bool Model::hand_out(Copy& copy, int actor, const Received* seen) {
+bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects) {
   fix_rank(copy);
+  if (had_flow(copy.queue) && !inspects) note_flow_delivery(copy, seen != nullptr);
+  copy.taken = 1;
+  copy.delivered = !inspects;
   copy.place = Place::out;
   copy.actor = actor;
   copy.may_escape_redrive = definition(copy.queue).redrive.step != 0;
@@ -198,10 +226,21 @@ bool Model::deliver(int index, int consumer_index) {
 
 bool Model::apply_settlements(int number, int queue) {
   promise(number, queue);
-  for (Copy& copy : copies_) {
-    if (is_in(copy, queue, Place::settling) && copy.request == number) settle(copy);
+  // The order decides which failures open a breaker.
+  const auto turn = [&](const Copy& copy) {
+    if (number == kUnset) return std::pair<ptrdiff_t, int>();
+    const std::vector<Settlement>& sent = request(number).settlements;
+    return std::pair(std::find(sent.begin(), sent.end(), copy.settlement) - sent.begin(),
+                     copy.settlement.tag);
+  };
+  for (;;) {
+    const std::vector<int> next = smallest(
+        copies_,
+        [&](const Copy& c) { return is_in(c, queue, Place::settling) && c.request == number; },
+        turn);
+    if (next.empty()) return true;
+    settle(copies_[next[0]]);
   }
-  return true;
 }
 
 void Model::note_delivery(Copy& copy) const {
@@ -218,18 +257,23 @@ void Model::settle(Copy& copy) {
   const int delay = may_wait ? retry_delay(copy, copy.counter + 1) : 0;
   const Settlement settlement = std::exchange(copy.settlement, {});
   const Verdict verdict = settlement.verdict;
+  const bool fails = may_wait && is_delayed(verdict, declared(queue)[Option::type]);
+  const bool free = std::exchange(copy.delivered, 0) && had_flow(queue) &&
+                    note_flow_settlement(copy, verdict, fails);
   copy.actor = copy.request = kUnset;
   copy.consumer = 0;
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
+  if (verdict == Verdict::ack) note_sync(copy, true);
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;
   note_delivery(copy);
   const bool was_retry = copy.due != 0;
   copy.due = copy.period = copy.admitted = 0;
   if (settlement.error != 0) copy.error = settlement.error;
-  if (verdict == Verdict::discard || verdict == Verdict::permanent) return kill(copy, kRejected);
-  if (++copy.counter > setting(queue, Option::limit)) return kill(copy, kDeliveryLimit);
+  if (verdict == Verdict::discard || verdict == Verdict::permanent) return give_up(copy, kRejected);
+  queues_[queue].counters.free_returns += free;
+  if (!free && ++copy.counter > setting(queue, Option::limit)) return give_up(copy, kDeliveryLimit);
   if (counts(queue) || was_retry) copy.stored_counter = copy.counter;
-  if (!may_wait || !is_delayed(verdict, declared(queue)[Option::type])) return;
+  if (!fails) return note_sync(copy, false);
   copy.stored_counter = copy.counter;
   copy.place = Place::waiting;
   if (const bool too_old = now() - copy.since > setting(queue, Option::max_age);
@@ -250,6 +294,9 @@ int Model::retry_delay(const Copy& copy, int attempt) const {
   const int64_t cap = std::min(setting(copy.queue, Option::max), kNever / 2);
   if (copy.settlement.delay != kUnset)
     return static_cast<int>(std::min<int64_t>(copy.settlement.delay, cap));
+  if (const int length = delay_source(copy.queue)[Option::delays];
+      length != kUnset)  // flow-spec 30
+    return static_cast<int>(std::min<int64_t>(kDelays.at(std::min(attempt, length) - 1), cap));
   const int multiplier = setting(copy.queue, Option::multiplier);
   int64_t delay = setting(copy.queue, Option::min);
   if (multiplier == kNever) delay *= attempt;
@@ -266,7 +313,7 @@ bool Model::come_due(int index, int) {
     copy.place = Place::leaving;
     copy.trip = Trip::release;
     copy.destination = kDelayedFanout;
-  } else if (rejects_when_full(copy.queue) && !copy.admitted &&
+  } else if (rejects_when_full(copy.queue) && !copy.admitted && !grouped(copy.queue) &&
              count(copy.queue, Place::ready) > 0 && exceeds_limit(copy.queue, &copy)) {
     if (copy.stored_due == 0) copy.stored_due = copy.due;
     while (copy.due <= now()) copy.due += std::max(copy.period, 1);
@@ -287,7 +334,7 @@ bool Model::die(int copy, int reason) {
   if (reason != kExpired || definition(copies_[copy].queue).policy != 0)
     allow_version(copies_[copy].lineage);
   copies_[copy].redelivered = redelivered;
-  kill(copies_[copy], reason);
+  reason == kMaxAge ? give_up(copies_[copy], reason) : kill(copies_[copy], reason);
   return true;
 }
 
@@ -309,6 +356,7 @@ bool Model::remove_queue(int queue, int) {
     copy.targets &= ~(1 << queue);
   }
   const int policy = definition(queue).policy;
+  for (int slot = 0; slot <= kWhole && !gates_.empty(); ++slot) gate(queue, slot) = {};
   queues_[queue] = {};
   queues_[queue].definition.queue = queue;
   queues_[queue].definition.policy = policy;

@@ -11,14 +11,13 @@ bool names_a_queue(Action action) {
 }
 
 bool same_declaration(const Step& a, const Step& b) {
-  return std::equal(a.options.begin(),
-                    a.options.begin() + static_cast<int>(Option::single_active) + 1,
+  return std::equal(a.options.begin(), a.options.begin() + static_cast<int>(Option::isolate) + 1,
                     b.options.begin());
 }
 
 /// See retry-spec 4 and 39.
 bool lacks_min(const Step& step) {
-  return !step.has(Option::min) && step[Option::type] != kDisabled &&
+  return !step.has_delay() && step[Option::type] != kDisabled &&
          (step.has(Option::multiplier) || step.has(Option::max) || step.has(Option::max_age) ||
           step.has(Option::type));
 }
@@ -66,9 +65,17 @@ void Model::offer_request(int number, Events& events) const {
   events.push_back({&Model::advance, number, kUnset});
   if (step.action != Action::get || !asks_queue || progress.lost_queue || progress.phase > 1)
     return;
-  for (int copy : heads(step.queue)) {
-    if (deliverable(copies_[copy])) events.push_back({&Model::advance, number, copy});
+  for (const Offer& offer : offers_to_get(step)) {
+    if (deliverable(copies_[offer.copy])) events.push_back({&Model::advance, number, offer.copy});
   }
+}
+
+/// See flow-spec 40 and 41.
+Model::Offers Model::offers_to_get(const Step& step) const {
+  if (step.verdict() != Verdict::put_back) return offers(step.queue, step.actor, now());
+  Offers found;
+  for (int copy : heads(step.queue)) found.push_back({copy});
+  return found;
 }
 
 bool Model::answer(int number, const std::string& text) {
@@ -215,7 +222,7 @@ bool Model::get(int number, int copy) {
   const bool saw_more = progress.succeeded < std::ssize(sent.got);
   if (wants_more) queues_[step.queue].last_use = now();
   if (copy == kUnset) {
-    if (wants_more && count(step.queue, Place::ready) > 0) return false;
+    if (wants_more && strongest(offers_to_get(step)) == Leave::owed) return false;
     if (saw_more) return contradicts([] { return "a get to find nothing"; });
     if (step.actor != kOperator) return answer(number, "ok");
     progress.phase = 2;
@@ -229,10 +236,11 @@ bool Model::get(int number, int copy) {
   if (!wants_more) return false;
   if (!saw_more && sent.answer) return contradicts([] { return "a get to find a message"; });
   Copy& taken = copies_[copy];
-  if (!hand_out(taken, step.actor, saw_more ? &sent.got[progress.succeeded] : nullptr))
+  if (!hand_out(taken, step.actor, saw_more ? &sent.got[progress.succeeded] : nullptr,
+                step.verdict() == Verdict::put_back))
     return false;
   if (step.actor == kOperator) {
-    taken.settlement.verdict = step.verdict();
+    taken.settlement = {had_flow(step.queue) ? progress.succeeded : 0, step.verdict()};
     progress = {1, progress.succeeded + 1, 0, 0, 1 << step.queue};
     return true;
   }
@@ -284,7 +292,13 @@ bool Model::declare(int number) {
   const bool active = step.action == Action::declare;
   if (active && !exists(step.queue)) {
     if (lacks_min(step)) return answer(number, "406");
-    queue.definition.declaration = queue.definition.life = catalog_->steps.add(step);
+    queue.definition.declaration = catalog_->steps.add(step);
+    if (breaks_prerequisites(step, step.has_delay() && step[Option::type] != kDisabled)) {
+      queue.definition.declaration = 0;
+      return answer(number, "406");
+    }
+    queue.definition.life = queue.definition.declaration;
+    queue.definition.had_flow = step.has_flow();
     adopt_rule(step.queue, 0);
     promise(number, step.queue);
   }
@@ -337,6 +351,7 @@ bool Model::purge_or_remove(int number) {
   // A rejection that is purged while its record is being read is not counted as scheduled.
   int& scheduled = queues_[queue].counters.scheduled;
   scheduled = std::min(scheduled, round().counters[queue].scheduled);
+  if (grouped(queue)) forget_groups(queue);
   if (remove) remove_queue(queue, 0);
   std::erase_if(copies_, [&](const Copy& copy) {
     return is_in(copy, queue, Place::ready) || is_in(copy, queue, Place::waiting);

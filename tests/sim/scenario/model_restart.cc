@@ -93,7 +93,9 @@ std::vector<Copy> Model::on_disk(int lineage) const {
     }
     if (copy.stored_due != 0) copy.due = std::exchange(copy.stored_due, 0);
     copy.counter = copy.stored_counter;
-    copy.last_shown = std::min(copy.last_shown, copy.counter);
+    // A death is stored with the count that its letter shows.
+    if (copy.place != Place::leaving) copy.last_shown = std::min(copy.last_shown, copy.counter);
+    copy.taken = copy.delivered = copy.suspect = copy.failed = copy.probe = copy.leads = 0;
     copy.actor = copy.request = kUnset;
     copy.consumer = copy.targets = copy.found_full = 0;
     copy.may_escape_redrive = copy.place != Place::ready;
@@ -149,6 +151,9 @@ bool Model::any_restart(const Visit& visit, size_t combinations_max) const {
 }
 
 void Model::restart() {
+  for (int queue = 0; queue < kQueues; ++queue) {
+    if (had_flow(queue)) gates_.resize(size_t{kQueues} * (kWhole + 1));
+  }
   for (int queue = 0; queue < kQueues; ++queue) {
     if (!durable(queue)) remove_queue(queue, 0);
     adopt_rule(queue, 0);

@@ -12,11 +12,11 @@ constexpr int kDefaultLimit = 20;
 
 bool Model::retries_without_override(int queue) const {
   return declared(queue)[Option::type] != kDisabled &&
-         (declared(queue).has(Option::min) || queues_[queue].rule != 0);
+         (declared(queue).has_delay() || queues_[queue].rule != 0);
 }
 
 bool Model::retries(int queue) const {
-  return catalog_->steps[definition(queue).overriding].has(Option::min) ||
+  return catalog_->steps[definition(queue).overriding].has_delay() ||
          retries_without_override(queue);
 }
 
@@ -32,7 +32,15 @@ int Model::setting(int queue, Option option) const {
   const int own =
       steps[definition(queue).overriding].get(option, declared(queue).get(option, from_rule));
   const int value = std::min(own, from_policy);
-  return value == kNever && option == Option::limit ? kDefaultLimit : value;
+  if (value != kNever || option != Option::limit) return value;
+  return delay_source(queue).get(Option::delays, kDefaultLimit);
+}
+
+/// Returns the step that decides between a minimum and a list of delays (flow-spec 31).
+const Step& Model::delay_source(int queue) const {
+  const Step& overriding = catalog_->steps[definition(queue).overriding];
+  if (overriding.has_delay()) return overriding;
+  return declared(queue).has_delay() ? declared(queue) : catalog_->steps[queues_[queue].rule];
 }
 
 bool Model::has_companion(int queue) const {
@@ -64,7 +72,7 @@ bool Model::change_rule(int number) {
   const bool removes = step.action == Action::remove_rule;
   if (progress_[number].phase++ == 0) {
     if (removes && rules_[step.queue] == 0) return answer(number, "404");
-    if (!removes && !step.has(Option::min)) return answer(number, "400");
+    if (!removes && !step.has_delay()) return answer(number, "400");
     rules_[step.queue] = removes ? 0 : catalog_->steps.add(step);
     return true;
   }
@@ -79,7 +87,7 @@ bool Model::change_override(int number) {
   const Step& step = request(number).step;
   const bool removes = step.action == Action::remove_override;
   if (!exists(step.queue)) return answer(number, "404");
-  if (!removes && !step.has(Option::min) && !retries_without_override(step.queue))
+  if (!removes && !step.has_delay() && !retries_without_override(step.queue))
     return answer(number, "400");
   queues_[step.queue].definition.overriding = removes ? 0 : catalog_->steps.add(step);
   promise(number, step.queue);
@@ -105,6 +113,7 @@ void Model::store_counters() {
         !counts(copy.queue))
       continue;
     allow_version(copy.lineage);
+    note_sync(copy, false);
     copy.stored_counter = copy.counter;
   }
 }

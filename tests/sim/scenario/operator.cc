@@ -1,22 +1,27 @@
 #include "sim/scenario/operator.h"
 
+#include <stdexcept>
+
 #include "sim/scenario/encoding.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/runtime/clock.h"
 
 namespace tarry::scenario {
 namespace {
 
 class Operation {
  public:
-  Operation(Management& management, Request& request)
+  Operation(Management& management, Request& request, int now)
       : management_(management),
         retries_(*management.retries),
         request_(request),
-        step_(request.step) {}
+        step_(request.step),
+        now_(now) {}
 
   void send(int id) {
     const std::string companion = step_.queue == kHolding ? queue_ : "amq.retry-" + queue_;
@@ -24,6 +29,7 @@ class Operation {
     BindingSpec binding;
     binding.source = exchange_name(step_.get(Option::exchange, kFanout));
     binding.destination = queue_;
+    if (step_.action >= Action::set_flow) return send_flow();
     switch (step_.action) {
       case Action::declare:
         return declare();
@@ -95,6 +101,56 @@ class Operation {
     return {request_, read};
   }
 
+  void send_flow() {
+    FlowOperations& flows = *management_.flows;
+    const QueueRequest of{login_, "/", queue_};
+    const std::string key = value_name(Option::key, step_.get(Option::key, 1));
+    const auto counts = [](Request&, const GroupAnswer& found) {
+      const GroupLook& group = found.groups.at(0);
+      return ok(group.ready, group.unacked) + " " + std::to_string(group.delayed);
+    };
+    switch (step_.action) {
+      case Action::set_flow:
+        return flows.put_override(of, flow_values(), Plain{request_});
+      case Action::pause:
+        return flows.put_pause(of, pause(), Plain{request_});
+      case Action::resume:
+        return flows.put_pause(of, std::nullopt, Plain{request_});
+      case Action::close_breakers:
+        return flows.close_breakers(of, Plain{request_});
+      case Action::set_group:
+        return flows.put_exception(of, key, exception(), Plain{request_});
+      case Action::show_group:
+        return flows.list_groups(of, {key}, answer(counts));
+      default:
+        return flows.purge_group(
+            of, key, answer([](Request&, const GroupAnswer& done) { return ok(done.purged); }));
+    }
+  }
+
+  FlowValues flow_values() const {
+    const FieldTable arguments = queue_arguments(step_);
+    FlowValues values;
+    for (const FlowKey& key : flow_keys()) {
+      const FieldValue* given = arguments.find(key.argument);
+      if (given && !key.set(values, *given)) throw std::runtime_error("a flow setting is refused");
+    }
+    return values;
+  }
+
+  Pause pause() const {
+    Pause pause{"", ManualClock().wall_now().floor_ms() + now_};
+    if (step_.has(Option::ms)) pause.until_ms = pause.since_ms + step_[Option::ms];
+    return pause;
+  }
+
+  GroupException exception() const {
+    GroupException exception{value(Option::group_limit), {}, step_.has(Option::paused)};
+    if (step_.has(Option::group_rate))
+      exception.rate = parse_rate(value_name(Option::group_rate, step_[Option::group_rate]));
+    return exception;
+  }
+
   std::optional<uint64_t> value(Option option) const {
     return step_.has(option) ? std::optional<uint64_t>(step_[option]) : std::nullopt;
   }
@@ -138,8 +194,8 @@ class Operation {
     query.payload_bytes = 10;
     const auto read = [](Request& request, const WaitingPage& page) {
       for (const WaitingMessage& m : page.messages) {
-        request.listed.push_back({scenario_time(m.due_ms), std::stoi(m.body),
-                                  static_cast<int>(m.delivery_count),
+        request.listed.push_back({m.halted && !m.expires ? kHalted : scenario_time(m.due_ms),
+                                  std::stoi(m.body), static_cast<int>(m.delivery_count),
                                   m.last_error.empty() ? 0 : std::stoi(m.last_error)});
       }
       return ok(page.total);
@@ -158,8 +214,12 @@ class Operation {
   }
 
   RetryOverride retry_settings() const {
-    return {value(Option::min), value(Option::multiplier), value(Option::max), value(Option::limit),
-            std::nullopt,       value(Option::max_age)};
+    RetryOverride settings{value(Option::min), value(Option::multiplier),
+                           value(Option::max), value(Option::limit),
+                           std::nullopt,       value(Option::max_age)};
+    if (step_.has(Option::delays))
+      settings.delays = *RetryDelays::parse(value_name(Option::delays, step_[Option::delays]));
+    return settings;
   }
 
   void set_rule() {
@@ -195,14 +255,15 @@ class Operation {
   RetryOperations& retries_;
   Request& request_;
   const Step& step_;
+  const int now_;
   const Login login_{"guest"};
   const std::string queue_ = queue_name(step_.queue);
 };
 
 }  // namespace
 
-void operate(Management& management, Request& request, int id) {
-  Operation(management, request).send(id);
+void operate(Management& management, Request& request, int id, int now) {
+  Operation(management, request, now).send(id);
 }
 
 uint64_t running_redrive(Management& management, int queue) {

@@ -21,7 +21,8 @@ int increase(uint64_t now, uint64_t before) { return static_cast<int>(now - befo
 Counters counted_between(const QueueNumbers& before, const QueueNumbers& now) {
   Counters counters{increase(now[Figure::retries_scheduled], before[Figure::retries_scheduled]),
                     increase(now[Figure::retries_redelivered], before[Figure::retries_redelivered]),
-                    increase(now[Figure::retries_postponed], before[Figure::retries_postponed])};
+                    increase(now[Figure::retries_postponed], before[Figure::retries_postponed]),
+                    increase(now[Figure::free_returns], before[Figure::free_returns])};
   for (int reason = 0; reason < kReasons; ++reason) {
     const DeathReason why = kDeathReasons.at(reason);
     counters.dead_lettered[reason] = increase(now.of_reason(Figure::dead_lettered, why),
@@ -205,7 +206,7 @@ class Player {
           running_redrive(machine_->management(), step.queue) == 0)
         return;
       operation_ = &round().add(step);
-      return operate(machine_->management(), *operation_, next_id(step));
+      return operate(machine_->management(), *operation_, next_id(step), now_);
     }
     // If the step's client has nothing to settle or to cancel, the next one takes over.
     int actor = step.actor;
@@ -264,6 +265,14 @@ class Player {
     for (int rule = 0; rule < kRules; ++rule) {
       if (info->retry_rule == rule_name(rule)) gauges.rule = rule;
     }
+    const auto figure = [&n](Figure which) { return static_cast<int>(n[which]); };
+    gauges.flow = {figure(Figure::groups),
+                   figure(Figure::groups_halted),
+                   figure(Figure::groups_breaker_open),
+                   figure(Figure::breaker_open),
+                   figure(Figure::paused),
+                   figure(Figure::suspects),
+                   figure(Figure::unsorted)};
     // The API lists the waiting messages of an internal queue as ready.
     if (queue == kHolding) gauges.delayed += std::exchange(gauges.ready, 0);
     round().counters[queue] = counted_between(std::exchange(numbers_[info->id], n), n);

@@ -92,6 +92,37 @@ TEST_F(Regression, ARetryThatIsRequeuedWithRetriesOffIsNoLongerARetryAfterAResta
   }
 }
 
+TEST_F(Regression, F26_ARetryThatIsLostForFreeIsNoLongerARetryAfterARestart) {
+  expect_agreement({step(declare, 0, {{min, 300}, isolate}), step(publish, 0, {{count, 2}}),
+                    step(consume), step(settle, 0, {{pick, 1}}), step(wait, 0, {{ms, 1000}}),
+                    step(stop)});
+}
+
+TEST_F(Regression, F23_AProbeFindsANewMessageAmongFreeReturnsAfterAPeek) {
+  expect_agreement({step(declare, 0, {{min, 9000}, {breaker, 1}}), step(publish, 0, {{count, 4}}),
+                    step(get), step(get), step(settle), step(wait, 0, {{ms, 100}}), step(get),
+                    step(cut), step(get, 0, {{count, 9}, Verdict::put_back}, kOperator),
+                    step(wait, 0, {{ms, 200}})});
+}
+
+TEST_F(Regression, F26_AFreeLossStoresACounterThatWasOnlyInMemory) {
+  expect_agreement({step(declare, 0, {isolate}), step(publish), step(get), step(settle), step(get),
+                    step(set_override, 0, {{min, 300}}), step(stop)});
+}
+
+TEST_F(Regression, F39_DropHeadTakesTheOldestMessageBeforeOneThatHasOvertakenIt) {
+  expect_agreement({step(declare, 0, {{group_by, kByHeader}, {group_limit, 1}}),
+                    step(publish, 0, {{count, 2}, {key, 1}}), step(publish, 0, {{key, 2}}),
+                    step(get, 0, {{count, 3}}, kOperator), step(set_policy, 0, {{max_length, 1}})});
+}
+
+TEST_F(Regression, AHeldDelayedMessageIsDroppedOnceItIsUnroutable) {
+  expect_agreement({step(declare, 0, {{max_length, 0}, {overflow, kRejectPublish}}),
+                    step(bind, 0, {{exchange, kDelayedFanout}}),
+                    step(publish, 0, {{exchange, kDelayedFanout}, {delay, 300}}),
+                    step(wait, 0, {{ms, 1000}}), step(remove), step(wait, 0, {{ms, 11'000}})});
+}
+
 TEST_F(Regression, ADeadLetterShowsNoCountOnceRetriesAreOff) {
   expect_agreement({step(declare, 0, {{ttl, 2500}, {dead_letter, 1}}), step(declare, 1),
                     step(publish), step(consume, 0, {}, kTransactingClient), step(settle),
@@ -178,6 +209,13 @@ TEST_F(Regression, TheNextDueTimeFollowsADrop) {
        step(publish, 0, {{count, 3}}), step(recover),
        step(settle, 0, {{pick, 2}, multiple, Verdict::nack}), step(publish, 0, {{count, 3}}),
        step(settle, 0, {{pick, 2}, multiple, Verdict::nack}), step(drop_waiting, 0, {{count, 1}})});
+}
+
+TEST_F(Regression, AHeldLetterKeepsItsCountAcrossARestart) {
+  expect_agreement({step(declare, 0, {{dead_letter, 1}, at_least_once}), step(publish), step(get),
+                    step(settle), step(get),
+                    step(set_rule, 0, {{min, 2000}, {limit, 0}, {pattern, 1}}), step(stop),
+                    step(declare, 1), step(wait, 0, {{ms, 11'000}})});
 }
 
 TEST_F(Regression, IfEmptyProtectsTheMessagesOfACompanion) {

@@ -10,16 +10,19 @@ constexpr std::array kActionNames{
     "disconnect", "cut",
     "list_waiting", "redeliver_waiting", "dead_letter_waiting", "drop_waiting", "purge_companion",
     "remove_companion", "set_override", "remove_override", "set_rule", "remove_rule", "set_policy",
-    "redrive", "cancel_redrive",
+    "redrive", "cancel_redrive", "set_flow", "pause", "resume", "close_breakers", "set_group",
+    "show_group", "purge_group",
     "wait", "stop", "kill", "power_cut"};
 constexpr std::array kOptionNames{
-    "transient", "exclusive", "auto_delete", "min", "multiplier", "max", "max_age", "type", "limit",
-    "ttl", "expires", "max_length", "max_bytes", "overflow", "dead_letter", "at_least_once",
-    "priorities", "single_active",
+    "transient", "exclusive", "auto_delete", "min", "delays", "multiplier", "max", "max_age",
+    "type", "limit", "ttl", "expires", "max_length", "max_bytes", "overflow", "dead_letter",
+    "at_least_once", "priorities", "single_active",
+    "group_by", "group_order", "group_limit", "group_rate", "rate", "breaker", "probe_max",
+    "hold_max", "isolate",
     "exchange", "count", "priority", "padding", "own_count", "delay", "no_ack", "prefetch",
-    "verdict", "pick", "multiple", "error", "uncommitted",
+    "verdict", "pick", "multiple", "error", "uncommitted", "key",
     "if_unused", "if_empty", "target", "reason", "keep_budget", "paced", "dry_run", "pattern",
-    "ms", "disk_calls", "when_due", "after_answer", "after_turns"};
+    "paused", "ms", "disk_calls", "when_due", "after_answer", "after_turns"};
 constexpr std::array kVerdictNames{
     "reject", "ack", "discard", "put_back", "nack", "retry", "permanent"};
 // clang-format on
@@ -64,6 +67,19 @@ std::string value_name(Option option, int value) {
       return kVerdictNames.at(value);
     case Option::pattern:
       return pattern_matching(value);
+    case Option::group_by:
+      return kKeySourceNames.at(value);
+    case Option::group_order:
+      return kOrderingNames.at(value);
+    case Option::key:
+      return kKeyNames.at(value);
+    case Option::group_rate:
+    case Option::rate:
+      return "1/" + std::to_string(kRates.at(value).ms) + "ms burst " +
+             std::to_string(kRates.at(value).burst);
+    case Option::delays:
+      return (value > 1 ? value_name(option, value - 1) + "," : "") +
+             std::to_string(kDelays.at(value - 1)) + "ms";
     case Option::dead_letter:
     case Option::exchange:
     case Option::target:

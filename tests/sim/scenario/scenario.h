@@ -3,6 +3,7 @@
 // A scenario is a list of steps. Every sublist is a valid scenario too, and every option may be
 // left out, so a scenario can be shrunk without knowing what its steps mean.
 
+#include <algorithm>
 #include <array>
 #include <compare>
 #include <cstdint>
@@ -36,25 +37,30 @@ enum class Action {
   // Only the operator does these.
   list_waiting, redeliver_waiting, dead_letter_waiting, drop_waiting, purge_companion,
   remove_companion, set_override, remove_override, set_rule, remove_rule, set_policy, redrive,
-  cancel_redrive,
+  cancel_redrive, set_flow, pause, resume, close_breakers, set_group, show_group, purge_group,
   // These happen to the machine.
   wait, stop, kill, power_cut,
 };
 
 enum class Option {
   // These describe queues. Messages, overrides, rules, policies and redrives share some of them.
-  transient, exclusive, auto_delete, min, multiplier, max, max_age, type, limit, ttl, expires,
+  transient, exclusive, auto_delete, min, delays, multiplier, max, max_age, type, limit, ttl, expires,
   max_length, max_bytes, overflow, dead_letter, at_least_once, priorities, single_active,
+  group_by, group_order, group_limit, group_rate, rate, breaker, probe_max, hold_max, isolate,
   // These describe messages, consumers and settlements.
   exchange, count, priority, padding, own_count, delay, no_ack, prefetch, verdict, pick, multiple,
-  error, uncommitted,
+  error, uncommitted, key,
   // These describe the other actions.
-  if_unused, if_empty, target, reason, keep_budget, paced, dry_run, pattern, ms, disk_calls,
+  if_unused, if_empty, target, reason, keep_budget, paced, dry_run, pattern, paused, ms,
+  disk_calls,
   // A step begins when the broker is at rest, unless it has one of these.
   when_due, after_answer, after_turns,
 };
 // clang-format on
 constexpr size_t kOptionCount = static_cast<size_t>(Option::after_turns) + 1;
+inline constexpr std::array kFlowOptions{
+    Option::group_by, Option::group_order, Option::group_limit, Option::group_rate, Option::rate,
+    Option::breaker,  Option::probe_max,   Option::hold_max,    Option::isolate};
 
 /// Says how a delivery ends. `retry` and `permanent` are publishes to amq.retry.
 enum class Verdict { reject, ack, discard, put_back, nack, retry, permanent, closed, recovered };
@@ -66,6 +72,22 @@ enum RetryOn { kFailed, kReturned, kAll, kDisabled };
 inline constexpr std::array kRetryOnNames{"failed", "returned", "all", "disabled"};
 enum WhenFull { kDropHead, kRejectPublish, kRejectPublishDlx };
 inline constexpr std::array kWhenFullNames{"drop-head", "reject-publish", "reject-publish-dlx"};
+enum KeySource { kByHeader, kByRoutingKey, kByQueue };
+inline constexpr std::array kKeySourceNames{"header:key", "routing-key", "queue"};
+enum Ordering { kNoOrder, kKeep, kStrict };
+inline constexpr std::array kOrderingNames{"none", "keep", "strict"};
+
+// Headers and routing keys give the same keys. The number 0 stands for a missing key.
+inline constexpr std::array kKeyNames{"", "q0", "q1", "q2", "*"};
+constexpr int kOnlyKey = 4, kKeys = 5;
+
+/// The options `rate` and `group_rate` name one of these.
+struct Spacing {
+  int ms = 0, burst = 1;
+};
+inline constexpr std::array<Spacing, 5> kRates{{{40}, {300}, {1000, 2}, {2500}, {4000, 3}}};
+/// The option `delays` says how many of these the list has.
+inline constexpr std::array kDelays{1000, 300, 2500};
 
 /// A paced redrive moves one message in this time.
 constexpr int kRedrivePaceMs = 1000;
@@ -84,6 +106,10 @@ struct Step {
   Verdict verdict() const { return static_cast<Verdict>(get(Option::verdict, 0)); }
   bool durable() const { return !has(Option::transient) && !has(Option::exclusive); }
   bool overlaps() const { return has(Option::after_answer) || has(Option::after_turns); }
+  bool has_delay() const { return has(Option::min) || has(Option::delays); }
+  bool has_flow() const {
+    return std::any_of(kFlowOptions.begin(), kFlowOptions.end(), [&](Option o) { return has(o); });
+  }
   bool changes_rule() const { return action == Action::set_rule || action == Action::remove_rule; }
   bool crashes() const { return action == Action::kill || action == Action::power_cut; }
   friend auto operator<=>(const Step&, const Step&) = default;

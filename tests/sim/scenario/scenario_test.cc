@@ -57,8 +57,23 @@ void count_switches(const History& history, std::map<std::string, int>& counts) 
   }
 }
 
+/// Counts the rounds in which flow settings had an effect on q0.
+void count_flow(const History& history, std::map<std::string, int>& counts) {
+  for (const Round& round : history.rounds) {
+    const Gauges& now = round.gauges[0];
+    counts["several groups"] += now.flow.groups > 1;
+    counts["groups at a start"] += now.flow.groups > 0 && round.starts_broker;
+    counts["halt"] += now.flow.halted;
+    counts["open breaker of a group"] += now.flow.group_breakers;
+    counts["open breaker of a queue"] += now.flow.breaker;
+    counts["suspect"] += now.flow.suspects;
+    counts["free return"] += round.counters[0].free_returns;
+    counts["pause with ready messages"] += now.flow.paused && now.ready > 0;
+  }
+}
+
 TEST(ScenarioGenerator, ReachesEveryActionOptionReasonAndSwitchOfRetries) {
-  std::map<std::string, int> switches;
+  std::map<std::string, int> switches, flows;
   std::set<Action> actions{Action::wait};
   std::set<size_t> options, reasons;
   const auto note = [&](const Step& step) {
@@ -70,6 +85,7 @@ TEST(ScenarioGenerator, ReachesEveryActionOptionReasonAndSwitchOfRetries) {
   for (uint64_t seed = 1; seed <= kSeeds; ++seed) {
     const History history = play(generate(seed));
     count_switches(history, switches);
+    count_flow(history, flows);
     for (const Round& round : history.rounds) {
       if (round.ending) note(*round.ending);
       for (const Request& request : round.requests) {
@@ -85,6 +101,7 @@ TEST(ScenarioGenerator, ReachesEveryActionOptionReasonAndSwitchOfRetries) {
   EXPECT_EQ(reasons.size(), size_t{kReasons});
   EXPECT_EQ(switches.size(), 8u);
   for (const auto& [situation, count] : switches) EXPECT_GE(count, 3) << situation;
+  for (const auto& [situation, count] : flows) EXPECT_GE(count, 3) << situation;
 }
 
 TEST(ScenarioPlayer, RepeatsASeedExactly) {

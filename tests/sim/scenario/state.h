@@ -3,8 +3,6 @@
 // These types hold the model's state. They contain only four-byte fields, so that the search can
 // hash their bytes. Larger values are kept once in a Catalog and named by their index.
 
-#include <climits>
-
 #include "sim/scenario/history.h"
 
 namespace tarry::scenario {
@@ -42,6 +40,11 @@ struct Copy {
   int admitted = 0;          // a queue that may postpone it has let it in (retry-spec 25)
   int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-spec 31)
   int may_escape_redrive = 0;
+  int taken = 0;      // it has been out since the broker started
+  int delivered = 0;  // it is out, and not merely for an inspection
+  int suspect = 0;
+  int leads = 0;              // it has shown itself to be the oldest of its ordered group
+  int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
 
   int actor = kUnset, consumer = 0;  // who holds it
   Settlement settlement;             // the tag is set while it is out
@@ -72,6 +75,9 @@ struct Definition {
   int declaration = 0, overriding = 0, policy = 0;  // steps
   int bindings = 0;                                 // has a bit for each exchange
   RedrivePlan redrive;
+  int flow = 0;                         // the step that set the flow override
+  std::array<int, kKeys> exceptions{};  // steps
+  int had_flow = 0, paused_until = 0;
   friend auto operator<=>(const Definition&, const Definition&) = default;
 };
 
@@ -85,6 +91,31 @@ struct Queue {
   int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
   int publishes = 0;  // in this round
   Counters counters;
+};
+
+/// Says whether a queue must not, may or must make a delivery.
+enum class Leave { held, allowed, owed };
+
+enum Line { kNewLine, kRetryLine };
+
+/// A queue with flow settings has a gate for each key, and this one for itself.
+constexpr int kWhole = kKeys;
+
+struct Gate {
+  int rate = kUnset, sent = 0;
+  int earliest = 0, latest = 0;  // between these the rate allows a full burst again
+  int streak = 0, failed_groups = 0;
+  int opened = 0;  // 0 while the breaker is closed
+  int probes = 0, probe_out = 0;
+  int probed = 0, pause = 0;  // the pause before the next probe counts from `probed`
+  int line = kUnset;          // in which the group stands, or from which the queue takes next
+  int firm = 0;               // the group is known to have its place in the line
+  int behind = 0;             // has a bit for each group that is known to stand before it
+  int syncs_until = 0;        // a delivery may have to wait for a sync until then
+  // These are for the whole queue.
+  int source = kUnset, order = kNoOrder;
+  int reorders = 0;  // it has had groups or suspects, so its due retries may be in any order
+  int sorting = 0;   // deliveries may have had to wait in this round
 };
 
 struct Consumer {

@@ -1,0 +1,483 @@
+// These are the rules for groups, order, rates, breakers, suspects and pauses (flow-spec).
+#include <algorithm>
+#include <tuple>
+
+#include "sim/scenario/model.h"
+
+namespace tarry::scenario {
+namespace {
+
+using enum Option;
+
+constexpr int kFirstProbeMs = 100, kDefaultProbeMaxMs = 10'000, kRateSlackMs = 10, kBurstMax = 3;
+
+/// Applies a changed rate to a wait that has begun, or to the part of it that is left.
+void change_rate(Gate& gate, int rate, int now) {
+  if (rate == gate.rate) return;
+  if (rate != kUnset && gate.rate == kUnset && gate.sent != 0) {
+    gate.earliest = 0;  // an earlier rate may be remembered
+    gate.latest = gate.sent + kBurstMax * kRates[rate].ms;
+  } else if (rate != kUnset && gate.rate != kUnset) {
+    const auto scaled = [&](int from, int until) {
+      return from + std::max(until - from, 0) * kRates[rate].ms / kRates[gate.rate].ms;
+    };
+    gate.earliest = std::min(scaled(now, gate.earliest), scaled(gate.sent, gate.earliest)) - 1;
+    gate.latest = std::max(scaled(now, gate.latest), scaled(gate.sent, gate.latest)) + 1;
+  }
+  gate.rate = rate;
+}
+
+}  // namespace
+
+// -- Settings
+
+/// See flow-spec 2.
+bool Model::has_effect(Option option, const Step& flow, int queue, bool has_retries) const {
+  if (option >= group_order && option <= group_rate && !flow.has(group_by)) return false;
+  if (option == group_order) return flow[option] == kNoOrder || !declared(queue).has(priorities);
+  return option < breaker || option > hold_max || (flow.has(breaker) && has_retries);
+}
+
+/// See flow-spec 3.
+Step Model::merged_flow(int queue, const Step& overriding) const {
+  Step flow = declared(queue);
+  for (Option option : kFlowOptions) flow.set(option, overriding.get(option, flow[option]));
+  return flow;
+}
+
+int Model::flow_setting(int queue, Option option, int key) const {
+  if (!had_flow(queue)) return kUnset;
+  const Step flow = merged_flow(queue, catalog_->steps[definition(queue).flow]);
+  if (!has_effect(option, flow, queue, retries(queue))) return kUnset;
+  if (option == group_order && flow[option] == kStrict && !retries(queue)) return kKeep;
+  return catalog_->steps[definition(queue).exceptions[key]].get(option, flow[option]);
+}
+
+/// Returns true if a declaration or an override has a setting that would have no effect.
+bool Model::breaks_prerequisites(const Step& step, bool has_retries) const {
+  const Step flow = merged_flow(step.queue, step);
+  return (step[group_order] == kStrict && !has_retries) ||
+         std::any_of(kFlowOptions.begin(), kFlowOptions.end(), [&](Option option) {
+           return step.has(option) && !has_effect(option, flow, step.queue, has_retries);
+         });
+}
+
+bool Model::operate_flow(int number) {
+  const Step& step = request(number).step;
+  const int queue = step.queue, group = step.get(key, 1);
+  Definition& changed = queues_[queue].definition;
+  if (!exists(queue)) return answer(number, "404");
+  if (step.action >= Action::set_group && !grouped(queue)) return answer(number, "400");
+  promise(number, queue);
+  if (step.action == Action::set_flow) {
+    if (breaks_prerequisites(step, retries(queue))) return answer(number, "400");
+    changed.flow = catalog_->steps.add(step);
+    changed.had_flow |= step.has_flow();
+  } else if (step.action == Action::pause || step.action == Action::resume) {
+    changed.paused_until = step.has(ms) ? now() + step[ms] : kNever;
+    if (step.action == Action::resume) changed.paused_until = 0;
+  } else if (step.action == Action::set_group) {
+    changed.exceptions[group] = catalog_->steps.add(step);
+  } else if (step.action == Action::close_breakers) {
+    for (int slot = 0; slot <= kWhole && had_flow(queue); ++slot) end_streak(queue, slot);
+  } else {
+    std::array<int, 3> counts{};  // of the ready, unacknowledged and waiting messages
+    for (Copy& copy : copies_) {
+      if (!is_member(copy, queue, group) || moving(copy)) continue;
+      const bool out = copy.place == Place::out || copy.place == Place::settling;
+      ++counts[out ? 1 : copy.place == Place::ready ? 0 : 2];
+      if (step.action != Action::purge_group || out) continue;
+      note_sync(copy, true);
+      copy.place = Place::gone;
+    }
+    if (step.action == Action::show_group)
+      return answer(number, ok(counts[0], counts[1]) + " " + std::to_string(counts[2]));
+    int& scheduled = queues_[queue].counters.scheduled;  // as in purge_or_remove()
+    scheduled = std::min(scheduled, round().counters[queue].scheduled);
+    return answer(number, ok(counts[0] + counts[2]));
+  }
+  return answer(number, "ok");
+}
+
+// -- Groups
+
+/// See flow-spec 5. All messages of a queue without groups have no key.
+int Model::key_of(const Copy& copy) const {
+  if (!grouped(copy.queue)) return 0;
+  const int source = gate(copy.queue, kWhole).source;
+  if (source == kByQueue) return kOnlyKey;
+  return source == kByHeader ? message(copy).key : message(copy).route.back() - '0' + 1;
+}
+
+/// A message that an operator moves keeps its place, because it may come back.
+bool Model::is_member(const Copy& copy, int queue, int slot) const {
+  const bool may_return = moving(copy) && (copy.trip == Trip::redrive || copy.trip == Trip::forced);
+  return copy.queue == queue && alive(copy) && (copy.place < Place::leaving || may_return) &&
+         (slot == kWhole || key_of(copy) == slot);
+}
+
+bool Model::is_new(const Copy& copy) const {
+  return copy.due == 0 && (!copy.redelivered || (!grouped(copy.queue) && !copy.taken));
+}
+
+/// Says what the rate and the breaker of a queue or a group allow (flow-spec 15, 21 and 22).
+Leave Model::gate_leave(int queue, int slot, int at) const {
+  const Gate& own = gate(queue, slot);
+  if (own.opened != 0) {
+    const int set = flow_setting(queue, probe_max), most = set == kUnset ? kDefaultProbeMaxMs : set;
+    if (at < own.probed + (own.probe_out ? most : std::min(own.pause, most))) return Leave::held;
+  }
+  if (own.rate == kUnset) return Leave::owed;
+  const int ahead = at + (kRates[own.rate].burst - 1) * kRates[own.rate].ms;
+  if (ahead >= own.latest) return Leave::owed;
+  return ahead + kRateSlackMs >= own.earliest ? Leave::allowed : Leave::held;
+}
+
+/// Returns what one group would deliver in its turn.
+Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) const {
+  const bool suspects = asked == Asked::suspect;
+  const Gate &own = gate(queue, group), &whole = gate(queue, kWhole);
+  const auto member = [&](const Copy& c) { return is_member(c, queue, group); };
+  const auto ready = [&](const Copy& c) {
+    return member(c) && c.place == Place::ready && (c.suspect != 0) == suspects;
+  };
+  Leave leave = gate_leave(queue, group, at);
+  int out = 0;
+  for (const Copy& copy : copies_) {
+    if (!member(copy)) continue;
+    out += copy.delivered;
+    // The group waits if the message that an operator has borrowed is its next one.
+    if (grouped(queue) && is_borrowed(copy)) leave = std::min(leave, Leave::allowed);
+  }
+  const bool in_order = ordered(queue, group);
+  const int most = in_order ? 1 : group == 0 ? kUnset : flow_setting(queue, group_limit, group);
+  if (leave == Leave::held || (most != kUnset && out >= most) ||
+      catalog_->steps[definition(queue).exceptions[group]].has(paused))
+    return {};
+  Offers offers;
+  const auto offer_first = [&](const auto& wanted, const auto& place) {
+    const std::vector<int> first = smallest(copies_, wanted, place);
+    const bool all =
+        std::all_of(first.begin(), first.end(), [&](int i) { return ready(copies_[i]); });
+    for (int copy : first) {
+      const auto same = [&](const Offer& offer) { return offer.copy == copy; };
+      if (ready(copies_[copy]) && std::none_of(offers.begin(), offers.end(), same))
+        offers.push_back({copy, all ? leave : Leave::allowed});
+    }
+  };
+  if (in_order) {  // flow-spec 11
+    offer_first(member, [](const Copy& c) { return std::tuple(c.order, c.rank, !c.leads); });
+    return offers;
+  }
+  if (const Gate& probing = group == 0 && asked == Asked::next ? whole : own;
+      probing.opened != 0 && !suspects) {
+    const int sign = probing.probes % 2 == 0 ? -1 : 1;  // flow-spec 23
+    offer_first([&](const Copy& c) { return ready(c) && is_new(c); },
+                [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
+    if (!offers.empty()) return offers;
+  }
+  const bool streak =
+      own.streak > 0 || (whole.streak > 0 && asked == Asked::next);  // flow-spec 8 and 20
+  offer_first(ready, [&](const Copy& c) {
+    const bool requeued = c.redelivered || (c.taken && !grouped(queue));
+    return suspects ? Position() : position(c, requeued, streak && is_new(c));
+  });
+  if (!grouped(queue) && !suspects)  // as in heads()
+    offer_first(ready, [&](const Copy& c) { return position(c, c.taken, streak && is_new(c)); });
+  return offers;
+}
+
+/// Returns the messages whose turn it may be (flow-spec 6, 7, 20 and 23).
+Model::Offers Model::offers_in_turn(int queue, int at) const {
+  const Gate& whole = gate(queue, kWhole);
+  std::array<int, 2> owed{};  // has a bit for each group that is certainly in that line
+  for (int group = 0; group < kWhole; ++group) {
+    const Gate& own = gate(queue, group);
+    if (own.line != kUnset && own.firm) owed[own.line] |= 1 << group;
+  }
+  const int first_line = whole.streak > 0 ? kNewLine : whole.line;
+  Offers offers;
+  for (int group = 0; group < kWhole; ++group) {
+    for (const Offer& offer : group_offers(queue, group, at, Asked::next)) {
+      const int line = gate(queue, group).line;
+      int before = gate(queue, group).behind;
+      if (line == kNewLine && whole.opened != 0 && whole.probes % 2 == 0) {
+        before = 0;
+        for (int other = 0; other < kWhole; ++other)
+          before |= (gate(queue, other).behind >> group & 1) << other;
+      }
+      const bool waits =
+          line != kUnset && ((before & owed[line]) != 0 ||
+                             (first_line != kUnset && line != first_line && owed[first_line] != 0));
+      if (!waits || at != now()) offers.push_back(offer);
+    }
+  }
+  return offers;
+}
+
+/// Returns the messages that the queue may give to an actor's connection at that time.
+Model::Offers Model::offers(int queue, int actor, int at) const {
+  Offers found;
+  if (at < definition(queue).paused_until) return found;
+  if (!had_flow(queue)) {
+    for (int copy : heads(queue)) found.push_back({copy, Leave::owed});
+    return found;
+  }
+  Leave leave = gate_leave(queue, kWhole, at);
+  std::array<int, kOperator + 1> holds{};
+  for (const Copy& copy : copies_) {
+    if (!is_member(copy, queue, kWhole) || !copy.delivered) continue;
+    ++holds[copy.actor];
+    if (copy.suspect && copy.actor == actor) leave = Leave::held;  // flow-spec 27
+  }
+  if (leave == Leave::held) return found;
+  found = offers_in_turn(queue, at);
+  // Under an open breaker, a suspect has no precedence, and a new message has (flow-spec 23).
+  const auto has_new = [&](const Offers& some) {
+    return std::any_of(some.begin(), some.end(),
+                       [&](const Offer& o) { return is_new(copies_[o.copy]); });
+  };
+  Offers suspects;
+  for (int group = 0; group < kWhole; ++group) {
+    for (Offer offer : group_offers(queue, group, at, Asked::suspect)) {
+      Offers probes = gate(queue, kWhole).opened != 0 ? found : Offers();
+      if (probes.empty() && gate(queue, group).opened != 0)
+        probes = group_offers(queue, group, at, Asked::next);
+      if (!probes.empty()) offer.leave = Leave::allowed;
+      if (!has_new(probes)) suspects.push_back(offer);
+    }
+  }
+  if (!suspects.empty()) {  // flow-spec 28
+    const bool certain = strongest(suspects) == Leave::owed;
+    int fewest = kNever;  // of the other connections with an active consumer
+    bool consumes = false;
+    for (const Consumer& consumer : consumers_) {
+      if (consumer.queue != queue || !is_active(consumer)) continue;
+      consumes |= consumer.actor == actor;
+      if (consumer.actor != actor) fewest = std::min(fewest, holds[consumer.actor]);
+    }
+    if (holds[actor] == 0) {
+      if (certain) found.clear();
+      found.insert(found.end(), suspects.begin(), suspects.end());
+    } else if (consumes && holds[actor] <= fewest) {
+      leave = std::min(leave, certain && holds[actor] < fewest ? Leave::held : Leave::allowed);
+    }
+  }
+  if (leave == Leave::held) found.clear();
+  for (Offer& offer : found) offer.leave = std::min(offer.leave, leave);
+  return found;
+}
+
+/// Charges a delivery to the rates, the probes and the turns. `seen` says that it has arrived.
+void Model::note_flow_delivery(Copy& copy, bool seen) {
+  const int queue = copy.queue, group = key_of(copy);
+  for (int slot : {group, kWhole}) {
+    Gate& own = gate(queue, slot);
+    if (own.rate != kUnset) {
+      own.earliest = std::max(own.earliest, now()) + kRates[own.rate].ms;
+      own.latest = std::max(own.latest, now()) + kRates[own.rate].ms;
+      own.sent = now();
+    }
+    if (own.opened == 0) continue;
+    for (Copy& other : copies_) {
+      if (is_member(other, queue, slot)) other.probe &= ~breaker_bit(slot);
+    }
+    copy.probe |= breaker_bit(slot);
+    own.probed = now();
+    own.probe_out = 1;
+    own.pause = std::min(2 * own.pause, kNever / 4);
+    ++own.probes;
+  }
+  if (!grouped(queue)) return;
+  // The other line is next, if it has to wait now.
+  Gate& whole = gate(queue, kWhole);
+  const int other_line = is_new(copy) ? kRetryLine : kNewLine;
+  whole.line = kUnset;
+  for (int other = 0; other < kWhole && !copy.suspect && whole.streak == 0; ++other) {
+    if (gate(queue, other).firm && gate(queue, other).line == other_line) whole.line = other_line;
+  }
+  stand_in(queue, group, kUnset);
+  gate(queue, group).firm = !copy.suspect && !whole.sorting;
+  if (!ordered(queue, group)) return;
+  copy.leads = 1;
+  if (!seen) return;
+  // No crash brings back a message that has ended before this one (flow-spec 14).
+  std::erase_if(unwritten_, [&](const Version& version) {
+    const std::vector<Copy>& copies = catalog_->versions[version.copies];
+    return std::any_of(copies.begin(), copies.end(), [&](const Copy& old) {
+      return is_member(old, queue, group) && old.order < copy.order;
+    });
+  });
+}
+
+/// Puts a group at the back of a line, or takes it out of the lines.
+void Model::stand_in(int queue, int group, int line) {
+  Gate& own = gate(queue, group);
+  own.line = line;
+  own.behind = 0;
+  for (int other = 0; other < kWhole; ++other) {
+    Gate& theirs = gate(queue, other);
+    theirs.behind &= ~(1 << group);
+    if (other != group && theirs.firm && theirs.line == line) own.behind |= 1 << other;
+  }
+}
+
+/// The group may have kept its place, or may have gone to the back.
+void Model::doubt_place(int queue, int group) {
+  stand_in(queue, group, gate(queue, group).line);
+  gate(queue, group).firm = gate(queue, group).behind = 0;
+}
+
+/// A group may wait until the end or the raised counter of a message is durable (flow-spec 14).
+void Model::note_sync(const Copy& copy, bool ends) {
+  if (!grouped(copy.queue) || (ends && !ordered(copy.queue, key_of(copy)))) return;
+  gate(copy.queue, kWhole).syncs_until = now() + kLazyWriteMs;
+  if (!ends && counts(copy.queue))
+    gate(copy.queue, key_of(copy)).syncs_until = now() + kLazyWriteMs;
+  doubt_place(copy.queue, key_of(copy));
+}
+
+/// Brings the gates into line with the settings and the messages. Groups that join a line in one
+/// round may do so in any order, so their places become firm only at its end.
+void Model::update_gates(int queue, bool round_ends) {
+  if (!had_flow(queue)) return;
+  gates_.resize(size_t{kQueues} * (kWhole + 1));
+  Gate& whole = gate(queue, kWhole);
+  const int source = flow_setting(queue, group_by);
+  const int order = std::max<int>(flow_setting(queue, group_order), kNoOrder);
+  if (source != whole.source || (order == kNoOrder) != (whole.order == kNoOrder))
+    forget_groups(queue);
+  whole.source = source;
+  whole.order = order;
+  const bool isolates = flow_setting(queue, isolate) > 0;
+  whole.reorders |= isolates || source != kUnset;
+  for (Copy& copy : copies_) copy.suspect &= isolates || copy.queue != queue;
+  const bool has_breaker = flow_setting(queue, breaker) != kUnset;
+  change_rate(whole, flow_setting(queue, rate), now());
+  if (!has_breaker) end_streak(queue, kWhole);
+  for (int group = 0; group < kWhole && grouped(queue); ++group) {
+    Gate& own = gate(queue, group);
+    if (group != 0) change_rate(own, flow_setting(queue, group_rate, group), now());
+    if (!has_breaker) end_streak(queue, group);
+    if (std::any_of(copies_.begin(), copies_.end(),
+                    [&](const Copy& c) { return is_borrowed(c) && is_member(c, queue, group); })) {
+      doubt_place(queue, group);
+      continue;
+    }
+    const Offers next = group_offers(queue, group, now(), Asked::line);
+    int line = kUnset;
+    if (!next.empty()) line = is_new(copies_[next[0].copy]) ? kNewLine : kRetryLine;
+    const bool certain = strongest(next) == Leave::owed && now() >= own.syncs_until;
+    if (own.line != kUnset && line != own.line) own.firm = 0;
+    if (line != own.line) stand_in(queue, group, line);
+    if ((!certain && own.firm) || now() < own.syncs_until) doubt_place(queue, group);
+    own.firm = certain && (own.firm || round_ends);
+  }
+  if (round_ends) whole.sorting = 0;
+}
+
+/// After a purge, a start or a change of the grouping, the groups begin anew.
+void Model::forget_groups(int queue) {
+  for (int group = 0; group < kWhole; ++group) {
+    end_streak(queue, group);
+    gate(queue, group) = {};
+  }
+  for (Copy& copy : copies_) copy.leads &= copy.queue != queue;
+  if (gate(queue, kWhole).opened == 0) end_streak(queue, kWhole);
+  gate(queue, kWhole).line = kUnset;
+  gate(queue, kWhole).sorting = 1;
+}
+
+// -- Breakers and suspects
+
+bool Model::end_streak(int queue, int slot) {
+  Gate& own = gate(queue, slot);
+  if (own.streak == 0) return true;
+  own.streak = own.failed_groups = own.opened = own.probed = own.probe_out = 0;
+  own.pause = own.probes = 0;
+  for (Copy& copy : copies_) {
+    if (!is_member(copy, queue, slot)) continue;
+    copy.failed &= ~breaker_bit(slot);
+    copy.probe &= ~breaker_bit(slot);
+  }
+  return true;
+}
+
+/// See flow-spec 24.
+void Model::offer_flow(int queue, Events& events) const {
+  for (int slot = 1; slot <= kWhole && had_flow(queue); ++slot) {
+    const Gate& own = gate(queue, slot);
+    if ((slot == kWhole ? own.opened : own.streak) != 0 && !has_members(queue, slot))
+      events.push_back({&Model::end_streak, queue, slot});
+  }
+}
+
+bool Model::has_members(int queue, int slot) const {
+  return std::any_of(copies_.begin(), copies_.end(),
+                     [&](const Copy& copy) { return is_member(copy, queue, slot); });
+}
+
+/// Tells the breakers how a delivery has ended, and returns true if a return is free.
+bool Model::note_flow_settlement(Copy& copy, Verdict verdict, bool failure) {
+  const int queue = copy.queue, group = key_of(copy);
+  const int hold = flow_setting(queue, hold_max);
+  bool free = false, open = false;
+  for (int slot : {group, kWhole}) {
+    Gate& own = gate(queue, slot);
+    if ((copy.probe & breaker_bit(slot)) != 0 && slot != 0) {
+      own.probed = now();
+      own.probe_out = 0;
+    }
+    if (verdict == Verdict::ack) end_streak(queue, slot);
+    open |= own.opened != 0;
+    free |= own.opened != 0 && (hold == kUnset || now() - own.opened < hold);  // flow-spec 25
+  }
+  copy.probe = 0;
+  if (verdict == Verdict::put_back) return false;
+  const bool suspect = verdict == Verdict::closed && flow_setting(queue, isolate) > 0;
+  free |= suspect && !copy.suspect;  // flow-spec 26 and 29
+  copy.suspect = suspect;
+  const int failures = flow_setting(queue, breaker);
+  for (int slot : {group, kWhole}) {  // flow-spec 19
+    if (!failure || open || failures == kUnset || slot == 0) continue;
+    Gate& own = gate(queue, slot);
+    const bool by_group = slot == kWhole && group != 0;
+    int& marks = by_group ? own.failed_groups : copy.failed;
+    const int mark = by_group ? 1 << group : breaker_bit(slot);
+    own.streak += (marks & mark) == 0;
+    marks |= mark;
+    if (own.streak < failures) continue;
+    own.opened = own.probed = now();
+    own.pause = kFirstProbeMs;
+  }
+  return free;
+}
+
+/// Ends a message that a consumer has given up, or halts it (flow-spec 13).
+void Model::give_up(Copy& copy, int reason) {
+  if (!ordered(copy.queue, key_of(copy)) || gate(copy.queue, kWhole).order != kStrict)
+    return kill(copy, reason);
+  copy.place = Place::waiting;
+  copy.due = kHalted;
+  copy.reason = 0;
+  copy.counter = copy.stored_counter = copy.last_shown + 1;  // even after a free return
+}
+
+FlowGauges Model::flow_gauges(int queue) const {
+  FlowGauges gauges;
+  gauges.paused = now() < definition(queue).paused_until;
+  if (!had_flow(queue)) return gauges;
+  gauges.breaker = gate(queue, kWhole).opened != 0;
+  for (const Copy& copy : copies_)
+    gauges.suspects += copy.suspect && is_member(copy, queue, kWhole);
+  for (int group = 1; group < kWhole; ++group) {
+    gauges.groups += has_members(queue, group);
+    gauges.group_breakers += gate(queue, group).opened != 0;
+    gauges.halted += std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
+      return copy.due == kHalted && is_member(copy, queue, group);
+    });
+  }
+  return gauges;
+}
+
+}  // namespace tarry::scenario
