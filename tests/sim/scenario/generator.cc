@@ -52,6 +52,7 @@ class Generator {
     for (int n = between(0, 4) + (flows_ ? 2 : 0); n > 0; --n) add_random(Action::publish);
     for (int n = between(20, switches_retries_ ? 50 : 70); n > 0; --n) {
       if (switches_retries_ && random_.one_in(7)) switch_retries();
+      if (declared_[0].has(group_order) && random_.one_in(20)) crash_between_messages();
       add_random(kActionWeights[random_.weighted(weights_)].first);
     }
     // These steps show every message that is left.
@@ -146,6 +147,17 @@ class Generator {
     if (random_.one_in(8)) add_random(Action::remove, 0);
     if (!random_.one_in(3)) return;
     follow_closely(one_of({Action::kill, Action::power_cut, Action::power_cut, Action::stop}), 0);
+    declare_lost_queues();
+  }
+
+  /// Crashes just after a message of q0 has ended and the next of its group may have gone out.
+  void crash_between_messages() {
+    const int client = between(0, kClients - 1);
+    add(Action::get, client, 0);
+    add(Action::settle, client, 0)
+        .set(verdict, static_cast<int>(one_of({Verdict::ack, Verdict::ack, Verdict::discard})));
+    add(Action::get, client, 0).set(after_answer);
+    add(one_of({Action::kill, Action::power_cut}), 0, 0).set(after_answer);
     declare_lost_queues();
   }
 

@@ -407,8 +407,12 @@ bool Model::end_streak(int queue, int slot) {
 void Model::offer_flow(int queue, Events& events) const {
   for (int slot = 1; slot <= kWhole && had_flow(queue); ++slot) {
     const Gate& own = gate(queue, slot);
-    if ((slot == kWhole ? own.opened : own.streak) != 0 && !has_members(queue, slot))
-      events.push_back({&Model::end_streak, queue, slot});
+    if ((slot == kWhole ? own.opened : own.streak) == 0) continue;
+    const auto stays = [&](const Copy& copy) {
+      return is_member(copy, queue, slot) && !moving(copy);
+    };
+    if (std::none_of(copies_.begin(), copies_.end(), stays))
+      events.push_back({&Model::end_streak, queue, slot, !has_members(queue, slot)});
   }
 }
 

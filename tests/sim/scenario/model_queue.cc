@@ -177,6 +177,7 @@ bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects)
   fix_rank(copy);
   if (had_flow(copy.queue) && !inspects) note_flow_delivery(copy, seen != nullptr);
   copy.taken = 1;
+  copy.hid_count = !counts(copy.queue);
   copy.delivered = !inspects;
   copy.place = Place::out;
   copy.actor = actor;

@@ -81,7 +81,9 @@ std::vector<Copy> Model::on_disk(int lineage) const {
         !message(copy).persistent)
       continue;
     if (copy.queue != kHolding && !catalog_->steps[copy.life].durable()) continue;
+    const int shown_before = copy.last_shown;
     if (copy.place == Place::out || copy.place == Place::settling) note_delivery(copy);
+    if (std::exchange(copy.hid_count, 0)) copy.last_shown = shown_before;
     if ((copy.place == Place::held && copy.trip != Trip::release) ||
         (moving(copy) && (copy.trip == Trip::dead_letter || copy.reached != 0))) {
       copy.place = Place::leaving;

@@ -116,6 +116,14 @@ TEST_F(Regression, F39_DropHeadTakesTheOldestMessageBeforeOneThatHasOvertakenIt)
                     step(get, 0, {{count, 3}}, kOperator), step(set_policy, 0, {{max_length, 1}})});
 }
 
+TEST_F(Regression, ALetterDoesNotShowACountThatItsLastDeliveryLacked) {
+  expect_agreement(
+      {step(declare, 0, {{min, 300}, {type, kDisabled}, {ttl, 4000}, {dead_letter, 1}}),
+       step(declare, 1), step(set_override, 0, {{min, 300}}), step(publish), step(get),
+       step(settle, 0, {Verdict::retry}), step(remove_override), step(wait, 0, {{ms, 300}}),
+       step(get), step(set_override, 0, {{min, 300}}), step(kill, 0, {{ms, 9000}})});
+}
+
 TEST_F(Regression, AHeldDelayedMessageIsDroppedOnceItIsUnroutable) {
   expect_agreement({step(declare, 0, {{max_length, 0}, {overflow, kRejectPublish}}),
                     step(bind, 0, {{exchange, kDelayedFanout}}),

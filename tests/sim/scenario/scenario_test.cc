@@ -144,6 +144,23 @@ TEST(ScenarioChecker, LetsACrashLoseOnlyWhatWasNotConfirmed) {
   }
 }
 
+TEST(ScenarioChecker, F14_LetsACrashUndoAnAcknowledgementOnlyInAGroupWithoutOrder) {
+  for (int order : {kNoOrder, kKeep}) {
+    Scenario scenario;
+    scenario.steps = {
+        step(Action::declare, 0, {{Option::group_by, kByQueue}, {Option::group_order, order}}),
+        step(Action::publish, 0, {{Option::count, 2}}),
+        step(Action::get),
+        step(Action::settle, 0, {Verdict::ack}),
+        step(Action::get, 0, {Option::after_answer}),
+        step(Action::kill, 0, {Option::after_answer})};
+    History history = play(scenario);
+    ASSERT_EQ(check(history).kind, Judgement::passed);
+    history.rounds.back().gauges[0].ready = 2;
+    EXPECT_EQ(check(history).kind, order == kKeep ? Judgement::failed : Judgement::passed);
+  }
+}
+
 TEST(ScenarioShrinker, KeepsOnlyTheStepsThatMatter) {
   const auto retries = [](const Scenario& scenario) {
     const History history = play(scenario);

@@ -42,6 +42,7 @@ struct Copy {
   int may_escape_redrive = 0;
   int taken = 0;      // it has been out since the broker started
   int delivered = 0;  // it is out, and not merely for an inspection
+  int hid_count = 0;  // it went out while its queue did not count
   int suspect = 0;
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
